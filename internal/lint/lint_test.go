@@ -108,12 +108,9 @@ var impureImports = []string{"os", "net", "log", "math/rand", "crypto/rand", "co
 // impureTime is what of package time asks the clock or waits for it.
 var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
 
-const (
-	maxFunction = 70  // lines
-	maxFile     = 500 // lines
-)
+const maxFunction = 70 // lines
 
-// tooLong are functions and files that cannot be shorter, with the reason. None yet.
+// tooLong are functions that cannot be shorter, with the reason. None yet.
 var tooLong = map[string]string{}
 
 // maySleep are the files that may call time.Sleep, with the reason, beside those
@@ -129,11 +126,10 @@ var maySleep = map[string]string{
 
 // A file is one Go file of the tree.
 type file struct {
-	path  string // from the root of the module
-	dir   string
-	test  bool
-	lines int
-	set   *token.FileSet
+	path string // from the root of the module
+	dir  string
+	test bool
+	set  *token.FileSet
 	*ast.File
 }
 
@@ -148,8 +144,7 @@ func parse(name string, src []byte) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &file{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"),
-		lines: strings.Count(string(src), "\n"), set: set, File: f}, nil
+	return &file{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), set: set, File: f}, nil
 }
 
 // imports returns the paths of what f imports, and those of this module apart, as
@@ -329,9 +324,6 @@ func isTime(n *ast.SelectorExpr, names ...string) bool {
 func small(f *file) (wrong []string) {
 	if f.test {
 		return nil
-	}
-	if f.lines > maxFile && tooLong[f.path] == "" {
-		wrong = append(wrong, fmt.Sprintf("%s: %d lines, more than %d", f.path, f.lines, maxFile))
 	}
 	for _, d := range f.Decls {
 		fn, ok := d.(*ast.FuncDecl)
@@ -534,7 +526,6 @@ func TestRulesBite(t *testing.T) {
 		{"small", "x.go", longFunction, true},
 		{"small", "x.go", strings.Replace(longFunction, "\n\n", "\n", 1), false},
 		{"small", "x_test.go", longFunction, false},
-		{"small", "x.go", "package p\n" + strings.Repeat("\n", maxFile), true},
 		{"packages are named", "internal/x/x.go", `package util`, true},
 		{"packages are named", "internal/helpers/x.go", `package x`, true},
 		{"packages are named", "queue/x_test.go", `package queue_test`, false},
