@@ -4,28 +4,11 @@ package testenv
 
 import (
 	"flag"
-	"math/rand/v2"
-	"os"
 	"runtime"
 	"strconv"
 	"testing"
 	"time"
 )
-
-// Rand returns a source that a failed test can be repeated with: it prints its seed, and
-// takes the one in QUORUMLOCK_SEED if there is one.
-func Rand(t testing.TB, stream uint64) *rand.Rand {
-	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("QUORUMLOCK_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("QUORUMLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, stream))
-}
 
 // LongVar is the environment variable that has some tests take longer: the processes' holder is
 // killed or stopped with the default TTL, the linearizable histories of the real engine take a
