@@ -169,6 +169,7 @@ type span struct {
 
 func newCompany(t *testing.T) *company {
 	t.Helper()
+	testenv.Exclusive(t)
 	c := &company{t: t, roles: make(map[uint64]role), said: make(chan line, 10_000),
 		running: make(map[uint64]*child), lives: make(map[uint64]int), ready: make(map[uint64]int), terms: make(map[fencing.Token]*span)}
 	members := make(map[uint64]string)
@@ -298,9 +299,8 @@ func (c *company) check() {
 }
 
 func TestProcessesTermsNeverOverlap(t *testing.T) {
-	t.Parallel()
-	begun := clock()
 	c := newCompany(t)
+	begun := clock()
 	for id := uint64(1); id <= 5; id++ {
 		c.start(id)
 	}

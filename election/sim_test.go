@@ -180,7 +180,6 @@ func leader(t *testing.T, x *simtest.Sim, on uint64) uint64 {
 }
 
 func TestElectionUnderFaults(t *testing.T) {
-	t.Parallel()
 	start := time.Now()
 	runs, terms := 0, 0
 	for _, seed := range simtest.Seeds(t, 60) {

@@ -17,6 +17,13 @@ import (
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
+// newCluster starts a cluster once no other test runs one.
+func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
+	t.Helper()
+	testenv.Exclusive(t)
+	return locktest.New(t, cfg)
+}
+
 // soon is a ctx for what must not take long.
 func soon(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
@@ -163,8 +170,7 @@ var faults = []struct {
 
 // Under each fault and after it, nobody is granted what another still has, and tokens grow.
 func TestNoLockIsGrantedTwice(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }})
+	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }})
 	w := &witness{live: make(map[*quorumlock.Hold]bool)}
 	ctx, cancel := context.WithCancel(t.Context())
 	var workers sync.WaitGroup
@@ -208,8 +214,7 @@ func TestNoLockIsGrantedTwice(t *testing.T) {
 }
 
 func TestPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: lasting})
+	c := newCluster(t, locktest.Config{Options: lasting})
 	holds := make(map[string]*quorumlock.Hold)
 	var newest fencing.Token
 	for i := range 40 {
@@ -238,8 +243,7 @@ func TestPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
 }
 
 func TestMinorityRefuses(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
+	c := newCluster(t, locktest.Config{Replicas: 3})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	c.Isolate(leader)
@@ -255,8 +259,7 @@ func TestMinorityRefuses(t *testing.T) {
 }
 
 func TestMovedClockEndsTrustAndNothingElse(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	c := newCluster(t, locktest.Config{Replicas: 3, Options: lasting})
 	h, err := c.Node(1).Acquire(soon(t), "x")
 	require.NoError(t, err)
 	other, err := c.Node(2).Acquire(soon(t), "y")
@@ -274,8 +277,7 @@ func TestMovedClockEndsTrustAndNothingElse(t *testing.T) {
 // that a hypervisor stopped: what is left is the token. One whose clock is fast gives its
 // lock up long before.
 func TestWrongClocks(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: lasting})
+	c := newCluster(t, locktest.Config{Options: lasting})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -304,8 +306,7 @@ func TestWrongClocks(t *testing.T) {
 
 // Each group has a leader of its own.
 func TestLeadersOfGroups(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+	c := newCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		lasting(o)
 		o.Groups, o.ElectionTimeout = 3, time.Second // no leader changes by itself
 	}})
@@ -324,15 +325,14 @@ func TestLeadersOfGroups(t *testing.T) {
 	leaders, err := c.Leaders(soon(t))
 	require.NoError(t, err)
 	require.NotContains(t, leaders, killed)
-	one, err := locktest.New(t, locktest.Config{Replicas: 1}).Leaders(soon(t))
+	one, err := newCluster(t, locktest.Config{Replicas: 1}).Leaders(soon(t))
 	require.NoError(t, err)
 	require.Equal(t, []uint64{1}, one)
 }
 
 // What a paused leader still had to say comes late, and does no harm.
 func TestPausedHolderLosesItsLock(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	c := newCluster(t, locktest.Config{Replicas: 3, Options: lasting})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -354,9 +354,8 @@ func TestPausedHolderLosesItsLock(t *testing.T) {
 //
 // etcd-io/etcd#12528, #15247
 func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
-	t.Parallel()
 	const ttl = 5 * time.Second // the whole machine may well stand still for one or two
-	c := locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = ttl }})
+	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = ttl }})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -388,8 +387,7 @@ func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
 
 // A test that fails amid a fault ends all the same.
 func TestCloseWithAStalledDisk(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
+	c := newCluster(t, locktest.Config{Replicas: 3})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	c.SlowDisk(leader, time.Hour)
@@ -401,8 +399,7 @@ func TestCloseWithAStalledDisk(t *testing.T) {
 }
 
 func TestFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
+	c := newCluster(t, locktest.Config{Replicas: 3})
 	others, err := c.Followers(soon(t))
 	require.NoError(t, err)
 	h, err := c.Node(others[0]).Acquire(soon(t), "x")
@@ -429,8 +426,7 @@ func TestFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
 }
 
 func TestCloseIsIdempotentAlsoAmidFaults(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
+	c := newCluster(t, locktest.Config{Replicas: 3})
 	c.Pause(1)
 	c.FailDisk(2)
 	c.SlowDisk(3, time.Hour)
@@ -443,8 +439,7 @@ func TestCloseIsIdempotentAlsoAmidFaults(t *testing.T) {
 
 // As the package's comment shows it, with a next holder whose session outlasts a busy machine.
 func TestPartitionLeavesOneHolder(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) {
+	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) {
 		if o.ReplicaID == 3 {
 			lasting(o)
 		}
@@ -465,8 +460,7 @@ func TestPartitionLeavesOneHolder(t *testing.T) {
 
 // A client's lock of the fast tier outlives every replica but the one that owns its slot, and is lost with that in time.
 func TestFastTier(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) {
+	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) {
 		lasting(o)
 		o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, which a busy machine is not to end
 	}})

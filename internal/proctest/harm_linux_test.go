@@ -38,7 +38,6 @@ func TestProcessesFsyncFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	t.Parallel()
 	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
 	leader := ps.leader()
 	token, waits := ps.holdFor(3*time.Second, leader, ps.other(leader), "job")
@@ -135,7 +134,6 @@ func TestProcessesOutOfDescriptors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	t.Parallel()
 	ps := newProcesses(t, time.Minute, 0) // another leader would have to be dialled
 	leader := ps.leader()
 	one, two := ps.other(leader), ps.other(leader, ps.other(leader))
@@ -178,7 +176,6 @@ func TestProcessesDirectoryRemoved(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	t.Parallel()
 	ps := newProcesses(t, time.Minute, 300*time.Millisecond, func(r *role) { r.Snapshots = 100 })
 	victim := ps.other(ps.leader())
 	r, p := ps.roles[victim], ps.running[victim]
@@ -228,7 +225,6 @@ func TestProcessesStrangersAtThePorts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts six processes")
 	}
-	t.Parallel()
 	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "job").Token
 	stranger := ps.roles[1]

@@ -20,7 +20,6 @@ import (
 // with a lock that changes hands all the time. The level rises when the last is new. One
 // that is started again as the old version stops with ErrFormat, and the others go on.
 func TestProcessesUpgrade(t *testing.T) {
-	t.Parallel()
 	ps := newProcesses(t, 10*time.Second, 300*time.Millisecond, func(r *role) { r.Level = 2 })
 	var last fencing.Token
 	changeHands := func() {

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
-
-	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // roleVar makes a run of the test binary one process of a test instead: see
@@ -19,7 +17,6 @@ func TestMain(m *testing.M) {
 	if role := os.Getenv(roleVar); role != "" {
 		os.Exit(playRole(role))
 	}
-	testenv.Overlap(3)
 	code := m.Run()
 	if code == 0 {
 		if err := goleak.Find(); err != nil {

@@ -75,7 +75,6 @@ func (ps *processes) undisturbed(before map[uint64]int, ids ...uint64) {
 // restarted has its locks again at once; nobody has to see to anything. Then one dies
 // for good and is replaced by a sixth; when it comes back it says that it was removed.
 func TestProcessesRollingRestart(t *testing.T) {
-	t.Parallel()
 	rounds := 3
 	if os.Getenv(testenv.LongVar) != "" {
 		rounds = 50

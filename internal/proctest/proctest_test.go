@@ -52,6 +52,7 @@ type processes struct {
 // left of them is killed after the test.
 func newProcesses(t *testing.T, ttl, election time.Duration, change ...func(r *role)) *processes {
 	t.Helper()
+	testenv.Exclusive(t)
 	ps := &processes{t: t, roles: make(map[uint64]role), running: make(map[uint64]*replicaProcess)}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, 5) {
@@ -319,7 +320,6 @@ func TestProcessesRestartedAndShutDown(t *testing.T) {
 // later on a slow machine), also when that process led. A holder that is stopped for longer
 // than its lease finds that out at its first look, and its write is refused.
 func TestProcessesHolderKilledOrStopped(t *testing.T) {
-	t.Parallel()
 	ttl := 5 * time.Second // the shortest at the default election timeout
 	if os.Getenv(testenv.LongVar) != "" {
 		ttl = quorumlock.DefaultSessionTTL
@@ -366,7 +366,6 @@ func (ps *processes) followed(who string, waits <-chan answer, killed, ttl time.
 //
 // openshift/origin#7845
 func TestProcessesBusyHolder(t *testing.T) {
-	t.Parallel()
 	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
 	leader := ps.leader()
 	token, waits := ps.holdFor(1500*time.Millisecond, leader, ps.other(leader), "busy")
@@ -380,7 +379,6 @@ func TestProcessesBusyHolder(t *testing.T) {
 // After all five were killed and started again, tokens go on growing, and what the
 // dead held is free at once.
 func TestProcessesAllRestarted(t *testing.T) {
-	t.Parallel()
 	const ttl, election = time.Minute, 300 * time.Millisecond // to start five takes a slow machine a while
 	ps := newProcesses(t, ttl, election)
 	token := ps.ask(1, "acquire", "kept").Token

@@ -29,7 +29,6 @@ func TestProcessesWallClockJumps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	t.Parallel()
 	const ttl, year = 5 * time.Second, 365 * 24 * time.Hour // a machine may well stand still for one or two
 	ps := newProcesses(t, ttl, 300*time.Millisecond)
 	waits := make(map[uint64]<-chan answer)

@@ -16,7 +16,6 @@ import (
 
 // A follower, which hears the leader alone, knows from it when the others were heard. What another one says does not count.
 func TestFollowersKnowWhomTheLeaderHears(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	c.propose(1, "begun")

@@ -112,7 +112,6 @@ func childFewToOpen(args []string) error {
 // With too few descriptors Open says so, whichever it is that it lacks, and leaves a
 // directory that can be opened when there are enough.
 func TestReplicaOpensWithFewDescriptors(t *testing.T) {
-	t.Parallel()
 	next, _ := childProcess(t, "few-to-open", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
 	var refused, opened int
 	for line := next(); line != "ended"; line = next() {
@@ -166,7 +165,6 @@ func childFewForSnapshot(args []string) error {
 // A snapshot that is due while there is no descriptor is written later. The engine alone
 // would stop the process.
 func TestReplicaSnapshotWaitsForADescriptor(t *testing.T) {
-	t.Parallel()
 	next, _ := childProcess(t, "few-for-snapshot", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
 	require.Equal(t, "waits, snapshots: 0", next())
 	require.Equal(t, "written", next())

@@ -96,7 +96,6 @@ func childRemoved(args []string) error {
 // next snapshot is due. OnFatal hears that it is gone, which the engine alone would have
 // told nobody.
 func TestReplicaDirectoryRemoved(t *testing.T) {
-	t.Parallel()
 	for part, gone := range map[string]string{"": engineName, engineName: engineName, engineName + "/*/*/snapshot-part-1": "snapshot-1-1"} {
 		dir := t.TempDir()
 		next, _ := childProcess(t, "removed", dir, testenv.FreeAddresses(t, 1)[0], filepath.Join(dir, part))

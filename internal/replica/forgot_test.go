@@ -16,7 +16,6 @@ import (
 // A directory that was put back to a state of the same start has all starts on its list. The
 // leader that it acknowledged more to tells it so, at each start, and nothing panics.
 func TestReplicaSetBackWithinAStart(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()

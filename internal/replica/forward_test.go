@@ -76,7 +76,6 @@ func TestReplicaFollowerForwards(t *testing.T) {
 // that it does not answer the dial, delays no proposal to the new one, and keeps nothing of
 // a caller that turns away from it.
 func TestReplicaForwardsPastFrozen(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.open(1, 2)
 	leader := c.leader()

@@ -112,7 +112,6 @@ var plausible = func() map[raftpb.MessageType]raftpb.Message {
 // TestReplicaForgedFrames: whoever knows the cluster's name and sends such messages is cut
 // off, told of in the log, and stops nobody.
 func TestReplicaForgedFrames(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	var log bytes.Buffer // read when replica 1 is closed
 	c.change(1, func(o *Config) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

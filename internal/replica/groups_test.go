@@ -28,7 +28,6 @@ func TestGroupsDamagedSnapshot(t *testing.T) {
 // The number of groups can neither be changed nor be another one than the others': a
 // replica is told, and the others are not disturbed.
 func TestGroupsDiffer(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Groups = 2 })

@@ -46,7 +46,6 @@ func (c *replicas) changeSoon(id uint64, next raft.Change, done func(raft.Member
 // restarts as any other, from entries and from snapshots, of before and after it had
 // the vote.
 func TestReplicaJoins(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3, snapshotEvery(50))
 	c.openAll()
 	leader := c.running[c.leader()]

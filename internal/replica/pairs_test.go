@@ -57,7 +57,6 @@ func (c *replicas) newcomer(addr string, without ...uint64) Config {
 // Once the log names storages, a new replica is sent nothing before it names the newcomer's:
 // what the leader notes of its progress, it keeps when the replica is given a vote.
 func TestReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
@@ -91,7 +90,6 @@ func TestReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
 // A replica whose id the log gives to another storage has no use, now and at every start, and
 // be it alone. A replica that was down learns the pair from the leader's snapshot.
 func TestReplicaPairedWithAnother(t *testing.T) {
-	t.Parallel()
 	for _, way := range []string{"entry", "snapshot"} {
 		t.Run(way, func(t *testing.T) {
 			c := newReplicas(t, 4, snapshotEvery(50))

@@ -224,6 +224,7 @@ type replicas struct {
 // the test all are closed.
 func newReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 	t.Helper()
+	testenv.Exclusive(t)
 	c := &replicas{t: t, options: make(map[uint64]Config), running: make(map[uint64]*testReplica), machine: newListMachine}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, n) {
@@ -363,7 +364,6 @@ func (c *replicas) converge(n int) []string {
 }
 
 func TestReplicaFive(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 5)
 	c.openAll()
 	c.leader()
@@ -536,7 +536,6 @@ func TestReplicaProposeRefuses(t *testing.T) {
 
 // Without a majority nothing is decided, and each call ends with its ctx.
 func TestReplicaMinority(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.faults(peer.NewFaults(1))
 	c.openAll()
@@ -623,7 +622,6 @@ func (c *replicas) refusedAtStart(id uint64) error {
 // A wiped directory under a used id is refused by each peer that lives when it
 // starts, and by those that come up later.
 func TestReplicaWiped(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	c.leader()
@@ -658,7 +656,6 @@ func TestReplicaWiped(t *testing.T) {
 }
 
 func TestReplicaInitialMembersDiffer(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.open(1, 2)
 	c.leader()
@@ -692,7 +689,6 @@ func (c *replicas) toldLater(why error) {
 
 // Replicas may move: to the engine they are known by their ids.
 func TestReplicaMoves(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	c.leader()
@@ -739,7 +735,6 @@ func TestReplicaIPv6(t *testing.T) {
 }
 
 func TestReplicaClusters(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 2)
 	c.change(2, func(o *Config) { o.Cluster = "another" })
 	c.open(1, 2)

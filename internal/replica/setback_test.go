@@ -23,7 +23,6 @@ func (c *replicas) refusedAsCopy(id uint64) {
 // after starts at which nobody could be reached too, whoever of the peers is there, and
 // after the peers were started again. The original comes back as if nothing had been.
 func TestReplicaSetBack(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	f := peer.NewFaults(1)
 	c.faults(f)
@@ -82,7 +81,6 @@ func TestReplicaSetBack(t *testing.T) {
 // A copy that is started beside the original, at another address, is refused, again and
 // again, and the original goes on with the connections that it has and with new ones.
 func TestReplicaCopiedWhileItRuns(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	c.leader()
@@ -121,7 +119,6 @@ func TestReplicaCopiedWhileItRuns(t *testing.T) {
 // the original answers, by the peers that follow with it and that have no connection with it
 // as by the leader, and nothing that the original acknowledged is lost.
 func TestReplicaCopiedWithinAStart(t *testing.T) {
-	t.Parallel()
 	c := newReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()

@@ -71,7 +71,6 @@ func childFullWhileRunning(args []string) error {
 
 // A disk that runs full under a replica stops it with the cause in OnFatal.
 func TestReplicaDiskRunsFull(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	next, _ := childProcessIn(t, ownMounts(), "full-while-running", dir, testenv.FreeAddresses(t, 1)[0])
 	line := next()
@@ -122,7 +121,6 @@ func childFullAtStart(args []string) error {
 // On a full disk Open says so, and once there is room again it succeeds: at the first
 // start as at a later one.
 func TestReplicaOpensOnAFullDisk(t *testing.T) {
-	t.Parallel()
 	next, _ := childProcessIn(t, ownMounts(), "full-at-start", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
 	line := next()
 	if strings.HasPrefix(line, "no disk") {

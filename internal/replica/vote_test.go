@@ -44,7 +44,6 @@ func welcomed(t *testing.T, others ...uint64) (*replicas, *peer.Faults) {
 // two copies of it, which no voter knows both, at most one can have that. Half of them do not
 // do, nor those who have no vote, nor itself, nor who welcomed it before.
 func TestReplicaVotesByMostVoters(t *testing.T) {
-	t.Parallel()
 	c, network := welcomed(t, 5, 6, 7)
 	leader := c.leader()
 	initialMembers := slices.DeleteFunc([]uint64{1, 2, 3, 4}, func(id uint64) bool { return id == leader })
@@ -76,7 +75,6 @@ func TestReplicaVotesByMostVoters(t *testing.T) {
 
 // A replica of which one voter knows a copy takes no vote, though all others welcome it.
 func TestReplicaCopiedTakesNoVote(t *testing.T) {
-	t.Parallel()
 	c, network := welcomed(t, 5)
 	c.close(5)
 	original, leader := c.options[5], c.leader()
