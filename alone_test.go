@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A replica that finds no majority says so by itself, with whom it cannot reach and what to
 // do; one that finds it in time, or when the others are there, says nothing of the kind.
 func TestReplicaWithoutOthersWarns(t *testing.T) {
-	t.Parallel()
+	testenv.Exclusive(t)
 	addrs := freeAddresses(t, 3)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2]}
 	logs := map[uint64]*lines{1: {}, 2: {}, 3: {}}
@@ -49,6 +51,7 @@ func TestReplicaWithoutOthersWarns(t *testing.T) {
 
 // Replicas that have met, and are too few to bootstrap, end when they are told to.
 func TestShutdownBeforeTheBootstrap(t *testing.T) {
+	testenv.Exclusive(t)
 	addrs := freeAddresses(t, 5)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2], 4: addrs[3], 5: addrs[4]}
 	var last *Node

@@ -26,6 +26,7 @@ const lostTTL = 5 * time.Second
 // backup.
 func anew(t *testing.T, backup []byte) *cluster {
 	t.Helper()
+	testenv.Exclusive(t)
 	c := &cluster{t: t, options: make(map[uint64]Options), nodes: make(map[uint64]*Node)}
 	members := make(map[uint64]string)
 	for i, addr := range freeAddresses(t, 5) {
@@ -62,7 +63,6 @@ func filesIn(t *testing.T, dir string) map[string]string {
 // cluster is bootstrapped from what one of the other two has, and what must not happen twice
 // does not.
 func TestWorstDay(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, snapshotEvery(150), func(o *Options) { o.Groups, o.SessionTTL = 2, lostTTL })
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()

@@ -188,7 +188,6 @@ func TestTokensOfAllClustersGrowWithTheClock(t *testing.T) {
 
 // The same on the real engine: all directories are lost, and the cluster is bootstrapped anew.
 func TestBootstrappedAnewWithEmptyDirectories(t *testing.T) {
-	t.Parallel()
 	var store fencing.MemGuard
 	var former fencing.Token
 	for range 2 {

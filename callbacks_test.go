@@ -102,10 +102,9 @@ func inTime(t *testing.T, what string, f func()) {
 // other calls do, and when the lock is lost its holder knows before another one has it. Each
 // of three replicas of seven has another such function.
 func TestBlockedCallbacks(t *testing.T) {
-	t.Parallel()
+	testenv.Exclusive(t)
 	for first := 0; first < len(callbacks); first += 3 {
 		t.Run(fmt.Sprint(first), func(t *testing.T) {
-			t.Parallel()
 			stuck := callbacks[first:min(first+3, len(callbacks))]
 			hooks := make([]*testenv.Hook, len(stuck))
 			var victims []uint64
@@ -177,9 +176,9 @@ func TestBlockedCallbacks(t *testing.T) {
 
 // A function of the program may call the node, and even close it.
 func TestCallbacksThatCallTheNode(t *testing.T) {
+	testenv.Exclusive(t)
 	for _, cb := range callbacks {
 		t.Run(cb.name, func(t *testing.T) {
-			t.Parallel()
 			h, isLost := testenv.NewHook(), cb.provoke == nil || cb.name == parentContext // the session is lost, which is told
 			c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
 				if !isLost {
@@ -230,6 +229,7 @@ func TestCallbacksThatCallTheNode(t *testing.T) {
 
 // Without a context or a function that is to be called, nothing is asked for.
 func TestNilArguments(t *testing.T) {
+	testenv.Exclusive(t)
 	c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
 	n := c.Node(1)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -74,6 +74,7 @@ func newCluster(t testing.TB, change ...func(*Options)) *cluster {
 
 func newClusterAt(t testing.TB, addrs []string, change ...func(*Options)) *cluster {
 	t.Helper()
+	testenv.Exclusive(t)
 	c := &cluster{
 		t: t, options: make(map[uint64]Options), nodes: make(map[uint64]*Node), faults: peer.NewFaults(1),
 	}

@@ -38,13 +38,14 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for leases to end")
 	}
+	testenv.Exclusive(t)
 	if os.Getenv("QUORUMLOCK_TEST_ALONE") == "" { // other tests open files too
-		t.Parallel()
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 		cmd.Env = append(os.Environ(), "QUORUMLOCK_TEST_ALONE=1")
 		out, err := cmd.CombinedOutput()
 		t.Logf("%s", out)
 		require.NoError(t, err)
+		require.Contains(t, string(out), "--- PASS: "+t.Name(), "the child process ran no test")
 		return
 	}
 	addrs := freeAddresses(t, 5) // each of which takes a descriptor until the test ends

@@ -10,7 +10,6 @@ import (
 // What a directory says of its replica is what the replica was, and looking changes
 // nothing. One that is in use, or is none, is refused.
 func TestInspectDirectory(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, snapshotEvery(20))
 	goesOn(t, c.nodes)
 	dir := c.options[2].Dir

@@ -47,7 +47,6 @@ func (c *cluster) takeAll(ctx context.Context, prefix string, names int) map[str
 // back, those who were down are brought up by a snapshot of each group, and after a
 // restart of all everything goes on, with tokens that grow.
 func TestGroupsReal(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, fourGroups, snapshotEvery(60))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

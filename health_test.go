@@ -45,7 +45,6 @@ func loud(logs map[uint64]*lines) func(*Options) {
 // Every replica says how far the cluster is from losing its majority, who is missing and why: in Status, in the log,
 // and in the errors of calls. Without a majority, what it knows can still be read.
 func TestHealth(t *testing.T) {
-	t.Parallel()
 	logs := make(map[uint64]*lines)
 	c := newCluster(t, brisk, loud(logs))
 	all := func(is HealthLevel, reachable, spare int) {
@@ -171,7 +170,6 @@ func TestHealth(t *testing.T) {
 
 // Replicas whose links with the leader work one way only are not well, and neither is the cluster.
 func TestHealthWithLinksThatWorkOneWay(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	var leader uint64
 	var others []uint64
@@ -243,7 +241,6 @@ func TestAssess(t *testing.T) {
 // A replica that is of another cluster, or was bootstrapped in another way, and one that nobody has added: both sides
 // say so, and the error that its program gets.
 func TestStrangersAreNamed(t *testing.T) {
-	t.Parallel()
 	for name, tt := range map[string]struct {
 		change      func(*Options)
 		here, there []string // in the logs of the stranger, and of a member
@@ -259,7 +256,6 @@ func TestStrangersAreNamed(t *testing.T) {
 			[]string{"waiting to be added: call AddReplica(ctx, 4"}, []string{"a replica waits to be added", "replica=4"}, "waiting to be added"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			logs := make(map[uint64]*lines)
 			c := newClusterAt(t, freeAddresses(t, 3), brisk, loud(logs))
 			c.closeNodes(3)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // onMachine runs f on a thread whose hostname is name, also for the engine.
@@ -43,7 +44,7 @@ func onMachine(t *testing.T, name string, f func()) {
 // Options.Host names it: with its log and the snapshots of all former hostnames. Without it the
 // hostname is pinned as ever.
 func TestHostInPlaceOfTheHostname(t *testing.T) {
-	t.Parallel()
+	testenv.Exclusive(t)
 	var last fencing.Token
 	o := Options{ReplicaID: 1, Address: freeAddresses(t, 1)[0], Dir: t.TempDir(), Logger: testLogger(t), snapshots: 40}
 	o.Members = map[uint64]string{1: o.Address}

@@ -12,7 +12,6 @@ import (
 // leader dies twice and the dead are opened again: each tick is won once, and those
 // that nobody won went down with a node that had asked for them.
 func TestTicksAcrossLeaderChangesAndRestarts(t *testing.T) {
-	t.Parallel()
 	const ticks = 180
 	c := newCluster(t, brisk)
 	var mu sync.Mutex

@@ -145,7 +145,6 @@ func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
 // it does not know. It stops as one that meets an entry does, its process lives, and as a
 // new version it goes on from there.
 func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, snapshotEvery(30))
 	eventually(t, "the level rises", func() bool { return slices.Equal(levelsInForce(c.nodes), []int{int(wire.Version)}) })
 	c.closeNodes(5)

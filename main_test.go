@@ -6,13 +6,10 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
-
-	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // TestMain fails the run if a test left a goroutine. None is ignored.
 func TestMain(m *testing.M) {
-	testenv.Overlap(6)
 	code := m.Run()
 	if code == 0 {
 		if err := goleak.Find(); err != nil {

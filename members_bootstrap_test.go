@@ -28,6 +28,7 @@ var rightList = []uint64{1, 2, 3, 4, 5}
 
 // foundWith prepares initial members, of whom some have other lists than the right one.
 func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
+	testenv.Exclusive(t)
 	f := &initialMembers{t: t, options: make(map[uint64]Options), nodes: make(map[uint64]*Node), refused: make(map[uint64]error)}
 	addrs := freeAddresses(t, 9)
 	for id := uint64(1); id <= 5; id++ {
@@ -112,7 +113,6 @@ func (f *initialMembers) bootstrapped(agree, others []uint64) {
 // Whoever of five initial members was given other Members, and in whatever order they are started,
 // those that agree and are a majority found the cluster.
 func TestInitialMembersDiffer(t *testing.T) {
-	t.Parallel()
 	more, less, another := []uint64{1, 2, 3, 4, 5, 6}, []uint64{1, 2, 3, 4}, []uint64{1, 2, 3, 4, 6}
 	for name, lists := range map[string]map[uint64][]uint64{
 		"one has one more":       {1: more},
@@ -127,7 +127,6 @@ func TestInitialMembersDiffer(t *testing.T) {
 			if testing.Short() && len(lists) < 2 {
 				t.Skip("two cases are enough")
 			}
-			t.Parallel()
 			f := bootstrapWith(t, lists)
 			f.open(anyOrder(t, 0)...)
 			var agree []uint64
@@ -151,7 +150,6 @@ func anyOrder(t *testing.T, stream uint64) (order []uint64) {
 // A lone initial member with other Members that is started first, and again, waits until it hears
 // that the others agree; and nobody waits for it.
 func TestInitialMemberThatDiffersIsFirst(t *testing.T) {
-	t.Parallel()
 	f := bootstrapWith(t, map[uint64][]uint64{1: {1, 2, 3, 4, 6}})
 	for range 2 {
 		f.open(1)
@@ -171,13 +169,11 @@ func TestInitialMemberThatDiffersIsFirst(t *testing.T) {
 // never do both, whatever the order; once those that had them wrong are begun anew with the
 // right ones, all of them are one cluster.
 func TestInitialMembersOfTwoMajorities(t *testing.T) {
-	t.Parallel()
 	for i, few := range [][]uint64{{1, 2, 3}, {1, 2, 3}, {1, 2, 6}, {1, 2, 6}} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			if testing.Short() && i%2 > 0 {
 				t.Skip("one order is enough")
 			}
-			t.Parallel()
 			f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few})
 			order := anyOrder(t, uint64(i))
 			f.open(order...)
@@ -212,7 +208,6 @@ func TestInitialMembersOfTwoMajorities(t *testing.T) {
 // Two that would be a majority of a list of their own come to a cluster that runs, which they
 // do not know of: they wait until it has found them, and do not found another one.
 func TestMajorityOfAnotherListComesLate(t *testing.T) {
-	t.Parallel()
 	few := []uint64{1, 2, 6}
 	f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few})
 	f.open(3, 4, 5)
@@ -226,7 +221,6 @@ func TestMajorityOfAnotherListComesLate(t *testing.T) {
 
 // A list of initial members that grew is not how replicas are added, and the error says how they are.
 func TestInitialMemberListThatGrew(t *testing.T) {
-	t.Parallel()
 	few := []uint64{1, 2, 3}
 	f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few, 3: few})
 	f.open(1, 2, 3)

@@ -93,7 +93,6 @@ func startError(ctx context.Context, o Options) error {
 // A sixth replica locks like any other without a vote, and takes the vote of one that
 // is removed. The removed one says so, whether it was up or down, and its id is used up.
 func TestMembersAddAndRemove(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -160,7 +159,6 @@ func TestMembersAddAndRemove(t *testing.T) {
 
 // A dead replica is replaced in one call, which says how far it is.
 func TestMembersReplace(t *testing.T) {
-	t.Parallel()
 	zones := map[uint64]string{1: "a", 2: "a", 3: "b", 4: "b", 5: "c"}
 	c := newCluster(t, brisk, func(o *Options) { o.Zone, o.Groups = zones[o.ReplicaID], 3 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -243,7 +241,6 @@ func TestMembersReplace(t *testing.T) {
 // that it is in, and is completed by the same call. So is that of one whose addition was
 // interrupted.
 func TestMembersInterrupted(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -282,7 +279,6 @@ func TestMembersInterrupted(t *testing.T) {
 // One by one all initial members are replaced while a lock is fought over; then those who came
 // later are all restarted, with nothing to know each other by but what they were told.
 func TestMembersAllReplaced(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -354,10 +350,8 @@ func TestMembersAllReplaced(t *testing.T) {
 // directories find a member of today at an initial member's address, and do not bootstrap the cluster a
 // second time. An initial member that is started again may have Join in place of Members.
 func TestMembersOutOfDate(t *testing.T) {
-	t.Parallel()
 	for name, named := range map[string]func(*Options){"plain": func(*Options) {}, "TLS": namedBy(t, newCA(t, "ca"))} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			testMembersOutOfDate(t, named)
 		})
 	}
@@ -424,7 +418,6 @@ func testMembersOutOfDate(t *testing.T, named func(*Options)) {
 // a member all the same, as those who know of that tell it. One that is told of nobody's
 // removal and finds two initial members in each other's place says so.
 func TestMembersLateInitialMember(t *testing.T) {
-	t.Parallel()
 	addrs := freeAddresses(t, 4)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2], 4: addrs[3]}
 	c := newClusterAt(t, addrs[:3], brisk, func(o *Options) { o.Members = members })

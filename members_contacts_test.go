@@ -56,10 +56,8 @@ func shuffled(t *testing.T, ids []uint64) (order []uint64) {
 // All addresses change at once, by the procedure in docs/OPERATIONS.md: initial members and one that
 // joined, in any order, one of them started a second time meanwhile.
 func TestAllAddressesChange(t *testing.T) {
-	t.Parallel()
 	for name, setting := range map[string]func(*Options){"plain": func(*Options) {}, "TLS": namedBy(t, newCA(t, "ca"))} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			testAllAddressesChange(t, setting)
 		})
 	}
@@ -112,7 +110,6 @@ func testAllAddressesChange(t *testing.T, named func(*Options)) {
 // Initial members that are given new Members come back; for one that joined, an address of one of
 // them is enough, or that a member is told where it is now.
 func TestJoinersAfterAllAddressesChanged(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -153,7 +150,6 @@ func TestJoinersAfterAllAddressesChanged(t *testing.T) {
 // A cluster whose initial members were all replaced is brought back where everything is somewhere
 // else: started one at a time, and each with the address of one other only.
 func TestAllAddressesChangeWithoutAnInitialMember(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

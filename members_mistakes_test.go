@@ -12,7 +12,6 @@ import (
 // Replicas that were added and then started in a wrong way refuse all others. However many
 // they are, those that work go on, initial members and those who joined.
 func TestMembersMistakenJoiners(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -44,7 +43,6 @@ func TestMembersMistakenJoiners(t *testing.T) {
 
 // A replica takes itself out of several groups, one after the other.
 func TestMembersRemovesItself(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) { o.Groups = 3 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

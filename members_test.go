@@ -48,7 +48,6 @@ func TestMembersBadCalls(t *testing.T) {
 // Leadership moves on the word of any replica, and takes no lock from anyone. A
 // replica that is down is not waited for: while it is, the leader takes no entries.
 func TestMembersAndTransfer(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -113,13 +113,11 @@ func (c *cluster) leadAll(ctx context.Context, to uint64) { c.lead(ctx, 3, to) }
 // counted by nobody: not by 1, who met it first, and learns what the log says only when it is
 // back, from entries or from a snapshot, and not after 1 was restarted.
 func TestTwoUnderOneID(t *testing.T) {
-	t.Parallel()
 	for _, test := range []struct {
 		groups   int
 		snapshot bool
 	}{{1, true}, {1, false}, {3, false}} {
 		t.Run(fmt.Sprintf("groups=%d snapshot=%t", test.groups, test.snapshot), func(t *testing.T) {
-			t.Parallel()
 			if testing.Short() && !test.snapshot {
 				t.Skip("one case is enough")
 			}
@@ -242,7 +240,6 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 
 // The leader decides whom it meets first: here it is the one that only the leader can reach.
 func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 4), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -285,7 +282,6 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 // While a member speaks no more than the former level, the log names nobody, and replicas
 // are given a vote as before.
 func TestNoPairsAtTheFormerLevel(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) {
 		if o.ReplicaID == 3 {
 			o.level = pairLevel - 1
@@ -314,7 +310,6 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 // While the log names nobody, two processes under one new id take no part, and a replacement
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 4), brisk, func(o *Options) { o.level = pairLevel - 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

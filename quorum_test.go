@@ -16,7 +16,6 @@ import (
 
 // With two of five replicas closed, the leader among them, locking goes on.
 func TestTwoOfFiveDown(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	leader, others := c.roles()
 	other := others[0]
@@ -39,7 +38,6 @@ func TestTwoOfFiveDown(t *testing.T) {
 // With three of five down, every kind of call fails by its deadline and says why,
 // and nothing is granted. With them back it goes on by itself.
 func TestThreeOfFiveDown(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	leader, others := c.roles()
 	down, up := []uint64{leader, others[0], others[1]}, others[2:]
@@ -123,7 +121,6 @@ func (c *cluster) failsInTime(name string, call func(ctx context.Context) error)
 // A holder that is cut off with a minority loses its hold by its own clock before
 // the majority grants it to the next.
 func TestMinorityHolderLosesFirst(t *testing.T) {
-	t.Parallel()
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads %v", leads), func(t *testing.T) {
 			c := newCluster(t, brisk)

@@ -27,7 +27,6 @@ func TestSetBackAtRandom(t *testing.T) {
 	if testing.Short() && os.Getenv(seedVar) == "" {
 		t.Skip("starts real replicas again and again")
 	}
-	t.Parallel()
 	first, limit := seeds(t, 1)[0], time.Duration(0) // one seed
 	soaks := os.Getenv("QUORUMLOCK_SOAK") != ""
 	if soaks {

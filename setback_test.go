@@ -34,7 +34,6 @@ func seenStart(t testing.TB, dir string, replica uint64) uint64 {
 // With the directory of one replica put back no lock is granted twice: the old copy would
 // be the majority without which another replica must not grant it.
 func TestSetBackGrantsNothingTwice(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) { o.SessionTTL = time.Hour }) // nobody renews it
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -75,7 +74,6 @@ func TestSetBackGrantsNothingTwice(t *testing.T) {
 
 // Whoever joined is refused as an initial member is, in all groups.
 func TestSetBackJoiner(t *testing.T) {
-	t.Parallel()
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -114,7 +112,6 @@ func TestSetBackJoiner(t *testing.T) {
 // of its starts, while a peer that was not put back can be reached, though the others that were
 // run as well. A majority that is left goes on, and a minority grants nothing.
 func TestSetBackSeveralAtOnce(t *testing.T) {
-	t.Parallel()
 	for _, copies := range [][]uint64{{4, 5}, {3, 4, 5}} {
 		t.Run(fmt.Sprint(copies), func(t *testing.T) {
 			c := newClusterAt(t, freeAddresses(t, 5), brisk)

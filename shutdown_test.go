@@ -19,13 +19,11 @@ import (
 // before, all end soon and without an error, though the last ones have no majority; once they
 // are started again, what they held is free.
 func TestShutdownOfAll(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct {
 		down     int
 		together bool
 	}{"together": {0, true}, "one after the other": {0, false}, "two are down": {2, true}, "two are down, one after the other": {2, false}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			// With a TTL of a minute no end of a lease explains that they end soon.
 			c, down, together := newCluster(t, brisk), c.down, c.together
 			for id, n := range c.nodes {
@@ -127,7 +125,6 @@ func TestShutdownHandsOverToWhoIsUpToDate(t *testing.T) {
 
 // The engine knows which followers are there, and which of them are behind.
 func TestSuccessors(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, brisk)
 	followers := c.followers()
 	behind, dead, well := followers[0], followers[1], followers[2]

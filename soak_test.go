@@ -575,7 +575,6 @@ func TestSimulation(t *testing.T) {
 		judge(t, s)
 		return
 	}
-	t.Parallel()
 	limit := 12 * time.Second
 	if testing.Short() {
 		limit = 3 * time.Second

@@ -109,7 +109,6 @@ func (r restoring) Restore(index uint64, in io.Reader, stop <-chan struct{}) err
 // Over TLS, five replicas elect, lock, lose their leader, and bring up one that
 // missed so much that it gets a snapshot.
 func TestTLSCluster(t *testing.T) {
-	t.Parallel()
 	c := newTLSCluster(t, newCA(t, "ca"), snapshotEvery(100))
 	goesOn(t, c.nodes)
 	behind := c.followers()[0]
@@ -149,7 +148,6 @@ func TestTLSCluster(t *testing.T) {
 // why, and the others go on. It is never taken for a wiped one: with the right
 // certificate it is back.
 func TestTLSKeepsOut(t *testing.T) {
-	t.Parallel()
 	ca, other := newCA(t, "ca"), newCA(t, "other ca")
 	logs := make(map[uint64]*lines)
 	c := newTLSCluster(t, ca, func(o *Options) {
@@ -201,7 +199,6 @@ func TestTLSKeepsOut(t *testing.T) {
 // A certificate of the right authority that is another replica's does not make its
 // owner another one, although that is not there.
 func TestTLSImpostor(t *testing.T) {
-	t.Parallel()
 	ca := newCA(t, "ca")
 	logs := make(map[uint64]*lines)
 	c := newTLSCluster(t, ca, func(o *Options) {
@@ -237,7 +234,6 @@ func TestTLSImpostor(t *testing.T) {
 // A replica that moves keeps the name that the others were told. That it said itself
 // where it is now makes nobody with a certificate for that place its like.
 func TestTLSMoved(t *testing.T) {
-	t.Parallel()
 	ca := newCA(t, "ca")
 	logs := make(map[uint64]*lines)
 	c := newTLSCluster(t, ca, func(o *Options) {
@@ -390,7 +386,6 @@ func namedBy(t testing.TB, ca *testca.Authority) func(*Options) {
 
 // Over TLS, replicas come and go if their certificates name them.
 func TestTLSMembers(t *testing.T) {
-	t.Parallel()
 	named := namedBy(t, newCA(t, "ca"))
 	c := newCluster(t, brisk, named)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
