@@ -162,7 +162,7 @@ func (e *InvalidError) Error() string {
 // Is makes errors.Is find ErrInvalid, and an *InvalidError about the same argument.
 func (e *InvalidError) Is(target error) bool {
 	other, ok := target.(*InvalidError)
-	return target == ErrInvalid || ok && other.What == e.What
+	return target == ErrInvalid || ok && other.What == e.What || e.matchesDeprecated(target)
 }
 
 // errNil is for an argument that must not be nil.

@@ -26,6 +26,11 @@ type Member struct {
 	Voting    bool   // it has a vote, and counts for a majority
 	NonVoting bool   // its Options.NonVoting: it is never given a vote
 	MaxLevel  int    // the highest feature level that it supported when this replica last met it; 0 if unknown: see Status.Level
+
+	// Deprecated: Use NonVoting. Only Node.Members sets it.
+	NoVote bool
+	// Deprecated: Use Status.Groups. Only Node.Members sets it.
+	Leader bool
 }
 
 // Members returns the replicas of the cluster in the order of their ids. It is

@@ -45,6 +45,15 @@ type Status struct {
 	// leader and its term.
 	Client bool
 	Link   uint64
+
+	// Deprecated: Use Groups[0].
+	Leader, Term, Applied uint64
+	// Deprecated: Use Voters.
+	Members map[uint64]string
+	// Deprecated: Use the sum of Locks in Groups.
+	Locks int
+	// Deprecated: Use the largest Token in Groups.
+	Token fencing.Token
 }
 
 // A GroupStatus is what a replica knows about one Raft group.
@@ -130,6 +139,7 @@ func (n *Node) Status() Status {
 	if n.up != nil {
 		s.Voters, s.Client, s.Link = nil, true, n.up.behind()
 	}
+	s.fillDeprecated()
 	s.Holds, s.Waits = n.inUse()
 	if n.fast != nil {
 		for slot := range n.fast.using {

@@ -133,6 +133,7 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 	for _, member := range members {
 		v.Members = append(v.Members, countMember(viewMember(s, member), live, clients))
 	}
+	fillDeprecated(&v, s)
 	p := clusterPage{Cluster: v, Locks: names, Done: doneTexts[q.Get("done")]}
 	for _, m := range v.Members {
 		p.Newest = max(p.Newest, m.MaxLevel)

@@ -223,6 +223,9 @@ var metrics = []metric{
 	counter("link_received_bytes_total", "Bytes that came over links.", func(r *reading) uint64 { return r.LinkReceived }),
 	counter("link_sent_bytes_total", "Bytes that were sent over links.", func(r *reading) uint64 { return r.LinkSent }),
 	gauge("hosted_sessions", "Sessions of processes in other languages that were opened through this replica.", func(r *reading) float64 { return float64(r.Hosted) }),
+
+	deprecatedClaims,
+	deprecatedMembers,
 }
 
 // A groupMetric is a gauge that each Raft group has of its own.

@@ -50,7 +50,7 @@ func (t *tool) backup() func(context.Context, []string) error {
 			return err
 		}
 		if t.json {
-			return t.encode(info)
+			return t.encode(backupJSON(info))
 		}
 		return t.contents(info)
 	}

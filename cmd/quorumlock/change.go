@@ -107,6 +107,7 @@ func (t *tool) members() func(context.Context, []string) error {
 func (t *tool) spareLiving(ctx context.Context, id string) error {
 	var c api.Cluster
 	err := firstError(t.pages.open(), func() error { return t.pages.get(ctx, "cluster.json", nil, &c) })
+	normalizeCluster(&c)
 	at := slices.IndexFunc(c.Members, func(m api.Member) bool {
 		return strconv.FormatUint(m.Replica, 10) == id && (m.Reachable != nil && *m.Reachable || len(m.Leads) > 0 || m.Sessions != nil && *m.Sessions > 0)
 	})
@@ -190,6 +191,7 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if err := t.pages.get(ctx, "cluster.json", nil, &c); err != nil {
 		return err
 	}
+	normalizeCluster(&c)
 	if t.json {
 		return t.encode(c.Members)
 	}

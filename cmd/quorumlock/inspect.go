@@ -24,7 +24,7 @@ func (t *tool) inspect() func(context.Context, []string) error {
 			return err
 		}
 		if t.json {
-			return t.encode(info)
+			return t.encode(directoryJSON(info))
 		}
 		return t.directory(info)
 	}
@@ -109,7 +109,7 @@ func (t *tool) restore() func(context.Context, []string) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		if t.json {
-			return t.encode(info)
+			return t.encode(backupJSON(info))
 		}
 		if err := t.contents(info); err != nil {
 			return err

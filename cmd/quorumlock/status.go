@@ -29,7 +29,9 @@ func (t *tool) status() func(context.Context, []string) error {
 				all[i] = seen{URL: u.Redacted(), Cluster: new(api.Cluster)}
 				if err := t.pages.read(ctx, u, "cluster.json", nil, all[i].Cluster); err != nil {
 					all[i].Cluster, all[i].Error = nil, err.Error()
+					return
 				}
+				normalizeCluster(all[i].Cluster)
 			})
 		}
 		asked.Wait()

@@ -32,6 +32,17 @@ type Cluster struct {
 	Clients   int       `json:"clients"`            // processes without a replica
 	Client    bool      `json:"client,omitempty"`   // this process is one: of the groups, it knows the leader and the term
 	Link      uint64    `json:"link,omitempty"`     // the replica through which this client locks
+
+	// Deprecated: Use Groups[0].Leader.
+	Leader uint64 `json:"leader"`
+	// Deprecated: Use Groups[0].Term.
+	Term uint64 `json:"term"`
+	// Deprecated: Use Groups[0].Applied.
+	Applied uint64 `json:"applied"`
+	// Deprecated: Use the sum of Locks in Groups.
+	Locks int `json:"locks"`
+	// Deprecated: Use the largest Token in Groups.
+	Token string `json:"token"`
 }
 
 // A Group is one Raft group, as one replica sees it.
@@ -72,6 +83,11 @@ type Member struct {
 	Holds       *int      `json:"holds,omitempty"`
 	Waits       *int      `json:"waits,omitempty"`
 	Clients     *int      `json:"clients,omitempty"` // that lock through it
+
+	// Deprecated: Use NonVoting.
+	NoVote bool `json:"noVote,omitempty"`
+	// Deprecated: Use Leads. It is true for the leader of group 0.
+	Leader bool `json:"leader"`
 }
 
 // Done is the answer to an action.

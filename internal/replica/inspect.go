@@ -21,6 +21,9 @@ type DirectoryInfo struct {
 	InitialMembers map[uint64]string `json:"initialMembers,omitempty"`
 	Peers          map[uint64]string `json:"peers,omitempty"` // who was heard, and where each said that it is dialled
 	Groups         []GroupInfo       `json:"groups,omitempty"`
+
+	// Deprecated: Use InitialMembers.
+	Founders map[uint64]string
 }
 
 // A GroupInfo says how far one Raft group goes in a directory.
@@ -47,7 +50,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	d, m := s.dir, s.dir.marker
 	info := DirectoryInfo{
 		Path: d.path, Cluster: m.Cluster, Replica: m.Replica, Hostname: m.Hostname, Epoch: m.Epoch, Joined: m.Joined,
-		InitialMembers: maps.Clone(m.InitialMembers),
+		InitialMembers: maps.Clone(m.InitialMembers), Founders: maps.Clone(m.InitialMembers),
 	}
 	book, err := peer.OpenBook(d.file(bookName))
 	if err == nil {

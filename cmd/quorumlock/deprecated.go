@@ -1,0 +1,82 @@
+package main
+
+//lint:file-ignore SA1019 this file translates between the deprecated fields and the current ones
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+)
+
+// normalizeCluster fills in what a dashboard of an earlier release leaves out of cluster.json.
+// Release a7f6501 has only the deprecated keys, and cee3eef only the current ones.
+func normalizeCluster(c *api.Cluster) {
+	if len(c.Groups) == 0 {
+		c.Groups = []api.Group{{
+			Leader: c.Leader, Term: c.Term, Applied: c.Applied, Locks: c.Locks, Token: c.Token,
+			Majority: c.Health == "ok" || c.Health == "starting",
+		}}
+	} else if c.Token == "" {
+		var largest uint64
+		for _, g := range c.Groups {
+			c.Locks += g.Locks
+			if token, err := strconv.ParseUint(g.Token, 10, 64); err == nil {
+				largest = max(largest, token)
+			}
+		}
+		first := c.Groups[0]
+		c.Leader, c.Term, c.Applied, c.Token = first.Leader, first.Term, first.Applied, strconv.FormatUint(largest, 10)
+	}
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Leader && len(m.Leads) == 0 {
+			m.Leads = []int{0}
+		}
+		m.NonVoting = m.NonVoting || m.NoVote
+		m.Leader, m.NoVote = slices.Contains(m.Leads, 0), m.NonVoting
+	}
+}
+
+// directoryJSON adds the UpperCamelCase keys that release a7f6501 printed. They come first, so
+// that a decoder that ignores case ends up with the current ones.
+func directoryJSON(info quorumlock.DirectoryInfo) any {
+	type group struct {
+		First, Last, Committed, Term, Vote, Snapshot uint64
+		SnapshotFile                                 string
+	}
+	var groups []group
+	for _, g := range info.Groups {
+		groups = append(groups, group{g.First, g.Last, g.Committed, g.Term, g.Vote, g.Snapshot, g.SnapshotFile})
+	}
+	return struct {
+		Path, Cluster, Hostname string
+		Replica, Epoch          uint64
+		Joined                  bool
+		Peers                   map[uint64]string
+		Groups                  []group
+		quorumlock.DirectoryInfo
+	}{info.Path, info.Cluster, info.Hostname, info.Replica, info.Epoch, info.Joined, info.Peers, groups, info}
+}
+
+// backupJSON is like directoryJSON, for a backup.
+func backupJSON(info quorumlock.BackupInfo) any {
+	type group struct {
+		Index, Term           uint64
+		Token                 string
+		Locks, Sessions, Jobs int
+	}
+	var groups []group
+	for _, g := range info.Groups {
+		groups = append(groups, group{g.Index, g.Term, g.Token.String(), g.Locks, g.Sessions, g.Jobs})
+	}
+	return struct {
+		Cluster, Sum string
+		At           time.Time
+		Level        int
+		Groups       []group
+		quorumlock.BackupInfo
+	}{info.Cluster, info.Sum, info.At, info.Level, groups, info}
+}

@@ -1,0 +1,17 @@
+package dashboard
+
+//lint:file-ignore SA1019 this file fills the deprecated fields
+
+import (
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+)
+
+// fillDeprecated sets the keys of cluster.json that clients of earlier releases read.
+func fillDeprecated(c *api.Cluster, s quorumlock.Status) {
+	c.Leader, c.Term, c.Applied, c.Locks, c.Token = s.Leader, s.Term, s.Applied, s.Locks, token(s.Token)
+	for i := range c.Members {
+		m := &c.Members[i]
+		m.Leader, m.NoVote = m.Replica == s.Leader, m.NonVoting
+	}
+}

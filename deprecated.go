@@ -1,0 +1,352 @@
+package quorumlock
+
+// This file keeps programs written for earlier releases working. Nothing else builds on it.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// Exclusive is the former name of ModeExclusive.
+//
+// Deprecated: Use [ModeExclusive].
+const Exclusive = ModeExclusive
+
+// Counted is the former name of ModeCounted.
+//
+// Deprecated: Use [ModeCounted].
+const Counted = ModeCounted
+
+// EventPicture is the former name of EventSnapshot.
+//
+// Deprecated: Use [EventSnapshot].
+const EventPicture = EventSnapshot
+
+// MaxWaiters is the former name of MaxQueue.
+//
+// Deprecated: Use [MaxQueue].
+func MaxWaiters(waiters int) AcquireOption { return MaxQueue(waiters) }
+
+// Share is the former name of Shared.
+//
+// Deprecated: Use [Shared].
+func Share() AcquireOption { return Shared() }
+
+// Remote is the former name of RemoteClient.
+//
+// Deprecated: Use [RemoteClient].
+func Remote() SessionOption { return RemoteClient() }
+
+// WithOwner is the former name of Owner.
+//
+// Deprecated: Use [Owner].
+func WithOwner(name string) SessionOption { return Owner(name) }
+
+// WithTTL is the former name of TTL.
+//
+// Deprecated: Use [TTL].
+func WithTTL(ttl time.Duration) SessionOption { return TTL(ttl) }
+
+var (
+	// ErrName matches the error for an invalid name or set of names.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrName = errors.New("quorumlock: bad name")
+	// ErrNameTwice matches the error for a set with a duplicate name.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrNameTwice = fmt.Errorf("%w: given twice", ErrName)
+	// ErrTooManyNames matches the error for more than MaxNames names.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrTooManyNames = fmt.Errorf("%w: too many names", ErrName)
+	// ErrDuration matches the error for an invalid MaxHold, MinHold or LockDelay.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrDuration = errors.New("quorumlock: bad duration")
+	// ErrReason matches the error for an invalid Audit.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrReason = errors.New("quorumlock: who wants it, and why?")
+	// ErrValue matches the error for an invalid Value.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrValue = errors.New("quorumlock: bad value")
+	// ErrNilContext matches the error for a nil context.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrNilContext = errors.New("quorumlock: nil context")
+	// ErrUpgrade is returned by Hold.Upgrade. It matches ErrMode.
+	//
+	// Deprecated: Release the hold, and acquire the lock exclusively.
+	ErrUpgrade = fmt.Errorf("%w: a shared hold cannot become exclusive, since two that try would wait for each other: "+
+		"release it and acquire", ErrMode)
+)
+
+// deprecatedSentinel returns the error that stood for this mistake before ErrInvalid, or nil.
+func (e *InvalidError) deprecatedSentinel() error {
+	switch e.What {
+	case "ctx":
+		return ErrNilContext
+	case "name":
+		return ErrName
+	case "names":
+		// Only Value tells these apart: another field would break unkeyed literals of InvalidError.
+		if strings.HasSuffix(e.Value, " twice") {
+			return ErrNameTwice
+		}
+		if count, err := strconv.Atoi(strings.TrimSuffix(e.Value, " names")); err == nil && count > MaxNames {
+			return ErrTooManyNames
+		}
+		return ErrName
+	case "MaxHold", "MinHold", "LockDelay":
+		return ErrDuration
+	case "Audit.By", "Audit.Reason":
+		return ErrReason
+	case "Value":
+		return ErrValue
+	}
+	return nil
+}
+
+// matchesDeprecated reports whether target is a deprecated sentinel for this mistake.
+func (e *InvalidError) matchesDeprecated(target error) bool {
+	return target != nil && errors.Is(e.deprecatedSentinel(), target)
+}
+
+// fillDeprecated derives the deprecated fields from Groups and Voters.
+func (s *Status) fillDeprecated() {
+	first := s.Groups[0]
+	s.Leader, s.Term, s.Applied, s.Members = first.Leader, first.Term, first.Applied, maps.Clone(s.Voters)
+	for _, g := range s.Groups {
+		s.Locks += g.Locks
+		s.Token = max(s.Token, g.Token)
+	}
+}
+
+// Backup calls Admin.Backup.
+//
+// Deprecated: Use [Admin.Backup].
+func (n *Node) Backup(ctx context.Context, w io.Writer) error {
+	return n.Admin().Backup(ctx, w)
+}
+
+// ForceClose calls Admin.ForceClose.
+//
+// Deprecated: Use [Admin.ForceClose].
+func (n *Node) ForceClose(ctx context.Context, id sessions.ID, by, reason string) error {
+	return n.Admin().ForceClose(ctx, id, Audit{By: by, Reason: reason})
+}
+
+// ForceRelease calls Admin.ForceRelease.
+//
+// Deprecated: Use [Admin.ForceRelease].
+func (n *Node) ForceRelease(ctx context.Context, name string, token fencing.Token, by, reason string) error {
+	return n.Admin().ForceRelease(ctx, name, token, Audit{By: by, Reason: reason})
+}
+
+// RequestYield calls Admin.RequestYield.
+//
+// Deprecated: Use [Admin.RequestYield].
+func (n *Node) RequestYield(ctx context.Context, name, by, reason string) error {
+	return n.Admin().RequestYield(ctx, name, Audit{By: by, Reason: reason})
+}
+
+// ForgetJob calls Admin.ForgetJob.
+//
+// Deprecated: Use [Admin.ForgetJob].
+func (n *Node) ForgetJob(ctx context.Context, job string) error {
+	return n.Admin().ForgetJob(ctx, job)
+}
+
+// Quorum calls Admin.CheckQuorum.
+//
+// Deprecated: Use [Admin.CheckQuorum].
+func (n *Node) Quorum(ctx context.Context) []error {
+	return n.Admin().CheckQuorum(ctx)
+}
+
+// TransferLeadership calls Admin.TransferLeadership.
+//
+// Deprecated: Use [Admin.TransferLeadership].
+func (n *Node) TransferLeadership(ctx context.Context, to uint64, groups ...int) error {
+	return n.Admin().TransferLeadership(ctx, to, groups...)
+}
+
+// Resize calls Admin.Resize. The error for an invalid limit also matches ErrPermits.
+//
+// Deprecated: Use [Admin.Resize].
+func (n *Node) Resize(ctx context.Context, name string, limit int) error {
+	err := n.Admin().Resize(ctx, name, limit)
+	if errors.Is(err, invalidLimit(limit)) {
+		return alsoErrPermits{err}
+	}
+	return err
+}
+
+// alsoErrPermits matches ErrPermits without adding its text, which is about something else today.
+type alsoErrPermits struct{ error }
+
+func (e alsoErrPermits) Unwrap() []error { return []error{e.error, ErrPermits} }
+
+// Members calls Admin.Members, and sets Member.Leader and Member.NoVote.
+//
+// Deprecated: Use [Admin.Members].
+func (n *Node) Members(ctx context.Context) ([]Member, error) {
+	// Admin.Members leaves both unset, so that its results stay equal across an election.
+	members, err := n.Admin().Members(ctx)
+	leader, _ := n.groups[0].engine.Leader()
+	for i := range members {
+		m := &members[i]
+		m.Leader, m.NoVote = m.ID == leader, m.NonVoting
+	}
+	return members, err
+}
+
+// A ChangeOption configures Node.AddReplica, Node.RemoveReplica or Node.ReplaceReplica.
+//
+// Deprecated: Use the methods of [Admin].
+type ChangeOption func(*changeOptions)
+
+type changeOptions struct {
+	progress func(replica uint64, step Step)
+}
+
+// OnProgress calls f at each step of a membership change, in the goroutine of the call.
+//
+// Deprecated: Use Replacement.OnStep.
+func OnProgress(f func(replica uint64, step Step)) ChangeOption {
+	return func(o *changeOptions) { o.progress = f }
+}
+
+func reportProgress(opts []ChangeOption, replica uint64, step Step) {
+	var o changeOptions
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	if o.progress != nil {
+		o.progress(replica, step)
+	}
+}
+
+// AddReplica calls Admin.AddReplica.
+//
+// Deprecated: Use [Admin.AddReplica].
+func (n *Node) AddReplica(ctx context.Context, id uint64, address string, opts ...ChangeOption) error {
+	if err := n.Admin().AddReplica(ctx, id, address); err != nil {
+		return err
+	}
+	reportProgress(opts, id, StepAdded)
+	return nil
+}
+
+// RemoveReplica calls Admin.RemoveReplica.
+//
+// Deprecated: Use [Admin.RemoveReplica].
+func (n *Node) RemoveReplica(ctx context.Context, id uint64, opts ...ChangeOption) error {
+	if err := n.Admin().RemoveReplica(ctx, id); err != nil {
+		return err
+	}
+	reportProgress(opts, id, StepRemoved)
+	return nil
+}
+
+// ReplaceReplica calls Admin.ReplaceReplica.
+//
+// Deprecated: Use [Admin.ReplaceReplica].
+func (n *Node) ReplaceReplica(ctx context.Context, dead, id uint64, address string, opts ...ChangeOption) error {
+	return n.Admin().ReplaceReplica(ctx, Replacement{Dead: dead, ID: id, Address: address, OnStep: func(step Step) {
+		if step == StepRemoved {
+			reportProgress(opts, dead, step)
+		} else {
+			reportProgress(opts, id, step)
+		}
+	}})
+}
+
+// Upgrade always fails: with Err if the hold is over, and otherwise with ErrUpgrade, since two
+// readers that both wait to write would deadlock.
+//
+// Deprecated: Release the hold, and acquire the lock exclusively.
+func (h *Hold) Upgrade(ctx context.Context) error {
+	if err := checkCtx(ctx); err != nil {
+		return err
+	}
+	if err := h.Err(); err != nil {
+		return err
+	}
+	return ErrUpgrade
+}
+
+// Locker returns the lock of a name as a sync.Locker, which goroutines may share.
+//
+// Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
+// can never be granted, as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the
+// cluster. If the lock was lost, Unlock calls lost with the *LostError, or panics with it if
+// lost is nil. Unlock of an unlocked Locker panics.
+//
+// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
+// keeps running after the lock is lost.
+func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
+	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
+}
+
+type syncLocker struct {
+	n    *Node
+	name string
+	lost func(error)
+	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
+	hold atomic.Pointer[Hold]
+}
+
+// Lock implements sync.Locker.
+func (l *syncLocker) Lock() {
+	l.turn <- struct{}{}
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		hold, err := l.n.Acquire(context.Background(), l.name)
+		if err == nil {
+			l.hold.Store(hold)
+			return
+		}
+		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
+		upgrading := errors.Is(err, ErrFormat) && l.n.err() == nil
+		if !Retryable(err) && !upgrading {
+			<-l.turn
+			panic(err)
+		}
+		l.n.later(backoff)
+	}
+}
+
+// Unlock implements sync.Locker.
+func (l *syncLocker) Unlock() {
+	hold := l.hold.Swap(nil)
+	if hold == nil {
+		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
+	}
+	defer func() { <-l.turn }()
+	n := hold.session.n // not l.n for a fast name
+	n.mu.Lock()
+	err := hold.releaseLocked()
+	n.mu.Unlock()
+	if err == nil {
+		return
+	}
+	if l.lost == nil {
+		panic(err)
+	}
+	l.lost(err)
+}
