@@ -186,6 +186,9 @@ func (g *group) findOverdue() (due overdue, next time.Duration) {
 		due.times = g.timers.due(now, maxBatchCommands)
 		next = checkEvery(g.n.opts.ElectionTimeout, state.Registry().ShortestTTL())
 	})
+	if slot := g.n.opts.slot; slot != nil {
+		due.times = slot.legacy.extendDelays(g, due.times)
+	}
 	return due, next
 }
 
@@ -232,6 +235,14 @@ func (a *timers) begin(id lockfsm.TimeID, at time.Time) {
 		x := &timer{id: id, at: at}
 		a.at[id] = x
 		heap.Push(&a.next, x)
+	}
+}
+
+// postpone moves the end of a time that still runs.
+func (a *timers) postpone(id lockfsm.TimeID, at time.Time) {
+	if x := a.at[id]; x != nil {
+		x.at = at
+		heap.Fix(&a.next, x.place)
 	}
 }
 

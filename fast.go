@@ -30,6 +30,7 @@ type fastTier struct {
 	moving atomic.Bool                     // one of them is handed to a replica that has returned
 
 	counts fastCount
+	legacy legacyLocks
 
 	mu      sync.Mutex // taken before Node.mu
 	opening [fastSlots]*opening

@@ -156,7 +156,7 @@ func openNode(opts Options, start opener) (*Node, error) {
 		n.up.n = n
 	}
 	if !opts.chained && opts.slot == nil {
-		n.fast = &fastTier{n: n}
+		n.fast = &fastTier{n: n, legacy: legacyLocks{n: n}}
 	}
 	n.quotas = cmp.Or(opts.quotas, newQuotas(n, opts.Quotas))
 	n.ctx, n.stop = context.WithCancel(context.Background())

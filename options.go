@@ -460,6 +460,7 @@ type slotTerm struct {
 	slot   int
 	left   func() time.Duration // for how long it certainly owns the slot
 	tokens fencing.Token        // the last one that it reserved; guarded by the state machine's lock
+	legacy *legacyLocks
 }
 
 func isFast(name string) bool { return strings.HasPrefix(name, FastPrefix) }

@@ -237,13 +237,17 @@ func (o *ownedSlot) enter(ctx context.Context) (r request, err error) {
 	return request{name: slotName(o.slot), options: optionsOf([]AcquireOption{LockDelay(o.delay)})}, err
 }
 
-// take becomes the owner, with an empty table.
+// take becomes the owner, with a table in which nothing is held.
 func (o *ownedSlot) take() (err error) {
 	if o.t.ownerOf(o.slot) != 0 {
 		return errNotOwner
 	}
 	ctx, cancel := o.t.n.clk.WithTimeout(o.t.n.ctx, 2*ttlElections*o.t.n.opts.ElectionTimeout)
 	defer cancel()
+	table, err := o.t.legacy.firstTable(ctx, o.slot)
+	if err != nil {
+		return err
+	}
 	r, err := o.enter(ctx)
 	if err != nil {
 		return err
@@ -255,7 +259,7 @@ func (o *ownedSlot) take() (err error) {
 	if err != nil {
 		return err
 	}
-	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.n.opts.Cluster, r.name, o.hold.Token()), nil)
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.n.opts.Cluster, r.name, o.hold.Token()), table)
 }
 
 // open opens the node of the slot, with the table of the former owner or with an empty one.
@@ -265,7 +269,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	if err != nil {
 		return err
 	}
-	o.term.slot, o.term.left = o.slot, o.hold.Remaining
+	o.term.slot, o.term.left, o.term.legacy = o.slot, o.hold.Remaining, &o.t.legacy
 	level := n.groupOf(o.hold.name).level()
 	opts := Options{ReplicaID: n.opts.ReplicaID, Cluster: cluster, Groups: 1, Owner: n.opts.Owner, SessionTTL: n.opts.SessionTTL,
 		ElectionTimeout: n.opts.ElectionTimeout, Logger: n.log.With("slot", o.slot), clock: n.opts.clock, trust: n.opts.trust, level: level, slot: &o.term}
@@ -296,6 +300,9 @@ func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 	ctx, cancel := n.clk.WithTimeout(n.ctx, ttlElections*n.opts.ElectionTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
+	if err := o.t.legacy.prepareHandOver(ctx, o.slot); err != nil {
+		return err
+	}
 	o.delay = delay
 	r, err := o.enter(ctx)
 	if err != nil {

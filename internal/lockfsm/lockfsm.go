@@ -237,6 +237,9 @@ func (f *FSM) command(id sessions.ID, at int64, c *wire.Command) {
 	case wire.Reserve:
 		f.token += fencing.Token(min(c.More.Of, wire.MaxReserve))
 		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: uint64(f.token)})
+	case wire.Advance:
+		f.token = max(f.token, c.More.Token)
+		f.answer(id, c, 0)
 	case wire.OpenHosted:
 		f.answer(id, c, f.openHosted(at, c))
 	case wire.OnBehalf:

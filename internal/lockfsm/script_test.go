@@ -295,6 +295,8 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		m.Tick = tick
 	case "reserve":
 		c.Op, m.Of = wire.Reserve, s.number(w[1])
+	case "advance":
+		c.Op, m.Token = wire.Advance, fencing.Token(s.number(w[1]))
 	case "forget":
 		c.Op, c.Name = wire.Forget, w[1]
 	case "restore":

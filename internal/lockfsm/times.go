@@ -103,6 +103,16 @@ func (f *FSM) delay(c *queue.Claim) {
 	}
 }
 
+// DelayedSnapshot returns the snapshot of a state that has nothing but a lock delay of d on each name.
+func DelayedSnapshot(names []string, d time.Duration) []byte {
+	f := New(wire.BaseVersion)
+	for _, name := range names {
+		f.restoreDelay(wire.NamedDelay{Name: name, For: d})
+		f.forgetEffects()
+	}
+	return f.View().Bytes()
+}
+
 // due acts on the end of a time, if it still runs.
 func (f *FSM) due(id TimeID, at int64) {
 	t, ok := f.times[id]

@@ -95,6 +95,14 @@ func (v View) Times() map[TimeID]time.Duration {
 	return times
 }
 
+// DelayedName returns the name on which a lock delay runs, or "" if id is not a running lock delay.
+func (v View) DelayedName(id TimeID) string {
+	if l := v.f.times[id].line; l != nil {
+		return l.Name
+	}
+	return ""
+}
+
 // Captures returns how many captures of the state have not ended.
 func (v View) Captures() int { return len(v.f.table.captures) }
 

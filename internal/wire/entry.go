@@ -57,7 +57,10 @@ const (
 	Resume  Op = 28 // begins another incarnation of a client, which keeps its sessions
 	Reserve Op = 29 // takes a block of tokens out of the counter, for locks that are not in the log
 
-	lastOp = Reserve
+	// Since version 9.
+	Advance Op = 30 // raises the token counter to at least a value
+
+	lastOp = Advance
 )
 
 // since is the version that brought an operation.
@@ -77,8 +80,10 @@ func (op Op) since() byte {
 		return 6
 	case op <= OnBehalf:
 		return 7
+	case op <= Reserve:
+		return 8
 	}
-	return 8
+	return 9
 }
 
 // String returns the operation's name in lower case.
@@ -88,7 +93,7 @@ func (op Op) String() string {
 		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", Ask: "ask", Due: "due",
 		Publish: "publish", HandOver: "hand over", Claim: "claim", Forget: "forget", Restore: "restore", Pair: "pair",
 		Linger: "linger", Settle: "settle", Enrol: "enrol", Renew: "renew",
-		OpenHosted: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve"}
+		OpenHosted: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -138,7 +143,7 @@ type More struct {
 	Delay    uint64        // Take: milliseconds
 	Value    string        // Take, Publish
 	Call     uint64        // of what is answered: number of the call in the process
-	Token    fencing.Token // Revoke, Settle: of the hold
+	Token    fencing.Token // Revoke, Settle: of the hold; Advance: the lower bound of the counter
 	Who      sessions.ID   // Evict, OnBehalf: the session; Due: of the hold; HandOver: who is to have it
 	Tick     int64         // Claim
 	What     uint8         // Due: which time; OnBehalf: which operation
@@ -164,7 +169,7 @@ func arity(op Op) int {
 		return 4
 	case Expire:
 		return 5
-	case Forget, Reserve:
+	case Forget, Reserve, Advance:
 		return 3
 	case Start, Resize, Claim, Pair, Renew, Resume:
 		return 4

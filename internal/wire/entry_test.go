@@ -134,10 +134,16 @@ func entryV8() *Entry {
 			{Op: Reserve, More: &More{Of: 65_001, Call: 72}}}}
 }
 
+// entryV9 is an entry with each operation of version 9 in it.
+func entryV9() *Entry {
+	return &Entry{Replica: 11, Epoch: 70_008, Renewal: 138, Batch: 5_000_000_006, At: 1_767_225_600_131,
+		Commands: []Command{{Op: Advance, More: &More{Token: 1_767_225_600_131_001, Call: 73}}}}
+}
+
 func aStorage() [16]byte { return [16]byte{0x81, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16} }
 
 func entries() []*Entry {
-	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8()}
+	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8(), entryV9()}
 }
 
 func decoded(t testing.TB, b []byte) *Entry {
@@ -175,7 +181,7 @@ func fromHex(t testing.TB, name string) []byte {
 }
 
 func TestEntryGolden(t *testing.T) {
-	require.Equal(t, 8, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 9, Version, "keep the golden files of old versions, and add one")
 	for i, e := range entries() {
 		b := golden(t, fmt.Sprintf("entry.v%d.hex", i+1), AppendEntry(nil, e))
 		require.EqualValues(t, i+1, b[0])
@@ -267,6 +273,7 @@ var fieldsOf = map[Op]string{
 	OpenHosted: "Replica Storage TTL Owner Call",
 	OnBehalf:   "Who Call What Name Hold Mode Wait Limit Permits Of Delay Value",
 	Reserve:    "Of Call",
+	Advance:    "Token Call",
 }
 
 // A command with every field filled comes back with those that its operation has,
@@ -746,6 +753,8 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	who := func() sessions.ID { return sessions.ID{Replica: number(), Epoch: number(), Seq: number()} }
 	because := func() { m.Call, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
 	switch c.Op {
+	case Advance:
+		m.Token, m.Call = fencing.Token(number()), number()
 	case Reserve:
 		m.Of, m.Call = number(), number()
 	case Settle:

@@ -82,6 +82,9 @@ func (w writer) more(c *Command) {
 		w.hold(c)
 		w.uint(uint64(m.Token))
 		w.bool(m.Idle)
+	case Advance:
+		w.uint(uint64(m.Token))
+		w.uint(m.Call)
 	case Reserve:
 		w.uint(m.Of)
 		w.uint(m.Call)
@@ -177,6 +180,8 @@ func (r *reader) more(c *Command) {
 	case Settle:
 		r.hold(c)
 		m.Token, m.Idle = fencing.Token(r.uint()), r.bool()
+	case Advance:
+		m.Token, m.Call = fencing.Token(r.uint()), r.uint()
 	case Reserve:
 		m.Of, m.Call = r.uint(), r.uint()
 	}

@@ -270,7 +270,7 @@ func tellClaim(b *strings.Builder, how string, l *queue.Queue, c *queue.Claim) {
 }
 
 func TestSnapshotGolden(t *testing.T) {
-	require.Equal(t, 8, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 9, Version, "keep the golden files of old versions, and add one")
 	for level := byte(2); level <= Version; level++ {
 		h, lines := aState()
 		if h.Level = level; level >= 3 {

@@ -1,0 +1,122 @@
+package quorumlock
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"slices"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// advanceLevel is the lowest feature level that knows wire.Advance.
+const advanceLevel = 9
+
+// legacyLocks carries over what the strict tier has of names under FastPrefix, which were ordinary names before
+// fastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
+type legacyLocks struct {
+	n       *Node
+	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
+	drained atomic.Bool // and none of them is left
+}
+
+// seal applies an entry of fastLevel in every group. An older replica halts there, so it sees no later grant.
+func (l *legacyLocks) seal(ctx context.Context) error {
+	if l.sealed.Load() {
+		return nil
+	}
+	err := atOnce(l.n.groups, func(g *group) error {
+		_, err := g.exchange(ctx, FastPrefix, wire.Command{Op: wire.Reserve, More: &wire.More{}})
+		return err
+	})
+	if err == nil {
+		l.sealed.Store(true)
+	}
+	return err
+}
+
+// firstTable returns the table with which a slot begins if it inherits none: a lock delay on each of its names that the
+// strict tier still has, or nil. Tokens that the slot reserves afterwards are above those of every group.
+func (l *legacyLocks) firstTable(ctx context.Context, slot int) (io.Reader, error) {
+	if err := l.seal(ctx); err != nil {
+		return nil, err
+	}
+	names, err := l.names(ctx, slot)
+	if err != nil {
+		return nil, err
+	}
+	if len(names) == 0 {
+		return nil, l.advanceTokens(ctx, slot, 0)
+	}
+	l.n.log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
+	// A lingering hold uses tokens that the counter does not show yet, and each delay takes a number.
+	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.Block+len(names))); err != nil {
+		return nil, err
+	}
+	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.n.opts.ElectionTimeout)), nil
+}
+
+// prepareHandOver is firstTable for a slot that inherits its table, and the lock delays with it.
+func (l *legacyLocks) prepareHandOver(ctx context.Context, slot int) error {
+	if err := l.seal(ctx); err != nil {
+		return err
+	}
+	return l.advanceTokens(ctx, slot, 0)
+}
+
+// names returns the names of a slot that are in use in the strict tier.
+func (l *legacyLocks) names(ctx context.Context, slot int) ([]string, error) {
+	if l.drained.Load() { // the scan reads the name of every strict lock
+		return nil, nil
+	}
+	names, err := l.n.names(ctx, FastPrefix)
+	if err == nil && len(names) == 0 {
+		l.drained.Store(true)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return slotOf(name) != slot }), err
+}
+
+// advanceTokens raises the counter from which a slot reserves to margin above the counter of every group.
+func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
+	if l.n.groups[0].level() < advanceLevel { // a member would halt at the entry
+		return nil
+	}
+	var floor, current fencing.Token
+	own := l.n.groupOf(slotName(slot))
+	for _, g := range l.n.groups {
+		g.fsm.view(func(state lockfsm.View) {
+			floor = max(floor, state.Token()+margin)
+			if g == own {
+				current = state.Token()
+			}
+		})
+	}
+	if current >= floor {
+		return nil
+	}
+	return own.call(ctx, slotName(slot), wire.Command{Op: wire.Advance, More: &wire.More{Token: floor}})
+}
+
+// inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.
+func (l *legacyLocks) inUse(name string) (used bool) {
+	l.n.groupOf(name).fsm.view(func(state lockfsm.View) { used = state.Queue(name) != nil })
+	return used
+}
+
+// extendDelays postpones the lock delays of a slot on names that the strict tier still has, and returns the rest of due.
+func (l *legacyLocks) extendDelays(slot *group, due []lockfsm.TimeID) []lockfsm.TimeID {
+	return slices.DeleteFunc(due, func(id lockfsm.TimeID) bool {
+		var name string
+		slot.fsm.view(func(state lockfsm.View) { name = state.DelayedName(id) })
+		if name == "" || !l.inUse(name) {
+			return false
+		}
+		slot.n.mu.Lock()
+		defer slot.n.mu.Unlock()
+		slot.timers.postpone(id, slot.n.clk.Now().Add(slot.n.opts.ElectionTimeout))
+		return true
+	})
+}
