@@ -34,6 +34,7 @@ var mayImport = map[string][]string{
 	"internal/proctest":            {},                                                                    // tests only
 	"internal/ports":               {},                                                                    // for tests and examples only
 	"internal/testenv":             {"internal/raft", "internal/ports"},                                   // for tests only
+	"internal/testcluster":         {".", "locktest", "internal/testenv"},                                 // for tests only
 	"internal/peer":                {},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
@@ -367,7 +368,7 @@ func noSleep(f *file) (wrong []string) {
 const historyJudge = "examples/torture"
 
 // forTests are packages that only tests import.
-var forTests = []string{"locktest", "internal/redistest", "internal/testenv", "internal/simlog", "internal/simtest", "internal/lockfsm/lockfsmtest"}
+var forTests = []string{"locktest", "internal/testcluster", "internal/redistest", "internal/testenv", "internal/simlog", "internal/simtest", "internal/lockfsm/lockfsmtest"}
 
 // noTestLibraries: what only tests need must not reach the binaries of users.
 func noTestLibraries(f *file) (wrong []string) {
