@@ -19,13 +19,16 @@ import (
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-const patience = 30 * time.Second
+const patience = testenv.Patience
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func open(t *testing.T, opts quorumlock.Options) *quorumlock.Node {
+	opts.SessionTTL = testcluster.SessionTTL
 	n, err := quorumlock.Open(opts)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = n.Close() })
@@ -34,6 +37,7 @@ func open(t *testing.T, opts quorumlock.Options) *quorumlock.Node {
 
 // All processes have the same variables but for the address, which says who each is.
 func TestFromEnv(t *testing.T) {
+	testenv.Exclusive(t)
 	members := map[uint64]string{1: "app-1:7000", 2: "app-2:7000", 3: "app-3:7000"}
 	with := func(changes map[string]string) (quorumlock.Options, error) {
 		env := map[string]string{
@@ -84,6 +88,7 @@ func TestFromEnv(t *testing.T) {
 
 // A request that is under way when the program is told to end finishes under its lock. A job ends at once, the node last.
 func TestServeEndsInOrder(t *testing.T) {
+	testenv.Exclusive(t)
 	addresses, release, err := ports.Claim("127.0.0.1", 1)
 	require.NoError(t, err)
 	defer release()
@@ -111,7 +116,7 @@ func TestServeEndsInOrder(t *testing.T) {
 	answered := make(chan int, 1)
 	go func() {
 		defer http.DefaultClient.CloseIdleConnections()
-		for {
+		for ; ; testenv.Breathe() { // until the server listens
 			r, err := http.Get("http://" + addresses[0] + "/pay")
 			if err == nil {
 				_ = r.Body.Close()
@@ -141,6 +146,7 @@ func TestServeEndsInOrder(t *testing.T) {
 
 // What fails ends the rest, and is what Serve returns.
 func TestServeReturnsWhatFailed(t *testing.T) {
+	testenv.Exclusive(t)
 	until := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	failed := errors.New("failed")
 	err := app.Serve(t.Context(), open(t, quorumlock.Dev()), nil, until, func(context.Context) error { return failed })
@@ -155,6 +161,7 @@ func TestServeReturnsWhatFailed(t *testing.T) {
 
 // A replica without a server stays in its cluster when its jobs are done.
 func TestServeLastsUntilTheEnd(t *testing.T) {
+	testenv.Exclusive(t)
 	node := open(t, quorumlock.Dev())
 	require.NoError(t, node.Ready(t.Context()))
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -164,6 +171,7 @@ func TestServeLastsUntilTheEnd(t *testing.T) {
 }
 
 func TestProbes(t *testing.T) {
+	testenv.Exclusive(t)
 	ask := func(h http.Handler) (int, string) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))

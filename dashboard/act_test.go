@@ -14,12 +14,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 const (
@@ -184,20 +184,18 @@ func TestForcedByForm(t *testing.T) {
 
 // Leadership is handed to who was chosen, and the page says so.
 func TestTransferByForm(t *testing.T) {
-	server := httptest.NewServer(New(nodes[1], Options{Authorize: allowAll}))
-	defer server.Close()
-	browser, read := visitor(t)
-	var page string
-	var choices [][]string
-	testenv.Eventually(t, "all can be chosen but who leads", func() bool { // nobody may at the moment
-		page = read(browser.Get(server.URL + "/cluster"))
-		choices = regexp.MustCompile(`<option value="(\d)">`).FindAllStringSubmatch(page, -1)
-		return len(choices) == 2
-	})
-	target, token := formOf(t, page, "transfer")
-	testenv.Eventually(t, "the chosen replica leads, and the page says so", func() bool { // a loaded one may decline, or lose the lead at once
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 1)
+		server := serveInMemory(t, New(all[1], Options{Authorize: allowAll}))
+		browser, read := visitor(t)
+		browser.Transport = server.Client().Transport
+		page := read(browser.Get(server.URL + "/cluster"))
+		choices := regexp.MustCompile(`<option value="(\d)">`).FindAllStringSubmatch(page, -1)
+		require.Len(t, choices, 2, "all but the leader")
+		target, token := formOf(t, page, "transfer")
 		after := read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "replica": {choices[0][1]}, "by": {"ann"}, "reason": {"maintenance"}}))
-		return strings.Contains(after, "The chosen replica leads") && choices[0][1] == strconv.FormatUint(nodes[1].Status().Groups[0].Leader, 10)
+		require.Contains(t, after, "The chosen replica leads")
+		require.Equal(t, choices[0][1], strconv.FormatUint(all[1].Status().Groups[0].Leader, 10))
 	})
 }
 

@@ -12,12 +12,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -193,7 +195,9 @@ func TestPagingShowsEachLockOnce(t *testing.T) {
 	require.Contains(t, get(h, "/locks?prefix=paging/&limit=5").Body.String(), `after=paging%2F04`)
 	none := decoded[api.Locks](t, get(h, "/locks.json?prefix=nothing-like-it"))
 	require.Empty(t, none.Locks)
-	require.Equal(t, nodes[1].Status().Groups[0].Locks, none.InUse)
+	testenv.Eventually(t, "all locks in use are counted", func() bool { // those of earlier tests may still be ending
+		return decoded[api.Locks](t, get(h, "/locks.json?prefix=nothing-like-it")).InUse == nodes[1].Status().Groups[0].Locks
+	})
 }
 
 func TestSessionsArePagedAndFound(t *testing.T) {
@@ -343,21 +347,16 @@ func TestMountedUnderAPrefix(t *testing.T) {
 
 // A member that cannot be reached is shown with the reason.
 func TestUnreachableMember(t *testing.T) {
-	t.Parallel()
 	all, err := open(t.TempDir(), 3)
 	require.NoError(t, err)
-	var down uint64
-	testenv.Eventually(t, "a leader", func() bool {
-		down = all[0].Status().Groups[0].Leader // whoever leads next needs the others
-		return down != 0
-	})
+	const down = 3 // leader or not
 	for _, n := range all {
 		defer n.Close()
 		if n.Status().ReplicaID == down {
 			require.NoError(t, n.Close())
 		}
 	}
-	h := New(all[down%3], Options{}) // the next id
+	h := New(all[0], Options{})
 	require.Eventually(t, func() bool {
 		members := decoded[api.Cluster](t, get(h, "/cluster.json")).Members
 		return !slices.ContainsFunc(members, func(m api.Member) bool { return (m.Trouble != "") != (m.Replica == down) })
@@ -368,52 +367,49 @@ func TestUnreachableMember(t *testing.T) {
 // Without a majority the cluster's page says so at once, and what it knows of itself; the
 // others show what the replica saw last, and say so.
 func TestNoMajority(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
-	h := newHandler(c.Node(1), Options{Authorize: allowAll})
-	h.patience = time.Second
-	held, err := c.Node(1).Acquire(ctxOf(t), "held")
-	require.NoError(t, err)
-	queue(t, c.Node(1), "held")
-	require.False(t, decoded[api.Locks](t, get(h, "/locks.json")).Stale)
-	c.Isolate(1)
-	html, overview := make(chan string, 1), make(chan *httptest.ResponseRecorder, 1) // each takes as long as a majority has to answer
-	go func() { html <- get(h, "/cluster").Body.String() }()
-	v := decoded[api.Cluster](t, get(h, "/cluster.json"))
-	require.Equal(t, "no majority", v.Health)
-	require.Len(t, v.Members, 3)
-	require.Nil(t, v.Members[0].Sessions, "it cannot be known")
-	page := <-html
-	require.Contains(t, page, "Nothing can be granted until a majority")
-	require.Contains(t, page, "unknown")
-	require.Eventually(t, func() bool { return c.Node(1).Status().Health.Level == quorumlock.HealthNoMajority }, patience, time.Millisecond)
-	go func() { overview <- get(h, "/cluster.json") }()
-	locks := decoded[api.Locks](t, get(h, "/locks.json"))
-	require.True(t, locks.Stale)
-	require.Equal(t, held.Token().String(), locks.Locks[0].Holders[0].Token)
-	lock := decoded[api.Lock](t, get(h, "/lock.json?name=held"))
-	require.True(t, lock.Stale)
-	require.Len(t, lock.Holders, 1)
-	for _, path := range []string{"/cluster", "/locks", "/lock?name=held", "/sessions", "/clients", "/elections", "/jobs", "/session?id=" + held.Session().ID().String()} {
-		w := get(h, path)
-		require.Equal(t, http.StatusOK, w.Code, "%s: %s", path, w.Body)
-		require.Contains(t, w.Body.String(), "It may be out of date.", path)
-	}
-	require.Equal(t, []string{"held"}, namesOf(decoded[api.Overview](t, <-overview).Contended))
-	w := ask(h, http.MethodPost, "/backup", `{"by":"anna","reason":"nightly"}`, "Content-Type", "application/json")
-	require.Equal(t, http.StatusServiceUnavailable, w.Code, "it ends by itself")
-	require.Contains(t, w.Body.String(), "A majority of the replicas did not answer in time")
-	require.Empty(t, w.Header().Get("Content-Disposition"))
-	c.Heal()
-	require.NoError(t, c.Node(1).Ready(ctxOf(t)))
-	require.Eventually(t, func() bool { return decoded[api.Cluster](t, get(h, "/cluster.json")).Health == "ok" }, patience, time.Millisecond)
-	require.NotContains(t, get(h, "/locks").Body.String(), "out of date")
+	synctest.Test(t, func(t *testing.T) {
+		sim, all := simulate(t, 1)
+		h := newHandler(all[0], Options{Authorize: allowAll})
+		h.patience = time.Second
+		held, err := all[0].Acquire(ctxOf(t), "held")
+		require.NoError(t, err)
+		queue(t, all[0], "held")
+		require.False(t, decoded[api.Locks](t, get(h, "/locks.json")).Stale)
+		sim.Cut(1)
+		v := decoded[api.Cluster](t, get(h, "/cluster.json"))
+		require.Equal(t, "no majority", v.Health)
+		require.Len(t, v.Members, 3)
+		require.Nil(t, v.Members[0].Sessions, "it cannot be known")
+		page := get(h, "/cluster").Body.String()
+		require.Contains(t, page, "Nothing can be granted until a majority")
+		require.Contains(t, page, "unknown")
+		require.Eventually(t, func() bool { return all[0].Status().Health.Level == quorumlock.HealthNoMajority }, patience, time.Millisecond)
+		locks := decoded[api.Locks](t, get(h, "/locks.json"))
+		require.True(t, locks.Stale)
+		require.Equal(t, held.Token().String(), locks.Locks[0].Holders[0].Token)
+		lock := decoded[api.Lock](t, get(h, "/lock.json?name=held"))
+		require.True(t, lock.Stale)
+		require.Len(t, lock.Holders, 1)
+		for _, path := range []string{"/cluster", "/locks", "/lock?name=held", "/sessions", "/clients", "/elections", "/jobs", "/session?id=" + held.Session().ID().String()} {
+			w := get(h, path)
+			require.Equal(t, http.StatusOK, w.Code, "%s: %s", path, w.Body)
+			require.Contains(t, w.Body.String(), "It may be out of date.", path)
+		}
+		require.Equal(t, []string{"held"}, namesOf(decoded[api.Overview](t, get(h, "/cluster.json")).Contended))
+		w := ask(h, http.MethodPost, "/backup", `{"by":"anna","reason":"nightly"}`, "Content-Type", "application/json")
+		require.Equal(t, http.StatusServiceUnavailable, w.Code, "it ends by itself")
+		require.Contains(t, w.Body.String(), "A majority of the replicas did not answer in time")
+		require.Empty(t, w.Header().Get("Content-Disposition"))
+		sim.Heal()
+		require.NoError(t, all[0].Ready(ctxOf(t)))
+		require.Eventually(t, func() bool { return decoded[api.Cluster](t, get(h, "/cluster.json")).Health == "ok" }, patience, time.Millisecond)
+		require.NotContains(t, get(h, "/locks").Body.String(), "out of date")
+	})
 }
 
 // The page of every replica says that one is missing, and how many more may be lost.
 func TestDegraded(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 5})
+	c := testcluster.New(t, locktest.Config{Replicas: 5})
 	down := uint64(5)
 	for id := range down - 1 { // a replica that was never heard has no last contact
 		require.Eventually(t, func() bool {
@@ -465,11 +461,7 @@ func TestBusiest(t *testing.T) {
 
 // When the node is closed the cluster's page says so, and the others give an error.
 func TestClosedNode(t *testing.T) {
-	t.Parallel()
-	// A node of a cluster of its own, so that the others go on.
-	one, err := open(t.TempDir(), 1)
-	require.NoError(t, err)
-	lone := one[0]
+	lone := testcluster.Single(t, quorumlock.Options{}) // so that the shared nodes go on
 	h := New(lone, Options{})
 	well(t, h)
 	require.NoError(t, lone.Close())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -105,10 +106,7 @@ func TestLiveEndsWithTheServer(t *testing.T) {
 
 // When the node closes, the stream says so and ends.
 func TestLiveEndsWithTheNode(t *testing.T) {
-	t.Parallel()
-	one, err := open(t.TempDir(), 1)
-	require.NoError(t, err)
-	lone := one[0]
+	lone := testcluster.Single(t, quorumlock.Options{})
 	server := httptest.NewServer(New(lone, Options{}))
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

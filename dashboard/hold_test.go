@@ -3,14 +3,16 @@ package dashboard
 import (
 	"bufio"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testenv"
-	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // lasting is a lease, in milliseconds, for clients that are not to be lost however busy the machine is: one that is silent for
@@ -26,7 +27,9 @@ import (
 const lasting = 600_000
 
 // unused makes a name that no other run of the test has left delayed for such a lease.
-func unused(name string) string { return name + "/" + rand.Text() }
+func unused(name string) string { return fmt.Sprint(name, "/", namesUsed.Add(1)) }
+
+var namesUsed atomic.Int64
 
 // A talk is a request to hold a lock, as its client sees it.
 type talk struct {
@@ -131,14 +134,14 @@ func TestHoldForAClient(t *testing.T) {
 }
 
 // delayed returns whether nobody holds the lock and nobody may have it yet.
-func delayed(t *testing.T, name string) bool {
+func delayed(t *testing.T, n *quorumlock.Node, name string) bool {
 	t.Helper()
-	for e, err := range nodes[0].Watch(ctxOf(t), name) {
+	for e, err := range n.Watch(ctxOf(t), name) {
 		require.NoError(t, err)
 		if e.Kind != quorumlock.EventSynced && e.Kind != quorumlock.EventLost && e.Kind != quorumlock.EventReleased {
 			continue
 		}
-		info, err := nodes[0].Describe(ctxOf(t), name)
+		info, err := n.Describe(ctxOf(t), name)
 		require.NoError(t, err)
 		if len(info.Holders) == 0 {
 			return !info.DelayedUntil.IsZero()
@@ -173,7 +176,7 @@ func TestHoldOfAClientThatIsGone(t *testing.T) {
 			w.tell(api.HoldMessage{Ping: 1})
 			w.until(api.HoldHeld)
 			leave(w)
-			require.True(t, delayed(t, name))
+			require.True(t, delayed(t, nodes[0], name))
 		})
 	}
 	w := begin(t, server, api.HoldRequest{Name: "gone unheard", By: "anna", Lease: lasting})
@@ -201,28 +204,34 @@ func TestHoldOfAClientThatIsGone(t *testing.T) {
 
 // A client that is silent for half of its lease is gone, too.
 func TestHoldOfASilentClient(t *testing.T) {
-	t.Parallel() // it waits for that half, which is long enough for a busy machine to hear the client in it
-	w := begin(t, holding(t, nodes[1]), api.HoldRequest{Name: "gone silent", By: "anna", Lease: 6000})
-	w.tell(api.HoldMessage{Ping: 1})
-	w.until(api.HoldHeld)
-	require.True(t, delayed(t, "gone silent"))
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 1)
+		server := serveInMemory(t, New(all[1], Options{Authorize: allowAll, MaxHolds: 4}))
+		w := begin(t, server, api.HoldRequest{Name: "gone silent", By: "anna", Lease: 6000})
+		w.tell(api.HoldMessage{Ping: 1})
+		pinged := time.Now()
+		w.until(api.HoldHeld)
+		require.True(t, delayed(t, all[0], "gone silent"))
+		require.WithinDuration(t, pinged.Add(3*time.Second), time.Now(), 100*time.Millisecond)
+	})
 }
 
 // Without a majority nobody is told that it holds a lock, though the replica itself may
 // still rely on it.
 func TestHoldIsNotConfirmedWithoutAMajority(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
-	server := holding(t, c.Node(1))
-	w := begin(t, server, api.HoldRequest{Name: "job", By: "anna", Lease: 8000})
-	w.tell(api.HoldMessage{Ping: 1})
-	w.until(api.HoldHeld)
-	c.Isolate(1)
-	w.tell(api.HoldMessage{Ping: 2})
-	require.NoError(t, w.say.Close()) // a majority has a quarter of the lease to answer, and then the request is over
-	for a := w.hear(); a.State != ""; a = w.hear() {
-		require.NotEqual(t, api.HoldHeld, a.State)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		sim, all := simulate(t, 1)
+		server := serveInMemory(t, New(all[0], Options{Authorize: allowAll, MaxHolds: 4}))
+		w := begin(t, server, api.HoldRequest{Name: "job", By: "anna", Lease: 8000})
+		w.tell(api.HoldMessage{Ping: 1})
+		w.until(api.HoldHeld)
+		sim.Cut(1)
+		w.tell(api.HoldMessage{Ping: 2})
+		require.NoError(t, w.say.Close()) // a majority has a quarter of the lease to answer, and then the request is over
+		for a := w.hear(); a.State != ""; a = w.hear() {
+			require.NotEqual(t, api.HoldHeld, a.State)
+		}
+	})
 }
 
 // A lock that is taken from its client by force is not granted while the client may not
@@ -243,15 +252,21 @@ func TestHoldForcedFromAClient(t *testing.T) {
 }
 
 func TestHoldRefused(t *testing.T) {
-	t.Parallel() // it waits in line for as long as a busy machine may take to get there
-	server := holding(t, nodes[1])
-	take(t, nodes[0], "refused to client")
-	require.True(t, begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Try: true}).until(api.HoldRefused).Held)
-	require.True(t, begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Wait: 3000}).until(api.HoldRefused).Held)
-	a := begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Permits: 1, Limit: 2}).until(api.HoldRefused)
-	require.False(t, a.Held || a.Again, a.Error)
-	a = begin(t, server, api.HoldRequest{Name: strings.Repeat("x", 600), By: "anna", Lease: lasting}).until(api.HoldRefused)
-	require.Contains(t, a.Error, "name")
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 1)
+		server := serveInMemory(t, New(all[1], Options{Authorize: allowAll, MaxHolds: 4}))
+		take(t, all[0], "refused to client")
+		require.True(t, begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Try: true}).until(api.HoldRefused).Held)
+		asked := time.Now()
+		a := begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Wait: 3000}).until(api.HoldRefused)
+		require.True(t, a.Held)
+		require.Contains(t, a.Error, "owner-1")
+		require.WithinDuration(t, asked.Add(3*time.Second), time.Now(), 100*time.Millisecond)
+		a = begin(t, server, api.HoldRequest{Name: "refused to client", By: "anna", Lease: lasting, Permits: 1, Limit: 2}).until(api.HoldRefused)
+		require.False(t, a.Held || a.Again, a.Error)
+		a = begin(t, server, api.HoldRequest{Name: strings.Repeat("x", 600), By: "anna", Lease: lasting}).until(api.HoldRefused)
+		require.Contains(t, a.Error, "name")
+	})
 }
 
 // Whatever is wrong with a request, no lock is asked for.

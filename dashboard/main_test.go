@@ -3,38 +3,65 @@ package dashboard
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // patience bounds what a test waits for.
-const patience = 30 * time.Second
+const patience = testenv.Patience
 
 // nodes are one real cluster of three, for all tests of this package: each uses names
 // of its own.
 var nodes []*quorumlock.Node
 
 func TestMain(m *testing.M) {
-	testenv.Overlap(4)
 	os.Exit(runAll(m))
 }
 
+// wholeRun stands in for a test that lasts until the process exits, as the shared cluster does. It has the methods
+// that testenv.Exclusive calls.
+type wholeRun struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (*wholeRun) Helper()                           {}
+func (*wholeRun) Name() string                      { return "TestMain" }
+func (*wholeRun) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+func (*wholeRun) Setenv(key, value string)          { _ = os.Setenv(key, value) }
+func (r *wholeRun) Cleanup(f func())                { r.cleanups = append(r.cleanups, f) }
+
+func (r *wholeRun) end() {
+	for _, f := range slices.Backward(r.cleanups) {
+		f()
+	}
+}
+
 func runAll(m *testing.M) (code int) {
+	var run wholeRun
+	defer run.end()
+	testenv.Exclusive(&run)
 	dir, err := os.MkdirTemp("", "dashboard-test-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	// No test is about the end of a session's lease.
-	if nodes, err = openWith(dir, 3, func(o *quorumlock.Options) { o.SessionTTL = time.Minute }); err == nil {
+	if nodes, err = open(dir, 3); err == nil {
 		code = m.Run()
 	}
 	for _, n := range nodes {
@@ -74,7 +101,7 @@ func openWith(dir string, replicas uint64, change func(*quorumlock.Options)) (no
 	for id := uint64(1); id <= replicas; id++ {
 		o := quorumlock.Options{
 			ReplicaID: id, Address: members[id], Members: members, Dir: fmt.Sprintf("%s/%d", dir, id),
-			Owner: fmt.Sprintf("owner-%d", id),
+			Owner: fmt.Sprintf("owner-%d", id), SessionTTL: testcluster.SessionTTL,
 		}
 		change(&o)
 		n, err := quorumlock.Open(o)
@@ -93,6 +120,50 @@ func ready(nodes []*quorumlock.Node) error {
 		if err := n.Ready(ctx); err != nil {
 			return err
 		}
+		for s := n.Status(); s.Level < s.MaxLevel; s = n.Status() {
+			if ctx.Err() != nil {
+				return fmt.Errorf("replica %d has feature level %d of %d: %w", s.ReplicaID, s.Level, s.MaxLevel, ctx.Err())
+			}
+			testenv.Breathe()
+		}
 	}
 	return nil
+}
+
+// simulate opens three nodes over a simulated log, in a bubble of testing/synctest. Timeouts are exact there and take
+// no real time, and a leader stays until the test moves it.
+func simulate(t *testing.T, groups int) (*simlog.Sim, []*quorumlock.Node) {
+	t.Helper()
+	sim, begun := simlog.New(testenv.Seed(t), 3), time.Now()
+	members := map[uint64]string{1: simlog.Address(1), 2: simlog.Address(2), 3: simlog.Address(3)}
+	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
+		o.Address, o.Members, o.Groups = members[o.ReplicaID], members, groups
+		lab.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
+	})
+	for _, n := range all {
+		t.Cleanup(func() { _ = n.Close() })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sim, all
+}
+
+// serveInMemory is httptest.NewServer for a bubble, whose clock stands still while a goroutine reads from a socket.
+// Only the server's own Client reaches it.
+func serveInMemory(t *testing.T, h http.Handler) *httptest.Server {
+	t.Helper()
+	const address = "localhost:80"
+	network := lab.NewNetwork(testenv.Seed(t))
+	l, err := network.Listen(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: h}}
+	server.Start()
+	t.Cleanup(server.Close)
+	server.Client().Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return network.Dial(ctx, address)
+	}
+	return server
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,7 +21,6 @@ import (
 // Members without a vote are shown too, with zones, what there is to warn of, and each
 // group; without a majority it is what the replica knows by itself.
 func TestMembersZonesGroupsAndWarnings(t *testing.T) {
-	t.Parallel()
 	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
 		o.Groups = 3
 		o.Zone = []string{"", "zone <a>", "zone <a>", "zone b"}[o.ReplicaID]
@@ -101,47 +101,40 @@ func TestOlderVersionIsShown(t *testing.T) {
 // Leadership of one group is handed over by JSON or by the form, and that of the others
 // stays where it is.
 func TestTransferOfOneGroup(t *testing.T) {
-	t.Parallel()
-	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) { o.Groups = 2 })
-	for _, n := range all {
-		defer n.Close()
-	}
-	require.NoError(t, err)
-	var asked Action
-	h := New(all[0], Options{Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
-	leaders := func() (ids [2]uint64) {
-		for i, g := range all[0].Status().Groups {
-			ids[i] = g.Leader
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 2)
+		var asked Action
+		h := New(all[0], Options{Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
+		leaders := func() (ids [2]uint64) {
+			for i, g := range all[0].Status().Groups {
+				ids[i] = g.Leader
+			}
+			return ids
 		}
-		return ids
-	}
-	testenv.Eventually(t, "replica 1 leads one group, and replica 2 the other", func() bool { // a loaded one may decline, or lose the lead at once
-		if all[0].Admin().TransferLeadership(ctxOf(t), 1) != nil {
-			return false
-		}
+		require.NoError(t, all[0].Admin().TransferLeadership(ctxOf(t), 1))
 		w := ask(h, http.MethodPost, "/transfer", `{"replica":"2","group":"1","by":"anna","reason":"spread"}`, "Content-Type", asJSON)
-		return w.Code == http.StatusOK && leaders() == [2]uint64{1, 2}
-	})
-	require.Equal(t, Action{Kind: Transfer, Replica: 2, Groups: []int{1}, Audit: quorumlock.Audit{By: "anna", Reason: "spread"}}, asked)
-	for _, group := range []string{"2", "-1", "x"} {
-		w := ask(h, http.MethodPost, "/transfer", `{"replica":"2","group":"`+group+`","by":"anna","reason":"spread"}`, "Content-Type", asJSON)
-		require.Equal(t, http.StatusBadRequest, w.Code, group)
-	}
-	require.Equal(t, [2]uint64{1, 2}, leaders())
+		require.Equal(t, http.StatusOK, w.Code, w.Body)
+		require.Equal(t, [2]uint64{1, 2}, leaders())
+		require.Equal(t, Action{Kind: Transfer, Replica: 2, Groups: []int{1}, Audit: quorumlock.Audit{By: "anna", Reason: "spread"}}, asked)
+		for _, group := range []string{"2", "-1", "x"} {
+			w := ask(h, http.MethodPost, "/transfer", `{"replica":"2","group":"`+group+`","by":"anna","reason":"spread"}`, "Content-Type", asJSON)
+			require.Equal(t, http.StatusBadRequest, w.Code, group)
+		}
+		require.Equal(t, [2]uint64{1, 2}, leaders())
 
-	server := httptest.NewServer(h)
-	defer server.Close()
-	browser, read := visitor(t)
-	page := read(browser.Get(server.URL + "/cluster"))
-	require.Equal(t, 1, strings.Count(page, `action="transfer"`))
-	require.Equal(t, 3, strings.Count(page, `<option value="`)-1, "nobody leads both")
-	require.Contains(t, page, `<span class="badge good">leader</span> <span class="quiet">of group 1</span>`)
-	_, token := formOf(t, page, "transfer")
-	fields := url.Values{"form-token": {token}, "by": {"ann"}, "reason": {"maintenance"}, "group": {""}, "replica": {"3"}}
-	testenv.Eventually(t, "replica 3 leads both groups", func() bool {
-		return strings.Contains(read(browser.PostForm(server.URL+"/transfer", fields)), "The chosen replica leads") && leaders() == [2]uint64{3, 3}
+		server := serveInMemory(t, h)
+		browser, read := visitor(t)
+		browser.Transport = server.Client().Transport
+		page := read(browser.Get(server.URL + "/cluster"))
+		require.Equal(t, 1, strings.Count(page, `action="transfer"`))
+		require.Equal(t, 3, strings.Count(page, `<option value="`)-1, "nobody leads both")
+		require.Contains(t, page, `<span class="badge good">leader</span> <span class="quiet">of group 1</span>`)
+		_, token := formOf(t, page, "transfer")
+		fields := url.Values{"form-token": {token}, "by": {"ann"}, "reason": {"maintenance"}, "group": {""}, "replica": {"3"}}
+		require.Contains(t, read(browser.PostForm(server.URL+"/transfer", fields)), "The chosen replica leads")
+		require.Equal(t, [2]uint64{3, 3}, leaders())
+		require.Nil(t, asked.Groups)
 	})
-	require.Nil(t, asked.Groups)
 }
 
 // A reader reads a log line by line.
@@ -155,7 +148,6 @@ func (r reader) Write(line []byte) (int, error) {
 // A change that takes longer than a request may says what it waits for, and that it is
 // not done; what cannot be is refused.
 func TestMembersActions(t *testing.T) {
-	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	one, err := openWith(t.TempDir(), 1, func(o *quorumlock.Options) {

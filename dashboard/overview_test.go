@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testenv"
-	"github.com/quorumlock/quorumlock/locktest"
 )
 
 func namesOf(locks []api.Lock) (names []string) {
@@ -26,27 +26,28 @@ func namesOf(locks []api.Lock) (names []string) {
 // The first page says what has been waited for longest and who holds it. Candidates of an
 // election wait by design.
 func TestWhoWaitsForWhom(t *testing.T) {
-	h := New(nodes[0], Options{})
-	testenv.Eventually(t, "nobody waits", func() bool { // those who gave up are taken out of the queue a moment later
-		return strings.Contains(get(h, "/").Body.String(), "No request waits")
+	synctest.Test(t, func(t *testing.T) {
+		_, all := simulate(t, 1)
+		h := New(all[0], Options{})
+		require.Contains(t, get(h, "/").Body.String(), "No request waits")
+		take(t, all[0], "blame/election", quorumlock.Value("10.0.0.1:80"))
+		queue(t, all[1], "blame/election", quorumlock.Value("10.0.0.2:80"))
+		for _, name := range []string{"blame/1", "blame/2"} {
+			take(t, all[0], name)
+			queue(t, all[1], name)
+		}
+		take(t, all[2], "blame/3")
+		queue(t, all[0], "blame/3")
+		h = New(all[0], Options{}) // the other one remembers for a second
+		v := decoded[api.Overview](t, well(t, h))
+		require.Equal(t, []string{"blame/1", "blame/2", "blame/3"}, namesOf(v.Contended))
+		require.False(t, v.Contended[0].WaitingSince.IsZero())
+		require.Len(t, v.Blockers, 2)
+		first := v.Blockers[0]
+		require.Equal(t, []any{"owner-1", 2, 2, 1}, []any{first.Owner, first.Locks, first.Waiters, first.SessionWaits}, "it waits itself")
+		require.Zero(t, v.Blockers[1].SessionWaits)
+		require.Contains(t, get(h, "/").Body.String(), "Whom others wait for")
 	})
-	take(t, nodes[0], "blame/election", quorumlock.Value("10.0.0.1:80"))
-	queue(t, nodes[1], "blame/election", quorumlock.Value("10.0.0.2:80"))
-	for _, name := range []string{"blame/1", "blame/2"} {
-		take(t, nodes[0], name)
-		queue(t, nodes[1], name)
-	}
-	take(t, nodes[2], "blame/3")
-	queue(t, nodes[0], "blame/3")
-	h = New(nodes[0], Options{}) // the other one remembers for a second
-	v := decoded[api.Overview](t, well(t, h))
-	require.Equal(t, []string{"blame/1", "blame/2", "blame/3"}, namesOf(v.Contended))
-	require.False(t, v.Contended[0].WaitingSince.IsZero())
-	require.Len(t, v.Blockers, 2)
-	first := v.Blockers[0]
-	require.Equal(t, []any{"owner-1", 2, 2, 1}, []any{first.Owner, first.Locks, first.Waiters, first.SessionWaits}, "it waits itself")
-	require.Zero(t, v.Blockers[1].SessionWaits)
-	require.Contains(t, get(h, "/").Body.String(), "Whom others wait for")
 }
 
 // An election is shown while nobody leads, and one without values among all locks.
@@ -204,10 +205,11 @@ func TestNumbersAndNames(t *testing.T) {
 
 // Without a majority every page says so, that of live changes too.
 func TestEveryPageSaysWhatIsWrong(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
-	h := New(c.Node(1), Options{})
-	testenv.Eventually(t, "all replicas are heard", func() bool { return !strings.Contains(get(h, "/live").Body.String(), `id="health"`) })
-	c.Isolate(1)
-	require.Eventually(t, func() bool { return strings.Contains(get(h, "/live").Body.String(), "<strong>No majority</strong>") }, patience, time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		sim, all := simulate(t, 1)
+		h := New(all[0], Options{})
+		testenv.Eventually(t, "all replicas are heard", func() bool { return !strings.Contains(get(h, "/live").Body.String(), `id="health"`) })
+		sim.Cut(1)
+		require.Eventually(t, func() bool { return strings.Contains(get(h, "/live").Body.String(), "<strong>No majority</strong>") }, patience, time.Millisecond)
+	})
 }

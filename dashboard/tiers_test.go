@@ -5,14 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testenv"
-	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // Lists, pages and searches have the locks of both tiers, and the cluster's page the slots.
@@ -54,22 +53,21 @@ func TestPagesShowBothTiers(t *testing.T) {
 
 // An owner of a slot that does not answer is no lost majority.
 func TestSilentOwnerOfASlot(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.ElectionTimeout, o.SessionTTL = time.Second, time.Minute }})
-	testenv.Eventually(t, "the page shows a majority, and a slot that does not answer", func() bool { // a slow machine may miss these seconds
-		_, err := c.Node(1).Describe(ctxOf(t), "fast/job")
+	synctest.Test(t, func(t *testing.T) {
+		sim, all := simulate(t, 1)
+		_, err := all[0].Describe(ctxOf(t), "fast/job")
 		require.NoError(t, err)
-		slots, _, err := inUse(ctxOf(t), c.Node(1))
+		slots, _, err := inUse(ctxOf(t), all[0])
 		require.NoError(t, err)
-		if len(slots) == 0 {
-			return false
-		}
+		require.Len(t, slots, 1)
 		owner := slots[0].Owner
-		require.NoError(t, c.Crash(owner))
-		other := c.Node(owner%5 + 1)
+		sim.Cut(owner)
+		require.NoError(t, all[owner-1].Close())
+		other := all[owner%3]
 		require.NoError(t, noMajority(other.Admin().CheckQuorum(ctxOf(t))))
 		v := decoded[api.Cluster](t, get(New(other, Options{}), "/cluster.json"))
-		require.NoError(t, c.Restart(owner))
-		return v.Health != "no majority" && len(v.Slots) == 1 && v.Slots[0].Error != ""
+		require.NotEqual(t, "no majority", v.Health)
+		require.Len(t, v.Slots, 1)
+		require.NotEmpty(t, v.Slots[0].Error)
 	})
 }

@@ -11,18 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 )
 
 // lone opens a replica with a directory on the real disk.
 func lone(t *testing.T) (n *quorumlock.Node, dir string) {
-	address := testenv.FreeAddresses(t, 1)[0]
 	dir = t.TempDir()
-	n, err := quorumlock.Open(quorumlock.Options{ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir, Cluster: "tried"})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = n.Close() })
-	require.NoError(t, n.Ready(soon(t)))
-	return n, dir
+	return testcluster.Single(t, quorumlock.Options{Dir: dir, Cluster: "tried"}), dir
 }
 
 // A backup is there whole, from a page or from a directory, or not at all; and what is no

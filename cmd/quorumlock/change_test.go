@@ -8,21 +8,24 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // initialMembers opens replicas with directories on the real disk.
 func initialMembers(t *testing.T, replicas uint64) (nodes []*quorumlock.Node, options []quorumlock.Options) {
+	testenv.Exclusive(t)
 	members := make(map[uint64]string)
 	for i, address := range testenv.FreeAddresses(t, int(replicas)) {
 		members[uint64(i+1)] = address
@@ -30,7 +33,7 @@ func initialMembers(t *testing.T, replicas uint64) (nodes []*quorumlock.Node, op
 	for id := range replicas {
 		o := quorumlock.Options{
 			ReplicaID: id + 1, Address: members[id+1], Members: members, Dir: t.TempDir(), Cluster: "tried",
-			Zone: fmt.Sprint("zone-", id%2), ElectionTimeout: 500 * time.Millisecond, Groups: 2,
+			Zone: fmt.Sprint("zone-", id%2), Groups: 2,
 		}
 		lasting(&o)
 		n, err := quorumlock.Open(o)
@@ -38,9 +41,7 @@ func initialMembers(t *testing.T, replicas uint64) (nodes []*quorumlock.Node, op
 		t.Cleanup(func() { _ = n.Close() })
 		nodes, options = append(nodes, n), append(options, o)
 	}
-	for _, n := range nodes {
-		require.NoError(t, n.Ready(soon(t)))
-	}
+	testcluster.AwaitReady(t, nodes...)
 	return nodes, options
 }
 
@@ -60,21 +61,21 @@ func TestMembersReplaced(t *testing.T) {
 	}
 	var code int
 	var out, errs string
-	testenv.Eventually(t, "replica 1 has heard of all and where they are", func() bool {
+	led := regexp.MustCompile(`GROUP +MAJORITY +LEADER[^\n]*\n\S+ +0 +answers +[123] [^\n]*\n\S+ +1 +answers +[123] `)
+	testenv.Eventually(t, "replica 1 knows all zones and both leaders", func() bool {
 		code, out, errs = tried(t, "status", "-url", first.URL)
-		return code == 0 && strings.Contains(out, `warning: replica 1: zone "zone-0" has 2 of 3 votes`)
+		return code == 0 && led.MatchString(out) && strings.Contains(out, `warning: replica 1: zone "zone-0" has 2 of 3 votes`)
 	})
 	require.Regexp(t, `REPLICA +HEALTH +LEADER +TERM[^\n]*\n\S+ +1 +ok +below +below +below `, out)
-	require.Regexp(t, `GROUP +MAJORITY +LEADER[^\n]*\n\S+ +0 +answers +[123] [^\n]*\n\S+ +1 +answers +[123] `, out)
+	roles := regexp.MustCompile(`\n1 [^\n]* follower +\d+ [^\n]*\n2 [^\n]* leader of 0 1 +\d+ `)
 	testenv.Eventually(t, "replica 2 leads", func() bool { // a busy replica may decline, or lose the lead at once
 		if nodes[0].Admin().TransferLeadership(soon(t), 2) != nil {
 			return false
 		}
 		code, out, errs = tried(t, "members", "-url", first.URL)
 		require.Zero(t, code, errs)
-		return strings.Contains(out, "leader of 0 1")
+		return roles.MatchString(out)
 	})
-	require.Regexp(t, `\n1 [^\n]* follower +\d+ [^\n]*\n2 [^\n]* leader of 0 1 +\d+ `, out)
 
 	code, _, errs = tried(t, "members", "remove", "-url", first.URL, "2")
 	require.Equal(t, exitFailed, code, "nobody is there to answer")
@@ -119,8 +120,7 @@ func TestMembersReplaced(t *testing.T) {
 	var all []api.Member
 	testenv.Eventually(t, "replica 1 has met the new one", func() bool {
 		all = members()
-		require.Equal(t, []uint64{1, 2, 4}, ids(all))
-		return all[2].MaxLevel > 0
+		return slices.Equal([]uint64{1, 2, 4}, ids(all)) && all[2].MaxLevel > 0 && all[2].Zone != ""
 	})
 	require.True(t, all[2].Voting)
 	require.Equal(t, joins.Status().MaxLevel, all[2].MaxLevel)
@@ -154,9 +154,7 @@ func TestMembersAddedAndRemoved(t *testing.T) {
 	code, out, errs := tried(t, "members", "-url", s.URL, "add", "2", at)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "done: add-replica")
-	code, out, errs = tried(t, "members", "-url", s.URL)
-	require.Zero(t, code, errs)
-	require.Contains(t, out, "no vote")
+	out = awaitOutput(t, "no vote", "members", "-url", s.URL)
 	require.Contains(t, out, at)
 	require.Contains(t, out, "zone-0")
 	code, out, errs = tried(t, "members", "lead", "1", "-url", s.URL)
@@ -246,7 +244,7 @@ func TestMembersUnfinished(t *testing.T) {
 		w.WriteHeader(a.status)
 		_, _ = w.Write([]byte(a.body))
 	}
-	c := locktest.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	h := http.Handler(http.HandlerFunc(page))
 	s.page.Store(&h)
@@ -260,7 +258,7 @@ func TestMembersUnfinished(t *testing.T) {
 
 // Who may not change the members does not.
 func TestMembersNotAllowed(t *testing.T) {
-	c := locktest.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	for says, o := range map[string]dashboard.Options{
 		"not enabled": {Authorize: func(*http.Request, dashboard.Action) error { return nil }},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -47,7 +48,6 @@ func TestCompletionInShells(t *testing.T) {
 
 // What is offered are commands, flags, and what the cluster has.
 func TestCompletion(t *testing.T) {
-	t.Parallel()
 	for words, want := range map[string]string{
 		"re": "restore", "help re": "restore", "-url x re": "restore", "completion ": "bash fish zsh", "members --ti": "--timeout",
 		"run -ti": "-timeout", "run job ls -ti": "", "backup -dir ": "",
@@ -61,7 +61,7 @@ func TestCompletion(t *testing.T) {
 		require.Equal(t, want, strings.Join(offered, " "), words)
 	}
 
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
 	require.NoError(t, err)

@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // A clock that was ahead has claimed a run. An operator sees it, and has the job forgotten.
 func TestAStuckJobIsForgotten(t *testing.T) {
-	c := locktest.New(t, locktest.Config{Replicas: 1})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	n, s := c.Node(1), serve(t, c.Node(1))
 	for job, at := range map[string]time.Time{"weekly": time.Now(), "nightly": time.Now().Add(1000 * time.Hour)} {
 		won, err := n.ClaimTick(soon(t), job, at.UnixMilli())
@@ -23,9 +24,7 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 	code, out, errs := tried(t, "jobs", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +CLAIMED FOR +STUCK FOR\nnightly +\d{13} +replica 1 +\d+s +(999h59m|1000h0m)\d+s\nweekly +\d{13} +replica 1 +\d+s +-\n`, out)
-	code, out, errs = tried(t, "status", "-url", s.URL)
-	require.Zero(t, code, errs)
-	require.Contains(t, out, `warning: replica 1: job "nightly"`)
+	awaitOutput(t, `warning: replica 1: job "nightly"`, "status", "-url", s.URL)
 	code, out, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "clock", "nightly")
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "done: forget-job")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/csv"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,6 +24,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -33,13 +33,12 @@ import (
 const toolVar = "QUORUMLOCK_TEST_AS_TOOL"
 
 // patience bounds what a test waits for.
-const patience = 30 * time.Second
+const patience = testenv.Patience
 
 func TestMain(m *testing.M) {
 	if os.Getenv(toolVar) != "" {
 		main()
 	}
-	testenv.Overlap(8)
 	goleak.VerifyTestMain(m)
 }
 
@@ -126,7 +125,7 @@ func (s *site) show(n *quorumlock.Node) {
 }
 
 // lasting has no session end with its lease, however busy the machine is: only its owner or the test ends it.
-func lasting(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+func lasting(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL }
 
 // tried runs the tool within this process.
 func tried(t *testing.T, args ...string) (code int, out, errs string) {
@@ -135,11 +134,21 @@ func tried(t *testing.T, args ...string) (code int, out, errs string) {
 	return code, o.String(), e.String()
 }
 
+// awaitOutput polls a read-only command until it succeeds and prints want. The cluster's page shows less during an
+// election, or when the quorum takes more than two seconds to answer.
+func awaitOutput(t *testing.T, want string, args ...string) (out string) {
+	t.Helper()
+	testenv.Eventually(t, fmt.Sprintf("%q prints %q", args, want), func() bool {
+		var code int
+		code, out, _ = tried(t, args...)
+		return code == 0 && strings.Contains(out, want)
+	})
+	return out
+}
+
 // What is shown is what the cluster says, for people and as JSON.
 func TestLooking(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
-		lasting(o)
+	c := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, with which fast locks end
 	}})
 	s := serve(t, c.Node(1))
@@ -147,10 +156,7 @@ func TestLooking(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Node(2).Acquire(soon(t), "other")
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { // once the cluster has the level for it
-		_, err = c.Node(2).Acquire(soon(t), "fast/cached")
-		return !errors.Is(err, quorumlock.ErrFormat)
-	}, patience, time.Millisecond)
+	_, err = c.Node(2).Acquire(soon(t), "fast/cached")
 	require.NoError(t, err)
 	ok := func(args ...string) string {
 		t.Helper()
@@ -174,7 +180,7 @@ func TestLooking(t *testing.T) {
 	require.Contains(t, well, "FAST TIER: SLOT")
 	require.Contains(t, ok("locks"), "fast/cached")
 	require.Contains(t, ok("lock", "fast/cached"), "fast/cached is held, 0 waiting, in the fast tier")
-	require.Equal(t, 4, strings.Count(ok("members"), "\n"))
+	require.Equal(t, 4, strings.Count(awaitOutput(t, "leader", "members", "-url", s.URL), "\n"))
 	locks := ok("locks", "evil")
 	require.Contains(t, locks, `evil\x1b[31m/name`, "a terminal would obey it")
 	require.Contains(t, locks, h.Token().String())
@@ -187,22 +193,22 @@ func TestLooking(t *testing.T) {
 	require.Contains(t, ok("sessions", l.Holders[0].Owner), l.Holders[0].Session)
 
 	var all []seen
-	half := status(exitDegraded, "-json", "-url", s.URL+",http://127.0.0.1:1/") // one says nothing
-	require.NoError(t, json.Unmarshal([]byte(half), &all))
-	require.Equal(t, "ok", all[0].Health)
+	testenv.Eventually(t, "the replica that answers is healthy", func() bool {
+		half := status(exitDegraded, "-json", "-url", s.URL+",http://127.0.0.1:1/") // one says nothing
+		require.NoError(t, json.Unmarshal([]byte(half), &all))
+		return all[0].Health == "ok"
+	})
 	require.Contains(t, all[1].Error, "refused")
-	code, out, errs := tried(t, "members", "-url", "http://127.0.0.1:1/,"+s.URL)
-	require.Zero(t, code, "the other one answers: %s", errs)
-	require.Contains(t, out, "leader")
+	awaitOutput(t, "leader", "members", "-url", "http://127.0.0.1:1/,"+s.URL) // the other one answers
 
 	c.Isolate(1)
-	code, out, _ = tried(t, "status", "-url", s.URL)
+	code, out, _ := tried(t, "status", "-url", s.URL)
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, out, "no majority")
 	testenv.Eventually(t, "the replica knows that it is alone", func() bool {
 		return c.Node(1).Status().Health.Level == quorumlock.HealthNoMajority
 	})
-	code, out, errs = tried(t, "locks", "evil", "-url", s.URL)
+	code, out, errs := tried(t, "locks", "evil", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, h.Token().String(), "what it knew before")
 	require.Contains(t, errs, "warning: no majority answers")
@@ -210,8 +216,7 @@ func TestLooking(t *testing.T) {
 
 // More locks than a page holds are read page by page.
 func TestLocksAreReadPageByPage(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	for _, names := range [][]string{many("a", 60), many("b", 60)} {
 		_, err := c.Node(1).AcquireAll(soon(t), names)
@@ -235,8 +240,7 @@ func many(prefix string, n int) (names []string) {
 }
 
 func TestWatchTellsChanges(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	ctx, cancel := context.WithCancel(soon(t))
 	defer cancel()
@@ -258,8 +262,7 @@ func TestWatchTellsChanges(t *testing.T) {
 
 // The replica that tells the changes dies, and the next one goes on.
 func TestWatchGoesOnAtTheNextReplica(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3})
+	c := testcluster.New(t, locktest.Config{Replicas: 3})
 	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
 	ctx, cancel := context.WithCancel(soon(t))
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -33,8 +34,7 @@ func terminals(t *testing.T) (ours, theirs *os.File) {
 // On a terminal the command may read what is typed, and gets Ctrl-C; then whoever called
 // the tool has the terminal again.
 func TestRunOnATerminal(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	self, err := os.Executable()
 	require.NoError(t, err)

@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -104,8 +106,7 @@ const reads = `echo $QUORUMLOCK_NAME $QUORUMLOCK_TOKEN; read code; exit $code`
 // The command has the lock, knows its token, and its exit status is passed on. Afterwards
 // the lock is free at once.
 func TestRunHoldsTheLockForACommand(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-owner", "anna", "job", "--", "sh", "-c", reads)
 	said := strings.Fields(p.line(t))
@@ -119,12 +120,6 @@ func TestRunHoldsTheLockForACommand(t *testing.T) {
 	code, _, errs := tried(t, "run", "-url", s.URL, "-try", "job", "--", "true")
 	require.Equal(t, exitNotGot, code, errs)
 	require.Contains(t, errs, "anna", "it says who has it")
-	code = exitTrouble
-	for wait := time.Second; code == exitTrouble && wait < patience; wait *= 2 { // the time may be over before the request is in the queue
-		code, _, errs = tried(t, "run", "-url", s.URL, "-wait", wait.String(), "job", "--", "true")
-	}
-	require.Equal(t, exitNotGot, code, errs)
-	require.Contains(t, errs, "anna")
 	_, err = io.WriteString(p.in, "7\n")
 	require.NoError(t, err)
 	require.Equal(t, 7, p.code(t), &p.errs)
@@ -136,6 +131,32 @@ func TestRunHoldsTheLockForACommand(t *testing.T) {
 	require.NoError(t, err, "it was released, and nobody is left in the queue")
 	require.NoError(t, h.Release(soon(t)))
 	require.Empty(t, p.errs.String()+second.errs.String())
+}
+
+// The page counts the time of -wait, which dashboard's TestHoldRefused checks on a simulated clock. The tool passes on
+// what is left of it, and reports the refusal.
+func TestRunPassesItsWaitOn(t *testing.T) {
+	asked := make(chan api.HoldRequest, 1)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		var ask api.HoldRequest
+		if err := errors.Join(control.EnableFullDuplex(), json.NewDecoder(r.Body).Decode(&ask)); err != nil {
+			t.Error(err)
+		}
+		asked <- ask
+		_ = json.NewEncoder(w).Encode(api.HoldAnswer{State: api.HoldRefused, Held: true, Error: "held by anna"})
+		_ = control.Flush()
+		_, _ = io.Copy(io.Discard, r.Body) // until the tool hangs up
+	}))
+	t.Cleanup(s.Close)
+	begun := now()
+	code, _, errs := tried(t, "run", "-url", s.URL, "-wait", "1h", "job", "--", "true")
+	require.Equal(t, exitNotGot, code, errs)
+	require.Contains(t, errs, "held by anna")
+	ask := <-asked
+	require.False(t, ask.Try)
+	require.LessOrEqual(t, ask.Wait, time.Hour.Milliseconds())
+	require.GreaterOrEqual(t, ask.Wait, (time.Hour - (now() - begun)).Milliseconds())
 }
 
 // queued waits until someone waits in the queue.
@@ -151,8 +172,7 @@ func queued(t *testing.T, n *quorumlock.Node, name string) {
 
 // Signals are meant for the command, and how it ends is told.
 func TestRunPassesSignalsOn(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 1, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 1})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "job", "--", "sh", "-c", `trap 'exit 9' USR1; echo ready; for i in $(seq 600); do sleep 0.05; done`)
 	p.line(t)
@@ -209,10 +229,12 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel()
-			c := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
-				if o.ReplicaID == 2 { // which waits for the lock, and is to keep its place
-					lasting(o)
+			if testing.Short() && what != "the network goes dead" {
+				t.Skip("each case waits for a lease to end")
+			}
+			c := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+				if o.ReplicaID == 1 { // the holder, whose session has to expire when it is cut off
+					o.SessionTTL = locktest.DefaultSessionTTL
 				}
 			}})
 			s := serve(t, c.Node(1))
@@ -325,8 +347,10 @@ func (r *road) block() {
 
 // A tool that is killed takes its command along, and the lock comes free.
 func TestRunKilled(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	if testing.Short() {
+		t.Skip("waits for a lease to end")
+	}
+	c := testcluster.New(t, locktest.Config{Replicas: 3})
 	s := serve(t, c.Node(1))
 	p := launch(t, "run", "-url", s.URL, "-lease", "3s", "job", "--", "sh", "-c", `echo $$; exec sleep 60`)
 	pid, err := strconv.Atoi(p.line(t))
@@ -339,8 +363,7 @@ func TestRunKilled(t *testing.T) {
 
 // A replica that goes away while one waits in its queue costs the place, not the wait.
 func TestRunWaitsAtAnotherPage(t *testing.T) {
-	t.Parallel()
-	c := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	c := testcluster.New(t, locktest.Config{Replicas: 3})
 	first, second := serve(t, c.Node(1)), serve(t, c.Node(2))
 	h, err := c.Node(3).Acquire(soon(t), "job")
 	require.NoError(t, err)
@@ -357,7 +380,7 @@ func TestRunWaitsAtAnotherPage(t *testing.T) {
 
 // It goes over TLS and HTTP/2 as well, with what the application wants to see.
 func TestRunOverTLS(t *testing.T) {
-	page := serve(t, locktest.New(t, locktest.Config{Replicas: 1, Options: lasting}).Node(1)).Config.Handler
+	page := serve(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1)).Config.Handler
 	var protocol atomic.Int64
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer secret" {
@@ -389,7 +412,7 @@ func TestRunOverTLS(t *testing.T) {
 // What the page does not allow is not tried at the next one.
 func TestRunNotAllowed(t *testing.T) {
 	asked := 0
-	s := serve(t, locktest.New(t, locktest.Config{Replicas: 1}).Node(1))
+	s := serve(t, testcluster.New(t, locktest.Config{Replicas: 1}).Node(1))
 	var page http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked++
 		http.Error(w, `{"error":"not you"}`, http.StatusForbidden)
