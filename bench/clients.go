@@ -102,7 +102,7 @@ func offerTurn(ctx context.Context, s system, o order, r *reply) error {
 	}
 	f := &offer{share: o.Fast}
 	before, _ := processorTime()
-	f.run(ctx, lockers, func(i int) string { return lockName(o.Do, int(o.ID)+i) }, o.Rate/2, o.Warm, o.For)
+	f.run(ctx, lockers, o.Do, int(o.ID), o.Rate/2, o.Warm, o.For)
 	after, _ := processorTime()
 	r.Times, r.Fast = f.acquires, f.fast
 	r.Values["cpu_s"] = (after - before).Seconds()

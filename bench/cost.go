@@ -123,7 +123,7 @@ func costTurn(ctx context.Context, s system, o order, values map[string]float64)
 	var p bytes.Buffer
 	profiling := pprof.StartCPUProfile(&p) == nil // unless the whole turn is profiled already
 	l := &load{}
-	r := l.run(ctx, lockers, func(i int) string { return lockName(o.Do, i) }, o.Warm, o.For)
+	r := l.run(ctx, lockers, func(i int) nameCycle { return singleName(lockName(o.Do, i)) }, o.Warm, o.For)
 	if profiling {
 		pprof.StopCPUProfile()
 		if err := countSamples(&p, values); err != nil {

@@ -149,21 +149,14 @@ func (s *etcdSystem) session(ctx context.Context, m, k int) (*concurrency.Sessio
 	return s.sessions[m][k], nil
 }
 
-// An etcdLocker keeps its mutex, since it asks for one name again and again.
-type etcdLocker struct {
-	session *concurrency.Session
-	name    string
-	mutex   *concurrency.Mutex
-}
+type etcdLocker struct{ session *concurrency.Session }
 
 func (l *etcdLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
-	if l.mutex == nil || l.name != name {
-		l.name, l.mutex = name, concurrency.NewMutex(l.session, name)
-	}
-	if err := l.mutex.Lock(ctx); err != nil {
+	mutex := concurrency.NewMutex(l.session, name)
+	if err := mutex.Lock(ctx); err != nil {
 		return nil, err
 	}
-	return l.mutex.Unlock, nil
+	return mutex.Unlock, nil
 }
 
 // kindLockers gives ways to etcd's lock for readers, which is one of its recipes and

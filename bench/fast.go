@@ -29,16 +29,18 @@ func (b *bench) fast(ctx context.Context) {
 }
 
 func fastTurn(ctx context.Context, s system, o order, values map[string]float64) error {
-	name := func(i int) string { return quorumlock.FastPrefix + lockName(o.Do, i) }
+	names := func(i int) nameCycle { return variedNames(quorumlock.FastPrefix, o.Do, i) }
 	lockers, err := s.lockers(ctx, o.Callers, o.Where, false)
-	if o.Where == atOwner {
-		lockers[0], err = s.(*quorumlockSystem).owner(ctx, name(0))
+	if err == nil && o.Where == atOwner { // this row measures the local path alone
+		name := quorumlock.FastPrefix + lockName(o.Do, 0)
+		names = func(int) nameCycle { return singleName(name) }
+		lockers[0], err = s.(*quorumlockSystem).owner(ctx, name)
 	}
 	if err != nil {
 		return err
 	}
 	l := &load{}
-	r := l.run(ctx, lockers, name, o.Warm, o.For)
+	r := l.run(ctx, lockers, names, o.Warm, o.For)
 	return r.into(values)
 }
 

@@ -64,7 +64,7 @@ func kindTurn(ctx context.Context, s system, o order, values map[string]float64)
 		return err
 	}
 	l := &load{}
-	r := l.run(ctx, lockers, func(i int) string { return kindName(o.Name, i) }, o.Warm, o.For)
+	r := l.run(ctx, lockers, func(i int) nameCycle { return singleName(kindName(o.Name, i)) }, o.Warm, o.For)
 	return r.into(values)
 }
 

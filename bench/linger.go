@@ -26,8 +26,9 @@ func (b *bench) linger(ctx context.Context) {
 		return
 	}
 	for range b.plan.rounds {
-		for _, r := range []row{{Where: atLeader, Locks: lingerCallers}, {Where: everywhere, Locks: lingerNames}} {
+		for _, r := range []row{{Where: atLeader, Locks: lingerCallers * namesPerCaller}, {Where: everywhere, Locks: lingerNames}} {
 			r.Job, r.System, r.Callers = lingerJob, quorumlockName, lingerCallers
+			r.Note = "best case: no other process asks for these names"
 			b.turn(ctx, r, order{Do: "linger", Where: r.Where, Callers: r.Callers, Locks: r.Locks, Warm: b.plan.warm(r.Locks), For: b.plan.turn})
 		}
 	}
@@ -91,7 +92,7 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 func (rs *rows) lingerFigures() (fs []figure) {
 	best := rs.best(pairsJob, rueidisName)
 	for _, r := range rs.of(lingerJob) {
-		what := fmt.Sprintf("pairs/s of %d lingering names, %s", r.Locks, r.Where)
+		what := fmt.Sprintf("pairs/s of %d lingering names, each reused by one process, %s", r.Locks, r.Where)
 		fs = rs.plain(fs, "", what, "", r.key(), "pairs_per_s", nil)
 		if best == nil {
 			continue

@@ -40,13 +40,17 @@ type result struct {
 	lastErr         error
 }
 
-// run lets every locker work on its name, measures for d after the time warm, and
+// run lets every locker work on its names, measures for d after the time warm, and
 // returns when all callers have finished what they had begun.
-func (l *load) run(ctx context.Context, lockers []locker, names func(i int) string, warm, d time.Duration) result {
+func (l *load) run(ctx context.Context, lockers []locker, names func(i int) nameCycle, warm, d time.Duration) result {
 	l.tally = make([]tally, len(lockers))
+	cycles := make([]nameCycle, len(lockers))
+	for i := range cycles {
+		cycles[i] = names(i)
+	}
 	var callers sync.WaitGroup
 	for i, lk := range lockers {
-		callers.Go(func() { l.call(ctx, lk, names(i), &l.tally[i]) })
+		callers.Go(func() { l.call(ctx, lk, cycles[i], &l.tally[i]) })
 	}
 	wait(ctx, warm)
 	began, before := time.Now(), userTimeSoFar()
@@ -60,10 +64,10 @@ func (l *load) run(ctx context.Context, lockers []locker, names func(i int) stri
 	return r
 }
 
-func (l *load) call(ctx context.Context, lk locker, name string, t *tally) {
+func (l *load) call(ctx context.Context, lk locker, names nameCycle, t *tally) {
 	for l.phase.Load() != stopped && ctx.Err() == nil {
 		began := time.Now()
-		unlock, err := lk.lock(ctx, name)
+		unlock, err := lk.lock(ctx, names.next())
 		if err == nil {
 			if l.phase.Load() == measuring {
 				t.calls++

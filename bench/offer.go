@@ -23,36 +23,44 @@ type offer struct {
 	lastErr  error
 }
 
-// run has some lockers, each with a name of its own, take and give back perSecond locks a second for d after the
+// An arrival is one pair of an offer.
+type arrival struct {
+	at   time.Time
+	name int // which of its locker's names
+	fast bool
+}
+
+// run has some lockers, each with namesPerCaller names of its own, take and give back perSecond locks a second for d after the
 // time warm. A pair falls to the locker that has been idle longest. What is not begun by the end counts with the time that it
-// has waited.
-func (f *offer) run(ctx context.Context, lockers []locker, names func(i int) string, perSecond float64, warm, d time.Duration) {
-	due := make(chan time.Time, int(2*perSecond*(warm+d).Seconds())+len(lockers)) // nobody ever waits to put one in
+// has waited. The lockers are the job's callers from number first on.
+func (f *offer) run(ctx context.Context, lockers []locker, job string, first int, perSecond float64, warm, d time.Duration) {
+	random := rand.New(rand.NewPCG(uint64(first), uint64(perSecond)))
+	due := make(chan arrival, int(2*perSecond*(warm+d).Seconds())+len(lockers)) // nobody ever waits to put one in
 	began := time.Now()
 	from, end := began.Add(warm), began.Add(warm+d)
 	var callers sync.WaitGroup
 	for i, lk := range lockers {
 		callers.Go(func() {
-			for at := range due {
-				name := names(i)
-				if rand.Float64() < f.share {
+			for a := range due {
+				name := callerName(job, first+i, a.name)
+				if a.fast {
 					name = quorumlock.FastPrefix + name
 				}
-				f.pair(ctx, lk, name, at, at.After(from), end)
+				f.pair(ctx, lk, name, a.at, a.at.After(from), end)
 			}
 		})
 	}
 	callers.Go(func() { // the goroutine that carries out orders has a thread of its own, which costs at each pause
 		defer close(due)
 		for at := began; ctx.Err() == nil; {
-			at = at.Add(time.Duration(rand.ExpFloat64() / perSecond * float64(time.Second))) // as many that know nothing of each other
+			at = at.Add(time.Duration(random.ExpFloat64() / perSecond * float64(time.Second))) // as many that know nothing of each other
 			if at.After(end) {
 				break
 			}
 			if pause := time.Until(at); pause > 0 {
 				wait(ctx, pause)
 			}
-			due <- at
+			due <- arrival{at, random.IntN(namesPerCaller), random.Float64() < f.share}
 		}
 	})
 	callers.Wait()

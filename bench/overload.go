@@ -47,7 +47,7 @@ func overloadTurn(ctx context.Context, s system, o order, values map[string]floa
 		lockers[i] = nodeLocker{open[i%len(open)]}
 	}
 	l := &load{busy: func(err error) bool { return errors.Is(err, quorumlock.ErrBusy) }}
-	r := l.run(ctx, lockers, func(i int) string { return lockName(o.Do, i) }, o.Warm, o.For)
+	r := l.run(ctx, lockers, func(i int) nameCycle { return singleName(lockName(o.Do, i)) }, o.Warm, o.For)
 	if err := r.into(values); err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // pairsJob measures lock+unlock pairs a second, with callers on all replicas that
-// each have a name of their own.
+// each rotate through names of their own.
 const pairsJob = "pairs"
 
 func (b *bench) pairs(ctx context.Context) {
@@ -37,7 +37,7 @@ func pairsTurn(ctx context.Context, s system, o order, values map[string]float64
 		return err
 	}
 	l := &load{}
-	r := l.run(ctx, lockers, func(i int) string { return lockName(o.Do, i) }, o.Warm, o.For)
+	r := l.run(ctx, lockers, func(i int) nameCycle { return variedNames("", o.Do, i) }, o.Warm, o.For)
 	return r.into(values)
 }
 

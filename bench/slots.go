@@ -126,7 +126,7 @@ func (m *member) leave(ctx context.Context, _ order, _ map[string]float64) error
 // call offers a load of the fast tier, and tells how long the slowest acquire took.
 func (m *member) call(ctx context.Context, o order, values map[string]float64) error {
 	f := &offer{share: 1}
-	f.run(ctx, slices.Repeat([]locker{nodeLocker{m.node}}, o.Callers), func(i int) string { return lockName(slotsJob, int(o.ID)+i) }, o.Rate, 0, o.For)
+	f.run(ctx, slices.Repeat([]locker{nodeLocker{m.node}}, o.Callers), slotsJob, int(o.ID), o.Rate, 0, o.For)
 	values["longest_ms"], values["errors"] = ms(slices.Max(append(f.fast, 0))), float64(f.errors)
 	return ctx.Err()
 }

@@ -70,7 +70,7 @@ func (b *bench) writePairs(w io.Writer) {
 	if len(all) == 0 {
 		return
 	}
-	fmt.Fprintln(w, "\nLock+unlock pairs/s, a name each, callers on all five replicas (medians; × is quorumlock's ratio to it)")
+	fmt.Fprintf(w, "\nLock+unlock pairs/s, %d names for each caller, callers on all five replicas (medians; × is quorumlock's ratio to it)\n", namesPerCaller)
 	t := columns(w)
 	fmt.Fprint(t, "callers\t")
 	for _, s := range b.systems {
