@@ -130,6 +130,9 @@ func costTurn(ctx context.Context, s system, o order, values map[string]float64)
 			return err
 		}
 	}
+	if r.pairsDone == 0 {
+		return fmt.Errorf("no call completed; the last error was: %v", r.lastErr)
+	}
 	if r.spent == 0 {
 		return errors.New("no processor time is told here")
 	}

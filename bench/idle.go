@@ -67,7 +67,7 @@ func (b *bench) stateShare(ctx context.Context, c *cluster) error {
 			r.Where = atHolder
 		}
 		r.Values = map[string]float64{
-			"bytes_per_lock": (full[id]["heap_bytes"] - empty[id]["heap_bytes"]) / float64(b.plan.share),
+			"bytes_per_lock": growth(empty[id], full[id], "heap_bytes") / float64(b.plan.share),
 		}
 		b.note(r, nil)
 	}

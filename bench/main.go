@@ -10,7 +10,8 @@
 // (Debian: apt-get install redis-server). Each system has a process of its own, in
 // which its callers run too. Where that holds all members of a cluster, GOMAXPROCS is
 // what five processes would have together. All traffic stays on loopback. A system
-// that cannot start is reported as missing.
+// that cannot start is reported as missing. A value that is negative or not finite is
+// an error of the run, and the exit status is 1.
 //
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
@@ -134,6 +135,10 @@ func (b *bench) execute(s settings, stdout, stderr io.Writer) int {
 	began := time.Now()
 	b.run(ctx)
 	code := exitOK
+	if len(b.rows.invalid) > 0 {
+		fmt.Fprintln(stderr, "bench: the run has invalid measurements; the output lists them")
+		code = exitFailed
+	}
 	if ctx.Err() != nil {
 		fmt.Fprintln(stderr, "\nbench: interrupted; all it started is ended. It prints what it has")
 		code = exitInterrupted

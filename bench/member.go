@@ -99,6 +99,8 @@ func (m *member) burden(ctx context.Context, o order, values map[string]float64)
 		}
 		return n
 	}
+	wait(ctx, o.Warm) // the entries of a cluster's start are no part of a baseline
+	o.Warm = 0
 	before, began := applied(), time.Now()
 	if percent, ok := restingPercent(ctx, o); ok {
 		values["cpu_percent"] = percent

@@ -39,7 +39,7 @@ func (b *bench) memory(ctx context.Context) {
 		heap := full.Values["heap_bytes"]
 		r := row{Job: memoryJob, System: quorumlockName, Locks: locks, Where: "held on all five", Note: b.plan.scaled(locks)}
 		r.Values = map[string]float64{
-			"bytes_per_lock": (heap - empty.Values["heap_bytes"]) / float64(replicas*locks),
+			"bytes_per_lock": growth(empty.Values, full.Values, "heap_bytes") / float64(replicas*locks),
 			"heap_mb":        heap / 1e6,
 			"acquires_per_s": full.Values["acquires_per_s"],
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -12,6 +13,8 @@ type figure struct {
 	value float64
 	unit  string // empty for a ratio
 	goal  *goal
+
+	callsFailed bool // it misses its goal whatever its value
 }
 
 // A goal is what a figure is to reach.
@@ -49,7 +52,7 @@ func (rs *rows) over(fs *[]figure, name, what string, a key, av string, b key, b
 	x, ok1 := rs.value(a, av)
 	y, ok2 := rs.value(b, bv)
 	if v, ok := ratio(x, y, ok1 && ok2); ok {
-		*fs = append(*fs, figure{key: name, what: what, value: v, goal: g})
+		*fs = append(*fs, figure{key: name, what: what, value: v, goal: g, callsFailed: rs.timesFailedCalls(a, av)})
 	}
 }
 
@@ -122,9 +125,14 @@ func (rs *rows) contendedFigures() (fs []figure) {
 // plain makes a figure of one value, if it was measured.
 func (rs *rows) plain(fs []figure, name, what, unit string, k key, value string, g *goal) []figure {
 	if v, ok := rs.value(k, value); ok {
-		fs = append(fs, figure{name, what, v, unit, g})
+		fs = append(fs, figure{name, what, v, unit, g, rs.timesFailedCalls(k, value)})
 	}
 	return fs
+}
+
+// timesFailedCalls reports whether a value is a latency of a turn in which calls failed. Failing quickly meets no goal.
+func (rs *rows) timesFailedCalls(k key, value string) bool {
+	return strings.HasSuffix(value, "_ms") && slices.ContainsFunc(rs.rounds[k]["errors"], func(n float64) bool { return n > 0 })
 }
 
 // kindFigures have no goals: nobody said how fast these locks must be.

@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // A row is what one job measured on one system, at one size.
@@ -26,6 +28,18 @@ type key struct {
 }
 
 func (r *row) key() key { return key{r.Job, r.System, r.Callers, r.Locks, r.Where} }
+
+// size describes the load of a row.
+func (r *row) size() string {
+	size := r.Where
+	if r.Locks > 0 {
+		size = fmt.Sprintf("%d locks %s", r.Locks, size)
+	}
+	if r.Callers > 0 {
+		size = fmt.Sprintf("%d callers %s", r.Callers, size)
+	}
+	return strings.TrimSpace(size)
+}
 
 // MarshalJSON makes one flat object: what was not measured is not in it.
 func (r row) MarshalJSON() ([]byte, error) {
@@ -53,12 +67,14 @@ func (r row) MarshalJSON() ([]byte, error) {
 
 // rows collects rounds and makes them rows.
 type rows struct {
-	list   []*row
-	rounds map[key]map[string][]float64
+	list    []*row
+	rounds  map[key]map[string][]float64
+	invalid []absence // values that checkValue rejected: errors of the run
 }
 
 // add notes one round of a row. The row's place is that of its first round, and
-// its values are the medians of all rounds.
+// its values are the medians of all rounds. A value that is invalid in any round is
+// left out: the median of the remaining rounds would be biased.
 func (rs *rows) add(r row) {
 	if rs.rounds == nil {
 		rs.rounds = make(map[key]map[string][]float64)
@@ -73,9 +89,15 @@ func (rs *rows) add(r row) {
 	}
 	kept := rs.find(r.key())
 	kept.Rounds++
-	for name, v := range r.Values {
-		values[name] = append(values[name], v)
+	for _, name := range r.names() {
+		if err := checkValue(name, r.Values[name]); err != nil {
+			rs.invalid = append(rs.invalid, absence{r.Job, r.System, fmt.Sprintf("%s: %v", r.size(), err)})
+		}
+		values[name] = append(values[name], r.Values[name])
 		kept.Values[name] = median(values[name])
+		if slices.ContainsFunc(values[name], func(v float64) bool { return checkValue(name, v) != nil }) {
+			delete(kept.Values, name)
+		}
 	}
 }
 

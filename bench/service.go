@@ -134,11 +134,11 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, erro
 	}
 	own, err := clients.ask(ctx, order{Do: "weigh clients"})
 	b.note(row{Job: serviceJob, System: quorumlockName, Callers: n, Where: clientsAtRest, Values: map[string]float64{
-		"cpu_percent":              after["cpu_percent"] - before["cpu_percent"],
-		"entries_per_s":            (after["entries_per_s"] - before["entries_per_s"]) / replicas, // all count the same
-		"bytes_per_client":         (after["heap_bytes"] + after["stack_bytes"] - before["heap_bytes"] - before["stack_bytes"]) / float64(n),
+		"cpu_percent":              growth(before, after, "cpu_percent"),
+		"entries_per_s":            growth(before, after, "entries_per_s") / replicas, // all count the same
+		"bytes_per_client":         (growth(before, after, "heap_bytes") + growth(before, after, "stack_bytes")) / float64(n),
 		"bytes_in_its_own_process": own.Values["bytes"] / float64(n),
-		"links":                    after["links"] - before["links"],
+		"links":                    growth(before, after, "links"),
 	}}, err)
 	return clients, err
 }

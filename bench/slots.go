@@ -48,7 +48,7 @@ func (b *bench) restOfSlots(ctx context.Context, c *cluster) error {
 		})
 		sum, err2 := c.sum(ctx, order{Do: "burden", Warm: b.plan.idle / 4, For: b.plan.idle})
 		_, err3 := c.askAll(ctx, func(uint64) order { return order{Do: "free"} })
-		return sum["cpu_percent"] / replicas, errors.Join(err1, err2, err3)
+		return reading(sum, "cpu_percent") / replicas, errors.Join(err1, err2, err3)
 	}
 	without, err1 := spent(0)
 	with, err2 := spent(64)
@@ -72,11 +72,11 @@ func (b *bench) fastShare(ctx context.Context, c *cluster) error {
 	bytes, locks := 0.0, 0.0
 	for id := range full {
 		if id != holder {
-			bytes += full[id]["heap_bytes"] - empty[id]["heap_bytes"]
+			bytes += growth(empty[id], full[id], "heap_bytes")
 			locks += owned[id]["fast_locks"]
 		}
 	}
-	atHolder := full[holder]["heap_bytes"] - empty[holder]["heap_bytes"] - owned[holder]["fast_locks"]*bytes/locks
+	atHolder := growth(empty[holder], full[holder], "heap_bytes") - owned[holder]["fast_locks"]*bytes/locks
 	b.note(row{Job: slotsJob, System: quorumlockName, Locks: b.plan.fast, Where: "at their owners", Values: map[string]float64{
 		"bytes_per_lock": bytes / locks, "bytes_at_holder": atHolder / float64(b.plan.fast)}}, nil)
 	_, err := c.child[holder].ask(ctx, order{Do: "free"})
@@ -106,7 +106,7 @@ func (b *bench) ownersLeave(ctx context.Context, c *cluster) error {
 		}
 		values := make(map[string]float64)
 		for _, of := range got {
-			values["longest_ms"] = max(values["longest_ms"], of["longest_ms"])
+			values["longest_ms"] = max(values["longest_ms"], reading(of, "longest_ms"))
 			values["errors"] += of["errors"]
 		}
 		b.note(row{Job: slotsJob, System: quorumlockName, Where: ownerLeaves, Values: values}, nil)
@@ -127,7 +127,10 @@ func (m *member) leave(ctx context.Context, _ order, _ map[string]float64) error
 func (m *member) call(ctx context.Context, o order, values map[string]float64) error {
 	f := &offer{share: 1}
 	f.run(ctx, slices.Repeat([]locker{nodeLocker{m.node}}, o.Callers), slotsJob, int(o.ID), o.Rate, 0, o.For)
-	values["longest_ms"], values["errors"] = ms(slices.Max(append(f.fast, 0))), float64(f.errors)
+	if len(f.fast) > 0 {
+		values["longest_ms"] = ms(slices.Max(f.fast))
+	}
+	values["errors"] = float64(f.errors)
 	return ctx.Err()
 }
 

@@ -24,6 +24,11 @@ func (b *bench) writeJSON(w io.Writer) error {
 			return err
 		}
 	}
+	if len(b.rows.invalid) > 0 {
+		if err := enc.Encode(map[string]any{"invalid": b.rows.invalid}); err != nil {
+			return err
+		}
+	}
 	if err := enc.Encode(map[string]any{"about": b.about}); err != nil {
 		return err
 	}
@@ -48,9 +53,14 @@ func (b *bench) writeTable(w io.Writer) {
 	b.writeKinds(w)
 	b.writeRows(w)
 	b.writeFigures(w)
-	if len(b.missing) > 0 {
-		fmt.Fprintln(w, "\nMissing")
-		for _, m := range b.missing {
+	writeAbsences(w, "Missing", b.missing)
+	writeAbsences(w, "Errors of the run", b.rows.invalid)
+}
+
+func writeAbsences(w io.Writer, heading string, list []absence) {
+	if len(list) > 0 {
+		fmt.Fprintln(w, "\n"+heading)
+		for _, m := range list {
 			what := m.System
 			if m.Job != "" {
 				what += ", " + m.Job
@@ -128,13 +138,6 @@ func (b *bench) writeRows(w io.Writer) {
 	fmt.Fprintln(w, "\nEverything measured (p50, p99 are of an acquire; of a hand-off in contended; medians of rounds)")
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, r := range b.rows.list {
-		size := r.Where
-		if r.Callers > 0 {
-			size = fmt.Sprintf("%d callers %s", r.Callers, r.Where)
-		}
-		if r.Locks > 0 {
-			size = strings.TrimPrefix(fmt.Sprintf("%d callers %d locks %s", r.Callers, r.Locks, r.Where), "0 callers ")
-		}
 		var values []string
 		for _, name := range r.names() {
 			if name == "errors" && r.Values[name] == 0 {
@@ -146,7 +149,7 @@ func (b *bench) writeRows(w io.Writer) {
 		if r.Note != "" {
 			note = "  (" + r.Note + ")"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\n", r.Job, r.System, strings.TrimSpace(size), strings.Join(values, "  "), note)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\n", r.Job, r.System, r.size(), strings.Join(values, "  "), note)
 	}
 	_ = t.Flush()
 }
@@ -163,7 +166,9 @@ func (b *bench) writeFigures(w io.Writer) {
 				aim = "at least "
 			}
 			aim += number(f.goal.limit)
-			if f.goal.met(f.value) {
+			if f.callsFailed {
+				verdict = "MISSED (calls failed)"
+			} else if f.goal.met(f.value) {
 				verdict = "met"
 			}
 		}
