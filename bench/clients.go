@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,12 +104,14 @@ func offerTurn(ctx context.Context, s system, o order, r *reply) error {
 	f := &offer{share: o.Fast}
 	before, _ := processorTime()
 	f.run(ctx, lockers, o.Do, int(o.ID), o.Rate/2, o.Warm, o.For)
-	after, _ := processorTime()
+	after, known := processorTime()
 	r.Times, r.Fast = f.acquires, f.fast
-	r.Values["cpu_s"] = (after - before).Seconds()
+	if known {
+		r.Values["cpu_s"] = (after - before).Seconds()
+	}
 	r.Values["operations_per_s"], r.Values["errors"] = float64(f.done)/o.For.Seconds(), float64(f.errors)
-	if f.done == 0 {
-		return fmt.Errorf("no lock was taken and given back in time; the last error was: %v", f.lastErr)
+	if f.lastErr != nil {
+		r.Text = "last error: " + f.lastErr.Error()
 	}
 	return nil
 }
@@ -152,6 +155,7 @@ func (all crowd) ask(ctx context.Context, o order) (sum reply, err error) {
 			defer mu.Unlock()
 			err = errors.Join(err, failed)
 			sum.Times, sum.Fast = append(sum.Times, r.Times...), append(sum.Fast, r.Fast...)
+			sum.Text = cmp.Or(sum.Text, r.Text)
 			for name := range maps.Keys(r.Values) {
 				sum.Values[name] += r.Values[name]
 			}

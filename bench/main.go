@@ -1,7 +1,7 @@
 // Command bench runs the same jobs on quorumlock, on etcd and on Redis, on one
 // machine and in turns, and prints what it measured with the ratios.
 //
-//	go run ./bench            everything, in about ten minutes
+//	go run ./bench            everything, in about half an hour
 //	go run ./bench -short     what the goals need, in less than one
 //	go run ./bench -json      an object a row, and the ratios at the end
 //
@@ -20,6 +20,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -30,6 +31,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -53,6 +55,27 @@ type settings struct {
 	short, json   bool
 	jobs, systems string
 	dir, profiles string
+	callers       []int
+	limit         time.Duration
+}
+
+func (s *settings) setCallers(list string) error {
+	s.callers = nil
+	for field := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(field)
+		if err != nil || n < 1 || n > overloaded {
+			return fmt.Errorf("%q must be a number from 1 to %d", field, overloaded)
+		}
+		s.callers = append(s.callers, n)
+	}
+	return nil
+}
+
+func (s *settings) setLimit(value string) (err error) {
+	if s.limit, err = time.ParseDuration(value); err != nil || s.limit <= 0 {
+		return errors.New("must be a positive duration, such as 5m")
+	}
+	return nil
 }
 
 func run(args []string, stdout, stderr io.Writer) int {
@@ -65,6 +88,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
 	flags.StringVar(&s.dir, "dir", "", "keep the data under this `directory` while it runs (default: the system's for temporary files)")
 	flags.StringVar(&s.profiles, "cpuprofile", "", "write processor profiles of quorumlock's turns to this `directory`")
+	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", s.setCallers)
+	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", s.setLimit)
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK
@@ -84,6 +109,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if s.short {
 		b.plan = shortPlan()
 	}
+	if s.callers != nil {
+		b.plan.callers = s.callers
+	}
+	b.plan.limit = cmp.Or(s.limit, b.plan.limit)
 	return b.execute(s, stdout, stderr)
 }
 

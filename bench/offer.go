@@ -23,6 +23,10 @@ type offer struct {
 	lastErr  error
 }
 
+// drainLimit is how long after the end of an offer its calls are cancelled, so that a collapsed system cannot hang
+// the run. It exceeds the 8 s for which the death of its owner blocks a fast-tier slot.
+const drainLimit = 15 * time.Second
+
 // An arrival is one pair of an offer.
 type arrival struct {
 	at   time.Time
@@ -38,6 +42,9 @@ func (f *offer) run(ctx context.Context, lockers []locker, job string, first int
 	due := make(chan arrival, int(2*perSecond*(warm+d).Seconds())+len(lockers)) // nobody ever waits to put one in
 	began := time.Now()
 	from, end := began.Add(warm), began.Add(warm+d)
+	ctx, cancel := context.WithCancel(ctx) // a deadline would be passed on with each call by some clients
+	defer cancel()
+	defer time.AfterFunc(warm+d+drainLimit, cancel).Stop()
 	var callers sync.WaitGroup
 	for i, lk := range lockers {
 		callers.Go(func() {
@@ -74,7 +81,8 @@ func (f *offer) pair(ctx context.Context, lk locker, name string, at time.Time, 
 	}
 	took, done := time.Since(at), 0
 	if unlock != nil && err == nil {
-		if done++; unlock(ctx) == nil {
+		done++
+		if err = unlock(ctx); err == nil {
 			done++
 		}
 	}

@@ -49,7 +49,7 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 30 * time.Minute, rounds: 3, kindRounds: 3, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
+		limit: 35 * time.Minute, rounds: 3, kindRounds: 3, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
 		turn: 3 * time.Second, lone: 3 * time.Second, floor: time.Second, sustained: sustainable, overload: 5 * time.Second,
 		costLives: 16, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 3 * time.Second, idle: 10 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 40 * time.Second, back: 10 * time.Second, deaths: 20,

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -25,6 +26,8 @@ const (
 	wantClients    = 1200
 	wantP99        = 15 // ms
 	wantFastP99    = 3
+	// wantDone is the share of a load that must be done in time. Calls in flight at the end do not count.
+	wantDone = 0.95
 	// fastShare is which part of the operations of the mix is for names of the fast tier.
 	fastShare = 0.7
 )
@@ -55,37 +58,81 @@ func (a amount) String() string {
 const ofFast = "the fast ones of "
 
 func (b *bench) service(ctx context.Context) {
-	if b.has(quorumlockName) {
-		if err := errors.Join(b.serviceOfClients(ctx), b.bareTrips(ctx)); err != nil {
-			b.miss(serviceJob, quorumlockName, err)
-		}
-	}
 	for _, name := range b.systems {
 		if name == quorumlockName {
 			continue
 		}
 		c, err := b.launch(ctx, name, serviceJob+"-"+name, order{})
 		if err == nil {
-			_, err = b.highestRate(ctx, nil, crowd{c}, row{System: name, Callers: b.plan.clients}, 0)
+			err = b.highestRate(ctx, nil, crowd{c}, row{System: name, Callers: b.plan.clients})
 			c.end()
 		}
 		if err != nil {
 			b.miss(serviceJob, name, err)
 		}
 	}
+	if !b.has(quorumlockName) {
+		return
+	}
+	if err := b.bareTrips(ctx); err != nil {
+		b.miss(serviceJob, tripsName, err)
+	}
+	b.servicePhase(ctx, "rates", b.serviceRates)
+	b.servicePhase(ctx, "deaths", b.serviceDeaths)
+	b.servicePhase(ctx, "idle", func(ctx context.Context, c *cluster) error {
+		clients, err := b.idleClients(ctx, c, b.plan.moreClients)
+		clients.end()
+		return err
+	})
 }
 
-func (b *bench) serviceOfClients(ctx context.Context) error {
-	members, err := initialMembers(replicas)
-	if err != nil {
-		return err
+// servicePhase runs a part of the job on a new cluster. A used one may have collapsed, and frees the locks of its
+// former clients between a baseline and the next reading, which makes costs negative.
+func (b *bench) servicePhase(ctx context.Context, name string, run func(context.Context, *cluster) error) {
+	const limit = 5 * time.Minute
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", limit))
+	defer cancel()
+	var c *cluster
+	web, err := initialMembers(replicas)
+	if err == nil {
+		c, err = b.startCluster(ctx, serviceJob+"-"+name, web)
 	}
-	c, err := b.startCluster(ctx, serviceJob, members)
-	if err != nil {
-		return err
+	if err == nil {
+		defer c.end()
+		err = run(ctx, c)
 	}
-	defer c.end()
+	if err != nil {
+		b.miss(serviceJob, quorumlockName, fmt.Errorf("%s: %w", name, err))
+	}
+}
+
+// serviceRates measures clients at rest, under the strict load, and under the mix of both tiers.
+func (b *bench) serviceRates(ctx context.Context, c *cluster) error {
 	clients, err := b.idleClients(ctx, c, b.plan.clients)
+	defer clients.end()
+	if err != nil {
+		return err
+	}
+	r := row{System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.kept}
+	if _, err := clients.ask(ctx, order{Do: "keep", Locks: r.Locks}); err != nil {
+		return err
+	}
+	if err := b.highestRate(ctx, c, clients, r); err != nil {
+		return err
+	}
+	// The mix rises, and stops at a collapse: any later row would measure the aftermath.
+	for _, rate := range slices.Sorted(slices.Values(b.plan.rates)) {
+		got, err := b.offered(ctx, c, clients, r, amount{rate, fastShare}, undisturbed, b.plan.offer)
+		if err != nil || got.collapsed {
+			return err
+		}
+	}
+	return nil
+}
+
+// serviceDeaths kills one replica after another under the lowest rate of the mix.
+func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
+	clients, err := b.gather(ctx, c, clientsName, "clients-deaths-", b.plan.clients)
 	if err != nil {
 		return err
 	}
@@ -94,22 +141,12 @@ func (b *bench) serviceOfClients(ctx context.Context) error {
 	if _, err := clients.ask(ctx, order{Do: "keep", Locks: r.Locks}); err != nil {
 		return err
 	}
-	if _, err := b.highestRate(ctx, c, clients, r, 0); err != nil {
-		return err
-	}
-	mix, err := b.highestRate(ctx, c, clients, r, fastShare)
-	if err != nil {
-		return err
-	}
 	for _, where := range []string{leaderDies, ownerDies, gatewayDies} {
-		if err := b.offerWhile(ctx, c, clients, r, mix, where); err != nil {
-			return err
+		if err := b.offerWhile(ctx, c, clients, r, amount{slices.Min(b.plan.rates), fastShare}, where); err != nil {
+			return fmt.Errorf("%s: %w", where, err)
 		}
 	}
-	clients.end()
-	more, err := b.idleClients(ctx, c, b.plan.moreClients)
-	more.end()
-	return err
+	return nil
 }
 
 // idleClients connects clients, and measures what they cost the replicas while they ask for nothing.
@@ -155,16 +192,15 @@ func (c *cluster) sum(ctx context.Context, o order) (map[string]float64, error) 
 	return sum, err
 }
 
-// highestRate offers less and less until acquires are quick enough, and returns what was offered last.
-func (b *bench) highestRate(ctx context.Context, c *cluster, clients crowd, r row, fast float64) (a amount, err error) {
+// highestRate offers less and less of the strict load until acquires are quick enough.
+func (b *bench) highestRate(ctx context.Context, c *cluster, clients crowd, r row) error {
 	for _, rate := range b.plan.rates {
-		a = amount{rate, fast}
-		met, err := b.offered(ctx, c, clients, r, a, undisturbed, b.plan.offer)
-		if met || err != nil {
-			return a, err
+		got, err := b.offered(ctx, c, clients, r, amount{rate: rate}, undisturbed, b.plan.offer)
+		if got.quick || err != nil {
+			return err
 		}
 	}
-	return a, nil
+	return nil
 }
 
 func (b *bench) profile(of string, a amount, where string) string {
@@ -174,30 +210,38 @@ func (b *bench) profile(of string, a amount, where string) string {
 	return filepath.Join(b.profiles, fmt.Sprintf("%s-%.0f-%.0f-%s.pprof", serviceJob, a.rate, 100*a.fast, of))
 }
 
-// offered offers a load for a while, and tells whether acquires were quick enough.
-func (b *bench) offered(ctx context.Context, c *cluster, clients crowd, r row, a amount, where string, d time.Duration) (met bool, err error) {
-	ofReplicas := make(chan map[string]float64, 1)
+// An outcome is how a system coped with an offered load.
+type outcome struct {
+	quick     bool // no call failed, and strict acquires met their goal
+	collapsed bool // less than half of the load was done
+}
+
+// offered offers a load for a while, and notes its rows.
+func (b *bench) offered(ctx context.Context, c *cluster, clients crowd, r row, a amount, where string, d time.Duration) (outcome, error) {
+	var spent map[string]float64
+	var spentErr error
+	var asking sync.WaitGroup
 	if c != nil && where == undisturbed {
-		go func() {
-			spent, _ := c.sum(ctx, order{Do: "burden", Warm: d / 4, For: d, Profile: b.profile("replica", a, where)})
-			ofReplicas <- spent
-		}()
+		asking.Go(func() {
+			spent, spentErr = c.sum(ctx, order{Do: "burden", Warm: d / 4, For: d, Profile: b.profile("replica", a, where)})
+		})
 	}
 	got, err := clients.ask(ctx, order{Do: "offer", Callers: r.Callers, Rate: a.rate, Fast: a.fast, Warm: d / 4, For: d, Profile: b.profile("clients", a, where)})
-	if err != nil {
-		return false, err
+	asking.Wait()
+	if err := errors.Join(err, spentErr); err != nil {
+		return outcome{}, fmt.Errorf("%v: %w", a, err)
 	}
 	r.Job, r.Where, r.Values = serviceJob, fmt.Sprintf("%v, %s", a, where), got.Values
-	perOperation := 1e6 / (r.Values["operations_per_s"] * d.Seconds())
-	r.Values["clients_us_per_operation"] = r.Values["cpu_s"] * perOperation * 4 / 5 // without what it took to get warm
-	delete(r.Values, "cpu_s")
-	if c != nil && where == undisturbed {
-		spent := <-ofReplicas
-		r.Values["replicas_us_per_operation"] = spent["cpu_percent"] / 100 * d.Seconds() * perOperation
-		r.Values["entries_per_s"] = spent["entries_per_s"] / replicas
+	if done := r.Values["operations_per_s"]; done > 0 {
+		r.Values["clients_us_per_operation"] = reading(r.Values, "cpu_s") * 1e6 / (done * d.Seconds()) * 4 / 5 // without what it took to get warm
+		if spent != nil {
+			r.Values["replicas_us_per_operation"] = reading(spent, "cpu_percent") / 100 * 1e6 / done
+		}
 	}
-	spread(r.Values, "", got.Times)
-	r.Values["max_ms"] = ms(slices.Max(append(got.Times, 0)))
+	delete(r.Values, "cpu_s")
+	if spent != nil {
+		r.Values["entries_per_s"] = reading(spent, "entries_per_s") / replicas
+	}
 	if where != undisturbed {
 		if elected := <-c.elected; where == leaderDies {
 			r.Values["election_ms"] = ms(elected)
@@ -206,20 +250,35 @@ func (b *bench) offered(ctx context.Context, c *cluster, clients crowd, r row, a
 	if r.System == quorumlockName {
 		lost, err := clients.ask(ctx, order{Do: "sessions"})
 		if err != nil {
-			return false, err
+			return outcome{}, err
 		}
 		r.Values["sessions_lost"] = lost.Values["sessions_lost"]
 	}
-	b.note(r, nil)
-	met = r.Values["p99_ms"] <= wantP99
-	if len(got.Fast) > 0 {
-		r.Where, r.Values = ofFast+r.Where, make(map[string]float64)
-		spread(r.Values, "", got.Fast)
-		r.Values["max_ms"] = ms(slices.Max(got.Fast))
-		b.note(r, nil)
-		met = met && r.Values["p99_ms"] <= wantFastP99
+	return b.noteOffer(r, got, d), nil
+}
+
+// noteOffer adds the latencies of an offer that lasted d to its row, and notes that and the row of the fast tier.
+func (b *bench) noteOffer(r row, got reply, d time.Duration) (result outcome) {
+	due := 2 * float64(len(got.Times)+len(got.Fast))
+	r.Values["done_share"] = r.Values["operations_per_s"] * d.Seconds() / due
+	if len(got.Times) > 0 {
+		spread(r.Values, "", got.Times)
+		r.Values["max_ms"] = ms(slices.Max(got.Times))
 	}
-	return met, nil
+	result.quick = reading(r.Values, "p99_ms") <= wantP99 && r.Values["errors"] == 0
+	result.collapsed = r.Values["done_share"] < 0.5
+	r.Note = got.Text
+	if result.collapsed {
+		r.Note = strings.TrimSuffix("collapsed; "+r.Note, "; ")
+	}
+	b.note(r, nil)
+	if len(got.Fast) > 0 {
+		r.Where, r.Note = ofFast+r.Where, ""
+		r.Values = map[string]float64{"max_ms": ms(slices.Max(got.Fast)), "errors": r.Values["errors"]} // of both tiers
+		spread(r.Values, "", got.Fast)
+		b.note(r, nil)
+	}
+	return result
 }
 
 // offerWhile offers a load while a replica dies, and starts that again afterwards.
@@ -282,6 +341,7 @@ func (rs *rows) serviceFigures() (fs []figure) {
 			g = most(wantFastP99)
 		case r.System == quorumlockName:
 			g = most(wantP99)
+			fs = rs.plain(fs, "", "share of the load done, "+what, "", r.key(), "done_share", least(wantDone))
 			fs = rs.plain(fs, "", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
 		}
 		fs = rs.plain(fs, "", "acquire p99, "+what, "ms", r.key(), "p99_ms", g)
