@@ -29,6 +29,7 @@ func (b *bench) contended(ctx context.Context) {
 // A baton is what goes from hand to hand with the lock.
 type baton struct {
 	phase  atomic.Int32
+	window window
 	given  time.Time // when its last holder began to give it back; guarded by the lock itself
 	passes []time.Duration
 	failed atomic.Pointer[error]
@@ -41,7 +42,12 @@ func contendedTurn(ctx context.Context, s system, o order, values map[string]flo
 	}
 	entries := func() uint64 { return 0 }
 	if q, ok := s.(*quorumlockSystem); ok {
-		entries = func() uint64 { return q.nodes[0].Status().Groups[0].Applied }
+		entries = func() (applied uint64) {
+			for _, n := range q.nodes { // any one of them may lag
+				applied = max(applied, n.Status().Groups[0].Applied)
+			}
+			return applied
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -53,7 +59,7 @@ func contendedTurn(ctx context.Context, s system, o order, values map[string]flo
 	wait(ctx, o.Warm)
 	began, first := time.Now(), entries()
 	b.phase.Store(measuring)
-	wait(ctx, o.For)
+	b.window.wait(ctx, o.For)
 	b.phase.Store(stopped)
 	took, last := time.Since(began), entries()
 	hands.Wait()
@@ -81,6 +87,9 @@ func (b *baton) run(ctx context.Context, lk locker, name string) {
 			now := time.Now()
 			if b.phase.Load() == measuring && !b.given.IsZero() {
 				b.passes = append(b.passes, now.Sub(b.given))
+				if len(b.passes) > 2 { // the entry of the first may precede the window, and a replica reports one late
+					b.window.markSampled()
+				}
 			}
 			b.given = time.Now()
 			err = unlock(ctx)

@@ -93,7 +93,7 @@ func (c *cluster) killHolders(ctx context.Context, leader uint64, others []uint6
 			return nil, err
 		}
 	}
-	// Renewals come each third of the TTL: each dies at any moment between two.
+	// Renewals come every quarter of the TTL, so this range covers every moment between two.
 	first, second := rand.N(deathTTL/3), rand.N(deathTTL/3)
 	first, second = min(first, second), max(first, second)
 	var began [2]time.Time

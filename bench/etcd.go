@@ -91,16 +91,20 @@ func (s *etcdSystem) about() string {
 func (s *etcdSystem) stop() {}
 
 // at returns the numbers of the members that callers are to use.
-func (s *etcdSystem) at(where string) ([]int, error) {
+func (s *etcdSystem) at(ctx context.Context, where string) ([]int, error) {
 	var leader, followers []int
-	for i, m := range s.members {
-		if m.Server.Leader() == m.Server.MemberID() {
-			leader = append(leader, i)
-		} else {
-			followers = append(followers, i)
+	elected := func() bool {
+		leader, followers = nil, nil
+		for i, m := range s.members {
+			if m.Server.Leader() == m.Server.MemberID() {
+				leader = append(leader, i)
+			} else {
+				followers = append(followers, i)
+			}
 		}
+		return len(leader) == 1
 	}
-	if len(leader) != 1 {
+	if !waitUntil(ctx, elected) {
 		return nil, errors.New("nobody leads")
 	}
 	switch where {
@@ -113,7 +117,7 @@ func (s *etcdSystem) at(where string) ([]int, error) {
 }
 
 func (s *etcdSystem) lockers(ctx context.Context, n int, where string, apart bool) ([]locker, error) {
-	members, err := s.at(where)
+	members, err := s.at(ctx, where)
 	if err != nil {
 		return nil, err
 	}

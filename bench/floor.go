@@ -101,7 +101,7 @@ func (f *floor) close() {
 func (f *floor) measure(ctx context.Context, d time.Duration) (map[string]float64, error) {
 	var both, trips, syncs []time.Duration
 	buf := make([]byte, floorEntry)
-	for began := time.Now(); time.Since(began) < d && ctx.Err() == nil; {
+	for began := time.Now(); (len(both) == 0 || time.Since(began) < d) && ctx.Err() == nil; {
 		t0 := time.Now()
 		if _, err := f.echo.Write(buf); err != nil {
 			return nil, err

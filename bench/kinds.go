@@ -79,8 +79,8 @@ func kindName(job string, i int) string {
 	return lockName(job, i)
 }
 
-func (s *quorumlockSystem) kindLockers(_ context.Context, job string, n int) ([]locker, error) {
-	nodes, err := s.at(everywhere)
+func (s *quorumlockSystem) kindLockers(ctx context.Context, job string, n int) ([]locker, error) {
+	nodes, err := s.at(ctx, everywhere)
 	if err != nil {
 		return nil, err
 	}

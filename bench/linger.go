@@ -40,11 +40,12 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 	if !ok {
 		return errors.New("it has no such locks")
 	}
-	nodes, err := own.at(o.Where)
+	nodes, err := own.at(ctx, o.Where)
 	if err != nil {
 		return err
 	}
 	var phase atomic.Int32
+	var measured window
 	counts := make([]struct {
 		pairs int
 		err   error
@@ -68,6 +69,7 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 					c.err = err
 				} else if phase.Load() == measuring {
 					c.pairs++
+					measured.markSampled()
 				}
 			}
 		})
@@ -75,7 +77,7 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 	wait(ctx, o.Warm)
 	began := time.Now()
 	phase.Store(measuring)
-	wait(ctx, o.For)
+	measured.wait(ctx, o.For)
 	phase.Store(stopped)
 	took := time.Since(began)
 	callers.Wait()

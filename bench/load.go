@@ -16,9 +16,10 @@ const (
 
 // A load is some callers that each take and give back a lock again and again.
 type load struct {
-	phase atomic.Int32
-	tally []tally // one a caller, so that they do not share a counter
-	busy  func(error) bool
+	phase  atomic.Int32
+	window window
+	tally  []tally // one a caller, so that they do not share a counter
+	busy   func(error) bool
 }
 
 // A tally is what one caller saw while it was measured.
@@ -55,7 +56,7 @@ func (l *load) run(ctx context.Context, lockers []locker, names func(i int) name
 	wait(ctx, warm)
 	began, before := time.Now(), userTimeSoFar()
 	l.phase.Store(measuring)
-	wait(ctx, d)
+	l.window.wait(ctx, d)
 	l.phase.Store(stopped)
 	took, spent := time.Since(began), userTimeSoFar()-before
 	callers.Wait()
@@ -85,6 +86,9 @@ func (l *load) call(ctx context.Context, lk locker, names nameCycle, t *tally) {
 		case measured:
 			t.calls++
 			t.pairs = append(t.pairs, time.Since(began))
+			if len(t.acquires) > 0 {
+				l.window.markSampled()
+			}
 		}
 	}
 }

@@ -73,9 +73,12 @@ func (s *quorumlockSystem) leader() *quorumlock.Node {
 
 // at returns the replicas that callers are to use. The leader is the first, as in
 // etcd.go: it is the one that a single caller gets.
-func (s *quorumlockSystem) at(where string) ([]*quorumlock.Node, error) {
-	leader := s.leader()
-	if leader == nil {
+func (s *quorumlockSystem) at(ctx context.Context, where string) ([]*quorumlock.Node, error) {
+	var leader *quorumlock.Node
+	if !waitUntil(ctx, func() bool {
+		leader = s.leader()
+		return leader != nil
+	}) {
 		return nil, errors.New("nobody leads")
 	}
 	others := slices.DeleteFunc(slices.Clone(s.nodes), func(n *quorumlock.Node) bool { return n == leader })
@@ -90,8 +93,8 @@ func (s *quorumlockSystem) at(where string) ([]*quorumlock.Node, error) {
 
 // lockers needs no session for each caller: two acquires on one session exclude
 // each other.
-func (s *quorumlockSystem) lockers(_ context.Context, n int, where string, _ bool) ([]locker, error) {
-	nodes, err := s.at(where)
+func (s *quorumlockSystem) lockers(ctx context.Context, n int, where string, _ bool) ([]locker, error) {
+	nodes, err := s.at(ctx, where)
 	if err != nil {
 		return nil, err
 	}

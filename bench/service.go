@@ -232,8 +232,9 @@ func (b *bench) offered(ctx context.Context, c *cluster, clients crowd, r row, a
 		return outcome{}, fmt.Errorf("%v: %w", a, err)
 	}
 	r.Job, r.Where, r.Values = serviceJob, fmt.Sprintf("%v, %s", a, where), got.Values
-	if done := r.Values["operations_per_s"]; done > 0 {
-		r.Values["clients_us_per_operation"] = reading(r.Values, "cpu_s") * 1e6 / (done * d.Seconds()) * 4 / 5 // without what it took to get warm
+	_, timed := r.Values["cpu_s"] // only Linux reports it
+	if done := r.Values["operations_per_s"]; timed && done > 0 {
+		r.Values["clients_us_per_operation"] = r.Values["cpu_s"] * 1e6 / (done * d.Seconds()) * 4 / 5 // without what it took to get warm
 		if spent != nil {
 			r.Values["replicas_us_per_operation"] = reading(spent, "cpu_percent") / 100 * 1e6 / done
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // The program starts itself once more as a child, and in a test that is the test.
@@ -18,23 +20,28 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// tiny is a bench that takes a moment.
+// weighedLocks take megabytes, far more than the buffers that come and go between two readings of the heap.
+const weighedLocks = 30_000
+
+// tiny is a bench that takes a moment. Its test does not run beside other tests of real clusters.
 func tiny(t *testing.T, systems []string, jobs ...string) *bench {
+	testenv.Exclusive(t)
 	p := shortPlan()
 	p.limit, p.rounds, p.callers = 5*time.Minute, 1, []int{10} // a busy machine takes longer
 	p.turn, p.lone, p.floor = 300*time.Millisecond, 300*time.Millisecond, 20*time.Millisecond
 	p.costRounds, p.costCallers, p.costTurn = 1, 50, 200*time.Millisecond
-	p.locks, p.kindCallers = []int{1000}, 2*countedPerName
+	p.locks, p.kindCallers = []int{weighedLocks}, 2*countedPerName
 	return &bench{plan: p, systems: systems, jobs: jobs, dir: t.TempDir(), progress: t.Output()}
 }
 
 func TestSmoke(t *testing.T) {
-	b := tiny(t, []string{quorumlockName}, pairsJob, latencyJob, contendedJob, lingerJob, sharedJob, countedJob, severalJob, groupsJob, memoryJob)
+	b := tiny(t, []string{quorumlockName}, pairsJob, latencyJob, contendedJob, lingerJob, fastJob, sharedJob, countedJob, severalJob, groupsJob, memoryJob)
 	b.run(t.Context())
 	require.Empty(t, b.missing)
+	require.Empty(t, b.rows.invalid)
 	require.Empty(t, b.running, "every child is ended")
 	for job, value := range map[string]string{
-		sharedJob: "pairs_per_s", countedJob: "pairs_per_s", severalJob: "pairs_per_s", groupsJob: "idle_heap_mb",
+		fastJob: "pairs_per_s", sharedJob: "pairs_per_s", countedJob: "pairs_per_s", severalJob: "pairs_per_s", groupsJob: "idle_heap_mb",
 		pairsJob: "pairs_per_s", latencyJob: "p50_ms", contendedJob: "entries_per_handoff", lingerJob: "pairs_per_s", memoryJob: "bytes_per_lock",
 	} {
 		found := b.rows.of(job)
@@ -71,7 +78,7 @@ func TestReturnSmoke(t *testing.T) {
 func TestServiceSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, serviceJob)
 	b.plan.idle, b.plan.clients, b.plan.moreClients, b.plan.kept = 100*time.Millisecond, 10, 4, 40
-	b.plan.rates, b.plan.death = []float64{100}, 2*time.Second
+	b.plan.rates, b.plan.offer, b.plan.death = []float64{100}, 2*time.Second, 2*time.Second
 	var err error
 	b.built.lean.path, err = os.Executable()
 	require.NoError(t, err)
@@ -79,29 +86,45 @@ func TestServiceSmoke(t *testing.T) {
 	require.Empty(t, b.missing)
 	found := b.rows.of(serviceJob)
 	require.Len(t, found, 12)
+	for _, v := range b.rows.invalid { // so few idle clients cost less than the noise
+		require.Contains(t, v.Reason, clientsAtRest)
+	}
+	done := make(map[string]float64) // how much falls into any one short offer depends on the machine
 	for _, r := range found {
 		if r.Where == clientsAtRest {
 			require.Equal(t, float64(r.Callers), r.Values["links"])
 			continue
 		}
 		require.Positive(t, r.Values["p99_ms"], r.Where)
+		if strings.HasSuffix(r.Where, undisturbed) {
+			require.Zero(t, r.Values["errors"], "%s: %s", r.Where, r.Note)
+		}
 		if !strings.HasPrefix(r.Where, ofFast) {
-			require.Positive(t, r.Values["operations_per_s"], r.Where)
+			require.Contains(t, r.Values, "done_share", r.Where)
+			done[r.System] += r.Values["operations_per_s"]
 			require.Zero(t, r.Values["sessions_lost"], r.Where)
 		}
 	}
+	require.Positive(t, done[quorumlockName])
+	require.Positive(t, done[tripsName])
 	require.NotEmpty(t, b.rows.serviceFigures())
 }
 
-// The program runs on a disk as a rule, with replicas that it compiles.
-func TestProgram(t *testing.T) {
+// diskDir returns a directory that the program accepts for its data.
+func diskDir(t *testing.T) string {
 	const disk = "/var/tmp" // which is to outlast a restart
 	if kind, ok := fileSystem(disk); !ok || strings.HasPrefix(kind, "unknown") {
 		t.Skip("no disk is known here")
 	}
+	return disk
+}
+
+// The program runs on a disk as a rule, with replicas that it compiles.
+func TestProgram(t *testing.T) {
+	disk := diskDir(t)
 	b := tiny(t, []string{quorumlockName}, overloadJob, processesJob)
 	b.plan.sustained, b.plan.overload = 10, 200*time.Millisecond
-	b.plan.idle, b.plan.share, b.plan.deaths = 200*time.Millisecond, 1000, 1
+	b.plan.idle, b.plan.share, b.plan.deaths = 200*time.Millisecond, weighedLocks, 1
 	var out strings.Builder
 	require.Equal(t, exitOK, b.execute(settings{dir: disk}, &out, t.Output()))
 	require.Empty(t, b.missing)

@@ -1,0 +1,17 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestBadSizesAreUsageErrors(t *testing.T) {
+	for _, flag := range []string{"-callers=", "-callers=0", "-callers=1,x", "-callers=80001", "-limit=0", "-limit=-1s", "-limit=5"} {
+		var stderr strings.Builder
+		require.Equal(t, exitUsage, run([]string{flag}, io.Discard, &stderr), flag)
+		require.Contains(t, stderr.String(), "must be a", flag)
+	}
+}
