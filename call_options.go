@@ -346,8 +346,8 @@ const (
 	lingerLevel = 5
 	// minLinger is the shortest time for which a lock can linger.
 	minLinger = 50 * time.Millisecond
-	// tokenTime and tokenBurst bound how fast one name uses up tokens, so that the counter of
-	// its group stays below the microseconds since 1970: see docs/design/linger.md.
+	// tokenTime and tokenBurst bound how fast one name uses up tokens, so that its grants
+	// do not outrun the microseconds since 1970: see docs/design/linger.md.
 	tokenTime  = 2 * time.Microsecond
 	tokenBurst = 16
 )

@@ -10,8 +10,9 @@ import (
 // between. Tokens have gaps, and say nothing about time. Zero is no token.
 //
 // The tokens of a new cluster begin at the number of microseconds since 1970,
-// which no earlier cluster has reached, so stores that know an earlier cluster
-// accept them. They have 16 digits, and fit a signed 64-bit column, and a
+// so stores that know an earlier cluster accept them, unless the fast tier or
+// Linger had taken that cluster's tokens ahead of the clock: see
+// docs/design/backup.md. They have 16 digits, and fit a signed 64-bit column, and a
 // float64 until the year 2255.
 //
 // In JSON a Token is a string, since many JSON parsers round numbers above

@@ -32,7 +32,8 @@ type Options struct {
 	TLS *tls.Config
 
 	// IdentityFile makes the client resumable: if its process ends without Shutdown, the next one with the same file takes
-	// over the locks that it held, with their tokens. quorumlock.Node.Resumed has them. Connect creates the file
+	// over the locks that it held. They get new tokens, except that a shared hold keeps the token of its readers.
+	// quorumlock.Node.Resumed has them. Connect creates the file
 	// if it is not there. Keep it on a disk that outlives the process, and give each process a file of its own. See
 	// docs/SCALING.md#resume-a-client.
 	IdentityFile string
