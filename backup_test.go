@@ -278,8 +278,8 @@ func closeAll(t *testing.T, nodes map[uint64]*Node) {
 // kept free is kept free, and nobody holds what the dead held. All that only after a full
 // grace, over a log that loses, repeats and delays, while leaders change.
 func TestRestore(t *testing.T) {
-	for i, seed := range seeds(t, 5) {
-		groups := [][2]int{{1, 1}, {3, 3}, {1, 3}, {3, 1}, {1, 1}}[i%5] // of the old cluster, and of the new one
+	for _, seed := range seeds(t, 5) {
+		groups := [][2]int{{1, 1}, {3, 3}, {1, 3}, {3, 1}, {1, 1}}[seed%5] // of the old cluster, and of the new one
 		synctest.Test(t, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {

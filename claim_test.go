@@ -11,6 +11,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -52,8 +53,7 @@ func newTestClaim() (c *claim, told chan struct{}) {
 // Every method leads from every state to where the diagram says, in walks at random that
 // meet all of them; and the call that acquires is told once, of the right thing.
 func TestClaimDiagram(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 14))
 	type visit struct {
 		state claimState

@@ -5,19 +5,21 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Histories of clients and replicas side by side are those of a fenced mutex, whatever happens to the log, the replicas and
 // the links. When all is healed, nothing is left.
 func TestLinearizableClients(t *testing.T) {
 	ops, kinds := 0, make(mix)
-	simulations(t, 100, 3*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(36, 12), 3*time.Second, func(t *testing.T, seed uint64) {
 		h := newHistory()
 		clientsInTrouble(t, seed, nil, func(ctx context.Context, id uint64, node func() *Node) {
 			c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(seed, id)), replica: id, node: node, scale: 10 * time.Millisecond}
@@ -38,9 +40,10 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 	s := newSim(seed, 5)
 	l := newLinks(make(map[uint64]*Node))
 	if seed%2 == 0 { // the application decides what clients may do, and is slow at times
+		var decisions atomic.Uint64
 		l.Caller.Authorize = func(_ context.Context, verb, name string) error {
-			if verb != link.VerbConnect && rand.IntN(4) == 0 {
-				elapse(rand.N(100 * time.Millisecond))
+			if rng := s.Dice(decisions.Add(1)); verb != link.VerbConnect && rng.IntN(4) == 0 {
+				elapse(ms(rng.IntN(100)))
 			}
 			return nil
 		}
@@ -69,7 +72,7 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 	for id := uint64(6); id <= 8; id++ {
 		o := Options{Owner: fmt.Sprintf("owner-%d", id), trust: options[1].trust, SessionTTL: options[1].SessionTTL}
 		c := newLineage(l, o, byte(id))
-		if c.uneven = true; keep == nil {
+		if c.uneven = rand.New(rand.NewPCG(seed, 10*id)); keep == nil {
 			c.o.identity = nil
 		}
 		if _, _, err := c.next(soon(t)); err != nil {
@@ -113,9 +116,10 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 	})
 	if upgraded {
 		nemesis.Go(func() {
-			for id := range options {
-				elapse(rand.N(200 * time.Millisecond))
-				restart(id)
+			rng := rand.New(rand.NewPCG(seed, 9))
+			for _, i := range rng.Perm(len(options)) {
+				elapse(ms(rng.IntN(200)))
+				restart(uint64(i + 1))
 			}
 		})
 	}

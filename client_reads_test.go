@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -122,7 +123,7 @@ func (*nothingWritten) Write([]byte) (int, error) { return 0, errors.New("writte
 // the next replica lags behind.
 func TestClientWatchTellsAll(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, s *sim, l *links, client func() *Node) {
-		seed := seeds(t, 1)[0]
+		seed := testenv.Seed(t)
 		rng := rand.New(rand.NewPCG(seed, 5))
 		ctx, cancel := context.WithCancel(t.Context())
 		var watchers, calls sync.WaitGroup

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -23,7 +24,7 @@ import (
 type lineage struct {
 	l      *links
 	o      Options
-	uneven bool // no two processes have clocks that are equally fast
+	uneven *rand.Rand // if set, no two processes have clocks that are equally fast
 
 	mu  sync.Mutex
 	all []*Node
@@ -38,8 +39,8 @@ func newLineage(l *links, o Options, secret byte) *lineage {
 // next resumes the client, and returns how long that took.
 func (x *lineage) next(ctx context.Context) (*Node, time.Duration, error) {
 	way, begun, o := x.l.NewWay(1, 2, 3, 4, 5), time.Now(), x.o
-	if x.uneven {
-		rate := 0.95 + rand.Float64()/10
+	if x.uneven != nil {
+		rate := 0.95 + x.uneven.Float64()/10
 		o.trust = func() time.Duration { return time.Duration(rate * float64(x.o.trust())) }
 	}
 	n, err := openClient(ctx, o, way.Dial)
@@ -453,7 +454,7 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 func TestLinearizableResumed(t *testing.T) {
 	ops, kinds := 0, make(mix)
 	var taken atomic.Int64
-	simulations(t, 100, 3*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(24, 12), 3*time.Second, func(t *testing.T, seed uint64) {
 		h := newHistory()
 		names := []string{"a", "b", "c"}
 		clientsInTrouble(t, seed, func(rng *rand.Rand, id uint64, resume func() []*Hold) {
@@ -482,7 +483,7 @@ func TestLinearizableResumed(t *testing.T) {
 		kinds.add(h)
 	})
 	t.Logf("%d operations, %d holds taken over: %v", ops, taken.Load(), kinds)
-	if ops > 5000 { // else there was no time for many
+	if ops > 5000 { // a single replayed seed may take over nothing
 		require.NotZero(t, taken.Load())
 	}
 }

@@ -7,13 +7,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Histories of names of both tiers are those of a fenced mutex, whatever happens to the owners of slots: they are cut off, pause, lag
 // behind, die, or leave and hand their slots over, and each machine has a clock with a rate of its own, and sleeps at times.
 func TestLinearizableFast(t *testing.T) {
 	ops, kinds := 0, make(mix)
-	simulations(t, 150, 4*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(24, 6), 4*time.Second, func(t *testing.T, seed uint64) {
 		h := newHistory()
 		fastInTrouble(t, seed, h)
 		ops += len(h.ops)
@@ -37,10 +39,10 @@ func fastInTrouble(t *testing.T, seed uint64, h *history) {
 			}
 		},
 		end: func(n *Node) error {
-			if rand.IntN(2) == 0 {
+			if rng.IntN(2) == 0 {
 				return n.Close()
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(rand.IntN(1000))*time.Millisecond)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(rng.IntN(1000))*time.Millisecond)
 			defer cancel()
 			if err := n.Shutdown(ctx); err != nil && !errors.Is(err, ctx.Err()) {
 				return err

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -434,7 +435,7 @@ func TestSetOverGroupsIsReleasedAtTheEnd(t *testing.T) {
 // Whatever sets are asked for, in whatever order their names are given, nobody waits for
 // ever, and no two hold one name.
 func TestSetsOverGroupsCannotDeadlock(t *testing.T) {
-	seed := seeds(t, 1)[0]
+	seed := testenv.Seed(t)
 	inGroups(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		s.AlterAll(func(s *simlog.Sim) { s.Faults = simlog.Faults{Drop: 0.05, Duplicate: 0.1, Delay: 5 * time.Millisecond} })
 		ctx := soon(t)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -353,8 +354,8 @@ func TestQuotasOfHostedSessions(t *testing.T) {
 		require.NoError(t, err, "it has that one")
 		_, err = two.Acquire(ctx, b, "other", 0, plain)
 		require.NoError(t, err)
-		for range 11 { // it has seen one of the sessions
-			if _, err = two.Acquire(ctx, b, fmt.Sprint("few/", rand.Uint64()), 0, plain); err != nil {
+		for i := range 11 { // it has seen one of the sessions
+			if _, err = two.Acquire(ctx, b, fmt.Sprint("few/more/", i), 0, plain); err != nil {
 				break
 			}
 		}
@@ -564,7 +565,7 @@ func foreigners(t *testing.T, seed uint64, late bool, check func(*history) error
 // and their callers stop to rely on a lock before the next one has it.
 func TestLinearizableHosted(t *testing.T) {
 	ops, kinds, lives := 0, make(mix), 0
-	simulations(t, 100, 3*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(24, 6), 3*time.Second, func(t *testing.T, seed uint64) {
 		h := foreigners(t, seed, false, (*history).check)
 		ops, lives = ops+len(h.ops), lives+len(h.lives)
 		kinds.add(h)
@@ -575,7 +576,7 @@ func TestLinearizableHosted(t *testing.T) {
 // A caller that counts its leases from the answers, and not from before it asked, relies on a lock that another one has.
 func TestForeignerThatCountsFromTheAnswer(t *testing.T) {
 	found := false
-	simulations(t, 200, 2*time.Minute, func(t *testing.T, seed uint64) {
+	simulations(t, 200, 0, func(t *testing.T, seed uint64) {
 		if found {
 			return
 		}

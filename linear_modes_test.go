@@ -16,6 +16,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -556,7 +557,7 @@ func (c *modeCaller) describe(ctx context.Context, name string) {
 func TestLinearizableModes(t *testing.T) {
 	kinds := make(map[modeOpKind]int)
 	before := fromMemory.Load()
-	simulations(t, 60, 2*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(36, 12), 2*time.Second, func(t *testing.T, seed uint64) {
 		h := new(modeHistory)
 		inTrouble(t, seed, h.check, func(ctx context.Context, id, k uint64, node func() *Node) {
 			c := &modeCaller{h: h, t: t, rng: rand.New(rand.NewPCG(seed, 10*id+k)), node: node}

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -469,33 +468,13 @@ func (c *caller) close(s *Session) {
 	}
 }
 
-// seedVar replays one run: QUORUMLOCK_SEED=17 go test -run TestLinearizable/sim .
-const seedVar = "QUORUMLOCK_SEED"
-
-// seeds are those to run: the next ones, or the one to be replayed.
-func seeds(t *testing.T, n int) []uint64 {
-	if text := os.Getenv(seedVar); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return []uint64{seed}
-	}
-	first := uint64(time.Now().UnixNano())
-	all := make([]uint64, n)
-	for i := range all {
-		all[i] = first + uint64(i)
-	}
-	return all
-}
-
 // Histories from five nodes over the simulated log, whose leader changes, whose
 // replicas are cut off, fall silent, lag, restart and skip ahead by snapshots, and
 // whose proposals are dropped, delayed, repeated and committed late, are those of a
 // fenced mutex. When all is healed, nothing is left. A third of them is over three groups.
 func TestLinearizableSim(t *testing.T) {
 	ops, kinds := 0, make(mix)
-	simulations(t, 150, 3*time.Second, func(t *testing.T, seed uint64) {
+	simulations(t, testenv.Sized(36, 12), 3*time.Second, func(t *testing.T, seed uint64) {
 		h := newHistory()
 		inTrouble(t, seed, h.check, func(ctx context.Context, id, k uint64, node func() *Node) {
 			c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(seed, 10*id+k)), replica: id, node: node, scale: 10 * time.Millisecond}
@@ -507,21 +486,12 @@ func TestLinearizableSim(t *testing.T) {
 	t.Logf("%d operations: %v; %d grants from memory", ops, kinds, fromMemory.Load())
 }
 
-// simulations runs one simulation after the other, each from a seed that replays it,
-// until there were most of them or they have taken so long.
-func simulations(t *testing.T, most int, limit time.Duration, one func(t *testing.T, seed uint64)) {
-	start := time.Now()
-	for _, seed := range seeds(t, most) {
-		ok := t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { one(t, seed) })
-		})
-		if !ok {
-			t.Fatalf("replay with %s=%d", seedVar, seed)
-		}
-		if time.Since(start) > limit {
-			break
-		}
-	}
+// simulations runs one in a bubble for each seed of playSeeds.
+func simulations(t *testing.T, count int, explore time.Duration, one func(t *testing.T, seed uint64)) {
+	playSeeds(t, count, explore, func(t *testing.T, seed uint64) int {
+		synctest.Test(t, func(t *testing.T) { one(t, seed) })
+		return 0
+	})
 }
 
 // inTrouble lets two callers on each of five nodes call while there is trouble. When
@@ -615,7 +585,7 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 // The same on the real engine, whose messages are dropped, repeated, delayed and
 // cut off, whose leader changes, and who brings up by snapshots those who lag.
 func TestLinearizableReal(t *testing.T) {
-	seed := seeds(t, 1)[0]
+	seed := testenv.Seed(t)
 	c := newCluster(t, fleeting, snapshotEvery(200), func(o *Options) { o.Owner = fmt.Sprintf("owner-%d", o.ReplicaID) })
 	rng := rand.New(rand.NewPCG(seed, 0))
 	ops, kinds := 0, make(mix)

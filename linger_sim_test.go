@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // lingering is the script of a seed in which most locks linger, are asked for again by the same caller
@@ -65,20 +67,13 @@ func lingering(seed uint64) *script {
 
 // The simulation with scripts in which most locks linger: those of TestSimulation rarely grant from memory.
 func TestSimulationOfLingeringLocks(t *testing.T) {
-	did, scripts, start := map[string]int{}, 0, time.Now()
-	for _, seed := range seeds(t, 1000) {
-		scripts++
-		before := fromMemory.Load()
-		for what, k := range judge(t, lingering(seed)) {
-			did[what] += k
+	did, before := map[string]int{}, fromMemory.Load()
+	playSeeds(t, testenv.Sized(12, 3), 2*time.Second, func(t *testing.T, seed uint64) (steps int) {
+		for what, n := range judge(t, lingering(seed)) {
+			did[what] += n
+			steps += n
 		}
-		did["from memory"] += int(fromMemory.Load() - before)
-		if t.Failed() {
-			t.Fatalf("replay with %s=%d", seedVar, seed)
-		}
-		if time.Since(start) > 2*time.Second {
-			break
-		}
-	}
-	t.Logf("%d scripts: %v", scripts, did)
+		return steps
+	})
+	t.Logf("steps: %v; %d grants from memory", did, fromMemory.Load()-before)
 }

@@ -3,7 +3,6 @@ package quorumlock
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"sync"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -207,9 +207,7 @@ func leftovers(n *Node, most int) error {
 // Callers who have gone make way for those who have not: these are served in the order in
 // which they came, whoever went between them, and whenever.
 func TestThoseWhoStayAreServedInOrder(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testenv.Rand(t, 1)
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		n := nodes[1]
 		first, err := n.Acquire(soon(t), "line")

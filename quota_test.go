@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // inSimOf is inSim with quotas on every node.
@@ -116,9 +117,7 @@ func TestQuotaOfRate(t *testing.T) {
 		_, err = nodes[3].Acquire(soon(t), "team/x")
 		require.NoError(t, err, "another process")
 
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
-		rng := rand.New(rand.NewPCG(seed, 1))
+		rng := testenv.Rand(t, 1)
 		begun = time.Now()
 		granted := 0
 		for time.Since(begun) < 20*time.Second {
@@ -315,8 +314,7 @@ func TestQuotasCountWhatThereIs(t *testing.T) {
 
 func quotasCount(t *testing.T, groups int) {
 	synctest.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
+		seed := testenv.Seed(t)
 		s := newSim(seed, 3)
 		s.Faults = simlog.Faults{Drop: 0.1, Duplicate: 0.1, Snapshot: 0.8, Delay: 50 * time.Millisecond}
 		nodes := make(map[uint64]*Node)
@@ -435,9 +433,7 @@ func quotaCaller(n *Node, rng *rand.Rand, calls int) error {
 
 // The rules that a name finds are those whose prefix it has, as one by one would find.
 func TestQuotasAreFoundByPrefix(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testenv.Rand(t, 1)
 	text := func(most int) string {
 		b := make([]byte, rng.IntN(most+1))
 		for i := range b {
@@ -511,9 +507,7 @@ func TestQuotaErrorSaysWhatTheRuleIs(t *testing.T) {
 
 // Tokens that are taken in advance bring no more than Burst and Rate say, and what is refused is allowed when it was said.
 func TestQuotaRateIsKeptTo(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testenv.Rand(t, 1)
 	for _, quota := range []Quota{{Rate: 1000, Burst: 1000}, {Rate: 3, Burst: 1}, {Rate: 0.5, Burst: 64}, {Rate: 1e5, Burst: 128}, {Rate: 2e5, Burst: 1e5}} {
 		synctest.Test(t, func(t *testing.T) {
 			q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, []Quota{quota})

@@ -27,27 +27,7 @@ func TestSetBackAtRandom(t *testing.T) {
 	if testing.Short() && os.Getenv(seedVar) == "" {
 		t.Skip("starts real replicas again and again")
 	}
-	first, limit := seeds(t, 1)[0], time.Duration(0) // one seed
-	soaks := os.Getenv("QUORUMLOCK_SOAK") != ""
-	if soaks {
-		var seconds uint64
-		_, err := fmt.Sscan(os.Getenv("QUORUMLOCK_SOAK"), &seconds, &first)
-		require.NoError(t, err)
-		limit = time.Duration(seconds) * time.Second
-	}
-	steps := 0
-	for start, count := time.Now(), uint64(0); count == 0 || time.Since(start) < limit; count++ {
-		seed := first + count
-		if soaks {
-			fmt.Printf("soak seed %d\n", seed)
-		}
-		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { steps += setBackRound(t, seed) }) {
-			t.Fatalf("seed %d: QUORUMLOCK_SEED=%d go test -run TestSetBackAtRandom .", seed, seed)
-		}
-		if soaks {
-			fmt.Printf("soak done %d %d\n", count+1, steps)
-		}
-	}
+	playSeeds(t, 1, 0, setBackRound)
 }
 
 // A setBackRun is a cluster of three, and what is known of it from outside.
@@ -81,7 +61,7 @@ func setBackRound(t *testing.T, seed uint64) (steps int) {
 		}
 	}()
 	steps = 3
-	if os.Getenv("QUORUMLOCK_SOAK") != "" {
+	if soaking() {
 		steps = 20
 	}
 	r.backUp()

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // shrink makes a script that breaks a promise shorter, for at most limit: chunks of
@@ -41,7 +43,7 @@ func shrink(s *script, limit time.Duration, breaks func(*script) bool) *script {
 
 // A script shrinks to what breaks it, whatever the order, and can be written and read.
 func TestShrink(t *testing.T) {
-	s := newScript(seeds(t, 1)[0])
+	s := newScript(testenv.Seed(t))
 	needed := []step{s.steps[3], s.steps[len(s.steps)/2], s.steps[len(s.steps)-1]}
 	got := shrink(s, time.Minute, func(s *script) bool {
 		read, err := parseScript([]byte(s.String()))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -559,7 +559,7 @@ func (p *stage) complete() error {
 	return nil
 }
 
-// TestSimulation plays scripts from fresh seeds. QUORUMLOCK_SEED=n plays that one;
+// TestSimulation plays scripts from fixed seeds. QUORUMLOCK_SEED=n plays that one;
 // QUORUMLOCK_SCRIPT=file plays the script in a file, which need not be from a seed;
 // go run ./internal/soak plays for as long as one likes.
 func TestSimulation(t *testing.T) {
@@ -575,46 +575,15 @@ func TestSimulation(t *testing.T) {
 		judge(t, s)
 		return
 	}
-	limit := 12 * time.Second
-	if testing.Short() {
-		limit = 3 * time.Second
-	}
-	first, most := seeds(t, 1)[0], 1<<30
-	if os.Getenv(seedVar) != "" {
-		most = 1
-	}
-	if text := os.Getenv("QUORUMLOCK_SOAK"); text != "" {
-		for i, into := range strings.Fields(text) {
-			switch n, err := strconv.ParseUint(into, 10, 64); {
-			case err != nil:
-				t.Fatal(err)
-			case i == 0:
-				limit = time.Duration(n) * time.Second
-			default:
-				first = n
-			}
-		}
-	}
-	start, said, did := time.Now(), time.Now(), map[string]int{}
-	count := 0
-	for ; count < most && time.Since(start) < limit && !t.Failed(); count++ {
-		seed := first + uint64(count)
-		if os.Getenv("QUORUMLOCK_SOAK") != "" {
-			fmt.Printf("soak seed %d\n", seed)
-		}
+	did := map[string]int{}
+	playSeeds(t, testenv.Sized(48, 12), 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
 		for what, n := range judge(t, newScript(seed)) {
 			did[what] += n
-			did["all"] += n
+			steps += n
 		}
-		if os.Getenv("QUORUMLOCK_SOAK") != "" && time.Since(said) > time.Second {
-			said = time.Now()
-			fmt.Printf("soak done %d %d\n", count+1, did["all"])
-		}
-	}
-	if os.Getenv("QUORUMLOCK_SOAK") != "" {
-		fmt.Printf("soak done %d %d\n", count, did["all"])
-	}
-	t.Logf("%d seeds from %d: steps %v", count, first, did)
+		return steps
+	})
+	t.Logf("steps: %v", did)
 }
 
 // shrinkFor is how long a script that breaks a promise is made shorter.

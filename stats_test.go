@@ -3,7 +3,6 @@ package quorumlock
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 func TestStatsCountWhatHappens(t *testing.T) {
@@ -98,8 +98,7 @@ func TestStatsCountLosses(t *testing.T) {
 // However many come and go, nobody is left waiting in the count.
 func TestStatsWaitingComesBackToZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
+		seed := testenv.Seed(t)
 		s := newSim(seed, 3)
 		s.Faults = simlog.Faults{Drop: 0.1, Duplicate: 0.1, Snapshot: 0.2, Delay: 50 * time.Millisecond}
 		nodes := s.openAll(t)

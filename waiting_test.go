@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -441,7 +442,5 @@ func TestNoWriterStarves(t *testing.T) {
 
 // dice returns a source that a failed test can be repeated with.
 func dice(t *testing.T) *rand.Rand {
-	seed := seeds(t, 1)[0]
-	t.Logf("%s=%d", seedVar, seed)
-	return rand.New(rand.NewPCG(seed, 7))
+	return testenv.Rand(t, 7)
 }

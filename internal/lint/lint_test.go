@@ -8,6 +8,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path"
 	"path/filepath"
@@ -15,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -50,8 +53,8 @@ var mayImport = map[string][]string{
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
 	"internal/memlog":              {"internal/raft", "internal/link"},
-	"internal/simlog":              {"internal/raft", "internal/lockfsm", "internal/wire"}, // for tests only
-	"internal/simtest":             {".", "internal/lab", "internal/simlog"},               // for tests only
+	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"}, // for tests only
+	"internal/simtest":             {".", "internal/testenv", "internal/lab", "internal/simlog"},               // for tests only
 	".":                            {"internal/boottime", "internal/topk", "internal/lockfsm", "internal/raft", "internal/replica", "internal/lab", "internal/wire", "internal/peer", "internal/logqueue", "internal/link", "internal/memlog", "queue", "sessions", "fencing"},
 	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
 	"app":                          {".", "fencing"},                                  // only what any user has

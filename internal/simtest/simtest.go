@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A Sim is a simulated cluster of five nodes.
@@ -31,21 +31,10 @@ type Sim struct {
 }
 
 // SeedVar is the environment variable that replays a seed.
-const SeedVar = "QUORUMLOCK_SEED"
+const SeedVar = testenv.SeedVar
 
-// Seeds are the seeds to run: n new ones, or the one to be replayed.
-func Seeds(t *testing.T, n int) []uint64 {
-	if text := os.Getenv(SeedVar); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err)
-		return []uint64{seed}
-	}
-	all := make([]uint64, n)
-	for i := range all {
-		all[i] = uint64(time.Now().UnixNano()) + uint64(i)
-	}
-	return all
-}
+// Seeds is simlog.Seeds.
+func Seeds(t *testing.T, n int) []uint64 { return simlog.Seeds(t, n) }
 
 // New opens five nodes over a simulated log. It is to be called in a bubble of
 // testing/synctest, and closed in it. Brisk nodes have short sessions.

@@ -5,6 +5,7 @@
 //
 //	go run ./internal/soak -for 1h
 //	go run ./internal/soak -for 30m -of setback
+//	go run ./internal/soak -for 10m -of TestLinearizableFast
 package main
 
 import (
@@ -27,11 +28,13 @@ func main() {
 	span := flag.Duration("for", time.Minute, "how long")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano())>>20<<20, "the first seed")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "processes beside each other")
-	of := flag.String("of", "simulation", "what is played: simulation, setback")
+	of := flag.String("of", "simulation", "what is played: simulation, setback, or the name of a simulated test such as TestLinearizableFast")
 	flag.Parse()
 	test, ok := map[string]string{"simulation": "TestSimulation", "setback": "TestSetBackAtRandom"}[*of]
-	if !ok {
-		fmt.Fprintf(os.Stderr, "soak: -of %q: must be simulation or setback\n", *of)
+	if strings.HasPrefix(*of, "Test") {
+		test = *of
+	} else if !ok {
+		fmt.Fprintf(os.Stderr, "soak: -of %q: must be simulation, setback or the name of a test\n", *of)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -111,10 +114,10 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 // play runs one process, and returns its output if it failed. When ctx ends, the
 // process is killed.
 func play(ctx context.Context, binary, test string, job int, span time.Duration, seed uint64, total *tally) error {
-	cmd := exec.CommandContext(ctx, binary, "-test.run=^"+test+"$", "-test.timeout=0", "-test.v")
+	cmd := exec.CommandContext(ctx, binary, "-test.run=^"+test+"$", "-test.timeout=0")
 	cmd.Dir = filepath.Dir(binary)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "QUORUMLOCK_SEED=", "QUORUMLOCK_SCRIPT=",
-		fmt.Sprintf("QUORUMLOCK_SOAK=%d %d", int(span.Seconds()), seed))
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "QUORUMLOCK_SCRIPT=",
+		fmt.Sprint("QUORUMLOCK_SEED=", seed), fmt.Sprint("QUORUMLOCK_SOAK=", span))
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -126,12 +129,13 @@ func play(ctx context.Context, binary, test string, job int, span time.Duration,
 	}
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 16<<20)
-	last := seed
+	last, played := seed, false
 	for lines.Scan() {
 		var seeds, steps int
 		switch text := lines.Text(); {
 		case scan(text, "soak seed %d", &last):
 		case scan(text, "soak done %d %d", &seeds, &steps):
+			played = true
 			total.note(job, seeds, steps)
 		default:
 			said.WriteString(text + "\n")
@@ -142,6 +146,9 @@ func play(ctx context.Context, binary, test string, job int, span time.Duration,
 			return ctx.Err()
 		}
 		return fmt.Errorf("seed %d: %w\n%s", last, err, &said)
+	}
+	if !played {
+		return fmt.Errorf("%s played no seed: it must be a test of the root package that calls playSeeds\n%s", test, &said)
 	}
 	return nil
 }
