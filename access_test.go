@@ -179,7 +179,7 @@ func TestLateDecisionAndALaggingReplica(t *testing.T) {
 		_, err := c.Acquire(ctx, "quick")
 		require.NoError(t, err)
 		synctest.Wait()
-		s.Lead(1)
+		s.Alter(func() { s.Lead(1) })
 		s.Pause(2, true)
 		outcome := make(chan error, 2)
 		go func() {

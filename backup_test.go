@@ -258,7 +258,7 @@ func bootstrapped(t *testing.T, seed uint64, backup []byte, groups int, faults s
 	s, nodes := newSim(seed, 5), make(map[uint64]*Node)
 	s.Faults = faults
 	path := inFile(t, backup)
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		o := s.options(id)
 		o.Restore, o.Groups, o.Cluster = path, groups, "second"
 		nodes[id] = s.open(t, o)
@@ -288,7 +288,7 @@ func TestRestore(t *testing.T) {
 			}()
 			old := newSim(seed, 5)
 			nodes := make(map[uint64]*Node)
-			for id := range old.Replicas {
+			for _, id := range old.IDs() {
 				o := old.options(id)
 				o.Groups = groups[0]
 				nodes[id] = old.open(t, o)

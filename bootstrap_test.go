@@ -31,7 +31,7 @@ func TestAClusterBootstrappedAnewGoesOnWithItsStores(t *testing.T) {
 					former := make(map[string]fencing.Token)
 					for round := range 3 {
 						s, nodes := newSim(uint64(round), 3), make(map[uint64]*Node)
-						for id := range s.Replicas {
+						for _, id := range s.IDs() {
 							o := s.options(id)
 							o.Groups = groups
 							nodes[id] = s.open(t, o)

@@ -141,7 +141,7 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 		s := newSim(1, 5)
 		var jam atomic.Bool
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o, err := s.options(id).complete()
 			require.NoError(t, err)
 			n, err := openNode(o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {

@@ -209,8 +209,8 @@ func TestGoodputUnderOverload(t *testing.T) {
 			}
 			callers.Wait()
 			t.Logf("%d served, %d refused, %d too late", served.Load(), full.Load(), late.Load())
-			require.Greater(t, served.Load(), int64(span/work)*8/10)
-			require.Less(t, late.Load(), int64(10), "who was let into the line was served in time")
+			require.GreaterOrEqual(t, served.Load(), int64(span/work))
+			require.Zero(t, late.Load(), "who was let into the line was served in time")
 			require.NotZero(t, full.Load())
 			settled(t, nodes)
 		})
@@ -237,7 +237,7 @@ func TestOneSessionCannotFloodTheQueues(t *testing.T) {
 				}
 			})
 		}
-		elapse(time.Second) // a batch that overtook another is sent again
+		synctest.Wait()
 		require.Equal(t, int64(990), refused.Load())
 		infos, err := nodes[3].Sessions(soon(t))
 		require.NoError(t, err)

@@ -42,7 +42,7 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 		s := newSim(1, 5)
 		var slept atomic.Int64 // for how long the waiter's machine was suspended
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			if awake := o.trust; id == 2 {
 				o.trust = func() time.Duration { return awake() + time.Duration(slept.Load()) }
@@ -364,7 +364,7 @@ func TestOneReleaseIsOneGrant(t *testing.T) {
 				}
 			})
 		}
-		elapse(time.Second) // a batch that overtook another is sent again
+		synctest.Wait()
 		inQueue(t, nodes[1], "job", 1000)
 		s.Mu.Lock()
 		before := len(s.Log)

@@ -50,7 +50,7 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 	}
 	options := make(map[uint64]Options)
 	upgraded := keep == nil && seed%4 == 1 // one after the other, in all the trouble
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		o := s.options(id)
 		fleeting(&o)
 		if seed%3 == 0 {
@@ -67,7 +67,7 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 	var calls, nemesis sync.WaitGroup
 	var clients []*lineage
 	if keep != nil {
-		eventually(t, "the level rises", func() bool { return l.node(1).reached(resumeLevel) })
+		awaitFeatureLevel(t, l.nodes, resumeLevel)
 	}
 	for id := uint64(6); id <= 8; id++ {
 		o := Options{Owner: fmt.Sprintf("owner-%d", id), trust: options[1].trust, SessionTTL: options[1].SessionTTL}
@@ -87,7 +87,7 @@ func clientsInTrouble(t *testing.T, seed uint64, keep func(rng *rand.Rand, id ui
 			nemesis.Go(func() { c.resumeInTrouble(ctx, t, rng, func(resume func() []*Hold) { keep(rng, id, resume) }) })
 		}
 	}
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		calls.Go(func() { call(ctx, id, func() *Node { return l.node(id) }) })
 	}
 	var restarting sync.Mutex

@@ -76,7 +76,7 @@ func (x *lineage) close(t *testing.T) {
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *sim, l *links, x *lineage)) {
 	inSimWithClientsOf(t, groups, func(t *testing.T, s *sim, l *links, _ func() *Node) {
-		eventually(t, "the level rises", func() bool { return l.nodes[1].reached(resumeLevel) })
+		awaitFeatureLevel(t, l.nodes, resumeLevel)
 		x := newLineage(l, Options{trust: s.options(1).trust}, 1)
 		defer x.close(t)
 		test(t, s, l, x)

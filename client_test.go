@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -78,14 +77,8 @@ func inSimWithClients(t *testing.T, test func(t *testing.T, s *sim, l *links, cl
 
 func inSimWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *sim, l *links, client func() *Node)) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		eventually(t, "the level rises", func() bool {
-			for _, n := range nodes {
-				if slices.ContainsFunc(n.groups, func(g *group) bool { return g.level() < bundleLevel }) {
-					return false
-				}
-			}
-			return true
-		})
+		awaitFeatureLevel(t, nodes, bundleLevel)
+		synctest.Wait()
 		l := newLinks(nodes)
 		var clients []*Node
 		defer func() {
@@ -245,7 +238,7 @@ func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
 		}
 		require.Greater(t, cuts, 10)
 		s.Alter(func() { s.Faults = simlog.Faults{} })
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			s.Pause(id, false)
 		}
 		require.NoError(t, steady.Err())

@@ -290,3 +290,11 @@ func leftIn(group int, nodes map[uint64]*Node) string {
 	}
 	return ""
 }
+
+// awaitFeatureLevel waits until every group of every node has reached a feature level.
+func awaitFeatureLevel(t testing.TB, nodes map[uint64]*Node, level byte) {
+	t.Helper()
+	for id, n := range nodes {
+		eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() bool { return n.reached(level) })
+	}
+}

@@ -50,6 +50,7 @@ func inFastSim(t *testing.T, set func(o *Options), test func(x *fastSim)) {
 			require.EqualValues(t, 1, nodes[1].fast.ownerOf(x.slot))
 			break
 		}
+		synctest.Wait() // every replica knows the owner
 		test(x)
 	})
 }

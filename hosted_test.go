@@ -21,16 +21,8 @@ import (
 // inSimHosting runs a test with five nodes that serve hosted sessions.
 func inSimHosting(t *testing.T, groups int, test func(t *testing.T, s *sim, at func(id uint64) link.Hosting)) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		eventually(t, "the level rises", func() bool {
-			for _, n := range nodes {
-				for _, g := range n.groups {
-					if g.level() < hostedLevel {
-						return false
-					}
-				}
-			}
-			return true
-		})
+		awaitFeatureLevel(t, nodes, hostedLevel)
+		synctest.Wait()
 		test(t, s, func(id uint64) link.Hosting { return link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}) })
 		settled(t, nodes)
 	})

@@ -29,7 +29,7 @@ func present() time.Time { return time.Now().Add(2 * year) }
 func inClocks(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*Node, logs map[uint64]*strings.Builder)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, nodes, logs := newSim(1, 5), make(map[uint64]*Node), make(map[uint64]*strings.Builder)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			logs[id] = new(strings.Builder)
 			o.Logger = slog.New(slog.NewTextHandler(logs[id], &slog.HandlerOptions{Level: slog.LevelWarn}))

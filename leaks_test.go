@@ -76,7 +76,7 @@ func TestCancelledWaitersCostNothing(t *testing.T) {
 						}
 					})
 				}
-				elapse(time.Second) // a batch that overtook another is sent again
+				synctest.Wait()
 				inQueue(t, nodes[2], "job", 1000)
 				cancel()
 				calls.Wait()

@@ -28,7 +28,7 @@ func inOldSim(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*No
 			nodes[id] = s.open(t, o)
 			return nodes[id]
 		}
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			open(id, 2)
 		}
 		defer func() {

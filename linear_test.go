@@ -514,7 +514,7 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 	var mu sync.Mutex // guards nodes
 	nodes := make(map[uint64]*Node)
 	options := make(map[uint64]Options)
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		o := s.options(id)
 		fleeting(&o)
 		if seed%3 == 0 {
@@ -532,11 +532,11 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 		}
 	}()
 	if seed%2 == 0 || also.from > 0 { // otherwise the level rises in all the trouble, if it does
-		eventually(t, "the level rises", func() bool { return nodes[1].groups[0].level() >= max(lingerLevel, also.from) })
+		awaitFeatureLevel(t, nodes, max(lingerLevel, also.from))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var calls, nemesis sync.WaitGroup
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		node := func() *Node {
 			mu.Lock()
 			defer mu.Unlock()

@@ -18,14 +18,8 @@ import (
 // inSimAtLevel is inSim once the replicas agree that they all know of locks that linger.
 func inSimAtLevel(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*Node)) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
-		eventually(t, "the level rises", func() bool {
-			for _, n := range nodes {
-				if n.groups[0].level() < lingerLevel {
-					return false
-				}
-			}
-			return true
-		})
+		awaitFeatureLevel(t, nodes, lingerLevel)
+		synctest.Wait()
 		test(t, s, nodes)
 	})
 }
@@ -587,7 +581,7 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 			return trust()
 		}
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		eventually(t, "the level rises", func() bool { return nodes[1].groups[0].level() >= lingerLevel })
+		awaitFeatureLevel(t, nodes, lingerLevel)
 		former := acquired(t, nodes[1], "job", Linger(time.Minute))
 		var h *Hold
 		between := func() {
@@ -596,6 +590,7 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 			_, err := nodes[2].TryAcquire(soon(t), "job")
 			require.ErrorIs(t, err, ErrHeld)
 		}
+		synctest.Wait() // so that Downgrade is the next to read the clock
 		atLook.Store(&between)
 		require.ErrorIs(t, former.Downgrade(soon(t)), ErrNotHeld)
 		require.NotNil(t, h)

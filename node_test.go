@@ -33,7 +33,7 @@ func inSimWith(t *testing.T, change func(o *Options, asleep func() time.Duration
 		s := newSim(1, 5)
 		var slept atomic.Int64
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			change(&o, func() time.Duration { return time.Duration(slept.Load()) })
 			nodes[id] = s.open(t, o)
@@ -46,6 +46,7 @@ func inSimWith(t *testing.T, change func(o *Options, asleep func() time.Duration
 		for _, n := range nodes {
 			require.NoError(t, n.Ready(t.Context()))
 		}
+		synctest.Wait() // every replica has applied the start of the others
 		test(t, s, nodes, func(d time.Duration) { slept.Add(int64(d)) })
 	})
 }

@@ -386,7 +386,7 @@ func (h slowBook) Storages() (seen, paired map[uint64][16]byte) {
 func TestExpiryDoesNotWaitForTheBook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, nodes, writes := newSim(1, 3), make(map[uint64]*Node), new(atomic.Bool)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o, err := s.options(id).complete()
 			require.NoError(t, err)
 			nodes[id], err = openNode(o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {

@@ -318,7 +318,7 @@ func quotasCount(t *testing.T, groups int) {
 		s := newSim(seed, 3)
 		s.Faults = simlog.Faults{Drop: 0.1, Duplicate: 0.1, Snapshot: 0.8, Delay: 50 * time.Millisecond}
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			o.Groups = groups
 			o.Quotas = []Quota{{Holds: 30, Waiters: 25}, {Prefix: "x", Rate: 20, Holds: 12}, {PerSession: true, Holds: 14, Waiters: 9},

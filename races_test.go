@@ -19,13 +19,15 @@ import (
 // Races of acquire, cancel and release over the simulated log leave nothing: no
 // holder, no waiter, no claim, no goroutine, no memory.
 func TestRacesSim(t *testing.T) {
-	races := 100_000
-	if testenv.Race {
-		races = 10_000
-	}
+	races := testenv.Sized(100_000, 10_000)
 	before := runtime.NumGoroutine()
 	s := newSim(1, 5)
-	nodes := s.openAll(t)
+	nodes := make(map[uint64]*Node)
+	for _, id := range s.IDs() {
+		o := s.options(id)
+		lasting(&o) // this test runs in real time
+		nodes[id] = s.open(t, o)
+	}
 	for _, n := range nodes {
 		require.NoError(t, n.Ready(soon(t)))
 	}

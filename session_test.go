@@ -246,7 +246,7 @@ func TestJeopardyIsToldBeforeTheLoss(t *testing.T) {
 		type event struct{ at, until time.Time }
 		jeopardy := make(chan event, 10)
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			o.OnJeopardy = func(_ *Session, until time.Time) { jeopardy <- event{time.Now(), until} }
 			nodes[id] = s.open(t, o)
@@ -280,7 +280,7 @@ func TestJeopardyIsToldOneAtATime(t *testing.T) {
 		s := newSim(1, 5)
 		called, gate := make(chan time.Time, 10), make(chan struct{})
 		nodes := make(map[uint64]*Node)
-		for id := range s.Replicas {
+		for _, id := range s.IDs() {
 			o := s.options(id)
 			o.OnJeopardy = func(_ *Session, until time.Time) {
 				called <- until

@@ -49,7 +49,7 @@ func (s *sim) open(t testing.TB, o Options) *Node {
 
 func (s *sim) openAll(t testing.TB) map[uint64]*Node {
 	nodes := make(map[uint64]*Node)
-	for id := range s.Replicas {
+	for _, id := range s.IDs() {
 		nodes[id] = s.open(t, s.options(id))
 	}
 	return nodes

@@ -217,7 +217,6 @@ func TestRestartsAndSnapshotsShortenNoTime(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		max, err := nodes[5].Acquire(soon(t), "max", MaxHold(d))
 		require.NoError(t, err)
-		synctest.Wait() // the next batch would be repeated after a pause if it overtook the start of MaxHold
 		min, err := nodes[5].Acquire(soon(t), "min", MinHold(d))
 		require.NoError(t, err)
 		require.NoError(t, min.Release(soon(t)))

@@ -295,7 +295,7 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		all := inBackground(func() (*Hold, error) {
 			return nodes[3].AcquireAll(canceled(t, 10*time.Second), []string{"c", "a", "b"})
 		})
-		inQueue(t, nodes[3], "a", 1) // if its batch overtook the cancel before it, it is sent again after a pause
+		inQueue(t, nodes[3], "a", 1)
 		_, err = nodes[4].TryAcquire(soon(t), "a")
 		require.ErrorAs(t, err, &held, "nobody overtakes who waits for several")
 		require.Empty(t, held.Holders)

@@ -24,6 +24,7 @@ type Replica struct {
 	level    byte // that it speaks
 	applied  int  // how many entries
 	barriers uint64
+	proposed uint64            // the highest of its own batches that has reached the log or was lost
 	term     uint64            // the last one that it was told it leads
 	heardBye map[uint64]uint64 // who said goodbye to it, and in which incarnation
 
@@ -53,6 +54,7 @@ func (r *Replica) Propose(ctx context.Context, entry []byte) error {
 	s.Mu.Unlock()
 	r.pass(ctx, s.nap(rng))
 	s.Mu.Lock()
+	r.awaitTurn(ctx, entry)
 	if isClosed(r.closed) {
 		s.Mu.Unlock()
 		return raft.ErrClosed
@@ -88,6 +90,28 @@ func (r *Replica) Propose(ctx context.Context, entry []byte) error {
 	s.change()
 	s.Mu.Unlock()
 	return r.reach(ctx, at)
+}
+
+// awaitTurn keeps a replica's batches in order unless Faults.Delay reorders them. They come from several goroutines, and
+// one that overtakes another is retried after a backoff: the Go scheduler would decide how much simulated time a call
+// takes. sim.Mu is held, and released while it waits.
+func (r *Replica) awaitTurn(ctx context.Context, entry []byte) {
+	var e wire.Entry
+	if wire.DecodeEntry(entry, &e) != nil || e.Replica != r.Id || e.Batch <= r.proposed {
+		return
+	}
+	s := r.sim
+	for s.Faults.Delay == 0 && e.Batch > r.proposed+1 && ctx.Err() == nil && !r.down {
+		changed := s.changed
+		s.Mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		s.Mu.Lock()
+	}
+	r.proposed = max(r.proposed, e.Batch)
+	s.change()
 }
 
 func (r *Replica) pass(ctx context.Context, d time.Duration) {

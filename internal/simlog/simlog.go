@@ -4,6 +4,7 @@ package simlog
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -111,6 +112,13 @@ func New(seed uint64, replicas int) *Sim {
 		s.Votes[id], s.Peers.where[id] = true, Address(id)
 	}
 	return s
+}
+
+// IDs returns the replicas in ascending order. Opened in this order, they always elect the same first leader.
+func (s *Sim) IDs() []uint64 {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return slices.Sorted(maps.Keys(s.Replicas))
 }
 
 func Address(id uint64) string { return fmt.Sprintf("sim:%d", id) }

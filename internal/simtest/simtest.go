@@ -42,11 +42,11 @@ func New(t *testing.T, seed uint64, isBrisk bool) *Sim {
 	x := &Sim{T: t, Log: simlog.New(seed, 5), options: make(map[uint64]quorumlock.Options),
 		nodes: make(map[uint64]*quorumlock.Node), skew: make(map[uint64]time.Duration)}
 	members := make(map[uint64]string)
-	for id := range x.Log.Replicas {
+	for _, id := range x.Log.IDs() {
 		members[id] = simlog.Address(id)
 	}
 	start := time.Now()
-	for id := range x.Log.Replicas {
+	for _, id := range x.Log.IDs() {
 		o := quorumlock.Options{ReplicaID: id, Address: simlog.Address(id), Members: members, Dir: os.TempDir(), Owner: fmt.Sprintf("owner-%d", id)}
 		if isBrisk {
 			o.ElectionTimeout = 300 * time.Millisecond
