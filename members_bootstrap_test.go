@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -46,6 +47,21 @@ func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
 	}
 	t.Cleanup(func() { f.close(slices.Collect(maps.Keys(f.nodes))...) })
 	return f
+}
+
+// shortMeetTime cuts the wait for missing initial members, for a replica whose rivals cannot form a quorum.
+func shortMeetTime(o *Options) {
+	o.faults = peer.NewFaults(1)
+	o.faults.SetMeetTime(500 * time.Millisecond)
+}
+
+// hurry applies shortMeetTime to some replicas.
+func (f *initialMembers) hurry(ids ...uint64) {
+	for _, id := range ids {
+		o := f.options[id]
+		shortMeetTime(&o)
+		f.options[id] = o
+	}
 }
 
 func (f *initialMembers) open(ids ...uint64) {
@@ -128,7 +144,8 @@ func TestInitialMembersDiffer(t *testing.T) {
 				t.Skip("two cases are enough")
 			}
 			f := bootstrapWith(t, lists)
-			f.open(anyOrder(t, 0)...)
+			f.hurry(rightList...)
+			f.open(anyOrder(t, uint64(len(name)))...)
 			var agree []uint64
 			for _, id := range rightList {
 				if lists[id] == nil {
@@ -210,6 +227,7 @@ func TestInitialMembersOfTwoMajorities(t *testing.T) {
 func TestMajorityOfAnotherListComesLate(t *testing.T) {
 	few := []uint64{1, 2, 6}
 	f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few})
+	f.hurry(3, 4, 5)
 	f.open(3, 4, 5)
 	for _, id := range []uint64{3, 4, 5} {
 		require.NoError(t, f.ready(id), "replica %d", id)

@@ -420,11 +420,12 @@ func testMembersOutOfDate(t *testing.T, named func(*Options)) {
 func TestMembersLateInitialMember(t *testing.T) {
 	addrs := freeAddresses(t, 4)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2], 4: addrs[3]}
-	c := newClusterAt(t, addrs[:3], brisk, func(o *Options) { o.Members = members })
+	c := newClusterAt(t, addrs[:3], brisk, shortMeetTime, func(o *Options) { o.Members = members })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 
 	late := c.options[1]
+	late.faults = nil // it waits for as long as in production
 	late.ReplicaID, late.Address, late.Dir = 4, addrs[3], t.TempDir()
 	late.Members = map[uint64]string{1: addrs[1], 2: addrs[0], 3: freeAddresses(t, 1)[0], 4: addrs[3]}
 	_, err := Open(late)

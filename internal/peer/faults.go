@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"sync"
@@ -20,6 +21,7 @@ type Faults struct {
 	drop     float64
 	dup      float64
 	maxDelay time.Duration
+	meetTime time.Duration
 }
 
 // link is one direction between two replicas.
@@ -36,6 +38,23 @@ func NewFaults(seed uint64) *Faults {
 		isolated: make(map[uint64]bool),
 		paused:   make(map[uint64][]func()),
 	}
+}
+
+// SetMeetTime replaces the constant MeetTime for replicas that are opened from now on.
+func (f *Faults) SetMeetTime(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.meetTime = d
+}
+
+// MeetTime returns the constant MeetTime, unless a test has replaced it.
+func (f *Faults) MeetTime() time.Duration {
+	if f == nil {
+		return MeetTime
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return cmp.Or(f.meetTime, MeetTime)
 }
 
 // Cut loses everything between a and b, in both directions.

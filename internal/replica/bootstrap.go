@@ -137,7 +137,7 @@ func (r *Replica) mayBootstrap() bool {
 	dissent := r.differLocked()
 	bootstrapped := slices.ContainsFunc(dissent, func(refusal *peer.Refusal) bool { return refusal.Bootstrapped })
 	complete := agree == 1+len(others)
-	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= peer.MeetTime
+	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime
 	return !bootstrapped && !r.bootstrap.told && 2*agree > 1+len(others) && agree > len(dissent) && (complete || heardAll)
 }
 
@@ -149,9 +149,9 @@ func (r *Replica) awaitBootstrap() {
 	r.mu.Lock()
 	r.bootstrap.since = time.Now()
 	r.mu.Unlock()
-	heardAll := time.After(peer.MeetTime)
+	heardAll := time.After(r.meetTime)
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
-		"at_most", peer.MeetTime, "members", ids(r.dir.marker.InitialMembers))
+		"at_most", r.meetTime, "members", ids(r.dir.marker.InitialMembers))
 	var err error
 	for pause := probeTime; err == nil; {
 		if r.mayBootstrap() { // the last answers may be seconds old

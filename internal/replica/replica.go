@@ -29,6 +29,7 @@ type Replica struct {
 	reporter *reporter
 	try      time.Duration // what a call without a deadline gets
 	tick     time.Duration
+	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
 	forwarder *forwarder
 
@@ -90,6 +91,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		events:    ev,
 		try:       cfg.ElectionTimeout,
 		tick:      tickOf(cfg.ElectionTimeout),
+		meetTime:  cfg.Faults.MeetTime(),
 		dir:       dir,
 		closing:   make(chan struct{}),
 		gone:      make(chan struct{}),
