@@ -14,6 +14,7 @@ import (
 // A replica that finds no majority says so by itself, with whom it cannot reach and what to
 // do; one that finds it in time, or when the others are there, says nothing of the kind.
 func TestReplicaWithoutOthersWarns(t *testing.T) {
+	skipSlow(t)
 	testenv.Exclusive(t)
 	addrs := freeAddresses(t, 3)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2]}
@@ -21,7 +22,7 @@ func TestReplicaWithoutOthersWarns(t *testing.T) {
 	nodes := map[uint64]*Node{}
 	open := func(id uint64) {
 		n, err := Open(Options{ReplicaID: id, Address: members[id], Members: members, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(logs[id], nil)),
-			ElectionTimeout: 100 * time.Millisecond, SessionTTL: time.Minute})
+			ElectionTimeout: 300 * time.Millisecond, SessionTTL: time.Minute})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Close() })
 		nodes[id] = n
@@ -30,9 +31,7 @@ func TestReplicaWithoutOthersWarns(t *testing.T) {
 	eventually(t, "it says so", func() bool {
 		return logs[1].has("nothing can be locked", "Contacts", "replica=1", "1 of 3 voters reachable", addrs[1], addrs[2])
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	err := nodes[1].Ready(ctx)
+	err := nodes[1].Ready(shortly(t, time.Millisecond))
 	require.ErrorIs(t, err, ErrNoQuorum)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "replica 2 at "+addrs[1]+": connection refused; replica 3 at "+addrs[2]+": connection refused")

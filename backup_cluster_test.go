@@ -63,6 +63,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 // cluster is bootstrapped from what one of the other two has, and what must not happen twice
 // does not.
 func TestWorstDay(t *testing.T) {
+	skipSlow(t)
 	c := newCluster(t, brisk, snapshotEvery(150), func(o *Options) { o.Groups, o.SessionTTL = 2, lostTTL })
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
@@ -116,7 +117,10 @@ func TestWorstDay(t *testing.T) {
 	eventually(t, "and have a snapshot", func() bool { // Close does not wait for one
 		return c.node(4).Status().Groups[0].Snapshot > 0 && c.node(5).Status().Groups[0].Snapshot > 0
 	})
-	_, err := c.node(4).Acquire(ctx, "held", LockDelay(time.Second))
+	err := ErrSessionExpired
+	for errors.Is(err, ErrSessionExpired) { // as in do: a longer TTL would lengthen the grace of the next cluster
+		_, err = c.node(4).Acquire(ctx, "held", LockDelay(time.Second))
+	}
 	require.NoError(t, err)
 	close(stop)
 	load.Wait()
@@ -168,9 +172,7 @@ func TestWorstDay(t *testing.T) {
 	pay(second.node(3))
 	require.Greater(t, last, max(lost, tokenAt(begun)))
 	require.ErrorIs(t, store.Admit(ctx, "invoice", lost), fencing.ErrStale)
-	h, err := second.node(1).Acquire(ctx, "held")
-	require.NoError(t, err)
-	require.NoError(t, h.Release(ctx))
+	require.NoError(t, do(second.node(1), "held", func(context.Context, fencing.Token) error { return nil }))
 
 	// The file may be gone, be the same, but not be another one.
 	path := second.options[1].Restore
@@ -184,7 +186,7 @@ func TestWorstDay(t *testing.T) {
 	require.ErrorContains(t, err, live.Sum[:8])
 	require.NoError(t, os.WriteFile(path, newest, 0o600))
 	second.openNodes(1)
-	goesOn(t, second.nodes)
+	second.lockOnAll()
 	settled(t, second.nodes)
 }
 

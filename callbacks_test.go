@@ -8,12 +8,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -99,78 +101,104 @@ func inTime(t *testing.T, what string, f func()) {
 }
 
 // A function of the program that never returns costs nobody else anything: renewals go on,
-// other calls do, and when the lock is lost its holder knows before another one has it. Each
-// of three replicas of seven has another such function.
+// other calls do, and when the lock is lost its holder knows before another one has it.
 func TestBlockedCallbacks(t *testing.T) {
-	testenv.Exclusive(t)
-	for first := 0; first < len(callbacks); first += 3 {
-		t.Run(fmt.Sprint(first), func(t *testing.T) {
-			stuck := callbacks[first:min(first+3, len(callbacks))]
-			hooks := make([]*testenv.Hook, len(stuck))
-			var victims []uint64
-			for i := range stuck {
-				hooks[i] = testenv.NewHook()
-				victims = append(victims, uint64(i+1))
+	for _, cb := range callbacks {
+		t.Run(cb.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				stuck := []callback{cb}
+				hooks, install := hooksFor(stuck)
+				s := simtest.New(t, 1, false, install)
+				defer s.Close()
+				blockCallbacks(t, stuck, hooks, s.Node, s.Cut)
+			})
+		})
+	}
+	t.Run("real engine", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("waits for leases to end")
+		}
+		testenv.Exclusive(t)
+		stuck := callbacks[:3] // those that the node calls by itself; the engine logs too
+		hooks, install := hooksFor(stuck)
+		c := locktest.New(t, locktest.Config{Replicas: 7, Options: func(o *quorumlock.Options) {
+			o.SessionTTL = time.Minute
+			if int(o.ReplicaID) <= len(stuck) {
+				o.SessionTTL = 5 * time.Second
 			}
-			c := locktest.New(t, locktest.Config{Replicas: 7, Options: func(o *quorumlock.Options) {
-				o.ElectionTimeout = time.Second // a busy machine is to lose no session by itself
-				o.SessionTTL = 5 * o.ElectionTimeout
-				if i := int(o.ReplicaID) - 1; i < len(stuck) && stuck[i].options != nil {
-					stuck[i].options(o, hooks[i])
-				}
-			}})
-			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-			defer cancel()
-			gate := make(chan struct{})
-			var provoked sync.WaitGroup
-			defer provoked.Wait()
-			defer close(gate)
-			holds, helds := make([]*quorumlock.Hold, len(stuck)), make([]context.Context, len(stuck))
-			for i, cb := range stuck {
-				var err error
-				holds[i], err = c.Node(victims[i]).Acquire(ctx, fmt.Sprint("job", i))
-				require.NoError(t, err, cb.name)
-				helds[i], _ = holds[i].Context(ctx)
-				hooks[i].Set(func() { <-gate })
-				if cb.name == parentContext {
-					cb.provoke(ctx, c.Node(victims[i]), hooks[i])
-				} else if cb.provoke != nil {
-					provoked.Go(func() { cb.provoke(ctx, c.Node(victims[i]), hooks[i]) })
-				}
-			}
-			for i, cb := range stuck {
-				if cb.calledFirst() {
-					inTime(t, cb.name+": the call", func() { <-hooks[i].Called })
-				}
-				inTime(t, cb.name+": renewals", func() {
-					look := time.NewTicker(time.Millisecond)
-					defer look.Stop()
-					for before := holds[i].Remaining(); holds[i].Remaining() <= before; before = min(before, holds[i].Remaining()) {
-						<-look.C
-					}
-				})
-				inTime(t, cb.name+": other calls", func() {
-					_, err := quorumlock.ListOf(c.Node(victims[i]), ctx, "")
-					require.NoError(t, err, cb.name)
-					c.Node(victims[i]).Status()
-				})
-			}
-			c.Isolate(victims...)
-			for i, cb := range stuck {
-				inTime(t, cb.name+": another is granted the lock", func() {
-					_, err := c.Node(7).Acquire(ctx, fmt.Sprint("job", i))
-					require.NoError(t, err, cb.name)
-				})
-				inTime(t, cb.name+": Err", func() { require.ErrorIs(t, holds[i].Err(), quorumlock.ErrLost, cb.name) })
-				inTime(t, cb.name+": ctx.Err", func() { require.Error(t, helds[i].Err(), cb.name) })
-				inTime(t, cb.name+": Remaining", func() { require.Zero(t, holds[i].Remaining(), cb.name) })
-				inTime(t, cb.name+": ctx.Done", func() { <-helds[i].Done() })
-				if !cb.calledFirst() {
-					inTime(t, cb.name+": the call", func() { <-hooks[i].Called })
-				}
-				inTime(t, cb.name+": Close", func() { require.NoError(t, c.Node(victims[i]).Close(), cb.name) })
+			install(o)
+		}})
+		blockCallbacks(t, stuck, hooks, c.Node, c.Isolate)
+	})
+}
+
+// hooksFor returns a hook for each callback, and what installs the first on replica 1, the second on replica 2, and so on.
+func hooksFor(stuck []callback) (hooks []*testenv.Hook, install func(*quorumlock.Options)) {
+	for range stuck {
+		hooks = append(hooks, testenv.NewHook())
+	}
+	return hooks, func(o *quorumlock.Options) {
+		if i := int(o.ReplicaID) - 1; i < len(stuck) && stuck[i].options != nil {
+			stuck[i].options(o, hooks[i])
+		}
+	}
+}
+
+func blockCallbacks(t *testing.T, stuck []callback, hooks []*testenv.Hook, node func(uint64) *quorumlock.Node, isolate func(...uint64)) {
+	var victims []uint64
+	for i := range stuck {
+		victims = append(victims, uint64(i+1))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	defer cancel()
+	gate := make(chan struct{})
+	var provoked sync.WaitGroup
+	defer provoked.Wait()
+	defer close(gate)
+	holds, helds := make([]*quorumlock.Hold, len(stuck)), make([]context.Context, len(stuck))
+	for i, cb := range stuck {
+		var err error
+		holds[i], err = node(victims[i]).Acquire(ctx, fmt.Sprint("job", i))
+		require.NoError(t, err, cb.name)
+		helds[i], _ = holds[i].Context(ctx)
+		hooks[i].Set(func() { <-gate })
+		if cb.name == parentContext {
+			cb.provoke(ctx, node(victims[i]), hooks[i])
+		} else if cb.provoke != nil {
+			provoked.Go(func() { cb.provoke(ctx, node(victims[i]), hooks[i]) })
+		}
+	}
+	for i, cb := range stuck {
+		if cb.calledFirst() {
+			inTime(t, cb.name+": the call", func() { <-hooks[i].Called })
+		}
+		inTime(t, cb.name+": renewals", func() {
+			look := time.NewTicker(time.Millisecond)
+			defer look.Stop()
+			for before := holds[i].Remaining(); holds[i].Remaining() <= before; before = min(before, holds[i].Remaining()) {
+				<-look.C
 			}
 		})
+		inTime(t, cb.name+": other calls", func() {
+			_, err := quorumlock.ListOf(node(victims[i]), ctx, "")
+			require.NoError(t, err, cb.name)
+			node(victims[i]).Status()
+		})
+	}
+	isolate(victims...)
+	for i, cb := range stuck {
+		inTime(t, cb.name+": another is granted the lock", func() {
+			_, err := node(uint64(len(stuck)+1)).Acquire(ctx, fmt.Sprint("job", i))
+			require.NoError(t, err, cb.name)
+		})
+		inTime(t, cb.name+": Err", func() { require.ErrorIs(t, holds[i].Err(), quorumlock.ErrLost, cb.name) })
+		inTime(t, cb.name+": ctx.Err", func() { require.Error(t, helds[i].Err(), cb.name) })
+		inTime(t, cb.name+": Remaining", func() { require.Zero(t, holds[i].Remaining(), cb.name) })
+		inTime(t, cb.name+": ctx.Done", func() { <-helds[i].Done() })
+		if !cb.calledFirst() {
+			inTime(t, cb.name+": the call", func() { <-hooks[i].Called })
+		}
+		inTime(t, cb.name+": Close", func() { require.NoError(t, node(victims[i]).Close(), cb.name) })
 	}
 }
 
@@ -180,6 +208,9 @@ func TestCallbacksThatCallTheNode(t *testing.T) {
 	for _, cb := range callbacks {
 		t.Run(cb.name, func(t *testing.T) {
 			h, isLost := testenv.NewHook(), cb.provoke == nil || cb.name == parentContext // the session is lost, which is told
+			if isLost && testing.Short() {
+				t.Skip("waits for a lease to end")
+			}
 			c := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
 				if !isLost {
 					o.SessionTTL = time.Minute

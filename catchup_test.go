@@ -19,6 +19,7 @@ func TestReturnCostsNoSession(t *testing.T) {
 		snapshots uint64 // entries between two
 	}{{"log", 100_000}, {"snapshot", 2000}} {
 		t.Run(c.name, func(t *testing.T) {
+			skipSlow(t)
 			returnCostsNoSession(t, c.snapshots)
 		})
 	}

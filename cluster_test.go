@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // patience bounds what a test waits for, and often all its calls together.
@@ -60,13 +61,21 @@ func fleeting(o *Options) {
 // freed was freed by something else.
 func lasting(o *Options) { o.SessionTTL = time.Minute }
 
+// skipSlow leaves a test out under -short.
+func skipSlow(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+}
+
 // snapshotEvery has a snapshot made after so many entries.
 func snapshotEvery(entries uint64) func(*Options) {
 	return func(o *Options) { o.snapshots = entries }
 }
 
-// newCluster opens five nodes and waits until all are ready. They are closed after
-// the test.
+// newCluster opens five nodes and waits until all are ready and at their final feature level.
+// They are closed after the test.
 func newCluster(t testing.TB, change ...func(*Options)) *cluster {
 	t.Helper()
 	return newClusterAt(t, freeAddresses(t, 5), change...)
@@ -94,6 +103,13 @@ func newClusterAt(t testing.TB, addrs []string, change ...func(*Options)) *clust
 	}
 	t.Cleanup(func() { c.closeNodes(c.ids()...) })
 	c.openNodes(slices.Sorted(maps.Keys(members))...)
+	if len(c.options[1].Members) == len(members) { // a missing member holds the level back
+		level := byte(wire.Version)
+		for _, n := range c.nodes {
+			level = min(level, n.opts.level)
+		}
+		awaitFeatureLevel(t, c.nodes, level)
+	}
 	return c
 }
 
@@ -191,6 +207,33 @@ func (c *cluster) lead(ctx context.Context, asked, to uint64, groups ...int) {
 		err = c.node(asked).Admin().TransferLeadership(ctx, to, groups...)
 	}
 	require.NoError(c.t, err)
+}
+
+// awaitNoQuorum waits until replicas have noticed that they lack a quorum, and none of them leads.
+func (c *cluster) awaitNoQuorum(ids ...uint64) {
+	c.t.Helper()
+	for _, id := range ids {
+		for _, g := range c.node(id).groups {
+			eventually(c.t, fmt.Sprintf("replica %d misses its quorum", id), func() bool {
+				leader, _ := g.engine.Leader()
+				return !g.engine.Hears() && !slices.Contains(ids, leader)
+			})
+		}
+	}
+}
+
+// lockOnAll is goesOn for a cluster whose SessionTTL is too short for calls that must succeed.
+func (c *cluster) lockOnAll() {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	for _, id := range c.ids() {
+		s, err := c.node(id).OpenSession(ctx, TTL(patience))
+		require.NoError(c.t, err, "replica %d", id)
+		h, err := s.Acquire(ctx, "goes on")
+		require.NoError(c.t, err, "replica %d", id)
+		require.NoError(c.t, errors.Join(h.Release(ctx), s.Close(ctx)), "replica %d", id)
+	}
 }
 
 // idle reports whether nothing is left of any call that was made on the node.
@@ -297,4 +340,31 @@ func awaitFeatureLevel(t testing.TB, nodes map[uint64]*Node, level byte) {
 	for id, n := range nodes {
 		eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() bool { return n.reached(level) })
 	}
+}
+
+// A waitLimit is a context for a call that is meant to time out. Its time starts when the call first waits, so that a busy
+// machine cannot make it expire before the call has begun.
+type waitLimit struct {
+	context.Context
+	start func()
+	done  chan struct{}
+}
+
+// shortly returns a waitLimit of d.
+func shortly(t testing.TB, d time.Duration) context.Context {
+	done := make(chan struct{})
+	start := sync.OnceFunc(func() { time.AfterFunc(d, func() { close(done) }) })
+	return &waitLimit{context.WithoutCancel(t.Context()), start, done}
+}
+
+func (w *waitLimit) Done() <-chan struct{} {
+	w.start()
+	return w.done
+}
+
+func (w *waitLimit) Err() error {
+	if isClosed(w.done) {
+		return context.DeadlineExceeded
+	}
+	return nil
 }

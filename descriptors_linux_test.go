@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,11 +34,9 @@ func descriptors(t *testing.T) int {
 
 // Losses and recoveries on the real engine leave no descriptor and no goroutine: of the
 // holders on all five replicas when three are cut off, and of a replica that goes and comes
-// back. With QUORUMLOCK_TEST_LONG set there are a hundred losses, which take half a minute.
+// back. With QUORUMLOCK_TEST_LONG set there are a hundred losses.
 func TestLossesLeaveNoDescriptors(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for leases to end")
-	}
+	skipSlow(t)
 	testenv.Exclusive(t)
 	if os.Getenv("QUORUMLOCK_TEST_ALONE") == "" { // other tests open files too
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
@@ -50,7 +49,11 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	}
 	addrs := freeAddresses(t, 5) // each of which takes a descriptor until the test ends
 	files, goroutines := descriptors(t), runtime.NumGoroutine()
-	c := newClusterAt(t, addrs, brisk, func(o *Options) { o.SessionTTL = 5 * time.Second })
+	var skipped atomic.Int64 // by the holders' clocks: leases end when the test says so
+	opening := time.Now()
+	c := newClusterAt(t, addrs, brisk, func(o *Options) {
+		o.trust = func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) }
+	})
 	losses := func(rounds int) {
 		for i := range rounds {
 			var held []*Hold
@@ -62,9 +65,11 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 			for _, id := range []uint64{1, 2, 3} {
 				c.faults.Isolate(id)
 			}
+			c.awaitNoQuorum(c.ids()...)
+			skipped.Add(int64(c.options[1].SessionTTL))
 			for _, h := range held {
-				<-h.Done()
 				require.ErrorIs(t, h.Err(), ErrLost)
+				<-h.Done()
 			}
 			c.faults.Heal()
 			again := uint64(i%5) + 1

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -127,12 +128,13 @@ func TestGroupsReal(t *testing.T) {
 
 // What an idle group costs: no goroutine, and little memory.
 func TestIdleGroupsCostLittle(t *testing.T) {
+	skipSlow(t)
 	if testenv.Race {
 		t.Skip("the race detector takes memory of its own")
 	}
 	type cost struct{ heap, goroutines int }
-	measure := func(groups int) (got cost) {
-		c := newCluster(t, func(o *Options) { o.Groups = groups })
+	measure := func(groups, goroutineLimit int) (got cost) {
+		c := newCluster(t, lasting, func(o *Options) { o.Groups = groups })
 		for i, id := range c.ids() { // so that the connections are the same: a leader talks to all others
 			if i < groups {
 				c.lead(t.Context(), id, id, i)
@@ -141,19 +143,19 @@ func TestIdleGroupsCostLittle(t *testing.T) {
 		}
 		settled(t, c.nodes)
 		got.goroutines = runtime.NumGoroutine()
-		eventually(t, "those who began a life have gone", func() bool {
+		eventually(t, "the goroutines of the start have ended, and no group keeps one", func() bool {
 			before := got.goroutines
 			got.goroutines = runtime.NumGoroutine()
-			return got.goroutines == before
+			return got.goroutines == before && got.goroutines < goroutineLimit
 		})
 		got.heap = testenv.HeapInUse()
 		c.closeNodes(c.ids()...)
 		return got
 	}
-	measure(1) // what is made once
-	few, many := measure(5), measure(20)
+	measure(1, math.MaxInt) // what is made once
+	few := measure(5, math.MaxInt)
+	many := measure(20, few.goroutines+15*5/2) // none for each of 75 more
 	each := (many.heap - few.heap) / (15 * 5)
 	t.Logf("5 groups: %+v; 20 groups: %+v; an idle group: %d bytes", few, many, each)
-	require.Less(t, many.goroutines, few.goroutines+15*5/2, "none for each of 75 more")
 	require.Less(t, each, 3<<18)
 }

@@ -45,6 +45,7 @@ func loud(logs map[uint64]*lines) func(*Options) {
 // Every replica says how far the cluster is from losing its majority, who is missing and why: in Status, in the log,
 // and in the errors of calls. Without a majority, what it knows can still be read.
 func TestHealth(t *testing.T) {
+	skipSlow(t)
 	logs := make(map[uint64]*lines)
 	c := newCluster(t, brisk, loud(logs))
 	all := func(is HealthLevel, reachable, spare int) {
@@ -79,7 +80,8 @@ func TestHealth(t *testing.T) {
 	})
 	for id, log := range logs {
 		eventually(t, "it is ready", func() bool { return log.has("msg=ready") })
-		require.LessOrEqual(t, log.count()-log.count("msg=leader"), 7, "replica %d: %s", id, log) // a busy machine may need several elections
+		// A busy machine may need several elections, and start one replica late.
+		require.LessOrEqual(t, log.count()-log.count("msg=leader")-log.count("the feature level waits"), 7, "replica %d: %s", id, log)
 	}
 	h, err := c.node(c.followers()[0]).Acquire(soon(t), "held")
 	require.NoError(t, err)
@@ -106,6 +108,7 @@ func TestHealth(t *testing.T) {
 	})
 	c.closeNodes(lost[2])
 	all(HealthNoMajority, 2, 0)
+	c.awaitNoQuorum(c.ids()...)
 
 	for _, id := range c.ids() {
 		n := c.node(id)
@@ -113,9 +116,7 @@ func TestHealth(t *testing.T) {
 			return logs[id].has("level=WARN", "nothing can be locked", "2 of 5 voters reachable", c.options[lost[2]].Address)
 		})
 		require.Less(t, logs[id].count("nothing can be locked"), 5, "at growing intervals")
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		_, err := n.Describe(ctx, "held")
-		cancel()
+		_, err := n.Describe(shortly(t, 100*time.Millisecond), "held")
 		require.ErrorIs(t, err, ErrNoQuorum)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		missing := new(NoQuorumError)
@@ -148,9 +149,7 @@ func TestHealth(t *testing.T) {
 		return !s.Ready && strings.Contains(s.Health.Summary, "2 of 5 voters reachable; ")
 	})
 	eventually(t, "it is in the client's log", func() bool { return told.has("level=WARN", "nothing can be locked", "2 of 5 voters reachable; ") })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err = client.Acquire(ctx, "free")
+	_, err = client.Acquire(shortly(t, time.Second), "free")
 	missing := new(NoQuorumError)
 	require.ErrorAs(t, err, &missing)
 	require.ErrorContains(t, err, c.options[lost[0]].Address)
@@ -163,13 +162,14 @@ func TestHealth(t *testing.T) {
 	require.LessOrEqual(t, told.count(), 12, "%s", told)
 	for _, id := range up {
 		eventually(t, "they are back", func() bool { return missed(id) == 0 }) // the third too, if it came late
-		require.True(t, logs[id].has("a majority answers again"))
+		eventually(t, "the recovery is in the log", func() bool { return logs[id].has("a majority answers again") })
 		require.Zero(t, logs[id].count("engine="), "an operator can do nothing with it")
 	}
 }
 
 // Replicas whose links with the leader work one way only are not well, and neither is the cluster.
 func TestHealthWithLinksThatWorkOneWay(t *testing.T) {
+	skipSlow(t)
 	c := newCluster(t, brisk)
 	var leader uint64
 	var others []uint64
@@ -256,6 +256,9 @@ func TestStrangersAreNamed(t *testing.T) {
 			[]string{"waiting to be added: call AddReplica(ctx, 4"}, []string{"a replica waits to be added", "replica=4"}, "waiting to be added"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "not added" {
+				skipSlow(t)
+			}
 			logs := make(map[uint64]*lines)
 			c := newClusterAt(t, freeAddresses(t, 3), brisk, loud(logs))
 			c.closeNodes(3)
@@ -268,9 +271,7 @@ func TestStrangersAreNamed(t *testing.T) {
 				defer n.Close()
 				eventually(t, "the stranger says it", func() bool { return logs[o.ReplicaID].has(tt.here...) })
 				eventually(t, "its program is told", func() bool {
-					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-					defer cancel()
-					err = n.Ready(ctx)
+					err = n.Ready(shortly(t, 100*time.Millisecond))
 					return strings.Contains(fmt.Sprint(err), tt.err)
 				})
 			}

@@ -44,6 +44,7 @@ func onMachine(t *testing.T, name string, f func()) {
 // Options.Host names it: with its log and the snapshots of all former hostnames. Without it the
 // hostname is pinned as ever.
 func TestHostInPlaceOfTheHostname(t *testing.T) {
+	skipSlow(t)
 	testenv.Exclusive(t)
 	var last fencing.Token
 	o := Options{ReplicaID: 1, Address: freeAddresses(t, 1)[0], Dir: t.TempDir(), Logger: testLogger(t), snapshots: 40}

@@ -146,7 +146,6 @@ func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
 // new version it goes on from there.
 func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
 	c := newCluster(t, brisk, snapshotEvery(30))
-	eventually(t, "the level rises", func() bool { return slices.Equal(levelsInForce(c.nodes), []int{int(wire.Version)}) })
 	c.closeNodes(5)
 	for range 40 {
 		goesOn(t, c.nodes)

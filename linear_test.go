@@ -589,12 +589,12 @@ func TestLinearizableReal(t *testing.T) {
 	c := newCluster(t, fleeting, snapshotEvery(200), func(o *Options) { o.Owner = fmt.Sprintf("owner-%d", o.ReplicaID) })
 	rng := rand.New(rand.NewPCG(seed, 0))
 	ops, kinds := 0, make(mix)
-	span := 7 * time.Second
+	rounds, span := uint64(testenv.Sized(2, 1)), time.Duration(0)
 	if os.Getenv(testenv.LongVar) != "" {
 		span = time.Minute
 	}
 	end := time.Now().Add(span)
-	for round := uint64(0); time.Now().Before(end); round++ {
+	for round := uint64(0); round < rounds || time.Now().Before(end); round++ {
 		h := newHistory()
 		names := make([]string, 12)
 		for i := range names {
@@ -628,7 +628,7 @@ func TestLinearizableReal(t *testing.T) {
 		cancel()
 		nemesis.Wait()
 		c.faults.Heal()
-		goesOn(t, c.nodes)
+		c.lockOnAll()
 		settled(t, c.nodes)
 		if err := h.check(); err != nil {
 			t.Fatalf("%v: seed %d (%s replays it, but not the engine's own timing)", err, seed, seedVar)

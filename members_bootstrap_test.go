@@ -140,8 +140,8 @@ func TestInitialMembersDiffer(t *testing.T) {
 		"one, one and three":     {4: more, 2: less},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && len(lists) < 2 {
-				t.Skip("two cases are enough")
+			if testing.Short() && name != "two agree" {
+				t.Skip("one case is enough")
 			}
 			f := bootstrapWith(t, lists)
 			f.hurry(rightList...)
@@ -167,13 +167,12 @@ func anyOrder(t *testing.T, stream uint64) (order []uint64) {
 // A lone initial member with other Members that is started first, and again, waits until it hears
 // that the others agree; and nobody waits for it.
 func TestInitialMemberThatDiffersIsFirst(t *testing.T) {
+	skipSlow(t)
 	f := bootstrapWith(t, map[uint64][]uint64{1: {1, 2, 3, 4, 6}})
 	for range 2 {
 		f.open(1)
 		require.NoError(t, f.refused[1])
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		require.ErrorIs(t, f.nodes[1].Ready(ctx), context.DeadlineExceeded)
-		cancel()
+		require.ErrorIs(t, f.nodes[1].Ready(shortly(t, time.Second)), context.DeadlineExceeded)
 		f.open(2)
 		require.NoError(t, f.refused[2], "nobody knows who of the two is wrong")
 		f.close(1, 2)
@@ -186,11 +185,9 @@ func TestInitialMemberThatDiffersIsFirst(t *testing.T) {
 // never do both, whatever the order; once those that had them wrong are begun anew with the
 // right ones, all of them are one cluster.
 func TestInitialMembersOfTwoMajorities(t *testing.T) {
+	skipSlow(t)
 	for i, few := range [][]uint64{{1, 2, 3}, {1, 2, 3}, {1, 2, 6}, {1, 2, 6}} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			if testing.Short() && i%2 > 0 {
-				t.Skip("one order is enough")
-			}
 			f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few})
 			order := anyOrder(t, uint64(i))
 			f.open(order...)
@@ -225,6 +222,7 @@ func TestInitialMembersOfTwoMajorities(t *testing.T) {
 // Two that would be a majority of a list of their own come to a cluster that runs, which they
 // do not know of: they wait until it has found them, and do not found another one.
 func TestMajorityOfAnotherListComesLate(t *testing.T) {
+	skipSlow(t)
 	few := []uint64{1, 2, 6}
 	f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few})
 	f.hurry(3, 4, 5)

@@ -93,7 +93,9 @@ func startError(ctx context.Context, o Options) error {
 // A sixth replica locks like any other without a vote, and takes the vote of one that
 // is removed. The removed one says so, whether it was up or down, and its id is used up.
 func TestMembersAddAndRemove(t *testing.T) {
-	c := newCluster(t, brisk)
+	skipSlow(t)
+	// Not brisk: a replica that is silent for two election timeouts counts as dead.
+	c := newCluster(t, lasting)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	addr, mistaken := c.joiner(6), freeAddresses(t, 1)[0]
@@ -105,6 +107,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 	held, err := c.node(6).Acquire(ctx, "of the sixth")
 	require.NoError(t, err)
 	require.NotContains(t, c.node(6).Status().Voters, uint64(6), "five vote already")
+	eventually(t, "the sixth has greeted it", func() bool { return c.node(asked).book().Heard(6) })
 	other := c.joiner(7)
 	require.ErrorIs(t, c.node(asked).Admin().AddReplica(ctx, 6, other), ErrMember, "it has said itself where it is")
 	require.ErrorIs(t, c.node(asked).Admin().AddReplica(ctx, 7, addr), ErrMember, "that is the address of the sixth")
@@ -160,7 +163,8 @@ func TestMembersAddAndRemove(t *testing.T) {
 // A dead replica is replaced in one call, which says how far it is.
 func TestMembersReplace(t *testing.T) {
 	zones := map[uint64]string{1: "a", 2: "a", 3: "b", 4: "b", 5: "c"}
-	c := newCluster(t, brisk, func(o *Options) { o.Zone, o.Groups = zones[o.ReplicaID], 3 })
+	// Not brisk: a replica that is silent for two election timeouts counts as dead.
+	c := newCluster(t, lasting, func(o *Options) { o.Zone, o.Groups = zones[o.ReplicaID], 3 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	addr := c.joiner(6)
@@ -279,6 +283,7 @@ func TestMembersInterrupted(t *testing.T) {
 // One by one all initial members are replaced while a lock is fought over; then those who came
 // later are all restarted, with nothing to know each other by but what they were told.
 func TestMembersAllReplaced(t *testing.T) {
+	skipSlow(t)
 	c := newCluster(t, brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -350,6 +355,7 @@ func TestMembersAllReplaced(t *testing.T) {
 // directories find a member of today at an initial member's address, and do not bootstrap the cluster a
 // second time. An initial member that is started again may have Join in place of Members.
 func TestMembersOutOfDate(t *testing.T) {
+	skipSlow(t)
 	for name, named := range map[string]func(*Options){"plain": func(*Options) {}, "TLS": namedBy(t, newCA(t, "ca"))} {
 		t.Run(name, func(t *testing.T) {
 			testMembersOutOfDate(t, named)
@@ -418,6 +424,7 @@ func testMembersOutOfDate(t *testing.T, named func(*Options)) {
 // a member all the same, as those who know of that tell it. One that is told of nobody's
 // removal and finds two initial members in each other's place says so.
 func TestMembersLateInitialMember(t *testing.T) {
+	skipSlow(t)
 	addrs := freeAddresses(t, 4)
 	members := map[uint64]string{1: addrs[0], 2: addrs[1], 3: addrs[2], 4: addrs[3]}
 	c := newClusterAt(t, addrs[:3], brisk, shortMeetTime, func(o *Options) { o.Members = members })
@@ -428,7 +435,7 @@ func TestMembersLateInitialMember(t *testing.T) {
 	late.faults = nil // it waits for as long as in production
 	late.ReplicaID, late.Address, late.Dir = 4, addrs[3], t.TempDir()
 	late.Members = map[uint64]string{1: addrs[1], 2: addrs[0], 3: freeAddresses(t, 1)[0], 4: addrs[3]}
-	_, err := Open(late)
+	err := startError(ctx, late)
 	require.ErrorIs(t, err, ErrMembers)
 	require.ErrorContains(t, err, fmt.Sprintf("Members {1: %q, 2: %q", addrs[1], addrs[0]))
 	late.Members = members

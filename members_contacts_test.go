@@ -56,6 +56,7 @@ func shuffled(t *testing.T, ids []uint64) (order []uint64) {
 // All addresses change at once, by the procedure in docs/OPERATIONS.md: initial members and one that
 // joined, in any order, one of them started a second time meanwhile.
 func TestAllAddressesChange(t *testing.T) {
+	skipSlow(t)
 	for name, setting := range map[string]func(*Options){"plain": func(*Options) {}, "TLS": namedBy(t, newCA(t, "ca"))} {
 		t.Run(name, func(t *testing.T) {
 			testAllAddressesChange(t, setting)
@@ -110,7 +111,9 @@ func testAllAddressesChange(t *testing.T, named func(*Options)) {
 // Initial members that are given new Members come back; for one that joined, an address of one of
 // them is enough, or that a member is told where it is now.
 func TestJoinersAfterAllAddressesChanged(t *testing.T) {
-	c := newClusterAt(t, freeAddresses(t, 3), brisk)
+	skipSlow(t)
+	// Not brisk: a replica that is silent for two election timeouts counts as dead.
+	c := newClusterAt(t, freeAddresses(t, 3), lasting)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	for _, id := range []uint64{4, 5} {
@@ -131,6 +134,8 @@ func TestJoinersAfterAllAddressesChanged(t *testing.T) {
 	c.startAll([]uint64{4, 1, 2, 3})
 	c.awaitMember(4, 1, "the one that it was told of told it", func(m *raft.Member) bool { return m.Address == places[1] })
 
+	eventually(t, "4 has met 3", func() bool { return c.node(4).book().Address(3) == places[3] })
+
 	// Nobody finds the last one, and it finds nobody.
 	n, err := Open(c.options[5])
 	require.NoError(t, err)
@@ -150,6 +155,7 @@ func TestJoinersAfterAllAddressesChanged(t *testing.T) {
 // A cluster whose initial members were all replaced is brought back where everything is somewhere
 // else: started one at a time, and each with the address of one other only.
 func TestAllAddressesChangeWithoutAnInitialMember(t *testing.T) {
+	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 3), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

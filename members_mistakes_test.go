@@ -12,6 +12,7 @@ import (
 // Replicas that were added and then started in a wrong way refuse all others. However many
 // they are, those that work go on, initial members and those who joined.
 func TestMembersMistakenJoiners(t *testing.T) {
+	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 3), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

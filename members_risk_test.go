@@ -25,13 +25,13 @@ func TestElectionTimeoutsDiffer(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	s, err := c.node(1).OpenSession(ctx, TTL(30*time.Second))
+	s, err := c.node(1).OpenSession(ctx)
 	require.NoError(t, err)
 	h, err := s.Acquire(ctx, "kept")
 	require.NoError(t, err)
 	restart := func(id uint64, timeout time.Duration) {
 		o := c.options[id]
-		o.ElectionTimeout, o.SessionTTL = timeout, 10*timeout
+		o.ElectionTimeout = timeout
 		c.options[id] = o
 		c.closeNodes(id)
 		c.openNodes(id)

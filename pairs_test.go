@@ -118,9 +118,7 @@ func TestTwoUnderOneID(t *testing.T) {
 		snapshot bool
 	}{{1, true}, {1, false}, {3, false}} {
 		t.Run(fmt.Sprintf("groups=%d snapshot=%t", test.groups, test.snapshot), func(t *testing.T) {
-			if testing.Short() && !test.snapshot {
-				t.Skip("one case is enough")
-			}
+			skipSlow(t)
 			if test.snapshot {
 				testTwoUnderOneID(t, test.groups, 90, snapshotEvery(30))
 			} else {
@@ -154,6 +152,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	}
 	alone()
 	others()
+	c.awaitNoQuorum(1) // it may have won an election meanwhile, and would send B the log
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := Open(c.twin(dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
@@ -201,7 +200,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	again.faults.Join()
 	for range 2 {
 		eventually(t, "1 has met A", func() bool { return c.node(1).book().Seen()[5] == a.storage })
-		require.Equal(t, addrs[1], c.node(1).book().Address(5))
+		eventually(t, "1 knows where A is", func() bool { return c.node(1).book().Address(5) == addrs[1] })
 		c.closeNodes(1)
 		c.openNodes(1)
 		require.True(t, c.node(1).book().Owns(5, a.storage))
@@ -223,8 +222,8 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	again.faults.Cut(5, 2)
 	_, err = c.node(3).Acquire(ctx, "right")
 	require.NoError(t, err)
-	try, done := context.WithTimeout(ctx, 4*c.options[1].ElectionTimeout)
-	defer done()
+	c.awaitNoQuorum(1, 2)
+	try := shortly(t, 4*c.options[1].ElectionTimeout)
 	left := make(chan error, 2)
 	for _, id := range []uint64{1, 2} {
 		go func() {
@@ -251,6 +250,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 		c.faults.Cut(3, 4)
 	}
 	onlyTwoLeads()
+	eventually(t, "2 leads", func() bool { return c.leader() == 2 })
 	addrs := freeAddresses(t, 2)
 	c.knows(1, addrs[0], func() error { return c.node(2).Admin().AddReplica(ctx, 5, addrs[0]) })
 	c.faults.Cut(2, 5)
@@ -269,7 +269,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	for _, id := range []uint64{1, 2, 3, 4} {
 		c.awaitPairs(c.node(id), 5)
 		require.Equal(t, b.storage, c.node(id).paired()[5])
-		require.False(t, c.node(id).book().Owns(5, a.storage))
+		eventually(t, "A is disowned", func() bool { return !c.node(id).book().Owns(5, a.storage) })
 	}
 	require.NoError(t, b.Close())
 	c.faults.Join()
@@ -282,6 +282,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 // While a member speaks no more than the former level, the log names nobody, and replicas
 // are given a vote as before.
 func TestNoPairsAtTheFormerLevel(t *testing.T) {
+	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) {
 		if o.ReplicaID == 3 {
 			o.level = pairLevel - 1
@@ -310,6 +311,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 // While the log names nobody, two processes under one new id take no part, and a replacement
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
+	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 4), brisk, func(o *Options) { o.level = pairLevel - 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

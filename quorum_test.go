@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -50,12 +49,7 @@ func TestThreeOfFiveDown(t *testing.T) {
 	token := holds[up[1]].Token()
 
 	c.closeNodes(down...)
-	eventually(t, "neither leads", func() bool { // what a leader is asked without a majority may be done once it has one
-		return !slices.ContainsFunc(up, func(id uint64) bool {
-			leader, _ := c.node(id).groups[0].engine.Leader()
-			return slices.Contains(up, leader)
-		})
-	})
+	c.awaitNoQuorum(up...) // what a leader is asked without a majority may be done once it has one
 	var calls sync.WaitGroup
 	for _, id := range up {
 		for name, call := range everyCall(c.node(id), holds[id]) {
@@ -102,20 +96,28 @@ func everyCall(n *Node, h *Hold) map[string]func(ctx context.Context) error {
 }
 
 func (c *cluster) failsInTime(name string, call func(ctx context.Context) error) {
-	const limit = time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	start := time.Now()
-	err := call(ctx)
-	took := time.Since(start)
+	err := call(shortly(c.t, time.Second)) // TestEveryCallEndsAtItsDeadline checks the moment
 	for _, want := range []error{ErrNoQuorum, context.DeadlineExceeded} {
 		if err == nil || !errors.Is(err, want) {
 			c.t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
-	if took > 10*limit { // on a busy machine; TestMinorityRefuses asks for the very moment
-		c.t.Errorf("%s took %v of at most %v", name, took, limit)
-	}
+}
+
+func TestEveryCallEndsAtItsDeadline(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
+		const limit = 500 * time.Millisecond
+		calls := everyCall(nodes[1], acquired(t, nodes[1], "held"))
+		s.Cut(3, 4, 5)
+		for name, call := range calls {
+			start, want := time.Now(), limit
+			if name == "Validate and Release" { // Release gets an election timeout if its ctx has ended
+				want += DefaultElectionTimeout
+			}
+			require.ErrorIs(t, call(canceled(t, limit)), ErrNoQuorum, name)
+			require.Equal(t, want, time.Since(start), name)
+		}
+	})
 }
 
 // A holder that is cut off with a minority loses its hold by its own clock before
@@ -123,6 +125,9 @@ func (c *cluster) failsInTime(name string, call func(ctx context.Context) error)
 func TestMinorityHolderLosesFirst(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads %v", leads), func(t *testing.T) {
+			if !leads {
+				skipSlow(t)
+			}
 			c := newCluster(t, brisk)
 			ctx := soon(t)
 			leader, others := c.roles()
@@ -161,8 +166,8 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			require.ErrorIs(t, hold.Err(), ErrLost)
 			require.ErrorIs(t, hold.Err(), ErrNoQuorum)
 
-			eventually(t, "it misses a majority", func() bool { return !c.node(minority[1]).groups[0].engine.Hears() })
-			_, err = c.node(minority[1]).TryAcquire(shortly(t, 500*time.Millisecond), "other")
+			c.awaitNoQuorum(minority...)
+			_, err = c.node(minority[1]).TryAcquire(shortly(t, 100*time.Millisecond), "other")
 			require.ErrorIs(t, err, ErrNoQuorum)
 
 			c.faults.Heal()
@@ -173,11 +178,4 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			settled(t, c.nodes)
 		})
 	}
-}
-
-// shortly is a ctx that ends soon.
-func shortly(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

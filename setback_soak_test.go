@@ -80,7 +80,7 @@ func setBackRound(t *testing.T, seed uint64) (steps int) {
 		}
 	}
 	r.setBack()
-	goesOn(t, r.nodes)
+	r.lockOnAll()
 	return steps
 }
 

@@ -59,9 +59,7 @@ func TestSetBackGrantsNothingTwice(t *testing.T) {
 		three, err := Open(o)
 		require.NoError(t, err)
 		require.ErrorIs(t, three.Ready(ctx), ErrWiped)
-		try, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-		_, err = one.TryAcquire(try, "job")
-		cancel()
+		_, err = one.TryAcquire(shortly(t, 200*time.Millisecond), "job")
 		require.ErrorIs(t, err, ErrNoQuorum)
 		require.NoError(t, three.Close())
 	}
@@ -74,6 +72,7 @@ func TestSetBackGrantsNothingTwice(t *testing.T) {
 
 // Whoever joined is refused as an initial member is, in all groups.
 func TestSetBackJoiner(t *testing.T) {
+	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -112,6 +111,7 @@ func TestSetBackJoiner(t *testing.T) {
 // of its starts, while a peer that was not put back can be reached, though the others that were
 // run as well. A majority that is left goes on, and a minority grants nothing.
 func TestSetBackSeveralAtOnce(t *testing.T) {
+	skipSlow(t)
 	for _, copies := range [][]uint64{{4, 5}, {3, 4, 5}} {
 		t.Run(fmt.Sprint(copies), func(t *testing.T) {
 			c := newClusterAt(t, freeAddresses(t, 5), brisk)
@@ -154,9 +154,8 @@ func TestSetBackSeveralAtOnce(t *testing.T) {
 				}
 			}
 			if len(copies) > 2 {
-				try, done := context.WithTimeout(ctx, 4*c.options[1].ElectionTimeout)
-				defer done()
-				_, err := c.node(2).Acquire(try, "job")
+				c.awaitNoQuorum(1, 2)
+				_, err := c.node(2).Acquire(shortly(t, 4*c.options[1].ElectionTimeout), "job")
 				require.ErrorIs(t, err, ErrNoQuorum)
 				return
 			}

@@ -23,37 +23,22 @@ func TestShutdownOfAll(t *testing.T) {
 		down     int
 		together bool
 	}{"together": {0, true}, "one after the other": {0, false}, "two are down": {2, true}, "two are down, one after the other": {2, false}} {
-		t.Run(name, func(t *testing.T) {
-			// With a TTL of a minute no end of a lease explains that they end soon.
-			c, down, together := newCluster(t, brisk), c.down, c.together
-			for id, n := range c.nodes {
-				_, err := n.Acquire(soon(t), fmt.Sprint("held by ", id))
-				require.NoError(t, err)
-			}
-			all := slices.Sorted(maps.Keys(c.nodes))
-			for _, id := range all[:down] {
-				require.NoError(t, c.node(id).Close())
-			}
-			var ending sync.WaitGroup
-			for _, id := range all[down:] {
-				end := func() {
-					ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-					defer cancel()
+		t.Run(name+", simulated", func(t *testing.T) {
+			inSimWith(t, func(o *Options, _ func() time.Duration) { brisk(o) },
+				func(t *testing.T, _ *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 					start := time.Now()
-					if err := c.node(id).Shutdown(ctx); err != nil {
-						t.Errorf("replica %d after %v: %v", id, time.Since(start), err)
-					}
-					if took := time.Since(start); took > 15*time.Second {
-						t.Errorf("replica %d took %v", id, took)
-					}
-				}
-				if together {
-					ending.Go(end)
-				} else {
-					end()
-				}
+					shutDownHolders(t, nodes, c.down, c.together)
+					require.Less(t, time.Since(start), 15*time.Second)
+				})
+		})
+		t.Run(name, func(t *testing.T) {
+			if c.down > 0 {
+				skipSlow(t)
 			}
-			ending.Wait()
+			// With a TTL of an hour no end of a lease explains that they end in time.
+			c, down, together := newCluster(t, brisk, func(o *Options) { o.SessionTTL = time.Hour }), c.down, c.together
+			shutDownHolders(t, c.nodes, down, together)
+			all := c.ids()
 			c.openNodes(all...)
 			for _, id := range all {
 				require.NoError(t, c.node(id).Ready(soon(t)))
@@ -64,6 +49,29 @@ func TestShutdownOfAll(t *testing.T) {
 			}
 		})
 	}
+}
+
+// shutDownHolders acquires a lock on each node, crashes the first down of them, and shuts down the rest.
+func shutDownHolders(t *testing.T, nodes map[uint64]*Node, down int, together bool) {
+	all := slices.Sorted(maps.Keys(nodes))
+	for _, id := range all {
+		acquired(t, nodes[id], fmt.Sprint("held by ", id))
+	}
+	for _, id := range all[:down] {
+		require.NoError(t, nodes[id].Close())
+	}
+	var ending sync.WaitGroup
+	for _, id := range all[down:] {
+		ending.Go(func() {
+			if err := nodes[id].Shutdown(canceled(t, patience)); err != nil {
+				t.Errorf("replica %d: %v", id, err)
+			}
+		})
+		if !together {
+			ending.Wait()
+		}
+	}
+	ending.Wait()
 }
 
 // A replica that is only cut off for a while gets its releases through.

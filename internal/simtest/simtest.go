@@ -38,7 +38,7 @@ func Seeds(t *testing.T, n int) []uint64 { return simlog.Seeds(t, n) }
 
 // New opens five nodes over a simulated log. It is to be called in a bubble of
 // testing/synctest, and closed in it. Brisk nodes have short sessions.
-func New(t *testing.T, seed uint64, isBrisk bool) *Sim {
+func New(t *testing.T, seed uint64, isBrisk bool, change ...func(*quorumlock.Options)) *Sim {
 	x := &Sim{T: t, Log: simlog.New(seed, 5), options: make(map[uint64]quorumlock.Options),
 		nodes: make(map[uint64]*quorumlock.Node), skew: make(map[uint64]time.Duration)}
 	members := make(map[uint64]string)
@@ -51,6 +51,9 @@ func New(t *testing.T, seed uint64, isBrisk bool) *Sim {
 		if isBrisk {
 			o.ElectionTimeout = 300 * time.Millisecond
 			o.SessionTTL = 1500 * time.Millisecond
+		}
+		for _, f := range change {
+			f(&o)
 		}
 		lab.InstallEngine(&o, x.Log.OpenReplica, func() time.Duration {
 			x.mu.Lock()
