@@ -46,6 +46,7 @@ var mayImport = map[string][]string{
 	"internal/boottime":            {},
 	"internal/topk":                {},
 	"internal/lint":                {},
+	"internal/apicheck":            {},
 	"internal/harm":                {},                                                  // for tests and examples/torture only
 	"internal/redistest":           {},                                                  // for tests only
 	"internal/testca":              {},                                                  // for tests only
