@@ -383,7 +383,7 @@ func TestNoMajority(t *testing.T) {
 		page := get(h, "/cluster").Body.String()
 		require.Contains(t, page, "Nothing can be granted until a majority")
 		require.Contains(t, page, "unknown")
-		require.Eventually(t, func() bool { return all[0].Status().Health.Level == quorumlock.HealthNoMajority }, patience, time.Millisecond)
+		testenv.Eventually(t, "the quorum is reported lost", func() bool { return all[0].Status().Health.Level == quorumlock.HealthNoMajority })
 		locks := decoded[api.Locks](t, get(h, "/locks.json"))
 		require.True(t, locks.Stale)
 		require.Equal(t, held.Token().String(), locks.Locks[0].Holders[0].Token)
@@ -402,7 +402,7 @@ func TestNoMajority(t *testing.T) {
 		require.Empty(t, w.Header().Get("Content-Disposition"))
 		sim.Heal()
 		require.NoError(t, all[0].Ready(ctxOf(t)))
-		require.Eventually(t, func() bool { return decoded[api.Cluster](t, get(h, "/cluster.json")).Health == "ok" }, patience, time.Millisecond)
+		testenv.Eventually(t, "the quorum is back", func() bool { return decoded[api.Cluster](t, get(h, "/cluster.json")).Health == "ok" })
 		require.NotContains(t, get(h, "/locks").Body.String(), "out of date")
 	})
 }

@@ -130,15 +130,13 @@ func ready(nodes []*quorumlock.Node) error {
 	return nil
 }
 
-// simulate opens three nodes over a simulated log, in a bubble of testing/synctest. Timeouts are exact there and take
-// no real time, and a leader stays until the test moves it.
+// simulate opens three nodes over a simulated log, in a bubble of testing/synctest.
 func simulate(t *testing.T, groups int) (*simlog.Sim, []*quorumlock.Node) {
 	t.Helper()
-	sim, begun := simlog.New(testenv.Seed(t), 3), time.Now()
-	members := map[uint64]string{1: simlog.Address(1), 2: simlog.Address(2), 3: simlog.Address(3)}
+	sim, install := testcluster.Simulated(t, 3)
 	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
-		o.Address, o.Members, o.Groups = members[o.ReplicaID], members, groups
-		lab.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
+		o.Groups = groups
+		install(o)
 	})
 	for _, n := range all {
 		t.Cleanup(func() { _ = n.Close() })

@@ -15,70 +15,73 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Members without a vote are shown too, with zones, what there is to warn of, and each
 // group; without a majority it is what the replica knows by itself.
 func TestMembersZonesGroupsAndWarnings(t *testing.T) {
-	all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
-		o.Groups = 3
-		o.Zone = []string{"", "zone <a>", "zone <a>", "zone b"}[o.ReplicaID]
-	})
-	for _, n := range all {
-		defer n.Close()
-	}
-	require.NoError(t, err)
-	h := New(all[0], Options{})
-	require.NoError(t, all[0].Admin().AddReplica(ctxOf(t), 4, "127.0.0.1:1"))
-	testenv.Eventually(t, "all zones are known", func() bool {
-		return slices.ContainsFunc(all[0].Status().Warnings, func(w string) bool { return strings.HasPrefix(w, "zone") })
-	})
-	v := decoded[api.Cluster](t, well(t, h))
-	require.Len(t, v.Members, 4)
-	require.Equal(t, "zone <a>", v.Members[0].Zone)
-	require.True(t, v.Members[0].Voting)
-	require.True(t, v.Members[0].Self)
-	require.False(t, v.Members[3].Voting)
-	require.Equal(t, "127.0.0.1:1", v.Members[3].Address)
-	require.Zero(t, *v.Members[3].Sessions)
-	require.Len(t, v.Groups, 3)
-	require.NotZero(t, v.Groups[2].Applied)
-	require.True(t, v.Groups[2].Majority)
-	for i, g := range v.Groups {
-		require.Contains(t, v.Members[g.Leader-1].Leads, i)
-	}
-	require.Equal(t, v.MaxLevel, v.Members[0].MaxLevel)
-	require.Zero(t, v.Members[3].MaxLevel, "it was never met")
-	require.Equal(t, v.MaxLevel, all[0].Status().MaxLevel)
-	require.Len(t, v.Warnings, 1)
-	var page string
-	testenv.Eventually(t, "a majority of each group answers in time", func() bool {
-		page = get(h, "/cluster").Body.String()
-		return strings.Contains(page, "A majority of each of 3 groups answers.")
-	})
-	for _, shown := range []string{"zone &lt;a&gt;", "zone b", "no vote", "has 2 of 3 votes", "<caption>Groups</caption>", "Feature level",
-		"<dt>Groups</dt><dd>3</dd>"} {
-		require.Contains(t, page, shown)
-	}
-	require.Equal(t, 3, strings.Count(page, `<span class="badge good">answers</span>`))
-	require.NotContains(t, page, "<dt>Leader</dt>", "there are three")
-	require.NotContains(t, get(New(all[0], Options{Authorize: allowAll}), "/cluster").Body.String(), `<option value="4">`, "it has no vote")
-	page = get(New(nodes[0], Options{Authorize: allowAll}), "/cluster").Body.String()
-	for _, several := range []string{"<caption>Groups</caption>", "Majority", "<dt>Groups</dt>", `name="group"`} {
-		require.NotContains(t, page, several, "it has one")
-	}
-	require.Contains(t, page, "<dt>Leader</dt>")
+	synctest.Test(t, func(t *testing.T) {
+		_, install := testcluster.Simulated(t, 3)
+		all, err := openWith(t.TempDir(), 3, func(o *quorumlock.Options) {
+			install(o)
+			o.Groups = 3
+			o.Zone = []string{"", "zone <a>", "zone <a>", "zone b"}[o.ReplicaID]
+		})
+		for _, n := range all {
+			defer n.Close()
+		}
+		require.NoError(t, err)
+		h := New(all[0], Options{})
+		require.NoError(t, all[0].Admin().AddReplica(ctxOf(t), 4, "127.0.0.1:1"))
+		testenv.Eventually(t, "all zones are known", func() bool {
+			return slices.ContainsFunc(all[0].Status().Warnings, func(w string) bool { return strings.HasPrefix(w, "zone") })
+		})
+		v := decoded[api.Cluster](t, well(t, h))
+		require.Len(t, v.Members, 4)
+		require.Equal(t, "zone <a>", v.Members[0].Zone)
+		require.True(t, v.Members[0].Voting)
+		require.True(t, v.Members[0].Self)
+		require.False(t, v.Members[3].Voting)
+		require.Equal(t, "127.0.0.1:1", v.Members[3].Address)
+		require.Zero(t, *v.Members[3].Sessions)
+		require.Len(t, v.Groups, 3)
+		require.NotZero(t, v.Groups[2].Applied)
+		require.True(t, v.Groups[2].Majority)
+		for i, g := range v.Groups {
+			require.Contains(t, v.Members[g.Leader-1].Leads, i)
+		}
+		require.Equal(t, v.MaxLevel, v.Members[0].MaxLevel)
+		require.Zero(t, v.Members[3].MaxLevel, "it was never met")
+		require.Equal(t, v.MaxLevel, all[0].Status().MaxLevel)
+		require.Len(t, v.Warnings, 1)
+		page := get(h, "/cluster").Body.String()
+		require.Contains(t, page, "A majority of each of 3 groups answers.")
+		for _, shown := range []string{"zone &lt;a&gt;", "zone b", "no vote", "has 2 of 3 votes", "<caption>Groups</caption>", "Feature level",
+			"<dt>Groups</dt><dd>3</dd>"} {
+			require.Contains(t, page, shown)
+		}
+		require.Equal(t, 3, strings.Count(page, `<span class="badge good">answers</span>`))
+		require.NotContains(t, page, "<dt>Leader</dt>", "there are three")
+		require.NotContains(t, get(New(all[0], Options{Authorize: allowAll}), "/cluster").Body.String(), `<option value="4">`, "it has no vote")
+		_, oneGroup := simulate(t, 1)
+		page = get(New(oneGroup[0], Options{Authorize: allowAll}), "/cluster").Body.String()
+		for _, several := range []string{"<caption>Groups</caption>", "Majority", "<dt>Groups</dt>", `name="group"`} {
+			require.NotContains(t, page, several, "it has one")
+		}
+		require.Contains(t, page, "<dt>Leader</dt>")
 
-	require.NoError(t, all[1].Close())
-	require.NoError(t, all[2].Close())
-	v = decoded[api.Cluster](t, get(h, "/cluster.json"))
-	require.Equal(t, "no majority", v.Health)
-	require.Contains(t, v.Detail, "groups [0 1 2] of 3")
-	require.False(t, v.Groups[2].Majority)
-	require.Len(t, v.Members, 3, "those who vote")
-	require.True(t, v.Members[2].Voting)
-	require.Len(t, v.Warnings, 1)
+		require.NoError(t, all[1].Close())
+		require.NoError(t, all[2].Close())
+		v = decoded[api.Cluster](t, get(h, "/cluster.json"))
+		require.Equal(t, "no majority", v.Health)
+		require.Contains(t, v.Detail, "groups [0 1 2] of 3")
+		require.False(t, v.Groups[2].Majority)
+		require.Len(t, v.Members, 3, "those who vote")
+		require.True(t, v.Members[2].Voting)
+		require.Len(t, v.Warnings, 1)
+	})
 }
 
 // The page shows who still runs an older version, and of whom it is not known.
@@ -150,17 +153,15 @@ func (r reader) Write(line []byte) (int, error) {
 func TestMembersActions(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	one, err := openWith(t.TempDir(), 1, func(o *quorumlock.Options) {
-		o.Logger = slog.New(slog.NewTextHandler(reader(func(line string) {
+	lone := testcluster.Single(t, quorumlock.Options{
+		Logger: slog.New(slog.NewTextHandler(reader(func(line string) {
 			if strings.Contains(line, "replica=3 step=added") {
 				cancel()
 			}
-		}), nil))
+		}), nil)),
 	})
-	require.NoError(t, err)
-	defer one[0].Close()
 	var asked Action
-	h := New(one[0], Options{ChangeMembers: true, Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
+	h := New(lone, Options{ChangeMembers: true, Authorize: func(_ *http.Request, a Action) error { asked = a; return nil }})
 	do := func(kind Kind, body string) (int, string) {
 		w := ask(h, http.MethodPost, "/"+string(kind), body, "Content-Type", asJSON)
 		return w.Code, w.Body.String()

@@ -210,6 +210,6 @@ func TestEveryPageSaysWhatIsWrong(t *testing.T) {
 		h := New(all[0], Options{})
 		testenv.Eventually(t, "all replicas are heard", func() bool { return !strings.Contains(get(h, "/live").Body.String(), `id="health"`) })
 		sim.Cut(1)
-		require.Eventually(t, func() bool { return strings.Contains(get(h, "/live").Body.String(), "<strong>No majority</strong>") }, patience, time.Millisecond)
+		testenv.Eventually(t, "the quorum is reported lost", func() bool { return strings.Contains(get(h, "/live").Body.String(), "<strong>No majority</strong>") })
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/metrics"
 )
@@ -26,15 +27,7 @@ func open(t *testing.T, quotas ...quorumlock.Quota) *quorumlock.Node {
 
 func openGroups(t *testing.T, groups int, quotas ...quorumlock.Quota) *quorumlock.Node {
 	t.Helper()
-	addr := testenv.FreeAddresses(t, 1)[0]
-	n, err := quorumlock.Open(quorumlock.Options{ReplicaID: 1, Address: addr, Dir: t.TempDir(),
-		Members: map[uint64]string{1: addr}, ElectionTimeout: 300 * time.Millisecond, Groups: groups, Quotas: quotas})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	require.NoError(t, n.Ready(ctx))
-	return n
+	return testcluster.Single(t, quorumlock.Options{Groups: groups, Quotas: quotas})
 }
 
 func gather(t *testing.T, c prometheus.Collector) *prometheus.Registry {
@@ -47,8 +40,9 @@ func gather(t *testing.T, c prometheus.Collector) *prometheus.Registry {
 func TestCollectorShowsWhatHappened(t *testing.T) {
 	n := open(t)
 	r := gather(t, metrics.New(n, metrics.Busiest(2), metrics.ByName()))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
+	begun := time.Now()
 	held, err := n.Acquire(ctx, "a")
 	require.NoError(t, err)
 	for range 3 {
@@ -89,7 +83,7 @@ quorumlock_refusals_total{reason="session"} 0
 		switch h := f.GetMetric()[0].GetHistogram(); f.GetName() {
 		case "quorumlock_wait_seconds", "quorumlock_hold_seconds":
 			require.EqualValues(t, 4, h.GetSampleCount())
-			require.Less(t, h.GetSampleSum(), 20.0, "seconds")
+			require.Less(t, h.GetSampleSum(), 4*time.Since(begun).Seconds(), "seconds")
 			require.Positive(t, h.GetSampleSum())
 			last := uint64(0)
 			for _, b := range h.GetBucket() {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/codes"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/tracing"
 )
@@ -30,19 +30,13 @@ func open(t *testing.T, sampler sdktrace.Sampler, opts ...tracing.Option) *trace
 	t.Helper()
 	c := &traced{ended: make(chan sdktrace.ReadOnlySpan, 1000)}
 	c.provider = sdktrace.NewTracerProvider(sdktrace.WithSampler(sampler), sdktrace.WithSpanProcessor(ends(c.ended)))
-	addr := testenv.FreeAddresses(t, 1)[0]
-	var err error
-	c.Node, err = quorumlock.Open(quorumlock.Options{ReplicaID: 1, Address: addr, Dir: t.TempDir(), Members: map[uint64]string{1: addr},
-		ElectionTimeout: 300 * time.Millisecond, Tracer: tracing.New(c.provider, opts...),
+	c.Node = testcluster.Single(t, quorumlock.Options{Tracer: tracing.New(c.provider, opts...),
 		Quotas: []quorumlock.Quota{{Prefix: "quota/", Holds: 1}}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	require.NoError(t, c.Ready(soon(t)))
 	return c
 }
 
 func soon(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }

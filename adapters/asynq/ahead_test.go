@@ -12,6 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/internal/redistest"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 const year = 365 * 24 * time.Hour
@@ -20,12 +22,14 @@ const year = 365 * 24 * time.Hour
 // on is told to PostEnqueueFunc, and once the job is forgotten its task is enqueued. A scheduler
 // whose clock is a year ahead of its node's claims nothing.
 func TestAClockThatWasAYearAhead(t *testing.T) {
+	testenv.Exclusive(t)
 	redis := asynq.RedisClientOpt{Addr: redistest.Start(t).Address}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	nodes, err := five.Open(ctx, t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, nodes.Close()) }()
+	testcluster.AwaitReady(t, nodes.Node(0), nodes.Node(1))
 	won, err := nodes.Node(0).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
 	require.NoError(t, err)
 	require.True(t, won)

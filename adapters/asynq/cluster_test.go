@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
 	"github.com/quorumlock/quorumlock/internal/redistest"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.
@@ -42,9 +43,10 @@ func startServer(t *testing.T, redis asynq.RedisClientOpt, ledger *five.Ledger) 
 // leader of the log dies while a tick is being claimed, and later the one that leads
 // the schedulers, while it claims.
 func TestOneTaskPerPlannedTime(t *testing.T) {
+	testenv.Exclusive(t)
 	const ticks = 16
 	redis := asynq.RedisClientOpt{Addr: redistest.Start(t).Address}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	nodes, err := five.Open(ctx, t.TempDir(), func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }) // or the next would lead late
 	require.NoError(t, err)
@@ -80,7 +82,7 @@ func TestOneTaskPerPlannedTime(t *testing.T) {
 	require.Len(t, killed, 2)
 	require.Greater(t, led2, 1)
 	for job, step := range jobs {
-		require.Empty(t, ledger.Check(job, int(ticks*time.Second/step), step, lost))
+		require.Empty(t, ledger.Check(ctx, job, int(ticks*time.Second/step), step, lost))
 	}
 	inspector := asynq.NewInspector(redis)
 	defer inspector.Close()

@@ -25,6 +25,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -32,7 +34,7 @@ const site = "app.example.com"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
+	return testcluster.New(t, locktest.Config{})
 }
 
 // An authority is an ACME server that believes everyone, and counts what it issues.
@@ -90,7 +92,7 @@ func TestFiveReplicasObtainOneCertificate(t *testing.T) {
 	alpn, err := strconv.Atoi(port)
 	require.NoError(t, err)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	var replicas errgroup.Group
 	var caches []*certmagic.Cache

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 const year = 365 * 24 * time.Hour
@@ -20,7 +21,7 @@ const year = 365 * 24 * time.Hour
 // ahead of its node's claims nothing.
 func TestAClockThatWasAYearAhead(t *testing.T) {
 	nodes := openNodes(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	node := nodes.Node(1)
 	won, err := nodes.Node(0).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())

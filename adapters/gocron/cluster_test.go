@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -11,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.
@@ -55,11 +58,15 @@ func (monitor) ConcurrencyLimitReached(string, gocron.Job) {}
 
 func openNodes(t *testing.T) *five.Nodes {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	testenv.Exclusive(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	nodes, err := five.Open(ctx, t.TempDir())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, nodes.Close()) })
+	for i := range five.Replicas {
+		testcluster.AwaitReady(t, nodes.Node(i))
+	}
 	return nodes
 }
 
@@ -94,22 +101,28 @@ func schedulers(t *testing.T, killer *five.Killer, ledger *five.Ledger, clocks [
 // Five schedulers, clocks that are up to 4 s apart, jobs each second that take no
 // time, and the leader of the cluster dies twice while a tick is being claimed.
 func TestOneRunPerPlannedTime(t *testing.T) {
-	const ticks = 16
-	nodes := openNodes(t)
-	killer, ledger := five.NewKiller(nodes, 5, time.Second/speed), five.NewLedger()
-	clocks := five.Clocks(speed)
-	schedulers(t, killer, ledger, clocks, func(int) Options { return Options{} })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for _, job := range []string{"cron", "duration"} {
-		require.NoError(t, ledger.Await(ctx, job, ticks, time.Second))
-	}
-	killed, lost := killer.Killed()
-	late := append(killer.Slow(), ledger.Missed(clocks)...)
-	t.Logf("killed %v, claims of %v died with them, others were slow at %v, runs by replica %v", killed, lost, late, ledger.Share())
-	require.Len(t, killed, 2)
-	require.LessOrEqual(t, len(lost), 2*len(killed), "at most the tick of each job")
-	for _, job := range []string{"cron", "duration"} {
-		require.Empty(t, ledger.Check(job, ticks, time.Second, append(lost, late...)))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const ticks = 16
+		sim, install := testcluster.Simulated(t, five.Replicas)
+		sim.Faults.Delay = 20 * time.Millisecond // so that claims are under way when a node dies
+		nodes, err := five.Open(t.Context(), t.TempDir(), install)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, nodes.Close()) })
+		killer, ledger := five.NewKiller(nodes, 5, time.Second/speed), five.NewLedger()
+		clocks := five.Clocks(speed)
+		schedulers(t, killer, ledger, clocks, func(int) Options { return Options{} })
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+		defer cancel()
+		for _, job := range []string{"cron", "duration"} {
+			require.NoError(t, ledger.Await(ctx, job, ticks, time.Second))
+		}
+		killed, lost := killer.Killed()
+		late := killer.Slow()
+		t.Logf("killed %v, claims of %v died with them, others were slow at %v, runs by replica %v", killed, lost, late, ledger.Share())
+		require.Len(t, killed, 2)
+		require.LessOrEqual(t, len(lost), 2*len(killed), "at most the tick of each job")
+		for _, job := range []string{"cron", "duration"} {
+			require.Empty(t, ledger.Check(ctx, job, ticks, time.Second, append(lost, late...)))
+		}
+	})
 }

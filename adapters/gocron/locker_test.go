@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A register only grows, as a cluster's does.
@@ -152,7 +153,7 @@ func TestElector(t *testing.T) {
 	}
 	one := func() int {
 		var who []int
-		require.Eventually(t, func() bool { who = leads(); return len(who) > 0 }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { who = leads(); return len(who) > 0 }, testenv.Patience, time.Millisecond)
 		require.Len(t, who, 1)
 		return who[0]
 	}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	gooselock "github.com/quorumlock/quorumlock/adapters/goose"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -23,7 +25,7 @@ const lock = "migrations/billing"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
+	return testcluster.New(t, locktest.Config{})
 }
 
 // provider returns one with a connection of its own to a database, as each process has one.
@@ -50,7 +52,7 @@ func balance(t *testing.T, db *sql.DB) (balance int) {
 // Five replicas start at once, and each migration is run once.
 func TestFiveReplicasMigrateOnce(t *testing.T) {
 	nodes, file := openNodes(t), filepath.Join(t.TempDir(), "billing.db")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	var replicas errgroup.Group
 	var applied atomic.Int64
@@ -77,7 +79,7 @@ func TestFiveReplicasMigrateOnce(t *testing.T) {
 // A replica loses its lock in the middle of a migration, which is rolled back. The next replica runs it.
 func TestALostLockRollsBack(t *testing.T) {
 	nodes, file := openNodes(t), filepath.Join(t.TempDir(), "billing.db")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	bonus := func(during func()) goose.ProviderOption {
 		return goose.WithGoMigrations(goose.NewGoMigration(3, &goose.GoFunc{RunTx: func(ctx context.Context, tx *sql.Tx) error {

@@ -17,6 +17,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	migratelock "github.com/quorumlock/quorumlock/adapters/migrate"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -24,7 +26,7 @@ const lock = "migrations/billing"
 
 // openNodes opens five replicas. A slow machine costs none of them its locks.
 func openNodes(t *testing.T) *locktest.Cluster {
-	return locktest.New(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = time.Minute }})
+	return testcluster.New(t, locktest.Config{})
 }
 
 // open returns a driver of its own for a database, as each process has one.
@@ -59,7 +61,7 @@ func balance(t *testing.T, db *sql.DB) (balance int) {
 // Five replicas start at once, and each migration is run once. SQLite's driver has no lock between processes.
 func TestFiveReplicasMigrateOnce(t *testing.T) {
 	nodes, file := openNodes(t), filepath.Join(t.TempDir(), "billing.db")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	drivers := make([]database.Driver, 5)
 	var db *sql.DB
@@ -92,7 +94,7 @@ func (d *stopping) Run(migration io.Reader) error {
 // the next replica does the rest.
 func TestALostLockEndsAfterTheMigrationUnderWay(t *testing.T) {
 	nodes, file := openNodes(t), filepath.Join(t.TempDir(), "billing.db")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	first, db := open(t, file)
 	err := migratelock.Do(ctx, nodes.Node(1), lock, &stopping{first, func() { _ = nodes.Crash(1) }}, up)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -69,19 +70,14 @@ func TestRedisHasTwoHoldersAfterAFailover(t *testing.T) {
 	require.NoError(t, known.Err())
 }
 
-// open returns a cluster that has a fast tier, which a new one reaches soon.
+// open returns a cluster that has a fast tier.
 func open(t *testing.T) *locktest.Cluster {
-	cluster := locktest.New(t, locktest.Config{Options: lasting})
-	for _, id := range cluster.Replicas() {
-		require.Eventually(t, func() bool { s := cluster.Node(id).Status(); return s.Level == s.MaxLevel }, patience, time.Millisecond)
-	}
-	return cluster
+	return testcluster.New(t, locktest.Config{Options: lasting})
 }
 
 // The same fault in quorumlock's fast tier: the process dies that granted the lock from its memory. The lock is lost, and its holder
 // knows that before anybody else has it.
 func TestFastTierHasOneHolderAfterItsOwnersDeath(t *testing.T) {
-	t.Parallel() // it waits most of the time
 	cluster := open(t)
 	ctx := soon(t)
 	require.NoError(t, cluster.Node(1).Do(ctx, "fast/report", func(context.Context, fencing.Token) error { return nil }))
@@ -104,13 +100,12 @@ func TestFastTierHasOneHolderAfterItsOwnersDeath(t *testing.T) {
 func TestQuorumlockHasOneHolderAfterAFailover(t *testing.T) {
 	for _, name := range []string{"report", "fast/report"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			cluster := open(t)
-			others, err := cluster.Followers(soon(t))
+			leader, err := cluster.Leader(soon(t))
 			require.NoError(t, err)
+			others := slices.DeleteFunc(cluster.Replicas(), func(id uint64) bool { return id == leader })
 			n, _, _ := holders(t, name, FromNode(cluster.Node(others[0])), FromNode(cluster.Node(others[1])), func() {
-				_, err := cluster.KillLeader(context.Background())
-				require.NoError(t, err)
+				require.NoError(t, cluster.Crash(leader)) // not KillLeader: by now, one of the callers may lead
 			})
 			require.Equal(t, 1, n)
 		})

@@ -3,9 +3,9 @@ package redistier
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,10 +16,12 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/redistest"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
-const patience = 30 * time.Second
+const patience = testenv.Patience
 
 func soon(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -33,6 +35,7 @@ type primary struct {
 }
 
 func start(t *testing.T) *primary {
+	testenv.Exclusive(t)
 	p := new(primary)
 	p.server.Store(redistest.Start(t))
 	return p
@@ -49,13 +52,20 @@ func (p *primary) connect(t *testing.T) rueidis.Client {
 }
 
 // locker returns what a process has.
-func (p *primary) locker(t *testing.T, o Options) *Locker {
-	l, err := New(map[string]rueidis.Client{"a": p.connect(t)}, o)
+func (p *primary) locker(t *testing.T, o Options) *Locker { return lockerOver(t, p.connect(t), o) }
+
+// lockerOver returns a Locker once it has subscribed. Until then, a release passes over its waiters.
+func lockerOver(t *testing.T, c rueidis.Client, o Options) *Locker {
+	l, err := New(map[string]rueidis.Client{"a": c}, o)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = l.Shutdown(ctx)
+	})
+	testenv.Eventually(t, "the locker subscribes", func() bool {
+		channels, err := do(t, c, "PUBSUB", "CHANNELS").AsStrSlice()
+		return err == nil && slices.Contains(channels, l.shards[0].channel)
 	})
 	return l
 }
@@ -70,7 +80,7 @@ func do(t *testing.T, c rueidis.Client, command ...string) rueidis.RedisResult {
 
 // lasting has no lock end with its lease, however busy the machine is: five election timeouts are the lease of whoever grants fast ones.
 func lasting(o *quorumlock.Options) {
-	o.SessionTTL, o.ElectionTimeout = time.Minute, 500*time.Millisecond
+	o.ElectionTimeout = 500 * time.Millisecond
 }
 
 // waiters waits until so many wait for a name.
@@ -84,9 +94,9 @@ func waiters(t *testing.T, c rueidis.Client, name string, n int64) {
 // The same program runs on Redis and on quorumlock.
 func TestSameVerbs(t *testing.T) {
 	redis := start(t)
-	cluster := locktest.New(t, locktest.Config{Replicas: 3, Options: lasting})
+	cluster := testcluster.New(t, locktest.Config{Replicas: 3, Options: lasting})
 	for name, locks := range map[string][2]Locks{
-		"redis":      {redis.locker(t, Options{Owner: "one"}), redis.locker(t, Options{Owner: "two"})},
+		"redis":      {redis.locker(t, Options{Owner: "one", TTL: time.Hour}), redis.locker(t, Options{Owner: "two", TTL: time.Hour})},
 		"quorumlock": {FromNode(cluster.Node(1)), FromNode(cluster.Node(2))},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,26 +171,32 @@ func TestWaitersAreServedInOrder(t *testing.T) {
 	}
 }
 
+// An uninterruptedClient finishes each command, so that a canceled waiter has always heard who holds the lock.
+type uninterruptedClient struct{ rueidis.Client }
+
+func (c uninterruptedClient) Do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	return c.Client.Do(context.WithoutCancel(ctx), cmd)
+}
+
 // A wait that ends leaves nothing, and the one behind it is served.
 func TestAWaitThatEndsLeavesNothing(t *testing.T) {
 	redis := start(t)
 	admin, ctx := redis.connect(t), soon(t)
-	one, two := redis.locker(t, slow), redis.locker(t, slow)
+	one, two := redis.locker(t, slow), lockerOver(t, uninterruptedClient{redis.connect(t)}, slow)
 	first, err := one.Acquire(ctx, "name")
 	require.NoError(t, err)
-	for !errors.Is(err, quorumlock.ErrHeld) { // else it ended before it was told
-		canceled, cancel := context.WithCancel(ctx)
-		ended := make(chan error, 1)
-		go func() {
-			_, err := two.Acquire(canceled, "name")
-			ended <- err
-		}()
-		waiters(t, admin, "name", 1)
-		cancel()
-		err = <-ended
-		require.ErrorIs(t, err, context.Canceled)
-		waiters(t, admin, "name", 0)
-	}
+	canceled, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := two.Acquire(canceled, "name")
+		ended <- err
+	}()
+	waiters(t, admin, "name", 1)
+	cancel()
+	err = <-ended
+	require.ErrorIs(t, err, context.Canceled)
+	require.ErrorIs(t, err, quorumlock.ErrHeld)
+	waiters(t, admin, "name", 0)
 	require.NoError(t, first.Err())
 	require.NoError(t, first.Release(ctx))
 	next, err := two.TryAcquire(ctx, "name")
@@ -239,9 +255,9 @@ func TestRenewal(t *testing.T) {
 	do(t, admin, "SET", "quorumlock:lock:8", "another's")
 	held, cancel := holds[7].Context(ctx)
 	defer cancel()
-	before := holds[0].Remaining()
+	before := holds[0].(*hold).until.Load()
 	l.shards[0].renewAll(ctx)
-	require.Greater(t, holds[0].Remaining(), before-time.Second)
+	require.Greater(t, holds[0].(*hold).until.Load(), before)
 	for i, h := range holds {
 		if i == 7 || i == 8 {
 			require.ErrorIs(t, h.Err(), quorumlock.ErrLost)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 const year = 365 * 24 * time.Hour
@@ -19,12 +21,14 @@ const year = 365 * 24 * time.Hour
 // on is told to OnError, and once the job is forgotten it runs. A job whose clock is a year ahead
 // of its node's claims nothing.
 func TestAClockThatWasAYearAhead(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	testenv.Exclusive(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	nodes, err := five.Open(ctx, t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, nodes.Close()) }()
 	node := nodes.Node(1)
+	testcluster.AwaitReady(t, nodes.Node(0), nodes.Node(1))
 	won, err := nodes.Node(0).ClaimTick(ctx, "nightly", time.Now().Add(year).UnixMilli())
 	require.NoError(t, err)
 	require.True(t, won)

@@ -33,11 +33,11 @@ var mayImport = map[string][]string{
 	"queue":                        {"sessions", "fencing"},
 	"internal/wire":                {"queue", "sessions", "fencing"},
 	"internal/lockfsm":             {"internal/wire", "queue", "sessions", "fencing"},
-	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"}, // for tests only
-	"internal/proctest":            {},                                                                    // tests only
-	"internal/ports":               {},                                                                    // for tests and examples only
-	"internal/testenv":             {"internal/raft", "internal/ports"},                                   // for tests only
-	"internal/testcluster":         {".", "locktest", "internal/testenv"},                                 // for tests only
+	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},    // for tests only
+	"internal/proctest":            {},                                                                       // tests only
+	"internal/ports":               {},                                                                       // for tests and examples only
+	"internal/testenv":             {"internal/raft", "internal/ports"},                                      // for tests only
+	"internal/testcluster":         {".", "locktest", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
 	"internal/peer":                {},
 	"internal/raftlog":             {},
 	"internal/raft":                {},

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -68,5 +70,21 @@ func AwaitReady(t testing.TB, nodes ...*quorumlock.Node) {
 			s := n.Status()
 			return s.Level == s.MaxLevel
 		})
+	}
+}
+
+// Simulated returns a simulated log, and a change of options that runs a replica over it instead of Raft. Call it
+// in a bubble of testing/synctest: timeouts are exact there and take no real time, and a leader stays until the test
+// removes it. Such a test need not have the machine to itself.
+func Simulated(t testing.TB, replicas int) (*simlog.Sim, func(*quorumlock.Options)) {
+	t.Helper()
+	sim, begun := simlog.New(testenv.Seed(t), replicas), time.Now()
+	members := make(map[uint64]string)
+	for id := range sim.Replicas {
+		members[id] = simlog.Address(id)
+	}
+	return sim, func(o *quorumlock.Options) {
+		o.Address, o.Members = members[o.ReplicaID], members
+		lab.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
 	}
 }

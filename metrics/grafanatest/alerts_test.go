@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	client "github.com/prometheus/client_golang/prometheus"
@@ -14,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/locktest"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/metrics"
 )
 
@@ -43,46 +45,46 @@ func (s *server) alerts(t *testing.T, all []rulefmt.Rule) (names []string) {
 
 // The alerts say how many replicas a cluster can still lose.
 func TestAlertsOfMissingReplicas(t *testing.T) {
-	t.Parallel()
-	s := newServer(t)
-	all := slices.DeleteFunc(rules(t, s), func(r rulefmt.Rule) bool { return r.Alert == "QuorumlockSlowDisk" }) // this machine may be busy
-	c := locktest.New(t, locktest.Config{Replicas: 5, Options: func(o *quorumlock.Options) {
-		o.ElectionTimeout, o.SessionTTL = time.Second, time.Minute
-	}})
-	targets := map[string]client.Gatherer{}
-	for _, id := range c.Replicas() {
-		r := client.NewPedanticRegistry()
-		require.NoError(t, r.Register(metrics.New(c.Node(id))))
-		targets[instance(id)] = r
-	}
-	levels := func(is quorumlock.HealthLevel) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			return !slices.ContainsFunc(slices.Collect(maps.Keys(targets)), func(name string) bool {
-				i := slices.IndexFunc(c.Replicas(), func(id uint64) bool { return instance(id) == name })
-				now := c.Node(c.Replicas()[i]).Status()
-				return now.Health.Level != is || now.Level != now.MaxLevel
-			})
-		}, time.Minute, 10*time.Millisecond, "%s", is)
-		s.scrape(t, job, targets, func() {})
-	}
-	levels(quorumlock.HealthOK)
-	require.Empty(t, s.alerts(t, all))
-	for _, step := range []struct {
-		level  quorumlock.HealthLevel
-		alerts []string
-	}{
-		{quorumlock.HealthDegraded, []string{"QuorumlockDegraded"}},
-		{quorumlock.HealthCritical, []string{"QuorumlockCritical", "QuorumlockDegraded"}},
-		{quorumlock.HealthNoMajority, []string{"QuorumlockNoMajority", "QuorumlockCritical", "QuorumlockDegraded", "QuorumlockReplicaNotReady"}},
-	} {
-		down := c.Replicas()[len(targets)-1]
-		require.NoError(t, c.Crash(down))
-		delete(targets, instance(down))
-		maps.DeleteFunc(s.series, func(_ string, one *promql.Series) bool { return one.Metric.Get("instance") == instance(down) }) // it is stale
-		levels(step.level)
-		require.Equal(t, step.alerts, s.alerts(t, all))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		all := rules(t, s)
+		c, replicas := simtest.New(t, testenv.Seed(t), false), []uint64{1, 2, 3, 4, 5}
+		defer c.Close()
+		targets := map[string]client.Gatherer{}
+		for _, id := range replicas {
+			r := client.NewPedanticRegistry()
+			require.NoError(t, r.Register(metrics.New(c.Node(id))))
+			targets[instance(id)] = r
+		}
+		levels := func(is quorumlock.HealthLevel) {
+			t.Helper()
+			require.Eventually(t, func() bool {
+				return !slices.ContainsFunc(slices.Collect(maps.Keys(targets)), func(name string) bool {
+					i := slices.IndexFunc(replicas, func(id uint64) bool { return instance(id) == name })
+					now := c.Node(replicas[i]).Status()
+					return now.Health.Level != is || now.Level != now.MaxLevel
+				})
+			}, time.Minute, 10*time.Millisecond, "%s", is)
+			s.scrape(t, job, targets, func() {})
+		}
+		levels(quorumlock.HealthOK)
+		require.Empty(t, s.alerts(t, all))
+		for _, step := range []struct {
+			level  quorumlock.HealthLevel
+			alerts []string
+		}{
+			{quorumlock.HealthDegraded, []string{"QuorumlockDegraded"}},
+			{quorumlock.HealthCritical, []string{"QuorumlockCritical", "QuorumlockDegraded"}},
+			{quorumlock.HealthNoMajority, []string{"QuorumlockNoMajority", "QuorumlockCritical", "QuorumlockDegraded", "QuorumlockReplicaNotReady"}},
+		} {
+			down := replicas[len(targets)-1]
+			require.NoError(t, c.Node(down).Close())
+			delete(targets, instance(down))
+			maps.DeleteFunc(s.series, func(_ string, one *promql.Series) bool { return one.Metric.Get("instance") == instance(down) }) // it is stale
+			levels(step.level)
+			require.Equal(t, step.alerts, s.alerts(t, all))
+		}
+	})
 }
 
 // All other alerts, by samples as they come from a replica in trouble.

@@ -18,6 +18,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 	"github.com/quorumlock/quorumlock/metrics"
 )
@@ -34,8 +36,8 @@ type scene struct {
 func newScene(t *testing.T, options func(*quorumlock.Options), opts ...metrics.Option) *scene {
 	t.Helper()
 	s := &scene{server: newServer(t), targets: map[string]client.Gatherer{}}
-	s.cluster = locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
-		o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second // none is to be late on a slow machine
+	s.cluster = testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+		o.ElectionTimeout = time.Second // none is to be late on a slow machine
 		options(o)
 	}})
 	for _, id := range s.cluster.Replicas() {
@@ -60,14 +62,14 @@ func (s *scene) scrape(t *testing.T) {
 			}
 		}
 		return leaders == groups
-	}, time.Minute, time.Millisecond)
+	}, testenv.Patience, time.Millisecond)
 	s.server.scrape(t, job, s.targets, func() {})
 }
 
 // play has something happen for every panel, with scrapes in between.
 func (s *scene) play(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	one, two, three := s.cluster.Node(1), s.cluster.Node(2), s.cluster.Node(3)
 
@@ -78,7 +80,7 @@ func (s *scene) play(t *testing.T) {
 	require.ErrorIs(t, err, quorumlock.ErrHeld)
 	waited := make(chan error, 1)
 	go func() { waited <- three.Do(ctx, "a", nothing) }()
-	require.Eventually(t, func() bool { return three.Stats().Waiting == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return three.Stats().Waiting == 1 }, testenv.Patience, time.Millisecond)
 	s.scrape(t)
 	require.NoError(t, held.Release(ctx))
 	require.NoError(t, <-waited)
@@ -90,7 +92,8 @@ func (s *scene) play(t *testing.T) {
 	<-revoked.Done()
 	expired, err := three.Acquire(ctx, "c")
 	require.NoError(t, err)
-	s.cluster.MoveClock(3, time.Minute)
+	s.cluster.MoveClock(3, testcluster.SessionTTL)
+	require.ErrorIs(t, expired.Err(), quorumlock.ErrLost) // Done alone would wait for the next renewal
 	<-expired.Done()
 
 	for i := range 20 { // of each group some
@@ -111,7 +114,7 @@ func (s *scene) play(t *testing.T) {
 // lag has one replica fall behind, and returns its instance.
 func (s *scene) lag(t *testing.T) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	followers, err := s.cluster.Followers(ctx)
 	require.NoError(t, err)
@@ -151,7 +154,6 @@ func TestQueriesAreAnswered(t *testing.T) {
 		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Certificates valid for A"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Parallel() // a session's loss is noticed when it would be renewed
 			s := newScene(t, c.options, c.opts...)
 			for range 5 { // a rate interval
 				s.scrape(t)

@@ -35,7 +35,7 @@ func Open(ctx context.Context, dir string, change ...func(*quorumlock.Options)) 
 		id := uint64(i + 1)
 		f.options[i] = quorumlock.Options{
 			ReplicaID: id, Address: members[id], Members: members, Dir: filepath.Join(dir, fmt.Sprint(id)),
-			ElectionTimeout: 300 * time.Millisecond, SessionTTL: time.Minute,
+			ElectionTimeout: 300 * time.Millisecond, SessionTTL: time.Hour,
 		}
 		for _, c := range change {
 			c(&f.options[i])

@@ -43,7 +43,7 @@ func (k *Killer) Killed() (killed []int, lost []int64) {
 }
 
 // Slow returns the ticks that came while some claim waited for so long that its
-// scheduler had to leave them out: as it does on a machine that has too much to do.
+// scheduler had to leave them out: as it does during an election.
 func (k *Killer) Slow() []int64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -14,7 +14,6 @@ type Ledger struct {
 	mu   sync.Mutex
 	runs map[string]map[time.Time][]int // job, planned time: replicas
 	more chan struct{}                  // has one if something was noted since the last look
-	gaps [][2]time.Time                 // in which this process stood still, while Await looked
 }
 
 // NewLedger returns an empty ledger.
@@ -55,56 +54,33 @@ func (l *Ledger) span(job string) (first, last time.Time) {
 // Await waits until the n-th planned time of the job and one more were run. The
 // times are step apart.
 func (l *Ledger) Await(ctx context.Context, job string, n int, step time.Duration) error {
-	const pulse, gap = 20 * time.Millisecond, 200 * time.Millisecond
-	again := time.NewTicker(pulse)
-	defer again.Stop()
-	for before := time.Now(); ; {
-		now := time.Now()
+	for {
 		l.mu.Lock()
 		first, last := l.span(job)
-		if now.Sub(before) > gap {
-			l.gaps = append(l.gaps, [2]time.Time{before, now})
-		}
 		l.mu.Unlock()
-		before = now
 		if !first.IsZero() && !last.Before(first.Add(time.Duration(n)*step)) {
 			return nil
 		}
 		select {
 		case <-l.more:
-		case <-again.C:
 		case <-ctx.Done():
 			return fmt.Errorf("%s: runs for %v to %v: %w", job, first, last, ctx.Err())
 		}
 	}
 }
 
-// Missed returns the ticks that came by some of the clocks while this process stood still: schedulers leave those
-// out that they come to too late.
-func (l *Ledger) Missed(clocks [Replicas]Clock) (ticks []int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, gap := range l.gaps {
-		last := clocks[0].Shows(gap[1]).Add(time.Second)
-		for t := clocks[Replicas-1].Shows(gap[0]).Truncate(time.Second); t.Before(last); t = t.Add(time.Second) {
-			ticks = append(ticks, t.UnixMilli())
-		}
-	}
-	return ticks
-}
-
 // Check returns what is wrong with the first n planned times of a job: each is to
 // have one run. Those in lost need none. It waits for runs that are missing: when a
 // scheduler catches up, a later one may be noted first.
-func (l *Ledger) Check(job string, n int, step time.Duration, lost []int64) []string {
-	for late := time.After(10 * time.Second); ; {
+func (l *Ledger) Check(ctx context.Context, job string, n int, step time.Duration, lost []int64) []string {
+	for {
 		wrong := l.faults(job, n, step, lost)
 		if len(wrong) == 0 {
 			return nil
 		}
 		select {
 		case <-l.more:
-		case <-late:
+		case <-ctx.Done():
 			return wrong
 		}
 	}
