@@ -136,8 +136,12 @@ func (s *served) enrol() (id sessions.ID, err error) {
 			if err := s.guest.enrolments.Wait(ctx); err != nil {
 				return id, err
 			}
+			number := id.Replica
+			if i == 0 {
+				_, number = g.nextClient()
+			}
 			g.propose(g.termNow(), n.encode(wire.Entry{Commands: []wire.Command{{
-				Op: wire.Enrol, Replica: id.Replica, TTL: uint64(min(h.TTL, maxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}}}}))
+				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, maxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}}}}))
 			if g.client(key) == (sessions.ID{}) { // it was dropped
 				n.later(minBackoff, ctx.Done())
 			}
@@ -149,6 +153,11 @@ func (s *served) enrol() (id sessions.ID, err error) {
 func (g *group) client(key [16]byte) (id sessions.ID) {
 	g.fsm.view(func(state lockfsm.View) { id = state.Client(key) })
 	return id
+}
+
+func (g *group) nextClient() (next, request uint64) {
+	g.fsm.view(func(state lockfsm.View) { next, request = state.NextClient() })
+	return next, request
 }
 
 // may asks the application whether the client may do something, and waits for its answer.

@@ -69,7 +69,7 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 	for i, g := range h.n.groups {
 		if err = g.canHost(ctx); err == nil {
 			c.Replica = s.id.Replica
-			_, err = g.speak(ctx, c)
+			err = g.openHosted(ctx, c)
 		}
 		if err != nil {
 			for _, before := range h.n.groups[:i] {
@@ -81,6 +81,25 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 		s.id.Seq = 1
 	}
 	return s, nil
+}
+
+// openHosted opens a session in one group, under a new client number if c has none.
+func (g *group) openHosted(ctx context.Context, c wire.Command) error {
+	if c.Replica != 0 {
+		_, err := g.speak(ctx, c)
+		return err
+	}
+	for {
+		var expected uint64
+		expected, c.Replica = g.nextClient()
+		_, err := g.speak(ctx, c)
+		if refusal, ok := errors.AsType[*hostedRefusal](err); !ok || refusal.why != lockfsm.CauseStranger {
+			return err
+		}
+		if next, _ := g.nextClient(); next == expected { // else another client took the number first
+			return err
+		}
+	}
 }
 
 // use returns what is counted of a session here, or nil if it has ended. If it is new, its guest has a place for it already.

@@ -68,7 +68,7 @@ const (
 // initial member, Members are required. The zero value of every other field is its default.
 type Options struct {
 	// ReplicaID identifies this replica: not 0, unique in the cluster, and never used again
-	// once the replica's directory is lost.
+	// once the replica's directory is lost. The id of a new replica must be below 2^32.
 	ReplicaID uint64
 	// Address is the host:port at which the other replicas dial this one: a name or an
 	// address of this machine. It may change at a restart: see docs/OPERATIONS.md, "move".
@@ -208,8 +208,9 @@ func (o Options) complete() (Options, error) {
 	if o.ReplicaID == 0 {
 		fault("ReplicaID is 0: it must be a positive number, unique in the cluster. To try a single replica, Open(Dev()) needs no options")
 	}
-	if o.ReplicaID >= sessions.FirstClient {
-		fault("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients", o.ReplicaID)
+	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
+		fault("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
+			"Only an existing replica keeps a larger id, and Dir %q holds none", o.ReplicaID, o.Dir)
 	}
 	replica.CheckAddress(fault, "Address", o.Address)
 	if o.Listen != o.Address {

@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/sessions"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // A Status is what one replica knows of the cluster and of its own process, without asking
@@ -219,7 +219,7 @@ func (g *group) describeClients() (all []ClientInfo) {
 		g.n.mu.Lock()
 		defer g.n.mu.Unlock()
 		for p := range state.Registry().Processes() {
-			if !sessions.IsClient(p.Replica) {
+			if !wire.IsClient(p) {
 				continue
 			}
 			l := g.linked[p.Replica]

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// Processes without a replica, the clients, have numbers of their own, which no replica may have as its id. A float64 holds
+// Processes without a replica, the clients, have numbers of their own, which no new replica may have as its id. A float64 holds
 // each of them.
 const (
 	FirstClient = 1 << 32
@@ -13,7 +13,8 @@ const (
 )
 
 // IsClient reports whether the process that an ID, a holder or a waiter names as its replica is a client: a
-// process without a replica.
+// process without a replica. It goes by the number alone, so it also reports true for a replica that took an
+// id in this range before the range was reserved. Process.TTL tells the two apart.
 func IsClient(replica uint64) bool { return replica >= FirstClient && replica <= LastClient }
 
 // An ID identifies a session. It is unique in the cluster and never reused. The zero ID

@@ -188,7 +188,7 @@ func (n *census) claim(t Reporter, f *FSM, l *queue.Queue, c *queue.Claim) {
 	if c.Holds() && terms.MinHold > 0 && !c.Is(queue.Matured) {
 		n.times[TimeID{c.Session, c.Seq, MinHold}] = terms.MinHold
 	}
-	if !c.Holds() && wire.IsHosted(c.Session) {
+	if !c.Holds() && f.isHosted(c.Session) {
 		n.times[TimeID{c.Session, c.Seq, Await}] = f.registry.Session(c.Session).TTL
 	}
 	if c.Is(queue.Started) && !leaving {

@@ -36,11 +36,37 @@ func (f *FSM) enrol(c *wire.Command, epoch uint64) {
 	f.emit(e)
 }
 
+// isClient reports whether id belongs to a live client.
+func (f *FSM) isClient(id sessions.ID) bool {
+	return wire.IsClient(f.registry.Process(id.Replica, id.Epoch))
+}
+
+// usedByClient reports whether a client has this number, or may have had it. No replica may boot
+// under it: the entries of the two could not be told apart.
+func (f *FSM) usedByClient(number uint64) bool {
+	if id := f.registry.Present(number); !id.IsZero() {
+		return f.isClient(id)
+	}
+	return sessions.IsClient(number) && number <= f.clients.Forgotten
+}
+
+// NextClient returns the next free client number, and what a command must request to get it. That is 0,
+// for "the next one", unless the id of a replica is in the way. The proposer skips such ids and the
+// rules do not, so that all releases apply the command alike.
+func (v View) NextClient() (next, request uint64) {
+	next = v.f.clients.Next()
+	for !v.f.registry.Present(next).IsZero() {
+		next++
+		request = next
+	}
+	return next, request
+}
+
 // resumeClient begins another incarnation of a client. It has the sessions and holds of the former one, and none of its waits: the
 // former one could still hear of a later grant. All waits leave before any lock is granted, so that none is granted to one of them.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
-	if !sessions.IsClient(c.Replica) || c.Epoch == wire.HostedEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
+	if !f.isClient(client) || c.Epoch == wire.HostedEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
 		return
 	}
 	p := f.registry.Process(c.Replica, c.Epoch)
@@ -107,7 +133,7 @@ func (f *FSM) renewTokens(p *sessions.Process) {
 
 // link tells through which replica a client speaks: the one that passes its renewal on. It is no part of the state.
 func (f *FSM) link(c *wire.Command, replica uint64) {
-	if replica != 0 && sessions.IsClient(c.Replica) && f.registry.Process(c.Replica, c.Epoch) != nil {
+	if replica != 0 && wire.IsClient(f.registry.Process(c.Replica, c.Epoch)) {
 		f.emit(Effect{Kind: Linked, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})
 	}
 }

@@ -13,6 +13,9 @@ import (
 // has at most one claim on a name. A caller that does not know what came of its call repeats it, and finds its
 // hold or its place in the queue. The argument is in docs/design/hosted-sessions.md.
 
+// isHosted reports whether id belongs to a live hosted client.
+func (f *FSM) isHosted(id sessions.ID) bool { return wire.IsHosted(id) && f.isClient(id) }
+
 // openHosted opens the only session of a new hosted client. With several groups, the first one gives the number.
 func (f *FSM) openHosted(at int64, c *wire.Command) Cause {
 	f.enrol(c, wire.HostedEpoch)
@@ -30,7 +33,7 @@ func (f *FSM) openHosted(at int64, c *wire.Command) Cause {
 // the claim.
 func (f *FSM) onBehalf(at int64, c *wire.Command) (hold uint64, why Cause) {
 	id := c.More.Who
-	if !wire.IsHosted(id) || f.registry.Session(id) == nil {
+	if !f.isHosted(id) || f.registry.Session(id) == nil {
 		return 0, causeSession
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)

@@ -162,6 +162,10 @@ func (f *FSM) outside(e *wire.Entry) {
 
 func (f *FSM) boot(e *wire.Entry) {
 	speaker := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
+	if f.usedByClient(e.Replica) {
+		f.emit(Effect{Kind: Booted, Session: speaker, Cause: CauseStranger})
+		return
+	}
 	before, ok := f.registry.Boot(e.Replica, e.Epoch)
 	if !ok {
 		f.emit(Effect{Kind: Booted, Session: speaker, Cause: CauseStranger})
@@ -188,7 +192,7 @@ func (f *FSM) admitBatch(speaker sessions.ID, e *wire.Entry) bool {
 		why = causeDuplicate
 	case admission == sessions.Gap:
 		why = CauseGap
-	case admission == sessions.Stranger, wire.IsHosted(speaker):
+	case admission == sessions.Stranger, f.isHosted(speaker):
 		why = CauseStranger
 	}
 	f.emit(Effect{Kind: Batch, Session: speaker, N: e.Batch, Cause: why})

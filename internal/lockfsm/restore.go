@@ -34,7 +34,7 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
 	}
 	for p := range f.registry.Processes() {
-		if sessions.IsClient(p.Replica) {
+		if wire.IsClient(p) {
 			f.clientNumbers[p.Key] = p.Replica
 		}
 		for s := range p.Sessions() {
@@ -171,7 +171,7 @@ func (f *FSM) checkQueues() error {
 func (f *FSM) resume() {
 	for l := range f.table.allQueues {
 		for c := range l.Waiters() {
-			if wire.IsHosted(c.Session) {
+			if f.isHosted(c.Session) {
 				f.times[TimeID{c.Session, c.Seq, Await}] = runningTime{claim: c, d: f.registry.Session(c.Session).TTL}
 			}
 		}

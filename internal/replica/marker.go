@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -48,6 +49,12 @@ type marker struct {
 	Executors      uint64            `json:"executors"`
 	LogShards      uint64            `json:"log_shards"`
 	Sum            string            `json:"sum"` // CRC-32C of the above
+}
+
+// Exists reports whether dir may hold a replica. Open checks which one, and reports a marker that it cannot read.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, markerName))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // check reads the marker and compares it with o, or drafts one.

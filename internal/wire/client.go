@@ -5,7 +5,11 @@ import "github.com/quorumlock/quorumlock/sessions"
 // HostedEpoch is the incarnation of a client for which replicas speak. One that speaks for itself has 1.
 const HostedEpoch = 2
 
-// IsHosted reports whether a session is one for which replicas speak.
+// IsClient reports whether p, which may be nil, was enrolled as a client. Its number does not tell:
+// a replica that is older than clients may have an id in their range.
+func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
+
+// IsHosted reports whether a client's session is one for which replicas speak. See IsClient for whether it is a client's.
 func IsHosted(id sessions.ID) bool { return sessions.IsClient(id.Replica) && id.Epoch == HostedEpoch }
 
 // Clients are the numbers that were given. None is given twice.
@@ -26,12 +30,33 @@ func LastClient(level byte) uint64 {
 	return sessions.LastClient
 }
 
-// processFields is how many fields a process has in a snapshot.
-func processFields(replica uint64) int {
-	if sessions.IsClient(replica) {
-		return 9
+// The number of fields of a process in a snapshot.
+const (
+	replicaFields = 6
+	clientFields  = 9
+)
+
+func processFields(p *sessions.Process) int {
+	if IsClient(p) {
+		return clientFields
 	}
-	return 6
+	return replicaFields
+}
+
+// client reads the fields that only a client has. Release cee3eef also wrote them, as zeros and
+// at any level, for a replica with an id in the range of clients.
+func (r *reader) client(p *sessions.Process, version byte) {
+	p.TTL = r.ttl()
+	switch {
+	case p.TTL == 0:
+		if r.uint() != 0 || r.uint() != 0 {
+			r.fail("process %d.%d has a key and no TTL", p.Replica, p.Epoch)
+		}
+	case version < 6:
+		r.fail("process %d.%d is a client in version %d", p.Replica, p.Epoch, version)
+	default:
+		p.Key = r.storage()
+	}
 }
 
 // hosted writes the operations of hosted sessions.

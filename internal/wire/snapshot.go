@@ -121,7 +121,7 @@ func (w writer) registry(registry *sessions.Registry) {
 	}
 	w.array(n)
 	for p := range registry.Processes() {
-		w.array(processFields(p.Replica))
+		w.array(processFields(p))
 		w.uint(p.Replica)
 		w.uint(p.Epoch)
 		w.uint(p.Renewal)
@@ -135,7 +135,7 @@ func (w writer) registry(registry *sessions.Registry) {
 			w.string(s.Owner)
 			w.int(s.OpenedAt)
 		}
-		if sessions.IsClient(p.Replica) {
+		if IsClient(p) {
 			w.duration(p.TTL)
 			w.storage(p.Key)
 		}
@@ -331,14 +331,15 @@ func (s *SnapshotReader) end() error {
 func (r *reader) registry(registry *sessions.Registry, version byte) {
 	n := r.arrayLen(1<<30, "processes")
 	for i := 0; i < n && r.err == nil; i++ {
-		fields := r.arrayLen(processFields(sessions.FirstClient), "process")
+		fields := r.arrayLen(clientFields, "process")
 		p := sessions.Process{Replica: r.uint(), Epoch: r.uint(), Renewal: r.uint(), Batch: r.uint(), Claimed: r.uint()}
-		if r.err == nil && (p.Replica == 0 || p.Epoch == 0 || fields != processFields(p.Replica) || sessions.IsClient(p.Replica) && version < 6) {
+		long := fields == clientFields && sessions.IsClient(p.Replica)
+		if r.err == nil && (p.Replica == 0 || p.Epoch == 0 || fields != replicaFields && !long) {
 			r.fail("process %d.%d with %d fields", p.Replica, p.Epoch, fields)
 		}
 		own := r.sessions(&p)
-		if sessions.IsClient(p.Replica) {
-			p.TTL, p.Key = r.ttl(), r.storage()
+		if long {
+			r.client(&p, version)
 		}
 		if r.err == nil && !registry.Restore(p) {
 			r.fail("replica %d stands twice", p.Replica)
