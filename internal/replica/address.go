@@ -66,7 +66,7 @@ func splitAddress(fault func(string, ...any), field, addr string) (host string, 
 		return "", false
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 || strconv.Itoa(n) != port {
-		fault("%s %q: port must be a number from 1 to 65535, the same at each start", field, addr)
+		fault("%s %q: port must be a number from 1 to 65535, the same at each start, without a sign or leading zeros", field, addr)
 		return "", false
 	}
 	return host, true
