@@ -35,6 +35,8 @@ var mayImport = map[string][]string{
 	"internal/lockfsm":             {"internal/wire", "queue", "sessions", "fencing"},
 	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},    // for tests only
 	"internal/proctest":            {},                                                                       // tests only
+	"internal/upgradetest":         {},                                                                       // tests only
+	"internal/upgradetest/...":     {},                                                                       // compiled into earlier releases too
 	"internal/ports":               {},                                                                       // for tests and examples only
 	"internal/testenv":             {"internal/raft", "internal/ports"},                                      // for tests only
 	"internal/testcluster":         {".", "locktest", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only

@@ -1,0 +1,69 @@
+//go:build unix
+
+package upgradetest
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/upgradetest/protocol"
+)
+
+func connect(t *testing.T, version *release, c cluster, identityFile string) (p *process, resumed []protocol.Hold) {
+	t.Helper()
+	p = spawn(t, version, "client")
+	return p, ask[[]protocol.Hold](p, "Connect", protocol.Client{Replicas: c.urls(), IdentityFile: identityFile})
+}
+
+func TestOldClient(t *testing.T) {
+	testenv.Exclusive(t)
+	c := newCluster(t, protocol.Replica{Groups: 4}, 1, 2, 3)
+	c.start(t, current)
+	c.awaitMaxLevel()
+	client, _ := connect(t, cee3eef, c, "")
+	both := []string{"strict", "fast/x"}
+	for _, name := range both {
+		c[0].requireSees(client.acquire(name + "/of the client"))
+		client.requireSees(c[0].acquire(name + "/of a replica"))
+	}
+	store(t, client).check(t, c[0].process)
+
+	load := newCallers(t)
+	load.start(client, both...)
+	load.start(c[0].process, both...)
+	load.awaitProgress(client, both...)
+	load.awaitProgress(c[0].process, both...)
+	load.audit()
+}
+
+// A client keeps its lock while the replicas are upgraded, and then across its own restart and upgrade.
+func TestOldClientWithIdentity(t *testing.T) {
+	testenv.Exclusive(t)
+	c := newCluster(t, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries}, 1, 2, 3)
+	c.start(t, cee3eef)
+	c.awaitMaxLevel()
+	identity := filepath.Join(t.TempDir(), "identity")
+	client, _ := connect(t, cee3eef, c, identity)
+	hold := client.acquire("held")
+	c.compact(t)
+	for _, r := range c {
+		r.restart(t, current)
+		client.must("Validate", hold)
+	}
+	for _, version := range []*release{cee3eef, current} {
+		client.must("Detach", none)
+		client.kill()
+		var resumed []protocol.Hold
+		client, resumed = connect(t, version, c, identity)
+		require.Len(t, resumed, 1)
+		require.Equal(t, hold.Name, resumed[0].Name)
+		require.Greater(t, resumed[0].Token, hold.Token)
+		hold = resumed[0]
+		c[0].requireSees(hold)
+	}
+	client.must("Release", hold)
+	require.Greater(t, c[0].nextToken(hold.Name), hold.Token)
+}

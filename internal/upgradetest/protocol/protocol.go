@@ -1,0 +1,55 @@
+// Package protocol has the messages between the upgrade tests and testdata/driver. It is compiled
+// into every release, so it imports nothing of the library.
+package protocol
+
+import "time"
+
+// A Replica configures a process with a replica.
+type Replica struct {
+	ID              uint64
+	Address, Listen string
+	Members         map[uint64]string // none: it joins
+	Dir, Restore    string
+	Groups          int
+	TTL             time.Duration
+	SnapshotEntries uint64 // 0 for the default
+	ClientAddress   string // where it serves clients, if its release can
+}
+
+// A Client configures a process without a replica.
+type Client struct {
+	Replicas     []string
+	IdentityFile string
+}
+
+// A Request asks for an exclusive lock.
+type Request struct {
+	Name               string
+	Try                bool
+	LockDelay, MinHold time.Duration
+}
+
+// A Hold identifies a grant. Token is 0 if a Try found the lock held.
+type Hold struct {
+	Name  string
+	Token uint64
+}
+
+// A Tick is one run of a job.
+type Tick struct {
+	Job  string
+	Tick int64
+}
+
+// A Member is a replica as the cluster knows it.
+type Member struct {
+	ID      uint64
+	Address string
+	Voting  bool
+}
+
+// Levels are the feature level in force and the highest that the process supports.
+type Levels struct{ InForce, Max int }
+
+// None stands for no argument or no result, where net/rpc demands one.
+type None = struct{}
