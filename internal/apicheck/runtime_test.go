@@ -48,6 +48,7 @@ func TestRuntime(t *testing.T) {
 					}
 				}
 			}
+			t.Log("a line marked incompatible is what the release does and the working tree does not")
 			checkAccepted(t, commit+"-runtime.txt", changes)
 		})
 	}
