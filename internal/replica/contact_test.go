@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,7 +18,11 @@ import (
 
 // A follower, which hears the leader alone, knows from it when the others were heard. What another one says does not count.
 func TestFollowersKnowWhomTheLeaderHears(t *testing.T) {
-	c := newReplicas(t, 3)
+	synctest.Test(t, testFollowersKnowWhomTheLeaderHears)
+}
+
+func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.propose(1, "begun")
 	leader := c.leader()
@@ -31,7 +37,7 @@ func TestFollowersKnowWhomTheLeaderHears(t *testing.T) {
 	c.close(other)
 	testenv.Eventually(t, "it is missed, and the reason is known", func() bool {
 		contact := r.LastContacts([]uint64{other})[other]
-		return contact.Ago > 2*r.try && contact.Err != nil && contact.Err.Error() == "connection refused"
+		return contact.Ago > 2*r.try && contact.Err != nil && strings.HasSuffix(contact.Err.Error(), "nobody listens at "+c.options[other].Address)
 	})
 	require.Zero(t, r.LastContacts([]uint64{follower})[follower])
 

@@ -228,8 +228,11 @@ func childDamage(args []string) error {
 func TestReplicaDamagedEngine(t *testing.T) {
 	c := newReplicas(t, 1, snapshotEvery(20))
 	c.openAll()
+	c.leader()
+	ctx, cancel := context.WithTimeout(t.Context(), enough)
+	defer cancel()
 	for i := range 25 { // so many that one snapshot is due, and not two, however long it takes
-		c.propose(1, fmt.Sprintf("%0200d", i))
+		require.NoError(t, c.running[1].Propose(ctx, fmt.Appendf(nil, "%0200d", i)))
 	}
 	testenv.Eventually(t, "the snapshot is on disk", func() bool { return c.running[1].Snapshotted() > 0 })
 	c.close(1)
@@ -429,6 +432,9 @@ func childPanicPastTheLog(args []string) error {
 
 // A log that is stuck keeps neither OnFatal from its word nor the process from its end.
 func TestReplicaFatalPastABlockedLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the log handler to time out")
+	}
 	next, _ := childProcess(t, "panic-past-the-log", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
 	line := next()
 	require.Contains(t, line, "fatal: ")
@@ -443,12 +449,11 @@ func childFailSave(args []string) error {
 	if err != nil {
 		return err
 	}
-	for range 1000 {
+	for { // until the failed snapshot stops the process
 		if err := childPropose(e, "hello"); err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
 // A snapshot that cannot be written stops the process: the log would grow for

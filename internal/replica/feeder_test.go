@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raftlog"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -24,6 +24,7 @@ import (
 
 // A tap stands before a replica, and looks at what others send to it.
 type tap struct {
+	network  *lab.Network
 	listener net.Listener
 	to       string
 	serving  sync.WaitGroup
@@ -33,11 +34,11 @@ type tap struct {
 	portions []int // the bytes of the entries of each message that has any
 }
 
-func newTap(t *testing.T, at, to string) *tap {
+func newTap(t *testing.T, network *lab.Network, at, to string) *tap {
 	t.Helper()
-	l, err := net.Listen("tcp", at)
+	l, err := network.Listen(at)
 	require.NoError(t, err)
-	p := &tap{listener: l, to: to}
+	p := &tap{network: network, listener: l, to: to}
 	p.serving.Go(p.serve)
 	t.Cleanup(func() {
 		_ = l.Close()
@@ -57,7 +58,7 @@ func (p *tap) serve() {
 		if err != nil {
 			return
 		}
-		to, err := net.Dial("tcp", p.to)
+		to, err := p.network.Dial(context.Background(), p.to)
 		if err != nil {
 			_ = from.Close()
 			continue
@@ -107,12 +108,14 @@ func (p *tap) look(payload []byte) {
 
 // A replica that comes back far behind is sent what it lacks in small portions, one at a
 // time, while the others go on, and catches up.
-func TestReplicaReturnsByPortions(t *testing.T) {
+func TestReplicaReturnsByPortions(t *testing.T) { synctest.Test(t, testReplicaReturnsByPortions) }
+
+func testReplicaReturnsByPortions(t *testing.T) {
 	const count, size = 10_000, 400
-	c := newReplicas(t, 3)
+	c := newSimulatedReplicas(t, 3)
 	behind := uint64(3)
 	c.change(behind, func(o *Config) { o.Listen = testenv.FreeAddresses(t, 1)[0] })
-	way := newTap(t, c.options[behind].Address, c.options[behind].Listen)
+	way := newTap(t, c.network, c.options[behind].Address, c.options[behind].Listen)
 	c.openAll()
 	if leader := c.leader(); leader == behind {
 		ctx, cancel := context.WithTimeout(t.Context(), enough)
@@ -139,6 +142,7 @@ func TestReplicaReturnsByPortions(t *testing.T) {
 	c.open(behind)
 	for n := count; ; n++ { // the load goes on
 		c.propose(leader, fmt.Sprintf("%0*d", size, n))
+		time.Sleep(time.Millisecond) // simulated time stands still under continuous load
 		if len(c.running[behind].snapshotOfList()) > count {
 			break
 		}
@@ -163,8 +167,7 @@ func TestReplicaReturnsByPortions(t *testing.T) {
 		defer f.mu.Unlock()
 		return !f.next.IsZero()
 	}
-	// So much load may have made another the leader.
-	require.True(t, slices.ContainsFunc(slices.Collect(maps.Values(c.running)), fed), "the engine was left to its own ways")
+	require.True(t, fed(c.running[leader]), "the engine was left to its own ways")
 }
 
 // engineSide is a feeder and what it tells the engine.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
@@ -15,8 +16,10 @@ import (
 
 // A directory that was put back to a state of the same start has all starts on its list. The
 // leader that it acknowledged more to tells it so, at each start, and nothing panics.
-func TestReplicaSetBackWithinAStart(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaSetBackWithinAStart(t *testing.T) { synctest.Test(t, testReplicaSetBackWithinAStart) }
+
+func testReplicaSetBackWithinAStart(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
 	id := leader%3 + 1
@@ -45,13 +48,13 @@ func TestReplicaSetBackWithinAStart(t *testing.T) {
 
 // A commit index beyond the log, whoever says it in a leader's place and in whatever later term,
 // does not reach the engine, which would panic: the replica isolates itself, and the process goes on.
-func TestReplicaCommitBeyondLog(t *testing.T) {
-	c := newReplicas(t, 1)
+func TestReplicaCommitBeyondLog(t *testing.T) { synctest.Test(t, testReplicaCommitBeyondLog) }
+
+func testReplicaCommitBeyondLog(t *testing.T) {
+	c := newSimulatedReplicas(t, 1)
 	c.openAll()
 	c.propose(1, "before")
-	stranger, _, err := newTransport(t.TempDir(), c.running[1].host.(*Replica), 3, nil, nil)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, stranger.Close()) }()
+	stranger, _ := c.transportOf(c.running[1].host.(*Replica), 3, nil, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	conn, err := stranger.Dial(ctx, 1, c.options[1].Address)

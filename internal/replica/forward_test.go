@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -44,9 +45,11 @@ func TestTagIsKnownAgain(t *testing.T) {
 
 // TestReplicaFollowerForwards: what a follower is given is in the log although its engine
 // had no part in it, and a leader that cannot be reached is said to be so at once.
-func TestReplicaFollowerForwards(t *testing.T) {
+func TestReplicaFollowerForwards(t *testing.T) { synctest.Test(t, testReplicaFollowerForwards) }
+
+func testReplicaFollowerForwards(t *testing.T) {
 	faults := peer.NewFaults(1)
-	c := newReplicas(t, 3)
+	c := newSimulatedReplicas(t, 3)
 	c.faults(faults)
 	c.openAll()
 	leader := c.leader()
@@ -75,8 +78,10 @@ func TestReplicaFollowerForwards(t *testing.T) {
 // TestReplicaForwardsPastFrozen: a former leader that is frozen, be it that it reads nothing or
 // that it does not answer the dial, delays no proposal to the new one, and keeps nothing of
 // a caller that turns away from it.
-func TestReplicaForwardsPastFrozen(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaForwardsPastFrozen(t *testing.T) { synctest.Test(t, testReplicaForwardsPastFrozen) }
+
+func testReplicaForwardsPastFrozen(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.open(1, 2)
 	leader := c.leader()
 	follower := 3 - leader
@@ -89,13 +94,13 @@ func TestReplicaForwardsPastFrozen(t *testing.T) {
 	taken, thaw := make(chan struct{}), make(chan struct{})
 	take := sync.OnceFunc(func() { close(taken) })
 	defer close(thaw)
-	_, addr := transportOf(t, r, 3, func(uint64, peer.Kind, []byte) error { take(); <-thaw; return nil }, nil)
+	_, addr := c.transportOf(r, 3, func(uint64, peer.Kind, []byte) error { take(); <-thaw; return nil }, nil)
 	writing, dialling := make(chan struct{}), make(chan struct{})
 	writes, dial := sync.OnceFunc(func() { close(writing) }), sync.OnceFunc(func() { close(dialling) })
 	dials := map[uint64]func(context.Context, string) (net.Conn, error){
-		3: func(_ context.Context, addr string) (net.Conn, error) {
-			conn, err := net.Dial("tcp", addr)
-			return &longWrites{conn, writes}, err
+		3: func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := c.network.Dial(ctx, addr)
+			return &longWrites{conn, func() { writes(); <-thaw }}, err
 		},
 		4: func(context.Context, string) (net.Conn, error) {
 			dial()
@@ -107,9 +112,9 @@ func TestReplicaForwardsPastFrozen(t *testing.T) {
 	defer cancel()
 	stuck := make(chan error, len(dials))
 	for id, begun := range map[uint64]chan struct{}{3: writing, 4: dialling} {
-		from, _ := transportOf(t, r, follower, nil, dials[id])
+		from, _ := c.transportOf(r, follower, nil, dials[id])
 		out := &outlet{link: from.Link(id, routeTo(addr))}
-		if id == 3 { // from here on it reads nothing: the next is more than what sockets buffer
+		if id == 3 { // from here on it reads nothing: the next write blocks, as on a full socket
 			connected(t, out.link)
 			<-taken
 		}
@@ -121,6 +126,7 @@ func TestReplicaForwardsPastFrozen(t *testing.T) {
 			t.Fatalf("nothing is sent to %d, as another is frozen", id)
 		}
 	}
+	synctest.Wait()
 	c.propose(follower, "to the new leader")
 	over, turn := context.WithCancel(t.Context())
 	turn() // as the context of a term is when another leads
@@ -152,28 +158,19 @@ func connected(t *testing.T, l *peer.Link) {
 
 // transportOf opens a Transport under the identity that replica id of r's cluster has, and
 // that takes nothing unless it is given receive.
-func transportOf(t *testing.T, r *Replica, id uint64, receive func(uint64, peer.Kind, []byte) error,
+func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.Kind, []byte) error,
 	dial func(context.Context, string) (net.Conn, error)) (*peer.Transport, string) {
-	t.Helper()
-	out, addr, err := newTransport(t.TempDir(), r, id, receive, dial)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = out.Close() })
-	return out, addr
-}
-
-func newTransport(dir string, r *Replica, id uint64, receive func(uint64, peer.Kind, []byte) error,
-	dial func(context.Context, string) (net.Conn, error)) (*peer.Transport, string, error) {
+	c.t.Helper()
 	self := r.self
 	if id != self.Replica {
 		self.Replica, self.Storage, self.Epoch = id, peer.Storage{byte(id)}, 1
 	}
-	book, err := peer.CreateBook(filepath.Join(dir, "peers.json"))
-	if err != nil {
-		return nil, "", err
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, "", err
+	book, err := peer.CreateBook(filepath.Join(c.t.TempDir(), "peers.json"))
+	require.NoError(c.t, err)
+	l, err := c.network.Listen(testenv.FreeAddresses(c.t, 1)[0])
+	require.NoError(c.t, err)
+	if dial == nil {
+		dial = c.network.Dial
 	}
 	if receive == nil {
 		receive = func(uint64, peer.Kind, []byte) error { return nil }
@@ -181,7 +178,8 @@ func newTransport(dir string, r *Replica, id uint64, receive func(uint64, peer.K
 	out := peer.New(peer.Config{Self: self, Book: book, Listener: l, Dial: dial, Receive: receive, Refused: func(*peer.Refusal) {},
 		Logger: slog.New(slog.DiscardHandler)})
 	out.Open()
-	return out, l.Addr().String(), nil
+	c.t.Cleanup(func() { require.NoError(c.t, out.Close()) })
+	return out, l.Addr().String()
 }
 
 // longWrites tells when a long write has begun.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -111,13 +112,15 @@ var plausible = func() map[raftpb.MessageType]raftpb.Message {
 
 // TestReplicaForgedFrames: whoever knows the cluster's name and sends such messages is cut
 // off, told of in the log, and stops nobody.
-func TestReplicaForgedFrames(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaForgedFrames(t *testing.T) { synctest.Test(t, testReplicaForgedFrames) }
+
+func testReplicaForgedFrames(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	var log bytes.Buffer // read when replica 1 is closed
 	c.change(1, func(o *Config) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	c.open(1, 2)
 	c.leader()
-	stranger, _ := transportOf(t, c.running[1].host.(*Replica), 3, nil, nil)
+	stranger, _ := c.transportOf(c.running[1].host.(*Replica), 3, nil, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	for _, kind := range []raftpb.MessageType{11, 23, 26, 28, 29, 30, 99} {

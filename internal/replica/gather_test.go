@@ -153,9 +153,11 @@ func TestGatherWaitsForCompany(t *testing.T) {
 
 // TestReplicaGathers: proposals of all replicas at once are all in the log, however often the
 // network loses the rounds that they share; and the leader's own goes on without a follower that is cut off.
-func TestReplicaGathers(t *testing.T) {
+func TestReplicaGathers(t *testing.T) { synctest.Test(t, testReplicaGathers) }
+
+func testReplicaGathers(t *testing.T) {
 	faults := peer.NewFaults(1)
-	c := newReplicas(t, 3)
+	c := newSimulatedReplicas(t, 3)
 	c.faults(faults)
 	c.openAll()
 	leader := c.leader()

@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // frames is a connection over which a running replica sends another one what it likes.
@@ -35,8 +35,10 @@ func (c *replicas) awaitGoodbye(id uint64) {
 
 // A goodbye is known to who hears it until a later incarnation of its sender is met, and one of
 // an earlier incarnation that comes late changes nothing.
-func TestReplicaGoodbye(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaGoodbye(t *testing.T) { synctest.Test(t, testReplicaGoodbye) }
+
+func testReplicaGoodbye(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.propose(1, "met by all")
 	c.converge(1)
@@ -62,8 +64,10 @@ func TestReplicaGoodbye(t *testing.T) {
 }
 
 // A replica that could not be reached a moment ago hears the goodbye too.
-func TestReplicaGoodbyeAfterTrouble(t *testing.T) {
-	c, network := newReplicas(t, 3), peer.NewFaults(1)
+func TestReplicaGoodbyeAfterTrouble(t *testing.T) { synctest.Test(t, testReplicaGoodbyeAfterTrouble) }
+
+func testReplicaGoodbyeAfterTrouble(t *testing.T) {
+	c, network := newSimulatedReplicas(t, 3), peer.NewFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}
@@ -71,17 +75,15 @@ func TestReplicaGoodbyeAfterTrouble(t *testing.T) {
 	c.propose(1, "met by all")
 	c.frames(3, 1) // they have met now
 	peers := c.running[3].host.(*Replica).peers
-	testenv.Eventually(t, "the goodbye is heard", func() bool { // a busy one may not answer within the short time that it is given
-		network.Cut(3, 1)
-		_, err := peers.Dial(t.Context(), 1, c.options[1].Address)
-		require.Error(t, err)
-		if peers.Unreachable()[1] == nil {
-			return false // a greeting has ended that was under way
-		}
-		network.Join()
-		c.running[3].host.Goodbye()
-		return c.running[1].host.Departed()[3]
-	})
+	c.settle()
+	network.Cut(3, 1)
+	_, err := peers.Dial(t.Context(), 1, c.options[1].Address)
+	require.Error(t, err)
+	require.Error(t, peers.Unreachable()[1])
+	network.Join()
+	c.running[3].host.Goodbye()
+	c.awaitGoodbye(1)
+	require.True(t, c.running[1].host.Departed()[3])
 }
 
 // Frames of kinds that a replica does not know, as a newer version may send, are ignored: what

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -27,15 +28,17 @@ func TestGroupsDamagedSnapshot(t *testing.T) {
 
 // The number of groups can neither be changed nor be another one than the others': a
 // replica is told, and the others are not disturbed.
-func TestGroupsDiffer(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestGroupsDiffer(t *testing.T) { synctest.Test(t, testGroupsDiffer) }
+
+func testGroupsDiffer(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Groups = 2 })
 	}
 	c.open(1, 2)
 	c.leader()
 	c.change(3, func(o *Config) { o.Groups = 4 })
-	err := c.refusedAtStart(3)
+	_, err := c.tryOpen(3)
 	require.ErrorIs(t, err, ErrGroups)
 	require.ErrorContains(t, err, "with 2 groups")
 	require.ErrorContains(t, err, "replica 3 with 4")

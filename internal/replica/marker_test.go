@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -284,14 +285,18 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 	}
 	t.Cleanup(stop)
 	lines := bufio.NewScanner(out)
-	return func() string {
+	next = func() string {
+		hung := time.AfterFunc(enough, func() { _ = cmd.Process.Kill() })
+		defer func() { require.True(t, hung.Stop(), "child %q was silent for %v", role, enough) }()
 		for lines.Scan() {
 			if line, ok := strings.CutPrefix(lines.Text(), "> "); ok {
 				return line
 			}
 		}
 		return "ended"
-	}, stop
+	}
+	require.Equal(t, "started", next(), "the child did not run role %q", role)
+	return next, stop
 }
 
 // childRoles are what TestChildProcess does when it runs as a child.
@@ -310,6 +315,7 @@ func TestChildProcess(t *testing.T) {
 	if role == nil {
 		t.Skip("only runs as a child of other tests")
 	}
+	fmt.Println("> started")
 	if err := role(strings.Split(os.Getenv("QUORUMLOCK_TEST_ARGS"), "\n")); err != nil {
 		fmt.Println("> error:", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,8 +46,10 @@ func (c *replicas) changeSoon(id uint64, next raft.Change, done func(raft.Member
 // A replica that joins is brought up by the leader's snapshot, is given a vote, and
 // restarts as any other, from entries and from snapshots, of before and after it had
 // the vote.
-func TestReplicaJoins(t *testing.T) {
-	c := newReplicas(t, 3, snapshotEvery(50))
+func TestReplicaJoins(t *testing.T) { synctest.Test(t, testReplicaJoins) }
+
+func testReplicaJoins(t *testing.T) {
+	c := newSimulatedReplicas(t, 3, snapshotEvery(50))
 	c.openAll()
 	leader := c.running[c.leader()]
 	n := 0

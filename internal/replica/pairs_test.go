@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lni/dragonboat/v4/statemachine"
@@ -57,7 +58,11 @@ func (c *replicas) newcomer(addr string, without ...uint64) Config {
 // Once the log names storages, a new replica is sent nothing before it names the newcomer's:
 // what the leader notes of its progress, it keeps when the replica is given a vote.
 func TestReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
-	c := newReplicas(t, 3)
+	synctest.Test(t, testReplicaIsToldNothingBeforeItIsPaired)
+}
+
+func testReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
@@ -92,57 +97,65 @@ func TestReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
 func TestReplicaPairedWithAnother(t *testing.T) {
 	for _, way := range []string{"entry", "snapshot"} {
 		t.Run(way, func(t *testing.T) {
-			c := newReplicas(t, 4, snapshotEvery(50))
-			c.openAll()
-			leader := c.leader()
-			victim := leader // which applies the entry first, and not after others refuse it
-			if way == "snapshot" {
-				victim = leader%4 + 1
-				c.close(victim)
-			}
-			other := [16]byte{1, 2, 3}
-			c.propose(leader, pairOf(9, other))
-			if way == "entry" {
-				c.pairAway(victim, other)
-			} else {
-				c.propose(leader, pairOf(victim, other))
-				saves := c.running[leader].saves()
-				for i := 0; i < 120 || c.running[leader].saves() < saves+2; i++ {
-					c.propose(leader, "x")
-				}
-				err := error(nil)
-				if c.running[victim], err = c.tryOpen(victim); err != nil { // refused by a peer's greeting
-					require.ErrorIs(t, err, ErrWiped)
-					delete(c.running, victim)
-				}
-			}
-			if r := c.running[victim]; r != nil {
-				require.ErrorIs(t, nextOf(t, r.refused), ErrWiped)
-				if way == "entry" {
-					require.True(t, r.book().Owns(9, other))
-				}
-				c.close(victim)
-			}
-			for id := range c.running {
-				testenv.Eventually(t, "the pair is on record", func() bool {
-					return c.running[id].book().Owns(victim, other) && c.running[id].book().Pairs()[victim] == other
-				})
-			}
-			for id := range maps.Clone(c.running) { // not before all know: it takes three to tell the last
-				c.close(id)
-			}
-			if way == "entry" {
-				_, err := c.tryOpen(victim)
-				require.ErrorIs(t, err, ErrWiped, "alone")
-				require.ErrorContains(t, err, "belongs to storage 010203")
-			}
+			synctest.Test(t, func(t *testing.T) { testReplicaPairedWithAnother(t, way) })
 		})
+	}
+}
+
+func testReplicaPairedWithAnother(t *testing.T, way string) {
+	c := newSimulatedReplicas(t, 4, snapshotEvery(50))
+	c.openAll()
+	leader := c.leader()
+	victim := leader // which applies the entry first, and not after others refuse it
+	if way == "snapshot" {
+		victim = leader%4 + 1
+		c.close(victim)
+	}
+	other := [16]byte{1, 2, 3}
+	c.propose(leader, pairOf(9, other))
+	if way == "entry" {
+		c.pairAway(victim, other)
+	} else {
+		c.propose(leader, pairOf(victim, other))
+		saves := c.running[leader].saves()
+		for i := 0; i < 120 || c.running[leader].saves() < saves+2; i++ {
+			c.propose(leader, "x")
+		}
+		err := error(nil)
+		if c.running[victim], err = c.tryOpen(victim); err != nil { // refused by a peer's greeting
+			require.ErrorIs(t, err, ErrWiped)
+			delete(c.running, victim)
+		}
+	}
+	if r := c.running[victim]; r != nil {
+		require.ErrorIs(t, nextOf(t, r.refused), ErrWiped)
+		if way == "entry" {
+			require.True(t, r.book().Owns(9, other))
+		}
+		c.close(victim)
+	}
+	for id := range c.running {
+		testenv.Eventually(t, "the pair is on record", func() bool {
+			return c.running[id].book().Owns(victim, other) && c.running[id].book().Pairs()[victim] == other
+		})
+	}
+	for id := range maps.Clone(c.running) { // not before all know: it takes three to tell the last
+		c.close(id)
+	}
+	if way == "entry" {
+		_, err := c.tryOpen(victim)
+		require.ErrorIs(t, err, ErrWiped, "alone")
+		require.ErrorContains(t, err, "belongs to storage 010203")
 	}
 }
 
 // A replica whose id the log gives to another storage sees that by itself.
 func TestReplicaAlonePairedWithAnother(t *testing.T) {
-	c := newReplicas(t, 1)
+	synctest.Test(t, testReplicaAlonePairedWithAnother)
+}
+
+func testReplicaAlonePairedWithAnother(t *testing.T) {
+	c := newSimulatedReplicas(t, 1)
 	c.open(1)
 	c.pairAway(1, [16]byte{1, 2, 3})
 	require.ErrorIs(t, nextOf(t, c.running[1].refused), ErrWiped)

@@ -14,10 +14,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
@@ -26,7 +28,9 @@ import (
 )
 
 // enough is how long a test waits for what has to happen.
-const enough = time.Minute
+const enough = testenv.Patience
+
+const electionTimeout = 500 * time.Millisecond
 
 // listMachine is a raft.StateMachine that remembers the commands it was given.
 type listMachine struct {
@@ -212,19 +216,25 @@ type testReplica struct {
 
 func (r *testReplica) close() error { return r.host.Close() }
 
-// replicas is a cluster of them, on loopback.
+// replicas is a cluster of them.
 type replicas struct {
 	t       testing.TB
 	options map[uint64]Config
 	running map[uint64]*testReplica
 	machine func() *listMachine
+	network *lab.Network // nil on loopback
 }
 
 // newReplicas prepares n replicas with ids from 1, none of them started. After
-// the test all are closed.
+// the test all are closed. They run on loopback in real time, where the leader may change at any moment.
 func newReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 	t.Helper()
 	testenv.Exclusive(t)
+	return prepareReplicas(t, n, change...)
+}
+
+func prepareReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
+	t.Helper()
 	c := &replicas{t: t, options: make(map[uint64]Config), running: make(map[uint64]*testReplica), machine: newListMachine}
 	members := make(map[uint64]string)
 	for i, addr := range testenv.FreeAddresses(t, n) {
@@ -236,7 +246,7 @@ func newReplicas(t testing.TB, n int, change ...func(*Config)) *replicas {
 			Address:         addr,
 			Members:         members,
 			Dir:             t.TempDir(),
-			ElectionTimeout: 500 * time.Millisecond,
+			ElectionTimeout: electionTimeout,
 			Logger:          testenv.Logger(t),
 		}
 		for _, f := range change {
@@ -318,6 +328,7 @@ func (c *replicas) leader() uint64 {
 	c.t.Helper()
 	late := time.After(enough)
 	for {
+		c.settle()
 		votes := make(map[leadership]int)
 		for _, r := range c.running {
 			replica, term := r.Leader()
@@ -347,6 +358,7 @@ func (c *replicas) propose(id uint64, cmd string) {
 // converge waits until all running replicas hold the same n or more entries.
 func (c *replicas) converge(n int) []string {
 	c.t.Helper()
+	c.settle()
 	longest := n
 	for _, r := range c.running {
 		longest = max(longest, len(r.snapshotOfList()))
@@ -404,13 +416,14 @@ func TestReplicaFive(t *testing.T) {
 
 // A replica that lags by more than the log keeps gets a snapshot, and so does
 // one that restarts.
-func TestReplicaSnapshot(t *testing.T) {
-	c := newReplicas(t, 3, snapshotEvery(100))
+func TestReplicaSnapshot(t *testing.T) { synctest.Test(t, testReplicaSnapshot) }
+
+func testReplicaSnapshot(t *testing.T) {
+	c := newSimulatedReplicas(t, 3, snapshotEvery(100))
 	c.openAll()
-	// Together long enough for a snapshot of several blocks and parts; each short
-	// enough that a slow disk writes it well within an election timeout.
+	// Together long enough for a snapshot of several blocks and parts.
 	for range 64 {
-		c.propose(c.leader(), strings.Repeat("long", 1<<14))
+		c.propose(1, strings.Repeat("long", 1<<14))
 	}
 	c.converge(64)
 	var lagging uint64
@@ -504,14 +517,7 @@ func TestReplicaBarrier(t *testing.T) {
 		at, from := uint64(i%3+1), uint64((i+1)%3+1)
 		c.propose(at, fmt.Sprint(i))
 		before := len(c.running[at].snapshotOfList())
-		late := time.After(enough)
-		for c.running[from].Barrier(t.Context()) != nil {
-			select {
-			case <-late:
-				t.Fatal("no barrier")
-			default:
-			}
-		}
+		testenv.Eventually(t, "a barrier", func() bool { return c.running[from].Barrier(t.Context()) == nil })
 		require.GreaterOrEqual(t, len(c.running[from].snapshotOfList()), before)
 	}
 }
@@ -535,8 +541,10 @@ func TestReplicaProposeRefuses(t *testing.T) {
 }
 
 // Without a majority nothing is decided, and each call ends with its ctx.
-func TestReplicaMinority(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaMinority(t *testing.T) { synctest.Test(t, testReplicaMinority) }
+
+func testReplicaMinority(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.faults(peer.NewFaults(1))
 	c.openAll()
 	leader := c.leader()
@@ -546,9 +554,7 @@ func TestReplicaMinority(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := c.running[leader].Propose(ctx, []byte("alone"))
-	if !errors.Is(err, raft.ErrDropped) { // it may have seen by now that it leads no more
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-	}
+	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Error(t, c.running[leader].Barrier(t.Context()))
 	other := leader%3 + 1
 	c.propose(other, "majority")
@@ -559,9 +565,11 @@ func TestReplicaMinority(t *testing.T) {
 }
 
 // Messages lost, doubled and late: whatever was acknowledged is in all logs.
-func TestReplicaChaos(t *testing.T) {
-	c := newReplicas(t, 5)
-	f := peer.NewFaults(7)
+func TestReplicaChaos(t *testing.T) { synctest.Test(t, testReplicaChaos) }
+
+func testReplicaChaos(t *testing.T) {
+	c := newSimulatedReplicas(t, 5)
+	f := peer.NewFaults(testenv.Seed(t))
 	c.faults(f)
 	c.openAll()
 	c.leader()
@@ -603,33 +611,19 @@ func (c *replicas) change(id uint64, change func(o *Config)) {
 	c.options[id] = o
 }
 
-// refusedAtStart opens a replica that the others refuse, and returns why. Peers that are too busy to answer in
-// time say so once it runs.
-func (c *replicas) refusedAtStart(id uint64) error {
-	c.t.Helper()
-	begun := time.Now()
-	r, err := c.tryOpen(id)
-	if err != nil {
-		return err
-	}
-	require.GreaterOrEqual(c.t, time.Since(begun), probeTime, "it has asked nobody")
-	err = nextOf(c.t, r.refused)
-	c.close(id)
-	testenv.Pardon(c.t, c.options[id].Dir)
-	return err
-}
-
 // A wiped directory under a used id is refused by each peer that lives when it
 // starts, and by those that come up later.
-func TestReplicaWiped(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaWiped(t *testing.T) { synctest.Test(t, testReplicaWiped) }
+
+func testReplicaWiped(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.leader()
 	c.propose(3, "seen by all")
 	c.converge(1)
 	c.close(3)
 	c.change(3, func(o *Config) { o.Dir = t.TempDir() })
-	err := c.refusedAtStart(3)
+	_, err := c.tryOpen(3)
 	require.ErrorIs(t, err, ErrWiped)
 	require.Regexp(t, "replica [12] refuses", err.Error())
 	require.ErrorContains(t, err, "new id")
@@ -655,12 +649,14 @@ func TestReplicaWiped(t *testing.T) {
 	require.Empty(t, c.running[2].refused)
 }
 
-func TestReplicaInitialMembersDiffer(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaInitialMembersDiffer(t *testing.T) { synctest.Test(t, testReplicaInitialMembersDiffer) }
+
+func testReplicaInitialMembersDiffer(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.open(1, 2)
 	c.leader()
-	c.change(3, func(o *Config) { o.Members[4] = "127.0.0.1:1" })
-	err := c.refusedAtStart(3)
+	c.change(3, func(o *Config) { o.Members[4] = testenv.FreeAddresses(t, 1)[0] })
+	_, err := c.tryOpen(3)
 	require.ErrorIs(t, err, ErrMembers)
 	require.ErrorContains(t, err, "[1 2 3 4]")
 	c.propose(1, "undisturbed")
@@ -688,8 +684,10 @@ func (c *replicas) toldLater(why error) {
 }
 
 // Replicas may move: to the engine they are known by their ids.
-func TestReplicaMoves(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaMoves(t *testing.T) { synctest.Test(t, testReplicaMoves) }
+
+func testReplicaMoves(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.leader()
 	c.propose(3, "before")
@@ -734,8 +732,10 @@ func TestReplicaIPv6(t *testing.T) {
 	c.converge(1)
 }
 
-func TestReplicaClusters(t *testing.T) {
-	c := newReplicas(t, 2)
+func TestReplicaClusters(t *testing.T) { synctest.Test(t, testReplicaClusters) }
+
+func testReplicaClusters(t *testing.T) {
+	c := newSimulatedReplicas(t, 2)
 	c.change(2, func(o *Config) { o.Cluster = "another" })
 	c.open(1, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,8 +23,10 @@ func (c *replicas) refusedAsCopy(id uint64) {
 // A directory that was put back to an older state is refused at each of its starts, those
 // after starts at which nobody could be reached too, whoever of the peers is there, and
 // after the peers were started again. The original comes back as if nothing had been.
-func TestReplicaSetBack(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaSetBack(t *testing.T) { synctest.Test(t, testReplicaSetBack) }
+
+func testReplicaSetBack(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	f := peer.NewFaults(1)
 	c.faults(f)
 	c.openAll()
@@ -80,8 +83,10 @@ func TestReplicaSetBack(t *testing.T) {
 
 // A copy that is started beside the original, at another address, is refused, again and
 // again, and the original goes on with the connections that it has and with new ones.
-func TestReplicaCopiedWhileItRuns(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaCopiedWhileItRuns(t *testing.T) { synctest.Test(t, testReplicaCopiedWhileItRuns) }
+
+func testReplicaCopiedWhileItRuns(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.leader()
 	backup := testenv.CopyOf(t, c.options[3].Dir) // of its first start, while that runs
@@ -97,13 +102,9 @@ func TestReplicaCopiedWhileItRuns(t *testing.T) {
 		delete(c.running, 3)
 		testenv.Pardon(t, backup)
 		c.change(3, func(o *Config) { o.Dir, o.Address, o.Members = backup, testenv.FreeAddresses(t, 1)[0], nil })
-		_, err := c.tryOpen(3)
-		if err == nil {
-			c.refusedAsCopy(3)
-			c.close(3)
-		} else { // it was copied between two writes of the log
-			require.ErrorIs(t, err, ErrDirectory)
-		}
+		c.open(3)
+		c.refusedAsCopy(3)
+		c.close(3)
 		c.running[3], c.options[3] = running, original
 		c.propose(3, "undisturbed")
 		require.Empty(t, running.refused)
@@ -118,8 +119,10 @@ func TestReplicaCopiedWhileItRuns(t *testing.T) {
 // A copy that was taken within the present start goes through that start. It is refused while
 // the original answers, by the peers that follow with it and that have no connection with it
 // as by the leader, and nothing that the original acknowledged is lost.
-func TestReplicaCopiedWithinAStart(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaCopiedWithinAStart(t *testing.T) { synctest.Test(t, testReplicaCopiedWithinAStart) }
+
+func testReplicaCopiedWithinAStart(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	leader := c.leader()
 	id := leader%3 + 1
@@ -156,8 +159,10 @@ func TestReplicaCopiedWithinAStart(t *testing.T) {
 
 // Where the log alone is put back, as in place of one that was damaged, the starts of the
 // directory are the latest, so no peer sees it. The replica does.
-func TestReplicaLogSetBack(t *testing.T) {
-	c := newReplicas(t, 3)
+func TestReplicaLogSetBack(t *testing.T) { synctest.Test(t, testReplicaLogSetBack) }
+
+func testReplicaLogSetBack(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
 	c.openAll()
 	c.propose(3, "one")
 	c.converge(1)

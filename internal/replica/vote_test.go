@@ -2,10 +2,10 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,7 +19,7 @@ import (
 // vote, over a network that can be cut.
 func welcomed(t *testing.T, others ...uint64) (*replicas, *peer.Faults) {
 	t.Helper()
-	c, network := newReplicas(t, 4), peer.NewFaults(1)
+	c, network := newSimulatedReplicas(t, 4), peer.NewFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}
@@ -43,7 +43,9 @@ func welcomed(t *testing.T, others ...uint64) (*replicas, *peer.Faults) {
 // A replica takes a vote only with the welcome, now, of more than half of those who vote: of
 // two copies of it, which no voter knows both, at most one can have that. Half of them do not
 // do, nor those who have no vote, nor itself, nor who welcomed it before.
-func TestReplicaVotesByMostVoters(t *testing.T) {
+func TestReplicaVotesByMostVoters(t *testing.T) { synctest.Test(t, testReplicaVotesByMostVoters) }
+
+func testReplicaVotesByMostVoters(t *testing.T) {
 	c, network := welcomed(t, 5, 6, 7)
 	leader := c.leader()
 	initialMembers := slices.DeleteFunc([]uint64{1, 2, 3, 4}, func(id uint64) bool { return id == leader })
@@ -74,7 +76,9 @@ func TestReplicaVotesByMostVoters(t *testing.T) {
 }
 
 // A replica of which one voter knows a copy takes no vote, though all others welcome it.
-func TestReplicaCopiedTakesNoVote(t *testing.T) {
+func TestReplicaCopiedTakesNoVote(t *testing.T) { synctest.Test(t, testReplicaCopiedTakesNoVote) }
+
+func testReplicaCopiedTakesNoVote(t *testing.T) {
 	c, network := welcomed(t, 5)
 	c.close(5)
 	original, leader := c.options[5], c.leader()
@@ -104,11 +108,7 @@ func TestReplicaCopiedTakesNoVote(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	var refusal *peer.Refusal
-	testenv.Eventually(t, "the refusal", func() bool { // a busy voter may not answer in time
-		err := c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5})
-		require.Error(t, err)
-		return errors.As(err, &refusal)
-	})
+	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &refusal)
 	require.Equal(t, peer.CodeWiped, refusal.Code)
 	require.Equal(t, knows, refusal.By)
 	require.ErrorIs(t, nextOf(t, c.running[5].refused), ErrWiped)
