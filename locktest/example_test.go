@@ -11,11 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
+// longSessions keeps a busy machine from ending a session that the test relies on.
+func longSessions(o *quorumlock.Options) { o.SessionTTL = time.Minute }
+
 // In a test, New does what Open and Close do here.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := locktest.Open(ctx, locktest.Config{})
+	c, err := locktest.Open(ctx, locktest.Config{Options: longSessions})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -50,7 +53,7 @@ func Example() {
 func ExampleCluster_KillLeader() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := locktest.Open(ctx, locktest.Config{Replicas: 3})
+	c, err := locktest.Open(ctx, locktest.Config{Replicas: 3, Options: longSessions})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -71,7 +74,7 @@ func ExampleCluster_KillLeader() {
 func ExampleCluster_Partition() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := locktest.Open(ctx, locktest.Config{})
+	c, err := locktest.Open(ctx, locktest.Config{Options: longSessions})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -92,7 +95,7 @@ func ExampleCluster_Partition() {
 func ExampleCluster_Client() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := locktest.Open(ctx, locktest.Config{})
+	c, err := locktest.Open(ctx, locktest.Config{Options: longSessions})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,13 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
-
-// newCluster starts a cluster once no other test runs one.
-func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
-	t.Helper()
-	testenv.Exclusive(t)
-	return locktest.New(t, cfg)
-}
 
 // soon is a ctx for what must not take long.
 func soon(t *testing.T) context.Context {
@@ -93,14 +87,10 @@ func (w *witness) goesOn(t *testing.T, when string) {
 	require.Eventually(t, func() bool { return w.count() >= before+10 }, testenv.Patience, time.Millisecond, "no grants: %s", when)
 }
 
-// keep takes the lock and does not give it back. A session that is lost meanwhile says so.
+// keep takes the lock and does not give it back.
 func (w *witness) keep(t *testing.T, n *quorumlock.Node) *quorumlock.Hold {
 	t.Helper()
-	ctx := soon(t)
-	h, err := n.Acquire(ctx, "contended")
-	for errors.Is(err, quorumlock.ErrSessionExpired) {
-		h, err = n.Acquire(ctx, "contended")
-	}
+	h, err := n.Acquire(soon(t), "contended")
 	require.NoError(t, err)
 	w.granted(h)
 	return h
@@ -109,7 +99,7 @@ func (w *witness) keep(t *testing.T, n *quorumlock.Node) *quorumlock.Hold {
 // work takes one lock on one replica again and again until ctx ends.
 func work(ctx context.Context, c *locktest.Cluster, replica uint64, w *witness) {
 	const least = 300 * time.Millisecond
-	for wait := least; ctx.Err() == nil; wait = min(2*wait, 5*time.Second) { // slow messages may take a busy machine longer
+	for wait := least; ctx.Err() == nil; wait = min(2*wait, 5*time.Second) { // lost and slow messages take longer
 		try, cancel := context.WithTimeout(ctx, wait)
 		h, err := c.Node(replica).Acquire(try, "contended")
 		if err == nil {
@@ -169,8 +159,10 @@ var faults = []struct {
 }
 
 // Under each fault and after it, nobody is granted what another still has, and tokens grow.
-func TestNoLockIsGrantedTwice(t *testing.T) {
-	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }})
+func TestNoLockIsGrantedTwice(t *testing.T) { synctest.Test(t, testNoLockIsGrantedTwice) }
+
+func testNoLockIsGrantedTwice(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }})
 	w := &witness{live: make(map[*quorumlock.Hold]bool)}
 	ctx, cancel := context.WithCancel(t.Context())
 	var workers sync.WaitGroup
@@ -242,8 +234,10 @@ func TestPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
 	}
 }
 
-func TestMinorityRefuses(t *testing.T) {
-	c := newCluster(t, locktest.Config{Replicas: 3})
+func TestMinorityRefuses(t *testing.T) { synctest.Test(t, testMinorityRefuses) }
+
+func testMinorityRefuses(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Replicas: 3})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	c.Isolate(leader)
@@ -276,8 +270,10 @@ func TestMovedClockEndsTrustAndNothingElse(t *testing.T) {
 // A holder whose clock stands still believes in its lock after another was granted it, as one
 // that a hypervisor stopped: what is left is the token. One whose clock is fast gives its
 // lock up long before.
-func TestWrongClocks(t *testing.T) {
-	c := newCluster(t, locktest.Config{Options: lasting})
+func TestWrongClocks(t *testing.T) { synctest.Test(t, testWrongClocks) }
+
+func testWrongClocks(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Options: lasting})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -290,7 +286,7 @@ func TestWrongClocks(t *testing.T) {
 	c.ClockRate(still, 0)
 	c.ClockRate(fast, 50)
 	c.Isolate(still, fast)
-	require.Eventually(t, func() bool { return errors.Is(doubts.Err(), quorumlock.ErrLost) }, testenv.Patience, time.Millisecond, "in less than half of its lease")
+	require.Eventually(t, func() bool { return errors.Is(doubts.Err(), quorumlock.ErrLost) }, 30*time.Second, time.Millisecond, "in less than half of its lease")
 	next, err := c.Node(leader).Acquire(soon(t), "x")
 	require.NoError(t, err)
 	require.NoError(t, guard.Admit(soon(t), "x", next.Token()))
@@ -305,34 +301,36 @@ func TestWrongClocks(t *testing.T) {
 }
 
 // Each group has a leader of its own.
-func TestLeadersOfGroups(t *testing.T) {
-	c := newCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+func TestLeadersOfGroups(t *testing.T) { synctest.Test(t, testLeadersOfGroups) }
+
+func testLeadersOfGroups(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		lasting(o)
-		o.Groups, o.ElectionTimeout = 3, time.Second // no leader changes by itself
+		o.Groups = 3
 	}})
 	for group, to := range []uint64{2, 3, 1} {
-		require.Eventually(t, func() bool { // a busy replica may decline
-			return c.Node(1).Admin().TransferLeadership(soon(t), to, group) == nil
-		}, testenv.Patience, time.Millisecond)
+		require.NoError(t, c.Node(1).Admin().TransferLeadership(soon(t), to, group))
 	}
-	require.Eventually(t, func() bool { // until most have heard of the last one
-		leaders, err := c.Leaders(soon(t))
-		return err == nil && slices.Equal(leaders, []uint64{2, 3, 1})
-	}, testenv.Patience, time.Millisecond)
+	synctest.Wait()
+	leaders, err := c.Leaders(soon(t))
+	require.NoError(t, err)
+	require.Equal(t, []uint64{2, 3, 1}, leaders)
 	killed, err := c.KillLeader(soon(t))
 	require.NoError(t, err)
 	require.EqualValues(t, 2, killed, "of the first group")
-	leaders, err := c.Leaders(soon(t))
+	leaders, err = c.Leaders(soon(t))
 	require.NoError(t, err)
 	require.NotContains(t, leaders, killed)
-	one, err := newCluster(t, locktest.Config{Replicas: 1}).Leaders(soon(t))
+	one, err := newSimulatedCluster(t, locktest.Config{Replicas: 1}).Leaders(soon(t))
 	require.NoError(t, err)
 	require.Equal(t, []uint64{1}, one)
 }
 
 // What a paused leader still had to say comes late, and does no harm.
-func TestPausedHolderLosesItsLock(t *testing.T) {
-	c := newCluster(t, locktest.Config{Replicas: 3, Options: lasting})
+func TestPausedHolderLosesItsLock(t *testing.T) { synctest.Test(t, testPausedHolderLosesItsLock) }
+
+func testPausedHolderLosesItsLock(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: lasting})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -354,8 +352,12 @@ func TestPausedHolderLosesItsLock(t *testing.T) {
 //
 // etcd-io/etcd#12528, #15247
 func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
-	const ttl = 5 * time.Second // the whole machine may well stand still for one or two
-	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = ttl }})
+	synctest.Test(t, testLeaderWithAStalledDiskExpiresNobody)
+}
+
+func testLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
+	const ttl = 5 * time.Second
+	c := newSimulatedCluster(t, locktest.Config{Options: func(o *quorumlock.Options) { o.SessionTTL = ttl }})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	others, err := c.Followers(soon(t))
@@ -375,7 +377,7 @@ func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
 		for _, id := range others {
 			require.NoError(t, c.Node(id).Do(soon(t), "busy", func(context.Context, fencing.Token) error { return nil }))
 		}
-		testenv.Breathe()
+		time.Sleep(100 * time.Millisecond)
 	}
 	c.Heal()
 	_, err = c.Node(leader).Describe(soon(t), "busy")
@@ -386,8 +388,10 @@ func TestLeaderWithAStalledDiskExpiresNobody(t *testing.T) {
 }
 
 // A test that fails amid a fault ends all the same.
-func TestCloseWithAStalledDisk(t *testing.T) {
-	c := newCluster(t, locktest.Config{Replicas: 3})
+func TestCloseWithAStalledDisk(t *testing.T) { synctest.Test(t, testCloseWithAStalledDisk) }
+
+func testCloseWithAStalledDisk(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Replicas: 3})
 	leader, err := c.Leader(soon(t))
 	require.NoError(t, err)
 	c.SlowDisk(leader, time.Hour)
@@ -399,7 +403,11 @@ func TestCloseWithAStalledDisk(t *testing.T) {
 }
 
 func TestFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
-	c := newCluster(t, locktest.Config{Replicas: 3})
+	synctest.Test(t, testFailedDiskEndsTheReplicaAndNotTheProcess)
+}
+
+func testFailedDiskEndsTheReplicaAndNotTheProcess(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Replicas: 3})
 	others, err := c.Followers(soon(t))
 	require.NoError(t, err)
 	h, err := c.Node(others[0]).Acquire(soon(t), "x")
@@ -437,13 +445,11 @@ func TestCloseIsIdempotentAlsoAmidFaults(t *testing.T) {
 	require.ErrorIs(t, err, quorumlock.ErrClosed)
 }
 
-// As the package's comment shows it, with a next holder whose session outlasts a busy machine.
-func TestPartitionLeavesOneHolder(t *testing.T) {
-	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) {
-		if o.ReplicaID == 3 {
-			lasting(o)
-		}
-	}})
+// As the package's comment shows it.
+func TestPartitionLeavesOneHolder(t *testing.T) { synctest.Test(t, testPartitionLeavesOneHolder) }
+
+func testPartitionLeavesOneHolder(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{})
 	hold, err := c.Node(1).Acquire(t.Context(), "payouts")
 	if err != nil {
 		t.Fatal(err)
@@ -459,11 +465,10 @@ func TestPartitionLeavesOneHolder(t *testing.T) {
 }
 
 // A client's lock of the fast tier outlives every replica but the one that owns its slot, and is lost with that in time.
-func TestFastTier(t *testing.T) {
-	c := newCluster(t, locktest.Config{Options: func(o *quorumlock.Options) {
-		lasting(o)
-		o.ElectionTimeout = time.Second // five of them are the lease of a slot's owner, which a busy machine is not to end
-	}})
+func TestFastTier(t *testing.T) { synctest.Test(t, testFastTier) }
+
+func testFastTier(t *testing.T) {
+	c := newSimulatedCluster(t, locktest.Config{Options: lasting})
 	client, err := c.Client(soon(t), quorumlock.Options{SessionTTL: time.Minute})
 	require.NoError(t, err)
 	h, err := client.Acquire(soon(t), "fast/contended")

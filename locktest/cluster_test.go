@@ -1,0 +1,46 @@
+package locktest_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+// newCluster starts a cluster in real time, as users do. Its leader may change at any moment.
+func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
+	t.Helper()
+	testenv.Exclusive(t)
+	cfg.Seed = testenv.Seed(t)
+	return awaitLevel(t, locktest.New(t, cfg))
+}
+
+// newSimulatedCluster starts a cluster in a testing/synctest bubble, and has it count leases by the bubble's clock.
+// Time passes only while every replica is idle, so a busy machine ends no session and causes no election.
+func newSimulatedCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
+	t.Helper()
+	install, boot := lab.Install, time.Now().Add(-time.Hour)
+	t.Cleanup(func() { lab.Install = install })
+	lab.Install = func(options any, h *lab.Hardware) {
+		show := h.Clock
+		h.Clock = func(time.Duration) time.Duration { return show(time.Since(boot)) }
+		install(options, h)
+	}
+	cfg.Seed = testenv.Seed(t)
+	c := awaitLevel(t, locktest.New(t, cfg))
+	synctest.Wait()
+	return c
+}
+
+// awaitLevel waits until every replica has the newest feature level, which Ready does not wait for.
+func awaitLevel(t *testing.T, c *locktest.Cluster) *locktest.Cluster {
+	t.Helper()
+	for _, id := range c.Replicas() {
+		testenv.Eventually(t, "the newest feature level", func() bool { return c.Node(id).Status().Level == int(wire.Version) })
+	}
+	return c
+}
