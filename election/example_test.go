@@ -28,7 +28,7 @@ func openOne() (*quorumlock.Node, func()) {
 func ExampleRun() {
 	node, done := openOne()
 	defer done()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 
 	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
@@ -45,7 +45,7 @@ func ExampleRun() {
 func ExampleCampaign() {
 	node, done := openOne()
 	defer done()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 
 	term, err := election.Campaign(ctx, node, "exporter", election.Value("10.0.0.7:8080"))
@@ -71,7 +71,7 @@ func ExampleCampaign() {
 func ExampleObserve() {
 	node, done := openOne()
 	defer done()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 
 	term, err := election.Campaign(ctx, node, "exporter", election.Value("10.0.0.7:8080"))

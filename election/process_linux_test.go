@@ -30,8 +30,7 @@ import (
 // the child is to be.
 
 const (
-	patience     = 30 * time.Second
-	maxChildLife = 2 * time.Minute // ends a child that its parent forgot
+	maxChildLife = 5 * testenv.Patience // ends a child that its parent forgot
 
 	ttl             = 2500 * time.Millisecond
 	electionTimeout = 500 * time.Millisecond
@@ -42,6 +41,7 @@ type role struct {
 	ID           uint64
 	Address, Dir string
 	Members      map[uint64]string
+	TTL          time.Duration
 }
 
 // A line is what a child says of itself, and its parent adds who said it.
@@ -75,7 +75,7 @@ func playRole(text string) int {
 	}
 	node, err := quorumlock.Open(quorumlock.Options{
 		ReplicaID: r.ID, Address: r.Address, Dir: r.Dir, Members: r.Members,
-		SessionTTL: ttl, ElectionTimeout: electionTimeout,
+		SessionTTL: r.TTL, ElectionTimeout: electionTimeout,
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -177,7 +177,7 @@ func newCompany(t *testing.T) *company {
 		members[uint64(i+1)] = addr
 	}
 	for id, addr := range members {
-		c.roles[id] = role{ID: id, Address: addr, Dir: t.TempDir(), Members: members}
+		c.roles[id] = role{ID: id, Address: addr, Dir: t.TempDir(), Members: members, TTL: ttl}
 	}
 	t.Cleanup(func() {
 		for id := range c.running {
@@ -257,13 +257,13 @@ func (c *company) note(l line) {
 // await notes what is said until something is so.
 func (c *company) await(what string, ok func() bool) {
 	c.t.Helper()
-	late := time.After(patience)
+	late := time.After(testenv.Patience)
 	for !ok() {
 		select {
 		case l := <-c.said:
 			c.note(l)
 		case <-late:
-			c.t.Fatalf("%s: waited for %v", what, patience)
+			c.t.Fatalf("%s: waited for %v", what, testenv.Patience)
 		}
 	}
 }
@@ -278,7 +278,7 @@ func (c *company) lead(before uint64) (now *span) {
 			newest = max(newest, token)
 		}
 		now = c.terms[newest]
-		return now != nil && now.id != before
+		return now != nil && now.id != before && now.life == c.lives[now.id]
 	})
 	return now
 }
@@ -309,13 +309,12 @@ func TestProcessesTermsNeverOverlap(t *testing.T) {
 	leader := c.lead(0)
 	t.Logf("five processes ready after %v", clock()-begun)
 
-	// Killed: the next leads within the TTL. It starts again and waits in the queue.
+	// Killed: the next leads when the lease ends. It starts again and waits in the queue.
 	for range 2 {
 		killed := clock()
 		c.kill(leader.id)
 		next := c.lead(leader.id)
 		t.Logf("leader %d killed: %d leads after %v of a TTL of %v", leader.id, next.id, next.from-killed, ttl)
-		require.Less(t, next.from-killed, ttl+10*time.Second, "on a machine however slow")
 		c.start(leader.id)
 		c.await("it is back", ready)
 		leader = c.lead(0)
@@ -336,18 +335,23 @@ func TestProcessesTermsNeverOverlap(t *testing.T) {
 		require.NoError(t, c.running[leader.id].cmd.Process.Signal(s))
 	}
 
-	// Asked to end: the next leads at once.
-	quickest := patience
+	// Asked to end: the next leads without waiting for the lease, which from here on outlasts the test.
+	for id, r := range c.roles {
+		c.kill(id)
+		r.TTL = time.Hour
+		c.roles[id] = r
+		c.start(id)
+	}
+	c.await("all are back", ready)
+	leader = c.lead(0)
 	for round := range 2 {
 		asked := clock()
 		require.NoError(t, c.running[leader.id].in.Close())
 		next = c.lead(leader.id)
 		t.Logf("leader %d asked to end: %d leads after %v", leader.id, next.id, next.from-asked)
-		quickest = min(quickest, next.from-asked)
 		c.await("Run has returned", func() bool { return c.stopped > round })
 		leader = c.lead(0)
 	}
-	require.Less(t, quickest, ttl/2, "far less than any lease, unless the machine stands still both times")
 	for _, id := range slices.Collect(maps.Keys(c.running)) {
 		c.kill(id)
 	}
@@ -356,6 +360,6 @@ func TestProcessesTermsNeverOverlap(t *testing.T) {
 	}
 	require.Equal(t, 2, c.stopped)
 	c.check()
-	require.GreaterOrEqual(t, len(c.terms), 6)
+	require.GreaterOrEqual(t, len(c.terms), 7)
 	t.Logf("%d terms in %v", len(c.terms), clock()-begun)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -180,19 +181,15 @@ func leader(t *testing.T, x *simtest.Sim, on uint64) uint64 {
 }
 
 func TestElectionUnderFaults(t *testing.T) {
-	start := time.Now()
 	runs, terms := 0, 0
-	for _, seed := range simtest.Seeds(t, 60) {
+	for _, seed := range simtest.Seeds(t, testenv.Sized(60, 6)) {
 		ok := t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { terms += electionSim(t, seed) })
 		})
 		if !ok {
-			t.Fatalf("replay with %s=%d", simtest.SeedVar, seed)
+			t.Fatalf("replay with %s=%d", testenv.SeedVar, seed)
 		}
 		runs++
-		if time.Since(start) > 6*time.Second {
-			break
-		}
 	}
 	t.Logf("%d runs, %d terms", runs, terms)
 }

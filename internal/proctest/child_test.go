@@ -23,7 +23,7 @@ import (
 )
 
 // maxChildLife ends a child that its parent forgot.
-const maxChildLife = 3 * time.Minute
+const maxChildLife = 5 * testenv.Patience
 
 // A role is the options of a child's replica.
 type role struct {

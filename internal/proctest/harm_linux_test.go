@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -38,12 +39,12 @@ func TestProcessesFsyncFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
+	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	leader := ps.leader()
 	token, waits := ps.holdFor(3*time.Second, leader, ps.other(leader), "job")
 	p := ps.running[leader]
 	failed := boottime.Now()
-	ps.ask(leader, "fail fsync", "")
+	ps.give(leader, "fail fsync", "") // a renewal may end it before it answers
 	for _, id := range ps.ids() {
 		if id != leader { // it has something to write
 			ps.ask(id, "acquire", fmt.Sprint("of ", id))
@@ -134,7 +135,8 @@ func TestProcessesOutOfDescriptors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	ps := newProcesses(t, time.Minute, 0) // another leader would have to be dialled
+	// Another leader would have to be dialled, so only a stall of seconds may cause an election.
+	ps := newProcesses(t, longTTL, 10*time.Second)
 	leader := ps.leader()
 	one, two := ps.other(leader), ps.other(leader, ps.other(leader))
 	ps.ask(leader, "take descriptors", "")
@@ -151,7 +153,7 @@ func TestProcessesOutOfDescriptors(t *testing.T) {
 	<-time.After(time.Second)
 	idle := ps.busy(leader) - before
 	t.Logf("then without calls: %v in %v", idle, boottime.Now()-began)
-	require.Less(t, idle, 300*time.Millisecond, "it spins")
+	require.Less(t, idle, (boottime.Now()-began)*3/10, "it spins")
 
 	select {
 	case <-back:
@@ -176,11 +178,13 @@ func TestProcessesDirectoryRemoved(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
-	ps := newProcesses(t, time.Minute, 300*time.Millisecond, func(r *role) { r.Snapshots = 100 })
+	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Snapshots = 100 })
 	victim := ps.other(ps.leader())
 	r, p := ps.roles[victim], ps.running[victim]
 	token := ps.ask(victim, "acquire", "before").Token
-	require.NoError(t, os.RemoveAll(r.Dir))
+	moved := filepath.Join(t.TempDir(), "moved") // RemoveAll fails if the replica creates a file meanwhile
+	require.NoError(t, os.Rename(r.Dir, moved))
+	require.NoError(t, os.RemoveAll(moved))
 	require.Greater(t, ps.ask(victim, "acquire", "after").Token, token)
 	ps.ask(victim, "release", "before")
 	for i, gone := 0, false; !gone && i < 2000; i++ {
@@ -225,7 +229,7 @@ func TestProcessesStrangersAtThePorts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts six processes")
 	}
-	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
+	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "job").Token
 	stranger := ps.roles[1]
 	stranger.ID, stranger.Cluster, stranger.Dir = 6, "another", t.TempDir()

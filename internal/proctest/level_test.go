@@ -20,7 +20,7 @@ import (
 // with a lock that changes hands all the time. The level rises when the last is new. One
 // that is started again as the old version stops with ErrFormat, and the others go on.
 func TestProcessesUpgrade(t *testing.T) {
-	ps := newProcesses(t, 10*time.Second, 300*time.Millisecond, func(r *role) { r.Level = 2 })
+	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Level = 2 })
 	var last fencing.Token
 	changeHands := func() {
 		t.Helper()
@@ -68,9 +68,9 @@ func TestProcessesUpgrade(t *testing.T) {
 	changeHands()
 
 	restart(3, 2)
-	a := <-ps.give(3, "ready", "")
+	a := ps.await(ps.give(3, "ready", ""))
 	require.Contains(t, a.Err, fmt.Sprintf("level %d, and this version supports at most 2", wire.Version))
-	a = <-ps.give(3, "acquire", "job")
+	a = ps.await(ps.give(3, "acquire", "job"))
 	require.Contains(t, a.Err, quorumlock.ErrFormat.Error())
 	ps.kill(3)
 	changeHands()

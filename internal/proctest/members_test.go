@@ -75,11 +75,14 @@ func (ps *processes) undisturbed(before map[uint64]int, ids ...uint64) {
 // restarted has its locks again at once; nobody has to see to anything. Then one dies
 // for good and is replaced by a sixth; when it comes back it says that it was removed.
 func TestProcessesRollingRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts fifteen processes under load")
+	}
 	rounds := 3
 	if os.Getenv(testenv.LongVar) != "" {
 		rounds = 50
 	}
-	const ttl, election = time.Minute, 500 * time.Millisecond
+	const ttl, election = longTTL, 500 * time.Millisecond
 	ps := newProcesses(t, ttl, election)
 	kept := func(id uint64) string { return fmt.Sprint("kept by ", id) }
 	for _, id := range ps.ids() {
@@ -93,11 +96,9 @@ func TestProcessesRollingRestart(t *testing.T) {
 				ps.ask(id, "shutdown", "")
 			}
 			killed := ps.kill(id)
-			started := boottime.Now()
 			ps.start(id)
 			ps.ready(id)
 			back := ps.ask(id, "load", kept(id))
-			require.Less(t, back.At-started, ttl/2, "what its former life held is free before its lease is over")
 			down = append(down, back.At-killed)
 			grants[id] = 0
 			ps.undisturbed(grants, ps.ids()...)

@@ -3,6 +3,7 @@
 package proctest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -21,12 +22,17 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // The tests of this file run five replicas as five processes: the test binary
 // starts itself, and roleVar carries what the child is to be. A child takes orders
 // on its standard input and ends with it: see process_child_test.go. Times are those
 // of one clock, bootTime, which all processes of a machine share.
+
+// longTTL outlasts testenv.Patience. No such session ends because the machine is busy, and a lock that becomes free
+// did not wait for the lease. How long failovers take is tested on a simulated clock: see locktest's TestFailoverTimes.
+const longTTL = time.Hour
 
 // A replicaProcess is a child as its parent sees it.
 type replicaProcess struct {
@@ -68,6 +74,9 @@ func newProcesses(t *testing.T, ttl, election time.Duration, change ...func(r *r
 	t.Cleanup(func() { ps.kill(ps.ids()...) })
 	ps.start(1, 2, 3, 4, 5)
 	ps.ready(1, 2, 3, 4, 5)
+	for id, r := range ps.roles {
+		testenv.Eventually(t, "the feature level", func() bool { return ps.ask(id, "status", "").Level == int(cmp.Or(r.Level, wire.Version)) })
+	}
 	return ps
 }
 
@@ -131,7 +140,9 @@ func (ps *processes) order(id uint64, o order) <-chan answer {
 	c := make(chan answer, 1)
 	p.answers[o.Number] = c
 	p.mu.Unlock()
-	require.NoError(ps.t, json.NewEncoder(p.in).Encode(o))
+	if err := json.NewEncoder(p.in).Encode(o); err != nil { // a child that Open refused may have exited already
+		ps.t.Logf("replica %d did not get %q: %v", id, o.Do, err)
+	}
 	return c
 }
 
@@ -239,12 +250,11 @@ func (s spans) String() string {
 		s[len(s)/2].Round(time.Millisecond), s[len(s)-1].Round(time.Millisecond))
 }
 
-// At default options, after a SIGKILL of the leader the next grant elsewhere comes
-// within 1.5 s.
+// After a SIGKILL of the leader, every other replica grants locks again.
 func TestProcessesLeaderKilled(t *testing.T) {
-	ps := newProcesses(t, 0, 0)
+	ps := newProcesses(t, longTTL, 0)
 	var first, last spans
-	for round := range 4 {
+	for round := range testenv.Sized(4, 2) {
 		leader := ps.leader()
 		// Calls on every other replica, begun just after the kill.
 		at := ps.kill(leader)
@@ -263,17 +273,12 @@ func TestProcessesLeaderKilled(t *testing.T) {
 		ps.ready(leader)
 	}
 	t.Logf("first grant elsewhere, %v", first)
-	slices.Sort(first)
-	require.Less(t, first[1], 1500*time.Millisecond, "the others may be those of moments when something else had the processor")
-	require.Less(t, first[len(first)-1], quorumlock.DefaultSessionTTL/2, "also when something else had the processor")
 	t.Logf("a grant on each of the four others, %v", last)
 }
 
-// A process that is killed and started again within its TTL gives back what it held at
-// once, and a Shutdown within 100 ms.
+// A process that is killed and started again, or shut down, gives back what it held before its lease ends.
 func TestProcessesRestartedAndShutDown(t *testing.T) {
-	const ttl = time.Minute // much longer than a slow machine takes
-	ps := newProcesses(t, ttl, 0)
+	ps := newProcesses(t, longTTL, 0)
 	for _, leads := range []bool{false, true} {
 		name := fmt.Sprintf("restarted, leads: %v", leads)
 		holder := ps.leader()
@@ -287,44 +292,40 @@ func TestProcessesRestartedAndShutDown(t *testing.T) {
 		ps.start(holder)
 		got := ps.get(waits)
 		t.Logf("%s: granted %v after the start, %v after the kill", name, got.At-started, got.At-killed)
-		require.Less(t, got.At-killed, ttl/3)
 		require.Greater(t, got.Token, token)
 		ps.ready(holder)
 	}
-	took := make(map[bool]spans) // by whether the holder leads
-	for i, leads := range []bool{false, true, false, true} {
+	for i, leads := range []bool{false, true} {
 		holder := ps.leader()
 		if !leads {
 			holder = ps.other(holder)
 		}
 		waiter := ps.other(holder, ps.leader())
 		name := fmt.Sprint("shut down ", i)
-		_, waits := ps.hold(holder, waiter, name)
+		token, waits := ps.hold(holder, waiter, name)
 		ended := ps.give(holder, "shutdown", "")
 		got, end := ps.get(waits), ps.get(ended)
 		span := got.At - end.Called
 		t.Logf("%s, leads: %v: granted after %v, Shutdown took %v", name, leads, span, end.At-end.Called)
-		took[leads] = append(took[leads], span)
+		require.Greater(t, got.Token, token)
 		ps.kill(holder)
 		ps.start(holder)
 		ps.ready(holder)
 	}
-	for leads, took := range took {
-		t.Logf("granted after the call of Shutdown, leads: %v: %v", leads, took)
-		require.Less(t, slices.Min(took), 100*time.Millisecond, "the other may be that of the moment when something else had the processor")
-		require.Less(t, slices.Max(took), ttl/3)
-	}
 }
 
-// When a holder's process is killed, the next waiter is granted within the TTL (and somewhat
-// later on a slow machine), also when that process led. A holder that is stopped for longer
+// When a holder's process is killed, the next waiter is granted after the end of its
+// lease, also when that process led. A holder that is stopped for longer
 // than its lease finds that out at its first look, and its write is refused.
 func TestProcessesHolderKilledOrStopped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for two leases to end")
+	}
 	ttl := 5 * time.Second // the shortest at the default election timeout
 	if os.Getenv(testenv.LongVar) != "" {
 		ttl = quorumlock.DefaultSessionTTL
 	}
-	ps := newProcesses(t, time.Minute, 0)
+	ps := newProcesses(t, longTTL, 0)
 	waiter := ps.leader() // it lives on, while of two others one is killed and one stopped
 	victim := ps.other(waiter)
 	stopped := ps.other(waiter, victim)
@@ -358,7 +359,6 @@ func (ps *processes) followed(who string, waits <-chan answer, killed, ttl time.
 	ps.t.Helper()
 	took := ps.get(waits).At - killed
 	ps.t.Logf("%s killed: the next was granted after %v of a TTL of %v", who, took, ttl)
-	require.Less(ps.t, took, 2*ttl+2*time.Second, "a leader that stood still counts a lease anew")
 }
 
 // A leader that holds a lock, and whose processor is kept so busy that it neither renews
@@ -366,7 +366,10 @@ func (ps *processes) followed(who string, waits <-chan answer, killed, ttl time.
 //
 // openshift/origin#7845
 func TestProcessesBusyHolder(t *testing.T) {
-	ps := newProcesses(t, time.Minute, 300*time.Millisecond)
+	if testing.Short() {
+		t.Skip("keeps a processor busy until a lease ends")
+	}
+	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	leader := ps.leader()
 	token, waits := ps.holdFor(1500*time.Millisecond, leader, ps.other(leader), "busy")
 	busy := ps.give(leader, "busy", "busy")
@@ -379,8 +382,7 @@ func TestProcessesBusyHolder(t *testing.T) {
 // After all five were killed and started again, tokens go on growing, and what the
 // dead held is free at once.
 func TestProcessesAllRestarted(t *testing.T) {
-	const ttl, election = time.Minute, 300 * time.Millisecond // to start five takes a slow machine a while
-	ps := newProcesses(t, ttl, election)
+	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "kept").Token
 	for range 3 {
 		ps.kill(1, 2, 3, 4, 5)
@@ -390,7 +392,6 @@ func TestProcessesAllRestarted(t *testing.T) {
 		ready := boottime.Now()
 		got := ps.ask(2, "acquire", "kept")
 		t.Logf("all five ready after %v, the lock of a dead one granted %v later", ready-started, got.At-ready)
-		require.Less(t, got.At-started, ttl/2)
 		require.Greater(t, got.Token, token)
 		token = got.Token
 	}
