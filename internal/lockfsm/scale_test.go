@@ -44,9 +44,9 @@ func TestIdleNamesCostNothing(t *testing.T) {
 	}
 	takeAndFree(20_000)
 	heapBefore, snapshotBefore := testenv.HeapInUse(), len(f.View().Bytes())
-	start := time.Now()
+	start := cpuTime(t)
 	takeAndFree(names)
-	t.Logf("%d names in %v", names, time.Since(start))
+	t.Logf("%d names in %v", names, cpuTime(t)-start)
 
 	require.Less(t, testenv.HeapInUse()-heapBefore, 1<<20, "heap before: %d", heapBefore)
 	require.LessOrEqual(t, len(f.View().Bytes()), snapshotBefore+16) // the numbers in it have grown
@@ -118,12 +118,12 @@ func TestLongLine(t *testing.T) {
 		s.Flush()
 	}
 	leave := func(order func(i int) int) time.Duration {
-		start := time.Now()
+		start := cpuTime(t)
 		for i := range waiters {
 			s.Release(1, first+uint64(order(i)), "a")
 		}
 		s.Flush()
-		took := time.Since(start)
+		took := cpuTime(t) - start
 		require.Zero(t, f.View().Queue("a").Waiting())
 		first += uint64(waiters)
 		return took
@@ -193,10 +193,10 @@ func TestSessionEndsWithManyHolds(t *testing.T) {
 	two.Flush()
 	one.Flush()
 
-	start := time.Now()
+	start := cpuTime(t)
 	e := wire.Entry{Replica: 2, Epoch: 1, Commands: []wire.Command{{Op: wire.Expire, Replica: 1, Epoch: 1, TTL: 10_000}}}
 	effects := f.Apply(wire.AppendEntry(nil, &e))
-	took := time.Since(start)
+	took := cpuTime(t) - start
 	t.Logf("%d holds and as many waits ended in one entry, in %v", holds, took)
 	require.Less(t, took, 10*time.Second)
 	require.Len(t, effects, holds+1)
@@ -277,7 +277,7 @@ func TestManyReaders(t *testing.T) {
 		}
 		s.Flush()
 	}
-	start := time.Now()
+	start := cpuTime(t)
 	fill(1)
 	require.Equal(t, readers, f.View().Queue("a").Holding())
 	require.Equal(t, fencing.Token(1), f.View().Token(), "one generation, one token")
@@ -303,8 +303,8 @@ func TestManyReaders(t *testing.T) {
 	writer.Say(wire.Command{Op: wire.Revoke, Name: "a", More: &wire.More{Token: 3}})
 	require.Len(t, writer.Flush(), 1+1+readers+2, "queued, each of them lost, granted, answered")
 	require.True(t, f.View().Queue("a").Alone().Session.Replica == 2)
-	t.Logf("%d readers came and went twice in %v", readers, time.Since(start))
-	require.Less(t, time.Since(start), 30*time.Second)
+	t.Logf("%d readers came and went twice in %v", readers, cpuTime(t)-start)
+	require.Less(t, cpuTime(t)-start, 30*time.Second)
 	lockfsm.Check(t, f)
 }
 
@@ -313,7 +313,7 @@ func TestManyPermits(t *testing.T) {
 	const n = wire.MaxPermits
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
-	start := time.Now()
+	start := cpuTime(t)
 	for i := range uint64(n) {
 		s.Take(1, i+1, "a", queue.Counted, 1, n)
 	}
@@ -346,8 +346,8 @@ func TestManyPermits(t *testing.T) {
 	require.True(t, bytes.Equal(whole, restored.View().Bytes()))
 	s.Release(1, n+2, "a")
 	require.Equal(t, lockfsm.Granted, s.Flush()[2].Kind)
-	t.Logf("%d permits came and went in %v", n, time.Since(start))
-	require.Less(t, time.Since(start), 30*time.Second)
+	t.Logf("%d permits came and went in %v", n, cpuTime(t)-start)
+	require.Less(t, cpuTime(t)-start, 30*time.Second)
 	lockfsm.Check(t, f)
 }
 
@@ -391,11 +391,11 @@ func TestManyJobs(t *testing.T) {
 		"answered call 65540 of 1.1: too many jobs"}, lockfsm.EffectTexts(s.Flush()))
 	lockfsm.Check(t, f)
 
-	start := time.Now()
+	start := cpuTime(t)
 	head, c := f.Mark()
 	c.Drop()
-	t.Logf("marked in %v, %d bytes", time.Since(start), len(head))
-	require.Less(t, time.Since(start), 5*time.Second)
+	t.Logf("marked in %v, %d bytes", cpuTime(t)-start, len(head))
+	require.Less(t, cpuTime(t)-start, 5*time.Second)
 	runtime.KeepAlive(s)
 }
 
@@ -435,18 +435,18 @@ func TestMarkAndPagesAreShort(t *testing.T) {
 	want := f.View().Bytes()
 	got := bytes.NewBuffer(make([]byte, 0, len(want)))
 	w := wire.NewSnapshotWriter(got, wire.BaseVersion)
-	start := time.Now()
+	start := cpuTime(t)
 	head, c := f.Mark()
-	mark := time.Since(start)
+	mark := cpuTime(t) - start
 	_, _ = w.Write(head)
 	var took []time.Duration
 	var page []byte
 	for i := range lockfsm.Pages {
 		s.Release(1, uint64(i)+1, fmt.Sprintf("%060d", i))
 		s.Flush()
-		start = time.Now()
+		start = cpuTime(t)
 		page = c.Take(page[:0], i)
-		took = append(took, time.Since(start))
+		took = append(took, cpuTime(t)-start)
 		_, _ = w.Write(page)
 	}
 	_ = w.Close()
@@ -455,7 +455,7 @@ func TestMarkAndPagesAreShort(t *testing.T) {
 	slices.Sort(took)
 	median := took[lockfsm.Pages/2]
 	t.Logf("mark in %v, a page in %v, the longest in %v, %d bytes", mark, median, took[lockfsm.Pages-1], len(want))
-	// Not the longest: it is that of the moment when something else had the processor.
+	// Not the longest: it includes the work of the garbage collector.
 	require.Less(t, median, 5*time.Millisecond)
 	require.Less(t, mark, time.Second)
 }
