@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A visitor is one acquisition, as the naive lines have it.
@@ -318,12 +319,12 @@ func (p *pair) step() {
 // Random visitors of four lines, against the naive ones: in every mode, in several
 // lines at once, with limits that change and bars that come and go.
 func TestQueuesAgainstNaive(t *testing.T) {
-	p := &pair{t: t, rnd: dice(t), met: map[string]int{}}
+	p := &pair{t: t, rnd: testenv.Rand(t, 0), met: map[string]int{}}
 	rare := []string{"several", "limit", "downgrade", "bar", "preferred", "beside in mode shared", "beside in mode counted"}
 	missing := func() bool {
 		return slices.ContainsFunc(rare, func(what string) bool { return p.met[what] == 0 })
 	}
-	for step := 0; step < 30_000 || missing() && step < 1_000_000; step++ {
+	for step := 0; step < testenv.Sized(30_000, 10_000) || missing() && step < 1_000_000; step++ {
 		p.step()
 		p.settle()
 		p.same()

@@ -1,29 +1,13 @@
 package queue
 
 import (
-	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/sessions"
 )
-
-// dice returns a source that a failed test can be repeated with.
-func dice(t *testing.T) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("QUORUMLOCK_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("QUORUMLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
 
 func newClaim(seq uint64) *Claim {
 	return &Claim{Session: sessions.ID{Replica: 1, Epoch: 1, Seq: 1}, Seq: seq, Mode: Exclusive}

@@ -1,26 +1,13 @@
 package sessions
 
 import (
-	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-)
 
-// dice returns a source that a failed test can be repeated with.
-func dice(t *testing.T) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("QUORUMLOCK_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("QUORUMLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
+	"github.com/quorumlock/quorumlock/internal/testenv"
+)
 
 // A court is a monitor, its registry and a clock that only the test moves.
 type court struct {
@@ -202,7 +189,7 @@ func TestMonitorEndsASessionWithoutTTL(t *testing.T) {
 // Random lives, against the definition: a session is due when its lease has passed
 // since the latest of its last renewal, the election and the end of a stall.
 func TestMonitorAgainstDefinition(t *testing.T) {
-	rnd := dice(t)
+	rnd := testenv.Rand(t, 0)
 	c := newCourt(t)
 	const replicas = 4
 	ttls := map[ID]time.Duration{}
@@ -220,7 +207,7 @@ func TestMonitorAgainstDefinition(t *testing.T) {
 	}
 	var leading bool
 	var since, looked time.Time
-	for range 50_000 {
+	for range testenv.Sized(50_000, 15_000) {
 		switch k := rnd.IntN(100); {
 		case k == 0:
 			c.monitor.Lead(c.now)

@@ -31,6 +31,7 @@ func inChild(t *testing.T, rest func()) {
 	out, err := cmd.CombinedOutput()
 	t.Log(string(out))
 	require.NoError(t, err)
+	require.Contains(t, string(out), "--- PASS: "+t.Name()+" ", "the child ran no test")
 }
 
 // A file that is not synced is not said to be; with clocks taken as well, in whichever order.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // standing is what a crowd might leave behind.
@@ -39,6 +41,7 @@ func TestCrowdLeavesNothing(t *testing.T) {
 		crowd = 1_000
 	}
 	const senders = 8
+	addr := testenv.FreeAddresses(t, 1)[0] // its reservation is an open file
 	before, most := stand(t), 0
 	var busy sync.WaitGroup
 	for s := range senders {
@@ -85,7 +88,7 @@ func TestCrowdLeavesNothing(t *testing.T) {
 		}
 		break
 	}
-	a := setup{id: Identity{Replica: 1}}.start(t)
+	a := setup{id: Identity{Replica: 1}, listen: addr}.start(t)
 	_, err := a.dial(t, 2, b)
 	require.NoError(t, err)
 	require.NoError(t, a.Close())

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A treeStart is a start of replica 1 as it truly was: after which other one that peers may have
@@ -71,8 +73,9 @@ func TestLineagesAtRandom(t *testing.T) {
 		rounds = 6
 	}
 	accepted, refused := 0, 0
+	seeds := testenv.Rand(t, 0)
 	for range rounds {
-		yes, no := lineagesAtRandom(t, rand.Uint64())
+		yes, no := lineagesAtRandom(t, seeds.Uint64())
 		accepted, refused = accepted+yes, refused+no
 	}
 	require.Greater(t, accepted, rounds)

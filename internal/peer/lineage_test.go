@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // born returns the identity of replica 1 at a start, after those of which the lives are given
@@ -358,7 +360,7 @@ func TestShownBeforeItIsSeen(t *testing.T) {
 	require.EqualValues(t, 2, shown.Load())
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
-	_, err = a.Dial(ctx, 2, "127.0.0.1:1")
+	_, err = a.Dial(ctx, 2, testenv.FreeAddresses(t, 1)[0])
 	require.Error(t, err)
 	require.EqualValues(t, 2, shown.Load(), "nobody was there to whom it could have been shown")
 }

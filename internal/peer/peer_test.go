@@ -19,9 +19,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-const enough = 30 * time.Second
+const enough = testenv.Patience
 
 const kindTest = KindUser + 3
 
@@ -50,7 +52,7 @@ type setup struct {
 func (s setup) start(t testing.TB) *node {
 	t.Helper()
 	if s.listen == "" {
-		s.listen = "127.0.0.1:0"
+		s.listen = testenv.FreeAddresses(t, 1)[0] // stays reserved after Close: tests dial it, or listen there again
 	}
 	l, err := net.Listen("tcp", s.listen)
 	require.NoError(t, err)
@@ -668,12 +670,13 @@ func TestCloseWhileSending(t *testing.T) {
 			}
 		})
 	}
+	for range 1000 {
+		receive(t, b.got)
+	}
 	wg.Go(func() {
 		for range b.got {
 		}
 	})
-	receiveSome := time.After(50 * time.Millisecond)
-	<-receiveSome
 	require.NoError(t, b.Close())
 	require.NoError(t, a.Close())
 	close(b.got)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testca"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // warnings are the lines of a log from Warn on.
@@ -574,7 +575,7 @@ func TestUnreachableIsForgotten(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	_, err := a.Dial(context.Background(), 2, "")
 	require.ErrorContains(t, err, "unknown address")
-	_, err = a.Dial(context.Background(), 2, "127.0.0.1:1")
+	_, err = a.Dial(context.Background(), 2, testenv.FreeAddresses(t, 1)[0])
 	require.Error(t, err)
 	require.Error(t, a.Unreachable()[2])
 	_, err = b.dial(t, 1, a) // it is there after all

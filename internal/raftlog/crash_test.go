@@ -14,6 +14,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A model is what a store should hold, kept as simply as can be. Of each replica it
@@ -261,7 +263,7 @@ func TestModel(t *testing.T) {
 	if testing.Short() {
 		walks = 8
 	}
-	r := dice(t)
+	r := testenv.Rand(t, 0)
 	for range walks {
 		fs := newFS(t)
 		s := open(t, fs, Factory{SegmentSize: 1 << (9 + r.IntN(6))})
@@ -413,7 +415,7 @@ func (f *failingFile) Sync() error {
 // The power goes off at each write, sync, rename and removal in turn. All that was
 // acknowledged is there afterwards, and of what was not, the one record under way or nothing.
 func TestPowerGoesOffAtEachOperation(t *testing.T) {
-	r := dice(t)
+	r := testenv.Rand(t, 0)
 	const size = 1 << 10
 	seed := r.Uint64()
 	for how := range outages {

@@ -15,6 +15,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 var rewrite = flag.Bool("update", false, "write the golden files of the present version anew; "+
@@ -253,7 +255,7 @@ func TestTornTail(t *testing.T) {
 	whole := files[newest]
 	at := frames(t, whole)
 	start, end := at[len(at)-2], at[len(at)-1]
-	r := dice(t)
+	r := testenv.Rand(t, 0)
 	for cut := start; cut < end; cut++ {
 		zeroed := append(bytes.Clone(whole[:cut]), make([]byte, len(whole)-cut)...)
 		garbage := bytes.Clone(zeroed)

@@ -5,12 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -18,18 +14,6 @@ import (
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
 )
-
-// dice returns a source that a failed test can be repeated with.
-func dice(t testing.TB) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("QUORUMLOCK_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("QUORUMLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
 
 // small makes every few records fill a segment.
 var small = Factory{SegmentSize: 4 << 10}

@@ -8,15 +8,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // What is asked for often is found among many names, and no count is off by more than
 // it says, and than choosing one call in sixteen can do by chance. An oracle that remembers
 // all of them says so.
 func TestCounterFindsTheFrequent(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testenv.Rand(t, 1)
 	var b Counter
 	real := make(map[string]uint64)
 	const calls = halfLife - 1
@@ -48,9 +48,7 @@ func TestCounterFindsTheFrequent(t *testing.T) {
 
 // While calls are few, each is counted, and what is said of a name is right.
 func TestCounterIsExactWhileCallsAreFew(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testenv.Rand(t, 1)
 	var b Counter
 	real := make(map[string]uint64)
 	for range exact {

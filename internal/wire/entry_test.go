@@ -21,23 +21,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 var update = flag.Bool("update", false, "write the golden files of the present versions anew; "+
 	"a version that was ever released must not change")
-
-// dice returns a source that a failed test can be repeated with.
-func dice(t *testing.T) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("QUORUMLOCK_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("QUORUMLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
 
 // entryV1 is an entry with each operation of version 1 in it.
 func entryV1() *Entry {
@@ -822,7 +811,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 }
 
 func TestRandomEntriesComeBack(t *testing.T) {
-	rnd := dice(t)
+	rnd := testenv.Rand(t, 0)
 	got := Entry{Commands: []Command{}}
 	for range 3_000 {
 		want := randomEntry(rnd)

@@ -19,6 +19,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -416,7 +417,7 @@ func TestOrigins(t *testing.T) {
 // What is written is msgpack to anybody, and not only to us: each array has as many
 // elements as it says.
 func TestEverythingIsWellFormed(t *testing.T) {
-	rnd := dice(t)
+	rnd := testenv.Rand(t, 0)
 	wellFormed := func(what string, b []byte) {
 		dec := msgpack.NewDecoder(bytes.NewReader(b))
 		require.NoError(t, dec.Skip(), what)
@@ -1434,7 +1435,7 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 }
 
 func TestRandomSnapshotsComeBack(t *testing.T) {
-	rnd := dice(t)
+	rnd := testenv.Rand(t, 0)
 	var joint, held, shrunk, leaving, valued, jobs int
 	for range 200 {
 		h, lines := randomState(rnd)
