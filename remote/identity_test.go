@@ -61,10 +61,11 @@ func TestIdentityFileOfAnotherProcess(t *testing.T) {
 	o := Options{IdentityFile: filepath.Join(t.TempDir(), "id")}
 	id, err := o.identity()
 	require.NoError(t, err)
-	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	child := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), ofParent+"="+o.IdentityFile)
 	said, err := child.CombinedOutput()
 	require.NoError(t, err, string(said))
+	require.Contains(t, string(said), "--- PASS: "+t.Name(), "a pattern that matches nothing exits with 0 too")
 	id.Release()
 
 	again, err := o.identity()

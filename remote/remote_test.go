@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -30,6 +33,7 @@ type cluster struct {
 }
 
 func newCluster(t *testing.T) *cluster {
+	testenv.Exclusive(t)
 	c := &cluster{t: t, options: map[uint64]quorumlock.Options{}, web: map[uint64]string{}, nodes: map[uint64]*quorumlock.Node{}, servers: map[uint64]*http.Server{}}
 	addrs := testenv.FreeAddresses(t, 10)
 	members := map[uint64]string{}
@@ -37,16 +41,16 @@ func newCluster(t *testing.T) *cluster {
 		members[id], c.web[id] = addrs[id-1], addrs[id+4]
 	}
 	for id, address := range members {
-		c.options[id] = quorumlock.Options{ReplicaID: id, Address: address, Members: members, Dir: t.TempDir()}
+		c.options[id] = quorumlock.Options{ReplicaID: id, Address: address, Members: members, Dir: t.TempDir(), SessionTTL: testcluster.SessionTTL}
 		c.open(id)
 	}
 	t.Cleanup(func() {
-		for id := range c.nodes {
-			c.close(id)
+		for id, n := range c.nodes {
+			require.NoError(t, errors.Join(n.Close(), c.servers[id].Close()))
 		}
 	})
 	for _, n := range c.nodes {
-		require.NoError(t, n.Ready(c.soon()))
+		testcluster.AwaitReady(t, n)
 	}
 	return c
 }
@@ -72,7 +76,7 @@ func (c *cluster) close(id uint64) {
 }
 
 func (c *cluster) connect() *quorumlock.Node {
-	var o Options
+	o := Options{SessionTTL: time.Minute}
 	for _, address := range c.web {
 		o.Replicas = append(o.Replicas, "http://"+address)
 	}
@@ -81,7 +85,7 @@ func (c *cluster) connect() *quorumlock.Node {
 	c.t.Cleanup(func() {
 		begun := time.Now()
 		require.NoError(c.t, n.Shutdown(c.soon()))
-		require.Less(c.t, time.Since(begun), sessions.Lease(quorumlock.DefaultSessionTTL), "its link ends when the cluster forgets it")
+		require.Less(c.t, time.Since(begun), sessions.Lease(o.SessionTTL), "its link ends when the cluster forgets it")
 	})
 	return n
 }
@@ -97,7 +101,8 @@ func TestRollingRestart(t *testing.T) {
 	var work sync.WaitGroup
 	stop := make(chan struct{})
 	var mu sync.Mutex
-	last, done := fencing.Token(0), 0
+	var last fencing.Token
+	var done atomic.Int64
 	for i := range clients {
 		client := c.connect()
 		for _, prefix := range []string{"", quorumlock.FastPrefix} {
@@ -121,7 +126,7 @@ func TestRollingRestart(t *testing.T) {
 						return fmt.Errorf("token %d after %d", token, last)
 					}
 					last = token
-					done++
+					done.Add(1)
 					return nil
 				})
 				if err != nil {
@@ -135,10 +140,11 @@ func TestRollingRestart(t *testing.T) {
 		c.close(id)
 		c.open(id)
 		require.NoError(t, c.nodes[id].Ready(c.soon()))
+		before := done.Load()
+		testenv.Eventually(t, "the work goes on", func() bool { return done.Load() > before+2 || t.Failed() })
 	}
 	close(stop)
 	work.Wait()
-	require.Greater(t, done, 10)
 	for _, h := range holds {
 		require.NoError(t, h.Err())
 		require.NoError(t, h.Validate(c.soon()))

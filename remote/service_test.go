@@ -26,6 +26,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
@@ -63,29 +64,19 @@ func (c *cluster) urls() (urls []string) {
 	return urls
 }
 
-// hosts waits until the cluster serves sessions.
-func (c *cluster) hosts() {
-	client := quorumlockv1connect.NewLockServiceClient(http.DefaultClient, c.urls()[0])
-	testenv.Eventually(c.t, "the level rises", func() bool {
-		_, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{TtlMs: 5000})
-		return err == nil
-	})
-}
-
 // Each call of docs/SERVICE.md does what it says.
 func TestServiceDocument(t *testing.T) {
 	needs(t, "curl", "--version")
 	page, err := os.ReadFile("../docs/SERVICE.md")
 	require.NoError(t, err)
 	c := newCluster(t)
-	c.hosts()
 	env := append(os.Environ(), "session=", "token=")
 	calls := regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:```json\n(.*?)```)?").FindAllStringSubmatch(string(page), -1)
 	require.Len(t, calls, 11)
 	for i, call := range calls {
 		address := c.web[uint64(1+i%5)] // any replica will do
 		script := regexp.MustCompile(`(?m)^LOCKS=.*\n`).ReplaceAllString(call[1], "")
-		script = strings.Replace(script, `"wait_ms":2000`, `"wait_ms":20000`, 1) // a busy machine may need more than two seconds
+		script = strings.NewReplacer(`"wait_ms":2000`, `"wait_ms":120000`, " -m 5 ", " -m 120 ").Replace(script) // for a busy machine
 		cmd := exec.Command("bash", "-c", script)
 		cmd.Env = append(env, "LOCKS=http://"+address+quorumlockv1connectPath)
 		out := said(t, cmd, "KIND_SYNCED") // after which a stream goes on
@@ -158,7 +149,6 @@ func TestPython(t *testing.T) {
 		"--grpc_python_out="+dir, "lock.proto").CombinedOutput()
 	require.NoError(t, err, string(out))
 	c := newCluster(t)
-	c.hosts()
 	run(t, []string{"PYTHONPATH=" + dir}, python, append([]string{"testdata/client.py", c.door()}, slices.Collect(maps.Values(c.web))...)...)
 }
 
@@ -174,7 +164,6 @@ func TestNode(t *testing.T) {
 	contract, err := filepath.Abs("proto/v1.binpb")
 	require.NoError(t, err)
 	c := newCluster(t)
-	c.hosts()
 	run(t, nil, "node", append([]string{filepath.Join(dir, "client.mjs"), contract, "http://" + c.door()}, c.urls()...)...)
 }
 
@@ -193,7 +182,6 @@ func run(t *testing.T, env []string, program string, args ...string) {
 // A waiting call outlives the replica that serves it: the proxy repeats it elsewhere, and it keeps its place.
 func TestProxyRepeatsAWait(t *testing.T) {
 	c := newCluster(t)
-	c.hosts()
 	transport := transportTo(nil)
 	client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
 	open := func(name string) string {
@@ -237,10 +225,7 @@ func TestProxyRepeatsAWait(t *testing.T) {
 
 // The application decides on each call, and a session belongs to whoever has opened it.
 func TestServiceAsksWhoMay(t *testing.T) {
-	address := testenv.FreeAddresses(t, 1)[0]
-	node, err := quorumlock.Open(quorumlock.Options{ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: t.TempDir()})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, node.Close()) })
+	node := testcluster.Single(t, quorumlock.Options{})
 	server := httptest.NewUnstartedServer(NewHandler(node, HandlerOptions{MaxClients: 2, Authorize: func(_ context.Context, a Access) error {
 		if strings.HasPrefix(a.Name, "secret") {
 			return fmt.Errorf("no %s of %q", a.Verb, a.Name)
@@ -251,14 +236,9 @@ func TestServiceAsksWhoMay(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	client := quorumlockv1connect.NewLockServiceClient(server.Client(), server.URL)
-	var session string
-	testenv.Eventually(t, "the level rises", func() bool {
-		s, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{})
-		if err == nil {
-			session = s.SessionId
-		}
-		return err == nil
-	})
+	opened, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{})
+	require.NoError(t, err)
+	session := opened.SessionId
 	_, err = client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{})
 	require.Equal(t, connect.CodeResourceExhausted, connect.CodeOf(err), "this caller has as many as it leaves to others")
 	denied := func(err error, why string) {
@@ -303,9 +283,7 @@ func TestServiceAsksWhoMay(t *testing.T) {
 
 // A call without a deadline gets one, which leaves room for its wait. A caller's own deadline stays.
 func TestServiceBoundsCalls(t *testing.T) {
-	node, err := quorumlock.Open(quorumlock.Dev())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, node.Close()) })
+	node := testcluster.Single(t, quorumlock.Options{})
 	deadlines := make(chan time.Time, 1)
 	server := httptest.NewServer(NewHandler(node, HandlerOptions{Authorize: func(ctx context.Context, a Access) error {
 		if a.Verb != VerbAcquire {

@@ -16,16 +16,15 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testca"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Clients are known by their certificates, and may do what the application allows each.
 func TestClientCertificates(t *testing.T) {
 	servers, clients, strangers := authority(t, "servers"), authority(t, "clients"), authority(t, "strangers")
-	addrs := testenv.FreeAddresses(t, 2)
-	node, err := quorumlock.Open(quorumlock.Options{ReplicaID: 1, Address: addrs[0], Members: map[uint64]string{1: addrs[0]}, Dir: t.TempDir()})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, node.Close()) })
+	node := testcluster.Single(t, quorumlock.Options{})
+	address := testenv.FreeAddresses(t, 1)[0]
 	handler := NewHandler(node, HandlerOptions{Authorize: func(_ context.Context, a Access) error {
 		if a.Verb == VerbConnect && a.Client != "" || strings.HasPrefix(a.Name, a.Client+"/") {
 			return nil
@@ -38,7 +37,7 @@ func TestClientCertificates(t *testing.T) {
 		Certificates: []tls.Certificate{certificate(t, servers, testca.Hosts("127.0.0.1"))},
 		ClientCAs:    pool(clients), ClientAuth: tls.VerifyClientCertIfGiven,
 	}}
-	l, err := net.Listen("tcp", addrs[1])
+	l, err := net.Listen("tcp", address)
 	require.NoError(t, err)
 	callers := &door{Listener: l}
 	go server.ServeTLS(callers, "", "")
@@ -47,7 +46,8 @@ func TestClientCertificates(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	connect := func(ctx context.Context, own ...tls.Certificate) (*quorumlock.Node, error) {
-		c, err := Connect(ctx, Options{Replicas: []string{"https://" + addrs[1] + "/locks"}, TLS: &tls.Config{RootCAs: pool(servers), Certificates: own}})
+		c, err := Connect(ctx, Options{Replicas: []string{"https://" + address + "/locks"}, SessionTTL: testcluster.SessionTTL,
+			TLS: &tls.Config{RootCAs: pool(servers), Certificates: own}})
 		if err == nil {
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
 		}

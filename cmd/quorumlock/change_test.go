@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"regexp"
 	"slices"
@@ -48,6 +49,9 @@ func initialMembers(t *testing.T, replicas uint64) (nodes []*quorumlock.Node, op
 // A replica's directory is lost. It comes back under a new id at the same address, as a
 // pod does, and an operator puts it in the place of the old one.
 func TestMembersReplaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits until a replica counts as dead")
+	}
 	nodes, options := initialMembers(t, 3)
 	first := serve(t, nodes[0])
 	held, err := nodes[1].Acquire(soon(t), "held")
@@ -244,10 +248,8 @@ func TestMembersUnfinished(t *testing.T) {
 		w.WriteHeader(a.status)
 		_, _ = w.Write([]byte(a.body))
 	}
-	c := testcluster.New(t, locktest.Config{Replicas: 1})
-	s := serve(t, c.Node(1))
-	h := http.Handler(http.HandlerFunc(page))
-	s.page.Store(&h)
+	s := httptest.NewServer(http.HandlerFunc(page))
+	t.Cleanup(s.Close)
 	code, out, errs := tried(t, "members", "replace", "-url", s.URL+","+s.URL, "3", "4", "127.0.0.1:1")
 	require.Zero(t, code, errs)
 	require.Equal(t, len(answers), asked)

@@ -265,6 +265,7 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 // An answer counts from before its ping was sent, however late it comes, and an old one
 // takes nothing back.
 func TestAnswersCountFromTheirPing(t *testing.T) {
+	t.Parallel()
 	heard := make(chan api.HoldAnswer, 3)
 	r := &runner{t: new(tool), line: &line{heard: heard, say: make(chan api.HoldMessage, 1)}, tick: time.NewTicker(10 * time.Millisecond)}
 	defer r.tick.Stop()

@@ -20,6 +20,8 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 var screenshots = flag.String("screenshots", "", "write the pictures of the README into this directory")
@@ -27,7 +29,7 @@ var screenshots = flag.String("screenshots", "", "write the pictures of the READ
 var running = flag.String("url", "", "look at an example that runs already: what it printed")
 
 // patience bounds what a test waits for.
-const patience = time.Minute
+const patience = testenv.Patience
 
 // browserPath finds a Chromium, or skips the test.
 func browserPath(t *testing.T) string {
@@ -73,6 +75,7 @@ func serve(t *testing.T, args ...string) string {
 	}
 	binary, err := build()
 	require.NoError(t, err)
+	testenv.Exclusive(t)
 	example := exec.Command(binary, append(args, "-http", "127.0.0.1:0", "-for", "15m")...)
 	example.Stderr = os.Stderr
 	lines, err := example.StdoutPipe()
@@ -107,7 +110,7 @@ func openBrowser(t *testing.T, args ...string) *browser {
 	}
 	allocator, cancel := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(cancel)
-	bounded, cancelBound := context.WithTimeout(allocator, 10*time.Minute) // beside the tests of all other packages
+	bounded, cancelBound := context.WithTimeout(allocator, 10*time.Minute)
 	t.Cleanup(cancelBound)
 	return openTab(t, bounded, url)
 }
@@ -216,7 +219,6 @@ var everyPage = []string{"cluster", "locks", "locks?prefix=nothing", "lock?name=
 
 // One example and one browser serve these tests, which come one after the other.
 func TestPages(t *testing.T) {
-	t.Parallel()
 	b := openBrowser(t)
 	for _, test := range []struct {
 		name string
@@ -261,7 +263,6 @@ func TestGroups(t *testing.T) {
 	if *running != "" {
 		t.Skip("that example may have one group")
 	}
-	t.Parallel()
 	b := openBrowser(t, "-groups", "3")
 	b.look("cluster", "light", 1200, 900)
 	for _, scheme := range []string{"light", "dark"} {

@@ -5,10 +5,13 @@ import (
 	"os"
 	"regexp"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Without the lock, many callers rebuild the entry. With it, one does.
 func TestRun(t *testing.T) {
+	testenv.Exclusive(t)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

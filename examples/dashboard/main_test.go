@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // What a newcomer sees: the page answers, and there is something on it.
 func TestRun(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	testenv.Exclusive(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	seen := false
 	err := run(ctx, "127.0.0.1:0", 3, 0, 1, func(url string) {

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -19,6 +21,7 @@ func TestGateway(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("one of the workers is in Python")
 	}
+	testenv.Exclusive(t)
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
 		t.Fatalf("%v\n%s", err, &out)

@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-const patience = 30 * time.Second
+const patience = testenv.Patience
 
 // A pod is one run of the application.
 type pod struct {
@@ -94,6 +95,7 @@ func TestRollingUpdate(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs three addresses on loopback")
 	}
+	testenv.Exclusive(t)
 	_, port, err := net.SplitHostPort(free(t, "127.0.1.0"))
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // mainEnv has the test binary act as the program: a test can then run it, and it
@@ -43,6 +45,7 @@ func start(t *testing.T, args ...string) *program {
 	if testing.Short() {
 		t.Skip("starts five processes and freezes one for seconds")
 	}
+	testenv.Exclusive(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +95,7 @@ func expectGone(t *testing.T, output string) {
 	if found == nil {
 		t.Fatalf("the output does not name the processes:\n%s", output)
 	}
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(testenv.Patience)
 	for pid := range strings.SplitSeq(found[1], ", ") {
 		for alive(t, pid) {
 			if time.Now().After(deadline) {
@@ -135,7 +138,6 @@ func smallFile(t *testing.T, invoices int) string {
 
 // With the fence the woken worker's payment is refused and the audit holds.
 func TestFencedRun(t *testing.T) {
-	t.Parallel()
 	r := start(t, "-csv", smallFile(t, 12)) // a shorter lease may end before anybody has looked who waits for that
 	output := r.until("")
 	if status := r.wait(t, output); status != exitOK {
@@ -157,7 +159,6 @@ func TestFencedRun(t *testing.T) {
 // Without it that payment is the second one for its invoice, even for a file
 // with no other invoice in it.
 func TestUnfencedRun(t *testing.T) {
-	t.Parallel()
 	r := start(t, "-csv", smallFile(t, 1), "-lease", "2.5s", "-unfenced")
 	output := r.until("")
 	if status := r.wait(t, output); status != exitFailed {
@@ -178,7 +179,6 @@ func TestUnfencedRun(t *testing.T) {
 
 // Ctrl-C leaves nothing behind, not even a worker that is frozen.
 func TestInterrupt(t *testing.T) {
-	t.Parallel()
 	r := start(t, "-lease", "10s")
 	output := r.until("FREEZE")
 	if err := r.cmd.Process.Signal(os.Interrupt); err != nil {
@@ -195,7 +195,6 @@ func TestDirectorKilled(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("a frozen worker outlives a killed director where the kernel cannot tie it to its parent")
 	}
-	t.Parallel()
 	r := start(t, "-lease", "10s")
 	output := r.until("FREEZE")
 	if err := r.cmd.Process.Kill(); err != nil {

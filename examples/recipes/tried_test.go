@@ -23,6 +23,8 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
 	"github.com/quorumlock/quorumlock/fencing/sqlfence"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -43,17 +45,16 @@ func TestThePageShowsWhatIsTried(t *testing.T) {
 }
 
 func TestRecipes(t *testing.T) {
-	cluster := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
-		o.SessionTTL, o.ElectionTimeout = time.Minute, time.Second // who owns a slot of the fast tier is to keep it on a busy machine
+	cluster := testcluster.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+		o.ElectionTimeout = time.Second // who owns a slot of the fast tier is to keep it on a busy machine
 	}})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	for name, try := range map[string]func(context.Context, *testing.T, *locktest.Cluster){
 		"http": tryHTTP, "leader": tryLeader, "river": tryRiver, "pgx": tryPgx, "cache": tryCache, "ten": tryTen,
 		"skipped": trySkipped, "snowflake": trySnowflake, "command": tryCommand,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			try(ctx, t, cluster)
 		})
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // surroundings stand for what is not there: the network, from which git and go would get this repository.
@@ -33,6 +34,7 @@ func TestFirstHour(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds four programs")
 	}
+	testenv.Exclusive(t)
 	page, err := os.ReadFile("../../docs/FIRST-HOUR.md")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +54,8 @@ func TestFirstHour(t *testing.T) {
 		t.Fatalf("%d blocks of commands", len(prints))
 	}
 	// Loopback has many addresses, and what else runs on this machine uses the first.
-	own := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
+	pid := os.Getpid()
+	own := fmt.Sprintf("127.%d.%d.%d", 1+pid>>16, byte(pid>>8), byte(pid))
 	said := bash(t, strings.NewReplacer("127.0.0.1", own, "export CGO_ENABLED=0", "").Replace(script.String())) // with what is built already
 	t.Log(said)
 	parts := strings.Split(said, mark+"\n")

@@ -18,9 +18,10 @@ import (
 
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-const patience = time.Minute
+const patience = testenv.Patience
 
 // ask sends a request until it is answered with 200, and returns the answer.
 func ask(t *testing.T, method, url string) string {
@@ -53,6 +54,7 @@ func must[T any](v T, err error) T {
 
 // Five processes that are asked at once to pay the same invoice pay it once. One that is told to end ends cleanly.
 func TestFive(t *testing.T) {
+	testenv.Exclusive(t)
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	addresses, release, err := ports.Claim("127.0.0.1", 10)
 	if err != nil {

@@ -4,11 +4,14 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // mainEnv has the test binary act as the program: a test can then run it, and it can
@@ -43,6 +46,7 @@ func TestTorture(t *testing.T) {
 	if testing.Short() {
 		t.Skip("hurts five processes for seconds")
 	}
+	testenv.Exclusive(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -52,9 +56,8 @@ func TestTorture(t *testing.T) {
 		"loopback": {"-for", "2s", "-loopback", "-groups", "3", "-faults", "kill,stop"},
 	} {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel()
 			tmp := t.TempDir()
-			cmd := exec.Command(self, args...)
+			cmd := exec.Command(self, append(args, "-seed", fmt.Sprint(testenv.Seed(t)))...)
 			cmd.Env = append(os.Environ(), mainEnv+"=1", "TMPDIR="+tmp)
 			var b bytes.Buffer
 			cmd.Stdout, cmd.Stderr = &b, &b
@@ -85,12 +88,13 @@ func TestOutputGone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts five processes")
 	}
+	testenv.Exclusive(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tmp := t.TempDir()
-	cmd := exec.Command(self, "-for", "1h", "-loopback", "-faults", "kill")
+	cmd := exec.Command(self, "-for", "1h", "-loopback", "-faults", "kill", "-seed", fmt.Sprint(testenv.Seed(t)))
 	cmd.Env = append(os.Environ(), mainEnv+"=1", "TMPDIR="+tmp)
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {

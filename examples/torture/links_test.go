@@ -1,16 +1,17 @@
 package main
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // What is cut is cut in that direction only, what is lost is about as much as was said,
 // and what is late is as late; healed links do neither.
 func TestLinks(t *testing.T) {
-	const seed, packets = 1, 10_000
-	l := newLinks(rand.New(rand.NewPCG(seed, 0)))
+	const packets = 10_000
+	l := newLinks(testenv.Rand(t, 0))
 	dropped := func(from, to uint64) (n int) {
 		for range packets {
 			if drop, delay := l.verdict(from, to); drop {

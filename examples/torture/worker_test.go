@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -11,7 +12,7 @@ import (
 // would count as recovered that a group grants nothing.
 func TestProbesAreOfAllGroups(t *testing.T) {
 	for groups := 2; groups <= maxGroups; groups++ {
-		n := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Groups = groups }}).Node(1)
+		n := testcluster.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Groups = groups }}).Node(1)
 		for worker := uint64(1); worker <= workers; worker++ {
 			hold, err := n.AcquireAll(t.Context(), probeNames(worker, groups))
 			if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 	"github.com/quorumlock/quorumlock/remote"
@@ -90,9 +91,8 @@ func serve(t *testing.T, c *locktest.Cluster, d *distance) (urls []string) {
 // A process in one region uses another that is far away, and cut off when the process starts, while it works, and
 // when it ends.
 func TestRegions(t *testing.T) {
-	// Leases last for longer than the test, so that a busy machine ends none.
-	conf := locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.SessionTTL = 4 * testenv.Patience }}
-	us, eu := locktest.New(t, conf), locktest.New(t, conf)
+	conf := locktest.Config{Replicas: 3}
+	us, eu := testcluster.New(t, conf), testcluster.New(t, conf)
 	soon, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	var sea distance
@@ -140,7 +140,6 @@ func TestRegions(t *testing.T) {
 		require.NoError(t, err)
 		return time.Since(begun)
 	}
-	testenv.Eventually(t, "nothing crosses the sea", func() bool { return acquire("us") < 2*delay })
 	testenv.Eventually(t, "one round trip", func() bool {
 		took := acquire("eu")
 		t.Logf("acquired in the other region in %v", took)

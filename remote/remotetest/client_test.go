@@ -28,6 +28,8 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/redistest"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 	"github.com/quorumlock/quorumlock/metrics"
 	"github.com/quorumlock/quorumlock/remote"
@@ -36,7 +38,7 @@ import (
 )
 
 // patience bounds what a test waits for.
-const patience = time.Minute
+const patience = testenv.Patience
 
 // A service is three replicas that serve clients.
 type service struct {
@@ -45,8 +47,7 @@ type service struct {
 }
 
 func newService(t *testing.T) *service {
-	// No lease ends while a busy machine stands still.
-	s := &service{Cluster: locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.SessionTTL = patience }})}
+	s := &service{Cluster: testcluster.New(t, locktest.Config{Replicas: 3})}
 	for _, id := range s.Replicas() {
 		server := httptest.NewUnstartedServer(remote.NewHandler(s.Node(id), remote.HandlerOptions{}))
 		server.Config.Protocols = remote.Protocols()
@@ -87,7 +88,6 @@ func TestOnAClient(t *testing.T) {
 		"metrics": testMetrics, "tracing": testTracing, "quorumlock run": testRun,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			test(t, s)
 		})
 	}
@@ -215,7 +215,7 @@ func testMetrics(t *testing.T, s *service) {
 	require.GreaterOrEqual(t, replica("links"), 1.0)
 	require.Positive(t, replica("link_sent_bytes_total"))
 	require.NoError(t, h.Release(soon(t)))
-	problems, err := testutil.GatherAndLint(prometheus.NewPedanticRegistry())
+	problems, err := testutil.CollectAndLint(metrics.New(client))
 	require.NoError(t, err)
 	require.Empty(t, problems)
 }

@@ -30,10 +30,10 @@ def fails(code, reason, call, request):
     raise AssertionError(f"{request} succeeded")
 
 
-session = any_replica().OpenSession(pb.OpenSessionRequest(client="client.py", ttl_ms=10_000)).session_id
+session = any_replica().OpenSession(pb.OpenSessionRequest(client="client.py", ttl_ms=300_000)).session_id
 other = any_replica().OpenSession(pb.OpenSessionRequest(client="other")).session_id
 grant = any_replica().Acquire(pb.AcquireRequest(session_id=session, name="python/a"))
-assert grant.granted and grant.token > 0 and grant.lease_ms >= 7000, grant
+assert grant.granted and grant.token > 0 and grant.lease_ms >= 210_000, grant
 again = any_replica().Acquire(pb.AcquireRequest(session_id=session, name="python/a"))
 assert again.token == grant.token, again
 refused = any_replica().Acquire(pb.AcquireRequest(session_id=other, name="python/a"))
@@ -53,17 +53,17 @@ for event in events:
 
 waited = []
 waiter = threading.Thread(target=lambda: waited.append(
-    any_replica().Acquire(pb.AcquireRequest(session_id=other, name="python/a", wait_ms=30_000))))
+    any_replica().Acquire(pb.AcquireRequest(session_id=other, name="python/a", wait_ms=120_000))))
 waiter.start()
 assert next(events).kind == pb.WatchResponse.KIND_QUEUED
-assert any_replica().KeepAlive(pb.KeepAliveRequest(session_id=session)).lease_ms >= 7000
+assert any_replica().KeepAlive(pb.KeepAliveRequest(session_id=session)).lease_ms >= 210_000
 any_replica().Release(pb.ReleaseRequest(session_id=session, name="python/a", token=grant.token))
 waiter.join()
 assert waited[0].granted and waited[0].token > grant.token, waited
 events.cancel()
 
 # A call that its caller cancels leaves nothing behind.
-call = any_replica().Acquire.future(pb.AcquireRequest(session_id=session, name="python/a", wait_ms=30_000))
+call = any_replica().Acquire.future(pb.AcquireRequest(session_id=session, name="python/a", wait_ms=120_000))
 while len(any_replica().Describe(pb.DescribeRequest(name="python/a")).lock.waiters) == 0:
     time.sleep(0.01)
 call.cancel()

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	core "k8s.io/api/core/v1"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A cluster is what cluster.sh has started.
@@ -26,6 +28,7 @@ func start(t *testing.T) cluster {
 	if os.Getenv("QUORUMLOCK_TEST_KUBERNETES") == "" {
 		t.Skip("QUORUMLOCK_TEST_KUBERNETES is not set: it compiles and starts a Kubernetes")
 	}
+	testenv.Exclusive(t)
 	c := cluster{T: t, dir: os.Getenv("KQ")}
 	if c.dir == "" {
 		c.dir = "/var/tmp/quorumlock-kubernetes"

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +21,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // A manifest is the file, decoded.
@@ -144,10 +145,9 @@ func environment(c core.Container) map[string]string {
 }
 
 func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	_, port, err := net.SplitHostPort(testenv.FreeAddresses(t, 1)[0])
 	require.NoError(t, err)
-	defer l.Close()
-	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
+	return port
 }
 
 // The example starts with the variables of the manifest and nothing else, and answers
@@ -160,6 +160,7 @@ func TestProbesAreAnswered(t *testing.T) {
 	build.Dir = ".."
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", out)
+	testenv.Exclusive(t)
 	for what, c := range map[string]struct {
 		others string
 		ready  int
@@ -191,7 +192,7 @@ func TestProbesAreAnswered(t *testing.T) {
 			}
 			await := func(p *core.Probe, want int) {
 				t.Helper()
-				require.Eventually(t, func() bool { return status(p) == want }, 30*time.Second, 20*time.Millisecond)
+				require.Eventually(t, func() bool { return status(p) == want }, testenv.Patience, 20*time.Millisecond)
 			}
 			await(app.StartupProbe, http.StatusOK)
 			await(app.LivenessProbe, http.StatusOK)

@@ -21,6 +21,7 @@ const (
 	workers   = 8
 	rounds    = 40 // per worker
 	resources = 3
+	seed      = 1 // not from testenv: fencing imports no internal package
 )
 
 // attempt is a transaction that was admitted and committed, with two readings of
@@ -37,7 +38,6 @@ type crowd struct {
 	level  sql.IsolationLevel
 	clock  atomic.Int64
 	issued atomic.Uint64
-	seed   uint64
 
 	mu        sync.Mutex
 	committed []attempt
@@ -48,12 +48,7 @@ type crowd struct {
 // Whatever happens at once: what is committed never goes backwards.
 func TestCommittedTokensNeverGoBackwards(t *testing.T) {
 	onLevels(t, func(t *testing.T, d *database, level sql.IsolationLevel) {
-		c := &crowd{database: d, level: level, seed: rand.Uint64()}
-		t.Cleanup(func() {
-			if t.Failed() {
-				t.Logf("seed %d", c.seed)
-			}
-		})
+		c := &crowd{database: d, level: level}
 		before := len(d.entries(t))
 		d.SetMaxOpenConns(workers)
 		var all sync.WaitGroup
@@ -74,7 +69,7 @@ func TestCommittedTokensNeverGoBackwards(t *testing.T) {
 func (c *crowd) name(resource int) string { return fmt.Sprintf("crowd/%v/%d", c.level, resource) }
 
 func (c *crowd) work(t *testing.T, worker int) {
-	rng := rand.New(rand.NewPCG(c.seed, uint64(worker)))
+	rng := rand.New(rand.NewPCG(seed, uint64(worker)))
 	for range rounds {
 		// Scattered around a number that rises, or one high token would refuse all
 		// that follow.

@@ -16,11 +16,11 @@ const clients = process.argv.slice(3).flatMap((baseUrl) => [
 let turn = 0;
 const any = () => clients[turn++ % clients.length];
 
-const { sessionId } = await any().openSession({ client: "client.mjs", ttlMs: 10000 });
+const { sessionId } = await any().openSession({ client: "client.mjs", ttlMs: 300000 });
 const { sessionId: other } = await any().openSession({ client: "other" });
 const name = "node/a";
 for (let i = 0; i < clients.length; i++) {
-  const grant = await any().acquire({ sessionId, name, waitMs: 5000 });
+  const grant = await any().acquire({ sessionId, name, waitMs: 120000 });
   assert(grant.granted);
   const refused = await any().acquire({ sessionId: other, name });
   assert.equal(refused.holder, "client.mjs");
