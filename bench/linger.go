@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,9 @@ const (
 	lingerCallers = 64
 	lingerNames   = 10_000 // over all replicas, in the second row
 	lingerFor     = time.Minute
+	// lingerYield is after how many pairs a caller yields. These callers never block, and would
+	// starve all five replicas, which share their process.
+	lingerYield = 1024
 )
 
 func (b *bench) linger(ctx context.Context) {
@@ -53,6 +57,9 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 	}, o.Callers)
 	options := []quorumlock.AcquireOption{quorumlock.Linger(lingerFor)}
 	var callers sync.WaitGroup
+	// The first grant of a name goes through the log. No caller starts to spin before all have theirs.
+	var primed sync.WaitGroup
+	primed.Add(o.Callers)
 	for i := range counts {
 		names := make([]string, 0, o.Locks/o.Callers+1)
 		for k := i; k < o.Locks; k += o.Callers {
@@ -60,8 +67,8 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 		}
 		callers.Go(func() {
 			c, node := &counts[i], nodes[i%len(nodes)]
-			for k := 0; phase.Load() != stopped && ctx.Err() == nil; k++ {
-				h, err := node.Acquire(ctx, names[k%len(names)], options...)
+			pair := func(name string) {
+				h, err := node.Acquire(ctx, name, options...)
 				if err == nil {
 					err = h.Release(ctx)
 				}
@@ -72,8 +79,20 @@ func lingerTurn(ctx context.Context, s system, o order, values map[string]float6
 					measured.markSampled()
 				}
 			}
+			for _, name := range names {
+				pair(name)
+			}
+			primed.Done()
+			primed.Wait()
+			for k := 0; phase.Load() != stopped && ctx.Err() == nil; k++ {
+				pair(names[k%len(names)])
+				if k%lingerYield == 0 {
+					runtime.Gosched()
+				}
+			}
 		})
 	}
+	primed.Wait()
 	wait(ctx, o.Warm)
 	began := time.Now()
 	phase.Store(measuring)

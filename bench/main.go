@@ -2,7 +2,7 @@
 // machine and in turns, and prints what it measured with the ratios.
 //
 //	go run ./bench            everything, in about half an hour
-//	go run ./bench -short     what the goals need, in less than one
+//	go run ./bench -short     what the goals need, in at most three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //
 // quorumlock and etcd run as five replicas each, with their logs on the same disk
@@ -82,7 +82,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.BoolVar(&s.short, "short", false, "less of everything, in less than 60 s without compilation")
+	flags.BoolVar(&s.short, "short", false, "less of everything, in at most three minutes without compilation")
 	flags.BoolVar(&s.json, "json", false, "print an object a row, and the ratios at the end")
 	flags.StringVar(&s.jobs, "job", "", "run only these `jobs`, divided by commas: "+strings.Join(jobNames(), ", "))
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
@@ -110,7 +110,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		b.plan = shortPlan()
 	}
 	if s.callers != nil {
-		b.plan.callers = s.callers
+		b.plan.callers, b.plan.callersSet = s.callers, true
 	}
 	b.plan.limit = cmp.Or(s.limit, b.plan.limit)
 	return b.execute(s, stdout, stderr)

@@ -99,7 +99,7 @@ func (m *member) burden(ctx context.Context, o order, values map[string]float64)
 		}
 		return n
 	}
-	wait(ctx, o.Warm) // the entries of a cluster's start are no part of a baseline
+	wait(ctx, o.Warm) // entries and processor time are counted over the same interval
 	o.Warm = 0
 	before, began := applied(), time.Now()
 	if percent, ok := restingPercent(ctx, o); ok {

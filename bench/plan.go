@@ -14,6 +14,7 @@ type plan struct {
 	kindRounds  int           // the same, for locks that are not just exclusive
 	kindCallers int
 	callers     []int
+	callersSet  bool          // by -callers, for all systems
 	turn        time.Duration // one system's turn with many callers
 	lone        time.Duration // with one caller, or one name
 	floor       time.Duration
@@ -59,11 +60,11 @@ func fullPlan() plan {
 	}
 }
 
-// shortPlan fits into a minute: it has only the sizes that the goals need, and of
+// shortPlan fits into three minutes: it has only the sizes that the goals need, and of
 // those that take too long, smaller ones.
 func shortPlan() plan {
 	return plan{
-		short: true, limit: 58 * time.Second, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
+		short: true, limit: 3 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
 		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond, sustained: sustainable, overload: 900 * time.Millisecond,
 		costLives: 1, costRounds: 3, costCallers: goalCallers, costTurn: 300 * time.Millisecond,
 		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,
@@ -86,7 +87,7 @@ func (p *plan) warm(callers int) time.Duration {
 // asks tells whether a system has a turn with so many callers. The short plan asks
 // for what the goals compare: everyone at 2,000, and etcd where it is at its best.
 func (p *plan) asks(system string, callers int) bool {
-	return !p.short || system == etcdName || callers == slices.Max(p.callers)
+	return !p.short || p.callersSet || system == etcdName || callers == slices.Max(p.callers)
 }
 
 // scaled says that a number of locks is not the one that the goal speaks of.

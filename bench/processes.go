@@ -160,6 +160,20 @@ func (c *cluster) await(ctx context.Context, value string, willDo func(v float64
 	}
 }
 
+// settle waits until the log stands still. A new cluster writes entries for a while after it
+// is ready, which would make a baseline higher than the reading that follows it.
+func (c *cluster) settle(ctx context.Context) error {
+	const quiet = 2 * time.Second
+	last, since := -1.0, time.Now()
+	_, err := c.await(ctx, "applied", func(applied float64) bool {
+		if applied != last {
+			last, since = applied, time.Now()
+		}
+		return time.Since(since) >= quiet
+	})
+	return err
+}
+
 // roles returns who leads, and the others.
 func (c *cluster) roles(ctx context.Context) (leader uint64, others []uint64, err error) {
 	v, err := c.await(ctx, "leader", func(v float64) bool { return c.child[uint64(v)] != nil })

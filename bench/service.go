@@ -157,6 +157,9 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, erro
 		maps.Copy(sum, weight)
 		return sum, errors.Join(err1, err2)
 	}
+	if err := c.settle(ctx); err != nil {
+		return nil, err
+	}
 	before, err := burden("")
 	if err != nil {
 		return nil, err

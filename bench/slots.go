@@ -50,6 +50,9 @@ func (b *bench) restOfSlots(ctx context.Context, c *cluster) error {
 		_, err3 := c.askAll(ctx, func(uint64) order { return order{Do: "free"} })
 		return reading(sum, "cpu_percent") / replicas, errors.Join(err1, err2, err3)
 	}
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
 	without, err1 := spent(0)
 	with, err2 := spent(64)
 	err := errors.Join(err1, err2)
