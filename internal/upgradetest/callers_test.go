@@ -80,10 +80,9 @@ func (c *callers) lockOnce(p *process, name string) error {
 	return errors.Join(err, p.call("Release", hold, nil))
 }
 
-// awaitProgress waits until the process was granted each name a few times more.
-func (c *callers) awaitProgress(p *process, names ...string) {
+// awaitProgress waits until the process was granted each name a few times since a moment.
+func (c *callers) awaitProgress(since time.Time, p *process, names ...string) {
 	c.t.Helper()
-	since := time.Now()
 	for _, name := range names {
 		testenv.Eventually(c.t, p.name+" is granted "+name, func() bool {
 			require.False(c.t, c.t.Failed(), "a caller has failed")

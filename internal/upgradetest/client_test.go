@@ -5,6 +5,7 @@ package upgradetest
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -31,11 +32,11 @@ func TestOldClient(t *testing.T) {
 	}
 	store(t, client).check(t, c[0].process)
 
-	load := newCallers(t)
+	load, since := newCallers(t), time.Now()
 	load.start(client, both...)
 	load.start(c[0].process, both...)
-	load.awaitProgress(client, both...)
-	load.awaitProgress(c[0].process, both...)
+	load.awaitProgress(since, client, both...)
+	load.awaitProgress(since, c[0].process, both...)
 	load.audit()
 }
 

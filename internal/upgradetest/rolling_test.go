@@ -5,6 +5,7 @@ package upgradetest
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,8 +33,9 @@ func upgradeUnderLoad(t *testing.T, c cluster, old *release) {
 	c.awaitMaxLevel()
 	load := newCallers(t)
 	progress := func(names []string) {
+		since := time.Now()
 		for _, r := range c {
-			load.awaitProgress(r.process, names...)
+			load.awaitProgress(since, r.process, names...)
 		}
 	}
 	for _, r := range c {
