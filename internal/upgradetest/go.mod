@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/quorumlock/quorumlock v0.0.0
+	github.com/quorumlock/quorumlock/remote v0.0.0
 	github.com/stretchr/testify v1.12.1
 )
 
@@ -47,7 +48,6 @@ require (
 	github.com/miekg/dns v1.1.72 // indirect
 	github.com/pierrec/lz4/v4 v4.1.27 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
-	github.com/quorumlock/quorumlock/remote v0.0.0
 	github.com/rogpeppe/go-internal v1.14.1 // indirect
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/valyala/fastrand v1.1.0 // indirect
