@@ -205,6 +205,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 
 // Each backup that was cut short, and each with a flipped bit, is known as none.
 func TestBackupThatIsDamaged(t *testing.T) {
+	addr := freeAddresses(t, 1)[0]
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		for _, name := range []string{"a", "b"} {
 			_, err := nodes[1].Acquire(soon(t), name)
@@ -242,7 +243,7 @@ func TestBackupThatIsDamaged(t *testing.T) {
 		require.Equal(t, info, again)
 		for want, b := range map[error][]byte{ErrBackup: whole[:len(whole)-1], ErrFormat: newer} {
 			dir := filepath.Join(t.TempDir(), "replica")
-			_, err := Open(Options{ReplicaID: 1, Address: "127.0.0.1:7001", Members: map[uint64]string{1: "127.0.0.1:7001"},
+			_, err := Open(Options{ReplicaID: 1, Address: addr, Members: map[uint64]string{1: addr},
 				Dir: dir, Restore: inFile(t, b)})
 			require.ErrorIs(t, err, want)
 			left, err := os.ReadDir(dir)

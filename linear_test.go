@@ -585,11 +585,12 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 // The same on the real engine, whose messages are dropped, repeated, delayed and
 // cut off, whose leader changes, and who brings up by snapshots those who lag.
 func TestLinearizableReal(t *testing.T) {
+	skipSlow(t)
 	seed := testenv.Seed(t)
 	c := newCluster(t, fleeting, snapshotEvery(200), func(o *Options) { o.Owner = fmt.Sprintf("owner-%d", o.ReplicaID) })
 	rng := rand.New(rand.NewPCG(seed, 0))
 	ops, kinds := 0, make(mix)
-	rounds, span := uint64(testenv.Sized(2, 1)), time.Duration(0)
+	rounds, span := uint64(2), time.Duration(0)
 	if os.Getenv(testenv.LongVar) != "" {
 		span = time.Minute
 	}

@@ -145,7 +145,7 @@ func TestInitialMembersDiffer(t *testing.T) {
 			}
 			f := bootstrapWith(t, lists)
 			f.hurry(rightList...)
-			f.open(anyOrder(t, uint64(len(name)))...)
+			f.open(anyOrder(t, uint64(len(name)))...) // the order varies with the case
 			var agree []uint64
 			for _, id := range rightList {
 				if lists[id] == nil {

@@ -135,6 +135,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	for _, id := range c.ids() {
 		c.awaitPairs(c.node(id), 1, 2, 3, 4)
 	}
+	c.faults.SetMeetTime(500 * time.Millisecond)
 	c.leadAll(ctx, 2)
 	addrs := freeAddresses(t, 2)
 	c.knows(1, addrs[0], func() error { return c.node(2).Admin().AddReplica(ctx, 5, addrs[0]) })

@@ -89,6 +89,7 @@ func TestSetBackJoiner(t *testing.T) {
 		return seenStart(t, c.options[1].Dir, 4) == 2 && seenStart(t, c.options[2].Dir, 4) == 2 && seenStart(t, c.options[3].Dir, 4) == 2
 	})
 	c.closeNodes(4)
+	c.faults.SetMeetTime(500 * time.Millisecond)
 	o := c.options[4]
 	o.Dir = backup
 	for range 3 {

@@ -294,7 +294,7 @@ func (l *Link) connect(ctx context.Context) bool {
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
 	wait := l.pause
 	if refusal := (*Refusal)(nil); errors.As(err, &refusal) {
-		wait = refusedPause
+		wait = min(refusedPause, l.t.cfg.Faults.MeetTime()) // shorter only in tests
 	}
 	l.next = time.Now().Add(wait)
 	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", err, "pause", wait)

@@ -40,7 +40,8 @@ func NewFaults(seed uint64) *Faults {
 	}
 }
 
-// SetMeetTime replaces the constant MeetTime for replicas that are opened from now on.
+// SetMeetTime replaces the constant MeetTime for replicas that are opened from now on. It also caps the pause
+// before a replica that has refused a connection is dialed again.
 func (f *Faults) SetMeetTime(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
