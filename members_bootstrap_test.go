@@ -237,6 +237,7 @@ func TestMajorityOfAnotherListComesLate(t *testing.T) {
 
 // A list of initial members that grew is not how replicas are added, and the error says how they are.
 func TestInitialMemberListThatGrew(t *testing.T) {
+	skipSlow(t)
 	few := []uint64{1, 2, 3}
 	f := bootstrapWith(t, map[uint64][]uint64{1: few, 2: few, 3: few})
 	f.open(1, 2, 3)

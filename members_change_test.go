@@ -162,6 +162,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 
 // A dead replica is replaced in one call, which says how far it is.
 func TestMembersReplace(t *testing.T) {
+	skipSlow(t)
 	zones := map[uint64]string{1: "a", 2: "a", 3: "b", 4: "b", 5: "c"}
 	// Not brisk: a replica that is silent for two election timeouts counts as dead.
 	c := newCluster(t, lasting, func(o *Options) { o.Zone, o.Groups = zones[o.ReplicaID], 3 })

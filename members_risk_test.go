@@ -16,6 +16,7 @@ import (
 // While ElectionTimeout is changed by a rolling restart, each replica warns of those that have
 // another one, with both values, in Status and once in the log; nothing is lost by it.
 func TestElectionTimeoutsDiffer(t *testing.T) {
+	skipSlow(t)
 	var out lines
 	c := newClusterAt(t, freeAddresses(t, 3), func(o *Options) {
 		brisk(o)
