@@ -40,7 +40,7 @@ func fill(f *os.File, data []byte) error {
 
 // SyncDir makes the names in dir durable.
 func SyncDir(dir string) error {
-	d, err := os.Open(dir)
+	d, err := OpenDir(dir)
 	if err != nil {
 		return err
 	}

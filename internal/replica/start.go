@@ -206,7 +206,7 @@ func (r *Replica) files(cfg Config) (vfs.FS, raftlog.Factory, error) {
 // sync copies the whole one. Elsewhere the log does without a descriptor that it cannot
 // get, and must not wait for one.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	log := raftlog.Factory{FS: vfs.Default, Passes: &r.carrier.feeder.passes, Synced: r.synced,
+	log := raftlog.Factory{FS: logFS, Passes: &r.carrier.feeder.passes, Synced: r.synced,
 		Opened: func(s *raftlog.Store) { r.carrier.log = s }}
 	if cfg.Hardware != nil {
 		log.FS, log.SegmentSize = cfg.Hardware.Disk, 256<<10
