@@ -126,7 +126,8 @@ func save(name string, write func(io.Writer) error) (info quorumlock.BackupInfo,
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
+			_ = f.Close() // it may be closed already
+			err = errors.Join(err, os.Remove(f.Name()))
 		}
 	}()
 	if err := write(f); err != nil {
@@ -138,13 +139,13 @@ func save(name string, write func(io.Writer) error) (info quorumlock.BackupInfo,
 	if info, err = quorumlock.InspectBackup(f); err != nil {
 		return info, err
 	}
-	if err := f.Sync(); err != nil {
+	if err := errors.Join(f.Sync(), f.Close()); err != nil { // Windows does not rename an open file
 		return info, err
 	}
 	if err := os.Rename(f.Name(), name); err != nil {
 		return info, err
 	}
-	return info, errors.Join(syncDirectory(filepath.Dir(name)), f.Close())
+	return info, syncDirectory(filepath.Dir(name))
 }
 
 // syncDirectory makes a new name durable, where directories can be synced.
