@@ -3,9 +3,7 @@
 package testenv
 
 import (
-	"flag"
 	"runtime"
-	"strconv"
 	"testing"
 	"time"
 )
@@ -34,16 +32,4 @@ func Sized(full, short int) int {
 		return short
 	}
 	return full
-}
-
-// Overlap has up to n parallel tests run at a time, unless the command line says how many. It is called
-// before the flags are parsed. Only tests that wait more than they work are to be parallel: elections
-// fail where too much runs. So there are fewer with the race detector, which needs the processors itself.
-func Overlap(n int) {
-	if Race {
-		n = (n + 1) / 2
-	}
-	if err := flag.Set("test.parallel", strconv.Itoa(n)); err != nil {
-		panic(err)
-	}
 }
