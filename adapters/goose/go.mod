@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261225065435-61360d10b607
+	github.com/quorumlock/quorumlock v0.0.0-20261225084210-b2bd187d7942
 	github.com/stretchr/testify v1.12.1
 )
 
