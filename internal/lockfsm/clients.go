@@ -47,7 +47,8 @@ func (f *FSM) usedByClient(number uint64) bool {
 	if id := f.registry.Present(number); !id.IsZero() {
 		return f.isClient(id)
 	}
-	return sessions.IsClient(number) && number <= f.clients.Forgotten
+	// Each new owner of a slot boots in its table. Its epoch is a token, so no entry of a forgotten client matches it.
+	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.Forgotten
 }
 
 // NextClient returns the next free client number, and what a command must request to get it. That is 0,

@@ -34,6 +34,7 @@ type FSM struct {
 	clientNumbers map[[16]byte]uint64 // by their keys
 
 	watched bool // effects for watchers are told too; decides nothing
+	inSlot  bool // this is the table of a slot of the fast tier: see Reach
 	speaks  byte // the highest version that is known here
 	halted  byte // the higher version of what was met that is not known here, or 0: then for good
 	bundled [][]byte
@@ -482,6 +483,7 @@ func (f *FSM) tellLosses(id sessions.ID, why Cause, note string) {
 // Reach has the next tokens be larger than one that was reserved elsewhere, and the next clients have numbers that no table had which
 // began before that: what a client has said there may still arrive. Each slot has its own range, since groups may count the same tokens.
 func (f *FSM) Reach(slot int, token fencing.Token) {
+	f.inSlot = true
 	f.token = max(f.token, token)
 	f.clients.Last = max(f.clients.Last, uint64(slot+1)<<49+uint64(token)%(1<<48))
 }

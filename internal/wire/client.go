@@ -48,6 +48,9 @@ func processFields(p *sessions.Process) int {
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
+	case p.TTL == 0 && p.Epoch >= HostedEpoch: // cee3eef dropped that replica's commands in HostedEpoch
+		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
+			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
 		if r.uint() != 0 || r.uint() != 0 {
 			r.fail("process %d.%d has a key and no TTL", p.Replica, p.Epoch)
