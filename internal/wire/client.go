@@ -52,7 +52,7 @@ func (r *reader) client(p *sessions.Process, version byte) {
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
-		if r.uint() != 0 || r.uint() != 0 {
+		if high, low := r.uint(), r.uint(); high != 0 || low != 0 {
 			r.fail("process %d.%d has a key and no TTL", p.Replica, p.Epoch)
 		}
 	case version < 6:
