@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hibiken/asynq v0.26.0
-	github.com/quorumlock/quorumlock v0.0.0-20261225084210-b2bd187d7942
+	github.com/quorumlock/quorumlock v0.0.0-20261225092124-3b2c319ac8ce
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
