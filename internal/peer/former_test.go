@@ -117,13 +117,13 @@ func TestOlderCopyBesideTheOriginal(t *testing.T) {
 		require.ErrorAs(t, err, &r)
 		require.Equal(t, CodeUntold, r.Code, "it may be the original")
 		require.ErrorContains(t, err, "two processes run as replica 1")
+		require.Equal(t, CodeUntold, receive(t, beside.refused).Code)
 	}
 	_, err = missed.dial(t, 2, saw)
 	require.NoError(t, err)
-	for len(beside.refused) > 0 {
-		<-beside.refused
-	}
-	copyRefused(t, missed, beside)
+	// The same copy on a new transport, which no earlier refusal can still reach.
+	require.NoError(t, beside.Close())
+	copyRefused(t, missed, setup{id: born(11, 91, 92)}.start(t))
 	for _, p := range []*node{saw, missed} {
 		_, err = original.dial(t, p.cfg.Self.Replica, p)
 		require.NoError(t, err)
