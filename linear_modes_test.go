@@ -11,9 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -318,6 +320,8 @@ type modeCaller struct {
 	rng  *rand.Rand
 	node func() *Node
 	s    *Session
+
+	forcing []*Hold // whose ForceRelease ended without an answer
 }
 
 const modeScale = 10 * time.Millisecond
@@ -382,11 +386,7 @@ func (c *modeCaller) take(ctx context.Context) {
 	h, err := c.acquire(ctx, try, names, opts)
 	ret := c.h.now()
 	if err == nil {
-		countFromMemory(h)
-		for _, name := range names {
-			c.h.add(call, ret, modeOp{kind: modeGrant, name: name, hold: modeHoldOf(h, name, mode)})
-		}
-		c.keep(h, names, mode)
+		c.use(ctx, call, ret, h, names, mode)
 		for ctx.Err() == nil && len(names) == 1 && mode == ModeExclusive && c.rng.IntN(4) > 0 { // at once again
 			call := c.h.now()
 			h, err := c.s.TryAcquire(ctx, names[0], opts...)
@@ -396,9 +396,7 @@ func (c *modeCaller) take(ctx context.Context) {
 				}
 				return
 			}
-			countFromMemory(h)
-			c.h.add(call, c.h.now(), modeOp{kind: modeGrant, name: names[0], hold: modeHoldOf(h, names[0], mode)})
-			c.keep(h, names, mode)
+			c.use(ctx, call, c.h.now(), h, names, mode)
 		}
 		return
 	}
@@ -418,6 +416,31 @@ func (c *modeCaller) take(ctx context.Context) {
 	}
 	if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
 		c.t.Errorf("acquire %q: unexpected error: %v", names, err)
+	}
+}
+
+// use records a grant, keeps the hold for a while, and releases it.
+//
+// A ForceRelease ends a lingering lock as a whole, and its process grants from memory until it learns of that. Such a
+// grant is forced out too and may follow the next holder's, so it is recorded as a ghost.
+func (c *modeCaller) use(ctx context.Context, call, ret int64, h *Hold, names []string, mode Mode) {
+	countFromMemory(h)
+	if slices.ContainsFunc(c.forcing, func(forced *Hold) bool { return forced.session == h.session && forced.seq == h.seq }) {
+		c.ghosts(call, names)
+		_ = h.Release(ctx) // it may be lost already
+		return
+	}
+	for _, name := range names {
+		c.h.add(call, ret, modeOp{kind: modeGrant, name: name, hold: modeHoldOf(h, name, mode)})
+	}
+	c.keep(h, names, mode)
+}
+
+// force forces out the caller's own hold. Once that is answered, the hold must be over.
+func (c *modeCaller) force(ctx context.Context, h *Hold, name string) {
+	err := c.node().Admin().ForceRelease(ctx, name, h.TokenFor(name), Audit{By: "ops", Reason: "test"})
+	if err != nil && !errors.Is(err, ErrNotHeld) {
+		c.forcing = append(c.forcing, h)
 	}
 }
 
@@ -475,7 +498,7 @@ func (c *modeCaller) keep(h *Hold, names []string, mode Mode) {
 			break // the others of its generation would not know
 		}
 		soften(c.h.now())
-		_ = c.node().Admin().ForceRelease(ctx, names[0], h.TokenFor(names[0]), Audit{By: "ops", Reason: "test"})
+		c.force(ctx, h, names[0])
 	case 1, 2, 3, 4:
 		if mode != ModeExclusive || len(names) > 1 {
 			break
@@ -568,6 +591,41 @@ func TestLinearizableModes(t *testing.T) {
 		}
 	})
 	t.Logf("operations by kind: %v; %d grants from memory", kinds, fromMemory.Load()-before)
+}
+
+// A replica that has not yet applied the forced release of its lingering lock still grants it from memory. That grant
+// is fenced by the next holder's token, is revoked once the replica catches up, and does not fail the history.
+func TestForcedLingerOnALaggingReplica(t *testing.T) {
+	inSimAtLevel(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
+		leader, _ := nodes[1].groups[0].engine.Leader()
+		lagging, history := leader%5+1, new(modeHistory)
+		c := &modeCaller{h: history, t: t, rng: testenv.Rand(t, 0), node: func() *Node { return nodes[lagging] }}
+		c.open(t.Context())
+		require.NotNil(t, c.s)
+		acquire := func() *Hold {
+			h, err := c.s.TryAcquire(soon(t), "doc", Linger(time.Minute))
+			require.NoError(t, err)
+			return h
+		}
+		first := acquire()
+		s.Pause(lagging, true)
+		ctx, cancel := context.WithTimeout(t.Context(), modeScale)
+		defer cancel()
+		c.force(ctx, first, "doc")
+		require.NoError(t, first.Release(soon(t)))
+
+		next := acquired(t, nodes[leader], "doc")
+		history.add(history.now(), history.now(), modeOp{kind: modeGrant, name: "doc", hold: modeHoldOf(next, "doc", ModeExclusive)})
+		c.use(soon(t), history.now(), history.now(), acquire(), []string{"doc"}, ModeExclusive)
+		require.NoError(t, history.check())
+
+		stale := acquire()
+		require.Less(t, stale.Token(), next.Token())
+		s.Pause(lagging, false)
+		synctest.Wait()
+		require.ErrorIs(t, stale.Err(), ErrRevoked)
+		require.NoError(t, next.Err())
+	})
 }
 
 // The models are worth something: they refuse what must not be.
