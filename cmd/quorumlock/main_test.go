@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,6 +39,11 @@ const patience = testenv.Patience
 func TestMain(m *testing.M) {
 	if os.Getenv(toolVar) != "" {
 		main()
+	}
+	// A script starts its background jobs with SIGINT ignored, and the tool would inherit that.
+	// A signal that has a handler here is reset to its default in child processes.
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
 	goleak.VerifyTestMain(m)
 }
