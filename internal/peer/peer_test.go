@@ -414,7 +414,9 @@ func TestInboundIsBounded(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	first, err := a.dial(t, 2, b)
 	require.NoError(t, err)
-	for range maxInbound + 1 {
+	require.NoError(t, first.Send(kindTest, []byte("x")))
+	receive(t, b.got) // dial may return before b has registered the connection
+	for range maxInbound {
 		c, err := a.dial(t, 2, b)
 		require.NoError(t, err)
 		require.NoError(t, c.Send(kindTest, []byte("x")))
