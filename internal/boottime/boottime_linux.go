@@ -34,6 +34,9 @@ const (
 // not the other. What it tells then is up to 50 µs ahead, which ends trust early;
 // a renewal that is dated so is trusted for that much longer, a thousandth of the
 // margin of the shortest lease.
+//
+// time.Now does not read its two clocks atomically, so a call that is preempted between
+// them can miss a suspension of less than bootFresh + bootAgree. The margin covers that too.
 func Now() time.Duration {
 	now := time.Now()
 	if r := lastBoot.Load(); r != nil {

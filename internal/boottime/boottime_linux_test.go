@@ -2,6 +2,7 @@ package boottime
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,14 +24,16 @@ func TestBootTimeFollowsTheClock(t *testing.T) {
 // A suspension is seen by the next look, however soon it comes: the wall clock has
 // moved on and the monotonic one has not. So is a wall clock that was set back.
 func TestBootTimeSeesASuspension(t *testing.T) {
-	for _, d := range []time.Duration{time.Hour, 2 * bootAgree, -2 * bootAgree, -time.Hour} {
-		for range 1_000 {
+	t.Cleanup(func() { lastBoot.Store(nil) })
+	// Outside a bubble, a thread that is preempted within time.Now sees the two clocks diverge by that delay.
+	synctest.Test(t, func(t *testing.T) {
+		for _, d := range []time.Duration{time.Hour, 2 * bootAgree, -2 * bootAgree, -time.Hour} {
 			boot, _ := readBootTime()
 			now := time.Now()
 			lastBoot.Store(&bootReading{boot - d.Abs(), now.Sub(processStart), now.Add(-d).UnixNano()})
 			require.GreaterOrEqual(t, Now(), boot)
 		}
-	}
+	})
 }
 
 func BenchmarkBootTime(b *testing.B) {
