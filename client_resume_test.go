@@ -469,7 +469,7 @@ func TestLinearizableResumed(t *testing.T) {
 				taken.Add(1)
 				c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(rng.Uint64(), uint64(i))), replica: id, scale: 10 * time.Millisecond, resumed: true}
 				h.add(call, ret, lockOp{kind: opHeir, name: hold.Name(), token: hold.Token(), replica: id, resumed: true})
-				all.Go(func() { c.keep(hold) })
+				all.Go(func() { c.keep(hold, call) })
 			}
 			all.Wait()
 		}, func(ctx context.Context, id uint64, node func() *Node) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -321,7 +322,7 @@ type modeCaller struct {
 	node func() *Node
 	s    *Session
 
-	forcing []*Hold // whose ForceRelease ended without an answer
+	forced *Hold // the last grant of a lingering lock whose ForceRelease returned without an answer
 }
 
 const modeScale = 10 * time.Millisecond
@@ -425,7 +426,9 @@ func (c *modeCaller) take(ctx context.Context) {
 // grant is forced out too and may follow the next holder's, so it is recorded as a ghost.
 func (c *modeCaller) use(ctx context.Context, call, ret int64, h *Hold, names []string, mode Mode) {
 	countFromMemory(h)
-	if slices.ContainsFunc(c.forcing, func(forced *Hold) bool { return forced.session == h.session && forced.seq == h.seq }) {
+	if forced := c.forced; forced != nil && forced.session == h.session && forced.seq == h.seq {
+		assert.Greater(c.t, h.Token(), forced.Token())
+		c.forced = h
 		c.ghosts(call, names)
 		_ = h.Release(ctx) // it may be lost already
 		return
@@ -433,14 +436,24 @@ func (c *modeCaller) use(ctx context.Context, call, ret int64, h *Hold, names []
 	for _, name := range names {
 		c.h.add(call, ret, modeOp{kind: modeGrant, name: name, hold: modeHoldOf(h, name, mode)})
 	}
-	c.keep(h, names, mode)
+	c.keep(h, call, names, mode)
 }
 
-// force forces out the caller's own hold. Once that is answered, the hold must be over.
+// force forces out the caller's own hold.
 func (c *modeCaller) force(ctx context.Context, h *Hold, name string) {
-	err := c.node().Admin().ForceRelease(ctx, name, h.TokenFor(name), Audit{By: "ops", Reason: "test"})
-	if err != nil && !errors.Is(err, ErrNotHeld) {
-		c.forcing = append(c.forcing, h)
+	n, lingering := c.node(), claimState(h.now.Load()) >= claimLent
+	err := n.Admin().ForceRelease(ctx, name, h.TokenFor(name), Audit{By: "ops", Reason: "test"})
+	switch {
+	case err == nil, errors.Is(err, ErrNotHeld):
+		if lingering && n == h.session.n {
+			assert.Error(c.t, h.Err(), "a lingering hold outlives the answer to its ForceRelease")
+		}
+	case errors.Is(err, ErrClosed), ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		if lingering {
+			c.forced = h
+		}
+	default:
+		c.t.Errorf("force: unexpected error: %v", err)
 	}
 }
 
@@ -480,14 +493,15 @@ func slotText(slots []int) (text string) {
 }
 
 // keep looks at the hold for a while, does something with it now and then, and
-// releases it unless it is lost.
-func (c *modeCaller) keep(h *Hold, names []string, mode Mode) {
-	seen := c.h.now() // the last moment before which it was held for sure
+// releases it unless it is lost. asked is when its acquire began.
+func (c *modeCaller) keep(h *Hold, asked int64, names []string, mode Mode) {
+	entered := c.h.now()
+	seen := lastHeld(h, asked, entered)
 	softened := false
 	soften := func(at int64) {
 		softened = true
 		for _, name := range names {
-			c.h.add(at, at, modeOp{kind: modeSoften, name: name, hold: modeHoldOf(h, name, mode)})
+			c.h.add(at, max(at, entered), modeOp{kind: modeSoften, name: name, hold: modeHoldOf(h, name, mode)})
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.span(5, 60))
@@ -497,7 +511,7 @@ func (c *modeCaller) keep(h *Hold, names []string, mode Mode) {
 		if mode == ModeShared {
 			break // the others of its generation would not know
 		}
-		soften(c.h.now())
+		soften(seen)
 		c.force(ctx, h, names[0])
 	case 1, 2, 3, 4:
 		if mode != ModeExclusive || len(names) > 1 {
@@ -505,7 +519,7 @@ func (c *modeCaller) keep(h *Hold, names []string, mode Mode) {
 		}
 		call := c.h.now()
 		if err := h.Downgrade(ctx); err != nil {
-			soften(call)
+			soften(seen)
 			break
 		}
 		mode = ModeShared
@@ -624,7 +638,31 @@ func TestForcedLingerOnALaggingReplica(t *testing.T) {
 		s.Pause(lagging, false)
 		synctest.Wait()
 		require.ErrorIs(t, stale.Err(), ErrRevoked)
+		_, err := c.s.TryAcquire(soon(t), "doc", Linger(time.Minute))
+		require.ErrorIs(t, err, ErrHeld)
 		require.NoError(t, next.Err())
+	})
+}
+
+// Both models accept a hold that is lost, and whose lock is granted again, before its caller first looks at it.
+func TestModelsAcceptALossBeforeTheFirstLook(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		plain, modes := newHistory(), new(modeHistory)
+		grant := func(id uint64) *Hold {
+			h := acquired(t, nodes[id], "doc")
+			plain.add(plain.now(), plain.now(), lockOp{kind: opGrant, name: "doc", token: h.Token(), replica: id})
+			modes.add(modes.now(), modes.now(), modeOp{kind: modeGrant, name: "doc", hold: modeHoldOf(h, "doc", ModeExclusive)})
+			return h
+		}
+		lost := grant(1)
+		require.NoError(t, nodes[1].Close())
+		grant(2)
+
+		rng, node := testenv.Rand(t, 0), func() *Node { return nodes[1] }
+		(&caller{h: plain, t: t, rng: rng, replica: 1, scale: modeScale}).keep(lost, 1)
+		(&modeCaller{h: modes, t: t, rng: rng, node: node}).keep(lost, 1, []string{"doc"}, ModeExclusive)
+		assert.NoError(t, plain.check())
+		assert.NoError(t, modes.check())
 	})
 }
 

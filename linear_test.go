@@ -290,7 +290,7 @@ func (c *caller) takeWith(ctx context.Context, on locker, name string, opts []Ac
 	if err == nil {
 		countFromMemory(hold)
 		c.h.add(call, ret, lockOp{kind: opGrant, name: name, token: hold.Token(), replica: c.replica})
-		c.keep(hold)
+		c.keep(hold, call)
 		if opts != nil && ctx.Err() == nil && c.rng.IntN(4) > 0 {
 			c.takeWith(ctx, on, name, opts) // at once again
 		}
@@ -347,10 +347,11 @@ func (c *caller) saw(call, ret int64, name string, holders []Holder) {
 	}
 }
 
-// keep looks at the hold for a while, and then releases it unless it is lost.
-func (c *caller) keep(hold *Hold) {
+// keep looks at the hold for a while, and then releases it unless it is lost. asked is when its acquire began.
+func (c *caller) keep(hold *Hold, asked int64) {
 	l := life{name: hold.Name(), token: hold.Token(), by: hold.session.n}
-	seen := c.h.now() // the last moment before which it was held for sure
+	entered := c.h.now()
+	seen := lastHeld(hold, asked, entered)
 	looks := c.rng.IntN(12)
 	if c.rng.IntN(cmp.Or(c.clings, 16)) == 0 {
 		looks = 400
@@ -393,7 +394,16 @@ func (c *caller) keep(hold *Hold) {
 		c.t.Errorf("release: unexpected error: %v", err)
 	}
 	op.kind = opSoften
-	c.h.add(call, call, op)
+	c.h.add(call, max(call, entered), op)
+}
+
+// lastHeld returns the last moment before which a new hold was certainly not lost. It may be lost, and the lock granted
+// to another, before its caller runs again.
+func lastHeld(hold *Hold, asked, now int64) int64 {
+	if hold.Err() != nil {
+		return asked
+	}
+	return now
 }
 
 func (c *caller) describe(ctx context.Context, name string) {
