@@ -72,6 +72,10 @@ func (as audits) seen(name string, from []int, what string, is func(text string)
 	as.of(name).seen(name, from[groupOf(name, len(as))], what, is)
 }
 
+func (as audits) grantedAfter(name string, from []int) bool {
+	return as.of(name).grantedAfter(name, from[groupOf(name, len(as))])
+}
+
 func (as audits) forcing(h *Hold, id sessions.ID) {
 	for _, a := range as {
 		a.forcing(h, id)
@@ -233,6 +237,19 @@ func (a *auditor) apply(entry []byte) {
 	for h := range a.holds {
 		a.believed(h)
 	}
+}
+
+// grantedAfter reports whether an entry after from granted name. A hold that begins and ends within one entry is in no
+// state that show records, and can still refuse a try of that entry.
+func (a *auditor) grantedAfter(name string, from int) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, g := range a.grants {
+		if g.from > from && g.tokens[name] != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // led is told when a replica begins to lead.

@@ -407,7 +407,7 @@ func (p *stage) acquire(ctx context.Context, n *Node, x step) {
 	switch {
 	case err == nil:
 	case x.Try && errors.As(err, &held):
-		if held.Name == "pool" || len(x.Names) == 1 {
+		if (held.Name == "pool" || len(x.Names) == 1) && !p.audit.grantedAfter(held.Name, from) {
 			p.audit.seen(held.Name, from, "refused as held", func(text string) bool { return text != "" })
 		}
 		return
