@@ -185,8 +185,8 @@ func (a Audit) check() error {
 // writes of the former holder; one that does not is unprotected. See LockDelay.
 //
 // A hold on several names ends as a whole. Readers that share a token end together: no
-// store could tell them apart. With Linger, the holder's process may acquire the lock again
-// from memory until it learns of the loss, with tokens below the next hold's.
+// store could tell them apart. A lingering lock ends with any token of its block, and its process
+// may acquire it again from memory until it learns of the loss, with tokens below the next hold's.
 //
 // It returns ErrNotHeld if nobody holds the name with this token; ErrInvalid; ErrBusy;
 // ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown

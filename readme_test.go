@@ -155,6 +155,9 @@ func puttingRight(ctx context.Context, node *quorumlock.Node) error {
 	err := node.Admin().RequestYield(ctx, "jobs/import", quorumlock.Audit{By: "deploy", Reason: "rolling out 1.9"}) // seen on hold.YieldRequests()
 
 	info, err := node.Describe(ctx, "jobs/import")
+	if err != nil || len(info.Holders) == 0 {
+		return err // nil if the holder yielded
+	}
 	stuck := info.Holders[0]
 	audit := quorumlock.Audit{By: "anna", Reason: "its host is gone"}
 	err = node.Admin().ForceRelease(ctx, info.Name, stuck.Token, audit)
