@@ -81,7 +81,7 @@ func SetWallClock(ahead time.Duration) error {
 
 // SetClockRate has the monotonic clock and the boot clock of this process go at a rate
 // from now on, from what they show now: 1 is the machine's. They never go back. When
-// the rate falls, they may stand still for some microseconds.
+// the rate falls, they may stand still for some microseconds, or longer if this call is preempted.
 //
 // A system call for the monotonic clock, which nothing here makes, tells the true one.
 func SetClockRate(rate float64) error {

@@ -1,6 +1,7 @@
 package harm
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -26,7 +27,9 @@ func inChild(t *testing.T, rest func()) {
 		rest()
 		return
 	}
-	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a child without a clock has no timeout of its own
+	defer cancel()
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), harmedVar+"=1")
 	out, err := cmd.CombinedOutput()
 	t.Log(string(out))
@@ -52,6 +55,22 @@ func TestFailFsync(t *testing.T) {
 	})
 }
 
+// The collector preempts the goroutine that replaces the clock, and the scheduler then reads that clock.
+func TestSetWallClockDuringCollections(t *testing.T) {
+	inChild(t, func() {
+		collecting := make(chan struct{})
+		go func() {
+			runtime.GC()
+			close(collecting)
+			for t.Context().Err() == nil {
+				runtime.GC()
+			}
+		}()
+		<-collecting
+		require.NoError(t, SetWallClock(time.Hour))
+	})
+}
+
 // bootTime asks for the boot clock as package quorumlock does.
 func bootTime() time.Duration {
 	var ts unix.Timespec
@@ -71,6 +90,9 @@ func TestSetClockRate(t *testing.T) {
 		}
 		for _, rate := range []float64{0.5, 2, 1, 0.94, 1.06} {
 			require.NoError(t, SetClockRate(rate))
+			for mono, boot := time.Now(), bootTime(); time.Since(mono) == 0 || bootTime() == boot; {
+				runtime.Gosched() // after a lower rate the clocks may stand still at first
+			}
 			first, began, last := look()
 			for machine()-last < window {
 				runtime.Gosched()

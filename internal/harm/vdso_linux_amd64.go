@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"unsafe"
@@ -14,36 +15,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// takeVDSO puts clockGettime in place while threads may be calling the function that
-// is there: who comes in between waits in a loop of one instruction.
+// takeVDSO redirects the vDSO's clock_gettime to clockGettime. That takes one atomic store, of a near jump to a
+// trampoline: the scheduler reads the clock whenever it preempts this goroutine, so the function must work at every step.
 func takeVDSO() error {
 	if vdsoTaken {
 		return nil
 	}
-	entry, err := vdsoClockGettime()
+	image, err := vdsoFromClockGettime()
 	if err != nil {
 		return err
 	}
 	clock, _, _ := entries()
 	code := binary.LittleEndian.AppendUint64([]byte{0x48, 0xb8}, uint64(clock)) // mov rax, clock
 	code = append(code, 0xff, 0xe0)                                             // jmp rax
-	if len(entry) < len(code) {
-		return fmt.Errorf("the vDSO's clock_gettime has only %d bytes", len(entry))
-	}
-	first := (*uint64)(unsafe.Pointer(&entry[0]))
-	const loop = 0xfeeb // jmp to itself
-	atomic.StoreUint64(first, atomic.LoadUint64(first)&^0xffff|loop)
-	pause := unix.Timespec{Nsec: 1e6} // for those inside; the runtime must not look at a clock now
-	_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&pause)), 0, 0)
-	copy(entry[8:], code[8:])
-	atomic.StoreUint64(first, binary.LittleEndian.Uint64(code))
+
+	trampoline := len(image) - len(code) // the image ends with section headers and padding, which never run
+	copy(image[trampoline:], code)
+
+	// With one processor no other goroutine is inside the function, where it could resume in the middle of the
+	// jump, or return the true time after the rate has changed.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const jumpSize = 5
+	first := [8]byte(image)
+	first[0] = 0xe9 // jmp trampoline
+	binary.LittleEndian.PutUint32(first[1:], uint32(trampoline-jumpSize))
+	atomic.StoreUint64((*uint64)(unsafe.Pointer(&image[0])), binary.LittleEndian.Uint64(first[:]))
 	vdsoTaken = true
 	return nil
 }
 
-// vdsoClockGettime returns the code of that function, which may be written to: the
+// vdsoFromClockGettime returns the vDSO from that function to its end. It may be written to: the
 // process gets a page of its own then.
-func vdsoClockGettime() ([]byte, error) {
+func vdsoFromClockGettime() ([]byte, error) {
 	maps, err := os.ReadFile("/proc/self/maps")
 	if err != nil {
 		return nil, err
@@ -73,7 +76,7 @@ func vdsoClockGettime() ([]byte, error) {
 	}
 	for _, s := range symbols {
 		if s.Name == "__vdso_clock_gettime" && s.Value%8 == 0 {
-			return image[s.Value:][:s.Size], nil
+			return image[s.Value:], nil
 		}
 	}
 	return nil, errors.New("the vDSO has no clock_gettime")
