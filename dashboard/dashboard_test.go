@@ -445,14 +445,15 @@ func TestDegraded(t *testing.T) {
 
 // The busiest names are shown with how often they were asked for.
 func TestBusiest(t *testing.T) {
-	h := New(nodes[2], Options{})
+	node := testcluster.New(t, locktest.Config{Replicas: 1}).Node(1) // the shared nodes keep the counts of other tests
+	h := New(node, Options{})
 	since := decoded[api.Busiest](t, get(h, "/busiest.json")).Since // it counts from now on
 	for range 20 {
-		lock, err := nodes[2].Acquire(ctxOf(t), "busy <name>")
+		lock, err := node.Acquire(ctxOf(t), "busy <name>")
 		require.NoError(t, err)
 		require.NoError(t, lock.Release(ctxOf(t)))
 	}
-	take(t, nodes[2], "idle name")
+	take(t, node, "idle name")
 	v := decoded[api.Busiest](t, get(h, "/busiest.json"))
 	require.Equal(t, since, v.Since)
 	require.Equal(t, api.BusyName{Name: "busy <name>", Calls: 20}, v.Names[0])
