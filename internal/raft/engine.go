@@ -48,7 +48,7 @@ type Engine interface {
 	Members() map[uint64]string
 
 	// Membership returns who is in the group, as of when it was called or later. It tries
-	// once, as Barrier does. It returns ErrLeft once this replica has applied its own removal
+	// once, as Barrier does. It returns ErrLeft once this replica has learned of its own removal
 	// from the group: it hears of the group no more.
 	Membership(ctx context.Context) (Membership, error)
 

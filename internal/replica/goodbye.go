@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
 // goodbyeTime is how long a goodbye may take to a replica that could be reached before: a busy
@@ -38,19 +40,24 @@ func (r *Replica) Goodbye() {
 			patience = probeTime
 		}
 		all.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
-			defer cancel()
-			conn, err := r.peers.Dial(ctx, id, r.where.Address(id))
-			if err == nil {
-				err = conn.Send(kindGoodbye, epoch)
-				conn.Close()
-			}
-			if err != nil {
+			if err := r.sendOnce(id, kindGoodbye, epoch, patience); err != nil {
 				r.logger.Debug("goodbye not sent", "to", id, "err", err)
 			}
 		})
 	}
 	all.Wait()
+}
+
+// sendOnce sends one frame on a connection of its own.
+func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, dialTimeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	defer cancel()
+	conn, err := r.peers.Dial(ctx, to, r.where.Address(to))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Send(kind, payload)
 }
 
 // departs notes that an incarnation of another replica has ended.

@@ -218,8 +218,16 @@ func (r *Replica) wantsVote(replica uint64) bool {
 // follow learns of each change of the members, and does what it means for this one's
 // peers. It ends when the replica is closed, or was removed.
 func (r *Replica) follow() {
+	var unfinished partialRemovals
 	for {
+		var remind <-chan time.Time
+		if len(unfinished) > 0 {
+			remind = time.After(r.try)
+		}
 		select {
+		case <-remind:
+			r.announceRemovals(unfinished)
+			continue
 		case <-r.where.moved:
 		case <-r.closing:
 			return
@@ -229,7 +237,8 @@ func (r *Replica) follow() {
 				r.expelled(nil)
 				return
 			}
-			if removed, err := r.RemovedOfAll(); err == nil {
+			if removed, partial, err := r.removals(); err == nil {
+				unfinished = partial
 				r.settle(removed)
 				break
 			}
@@ -245,18 +254,8 @@ func (r *Replica) follow() {
 // RemovedOfAll returns who was removed from every shard. One by one they are told to
 // leave: until the last one is done, a replica is still needed in it.
 func (r *Replica) RemovedOfAll() (map[uint64]bool, error) {
-	var removed map[uint64]bool
-	for i, s := range r.shards {
-		m, err := s.Membership(context.Background())
-		if err != nil {
-			return nil, err
-		}
-		if i == 0 {
-			removed = m.Removed
-		}
-		maps.DeleteFunc(removed, func(id uint64, _ bool) bool { return !m.Removed[id] })
-	}
-	return removed, nil
+	removed, _, err := r.removals()
+	return removed, err
 }
 
 // settle refuses who was removed, for good, and tells them.

@@ -24,7 +24,7 @@ type registry struct {
 	moved chan struct{} // has a token when the membership may have changed
 
 	mu    sync.RWMutex
-	left  map[uint64]bool            // shards of which this replica has applied its own removal
+	left  map[uint64]bool            // shards from which this replica knows that it was removed
 	known map[raftio.NodeInfo]string // a group's replica to the engine's name of its address
 	turn  map[uint64]int             // which of a replica's addresses is tried
 }
@@ -69,6 +69,14 @@ func (a *registry) RemoveShard(shard uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.DeleteFunc(a.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
+	a.left[shard] = true
+	nudge(a.moved)
+}
+
+// markLeft records a removal that a peer has reported, and that the engine may never apply.
+func (a *registry) markLeft(shard uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	a.left[shard] = true
 	nudge(a.moved)
 }

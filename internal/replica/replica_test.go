@@ -279,9 +279,16 @@ func (c *replicas) tryOpen(id uint64) (*testReplica, error) {
 	c.t.Helper()
 	o := completed(c.options[id])
 	r := &testReplica{listMachine: c.machine(), leads: make(chan leadership, 1000), refused: make(chan error, 10), left: make(chan struct{}, 1)}
+	machines := []raft.StateMachine{r.listMachine}
+	for len(machines) < o.Groups {
+		machines = append(machines, c.machine())
+	}
 	var err error
-	r.host, r.Identity, err = Open(o, []raft.StateMachine{r.listMachine}, raft.Events{
-		Leader: func(_ int, replica, term uint64) {
+	r.host, r.Identity, err = Open(o, machines, raft.Events{
+		Leader: func(group int, replica, term uint64) {
+			if group != 0 {
+				return
+			}
 			select {
 			case r.leads <- leadership{replica, term}:
 			default:

@@ -28,6 +28,7 @@ const (
 
 	kindGoodbye = peer.KindUser + 4 // the sender ends: its epoch
 	kindAccount = peer.KindUser + 5 // when the sender, which leads, heard each voter last: see account
+	kindRemoved = peer.KindUser + 6 // the ids of the shards that the receiver was removed from
 )
 
 var (
@@ -125,6 +126,8 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		w.departs(from, binary.BigEndian.Uint64(payload))
 	case kindAccount:
 		return w.accounts(from, payload)
+	case kindRemoved:
+		return w.receiveRemovals(payload)
 	case kindChunk:
 		var chunk raftpb.Chunk
 		if err := decode(func() error { return chunk.Unmarshal(payload) }); err != nil {

@@ -1,0 +1,56 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+)
+
+// partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
+type partialRemovals map[uint64][]uint64
+
+// removals reads from the committed memberships who was removed from all shards, and who from some.
+func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals, err error) {
+	complete, partial = make(map[uint64]bool), make(partialRemovals)
+	for _, s := range r.shards {
+		m, err := s.Membership(context.Background())
+		if err != nil {
+			return nil, nil, err
+		}
+		for id := range m.Removed {
+			if partial[id] = append(partial[id], s.id); len(partial[id]) == len(r.shards) {
+				complete[id] = true
+				delete(partial, id)
+			}
+		}
+	}
+	return complete, partial, nil
+}
+
+// announceRemovals tells replicas which shards they were removed from. A leader stops replicating to a replica once it
+// applies the removal, so that replica may never see the entry commit, and peers refuse it only when it has left all shards.
+func (r *Replica) announceRemovals(partial partialRemovals) {
+	for id, shards := range partial {
+		var payload []byte
+		for _, shard := range shards {
+			payload = binary.BigEndian.AppendUint64(payload, shard)
+		}
+		if err := r.sendOnce(id, kindRemoved, payload, goodbyeTime); err != nil {
+			r.logger.Debug("removal not announced", "to", id, "err", err)
+		}
+	}
+}
+
+// receiveRemovals takes what announceRemovals sent. A malformed frame changes nothing.
+func (w *carrier) receiveRemovals(payload []byte) error {
+	var shards []uint64
+	for ; len(payload) > 0; payload = payload[8:] {
+		if len(payload) < 8 || !w.known(binary.BigEndian.Uint64(payload)) {
+			return errForged
+		}
+		shards = append(shards, binary.BigEndian.Uint64(payload))
+	}
+	for _, shard := range shards {
+		w.dir.markLeft(shard)
+	}
+	return nil
+}
