@@ -184,9 +184,10 @@ func (n *Node) awaitDesertion(ctx context.Context, open []*Session) bool {
 func (n *Node) lapsed(open []*Session, begun time.Duration) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	lapsed := true
+	lapsed, pending := true, false
 	for _, s := range open {
 		s.eachLocked(func(p *groupSession) {
+			pending = true
 			since := p.g.heartbeat.since
 			if since == 0 {
 				since = begun
@@ -194,7 +195,7 @@ func (n *Node) lapsed(open []*Session, begun time.Duration) bool {
 			lapsed = lapsed && n.trust() >= since+p.ttl+n.opts.ElectionTimeout
 		})
 	}
-	return lapsed && len(open) > 0
+	return lapsed && pending
 }
 
 // handOver has others lead what this one leads, for at most an election timeout: a cluster whose
