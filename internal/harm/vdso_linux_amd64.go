@@ -33,7 +33,8 @@ func takeVDSO() error {
 	copy(image[trampoline:], code)
 
 	// With one processor no other goroutine is inside the function, where it could resume in the middle of the
-	// jump, or return the true time after the rate has changed.
+	// jump, or return the true time after the rate has changed. The runtime's monitor thread still may be,
+	// for the two instructions that the jump replaces.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const jumpSize = 5
 	first := [8]byte(image)
