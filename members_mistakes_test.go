@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
@@ -56,6 +57,22 @@ func TestMembersRemovesItself(t *testing.T) {
 		eventually(t, "it is out of all groups", func() bool { return c.removedOfAll(id)[leader] })
 	}
 	goesOn(t, c.nodes)
+}
+
+// A replica finishes its own removal although it never saw the first group commit it.
+func TestMembersRemovesItselfAfterAMissedCommit(t *testing.T) {
+	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) { o.Groups = 2 })
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	c.faults.Isolate(3)
+	for _, n := range []*Node{c.node(1), c.node(2)} { // both have applied it before replica 3 returns
+		require.NoError(t, n.newChange().run(ctx, n.groups[0], func(_ *group, m raft.Membership) (*raft.Change, bool, error) {
+			return &raft.Change{Kind: raft.RemoveMember, Replica: 3}, m.Removed[3], nil
+		}))
+	}
+	c.faults.Heal()
+	c.remove(ctx, 3, 3)
+	eventually(t, "it is out of all groups", func() bool { return c.removedOfAll(1)[3] })
 }
 
 // The address of a replica that says it itself is not another's to say.

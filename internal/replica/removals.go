@@ -34,9 +34,13 @@ func (r *Replica) announceRemovals(partial partialRemovals) {
 		for _, shard := range shards {
 			payload = binary.BigEndian.AppendUint64(payload, shard)
 		}
-		if err := r.sendOnce(id, kindRemoved, payload, goodbyeTime); err != nil {
-			r.logger.Debug("removal not announced", "to", id, "err", err)
-		}
+		r.following.Go(func() { // a dead host must not delay the next membership change
+			addr := r.where.Address(id)
+			if err := r.sendOnce(id, kindRemoved, payload, 2*r.try); err != nil {
+				r.where.Failed(id, addr)
+				r.logger.Debug("removal not announced", "to", id, "err", err)
+			}
+		})
 	}
 }
 
