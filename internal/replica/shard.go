@@ -167,6 +167,13 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
+	// The target declines while it has committed entries to apply, and the engine then refuses another request until
+	// this one times out. Callers have often just committed an entry, so give the target time to apply it.
+	select {
+	case <-time.After(r.try / 200):
+	case <-ctx.Done():
+	case <-r.closing:
+	}
 	again := time.NewTicker(r.try)
 	defer again.Stop()
 	for {
