@@ -421,11 +421,6 @@ func (g *group) nextPart(r *restoration) (p *wire.Part) {
 	return p
 }
 
-// tokenAt returns the number of microseconds since 1970, of which a float64 holds each until the
-// year 2255. A counter that began at or below that, and advances by less than a million a second,
-// stays below it. Blocks of the fast tier and of Linger can outrun it: see docs/design/backup.md.
-func tokenAt(now time.Time) fencing.Token { return fencing.Token(max(now.UnixMicro(), 0)) }
-
 // ready reports whether this node may ask for something in every group.
 func (n *Node) ready() bool {
 	return !slices.ContainsFunc(n.groups, func(g *group) bool { return !isClosed(g.ready) })

@@ -9,12 +9,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // The fast tier grants names from the memory of one replica. Its names are cut into slots. The owner of a slot, who has the
@@ -425,72 +422,4 @@ func (t *fastTier) watch(ctx context.Context, prefix string, yield func(Event, e
 			return true
 		}
 	}
-}
-
-// A hostedQuestion is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
-// for it, and keeps nothing of it: the next call may come to another replica.
-type hostedQuestion struct {
-	Op                        wire.Op // Take, Release or Close
-	Session                   string  // by which the owner knows it
-	Owner, Guest, Lock, Value string
-	Token                     fencing.Token // to be released
-	TTL, Wait, Delay          time.Duration
-	Mode                      Mode
-	Permits, Limit            int
-	MaxQueue                  uint32
-	Quotas                    []Quota // which the owner counts for each slot by itself
-}
-
-type hostedAnswer struct {
-	Grant link.Grant
-	Why   lockfsm.Cause
-	Held  *HeldError  `json:",omitempty"`
-	Mode  *ModeError  `json:",omitempty"`
-	Quota *QuotaError `json:",omitempty"`
-}
-
-// askSlot has the owner of a slot do something for a hosted session.
-func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret string, q hostedQuestion) (link.Grant, error) {
-	n, told := h.n, (*hostedAnswer)(nil)
-	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
-	q.Quotas, _ = h.caller.Quotas.([]Quota)
-	until := n.trust() + q.Wait
-	err := n.fast.ask(ctx, slot, func(c *Node) error {
-		return eachAnswer(ctx, c.up, func() *question {
-			if told != nil {
-				return nil
-			}
-			q.Wait = max(until-n.trust(), 0)
-			return &question{What: askHosted, Hosted: &q}
-		}, func(a hostedAnswer) bool {
-			told = &a
-			return false
-		})
-	})
-	switch {
-	case err != nil:
-		return link.Grant{}, err
-	case told.Held != nil:
-		err = told.Held
-	case told.Mode != nil:
-		err = told.Mode
-	case told.Quota != nil:
-		err = told.Quota
-	case told.Why != 0:
-		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, errorOf(told.Why))
-	}
-	return told.Grant, err
-}
-
-// closeInSlots frees what a hosted session has in the fast tier. What an owner does not hear ends by itself.
-func (h hosting) closeInSlots(ctx context.Context, s hostedSession, secret string) {
-	ctx, cancel := h.n.clk.WithTimeout(ctx, h.n.opts.ElectionTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for slot := range fastSlots {
-		if h.n.fast.ownerOf(slot) != 0 {
-			all.Go(func() { _, _ = h.askSlot(ctx, slot, s, secret, hostedQuestion{Op: wire.Close}) })
-		}
-	}
-	all.Wait()
 }
