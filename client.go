@@ -31,7 +31,7 @@ func openClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
 		return nil, err
 	}
 	o.fillDefaults()
-	u := &uplink{dial: dial, log: o.Logger, hello: hello{Secret: newSecret(), TTL: min(o.SessionTTL.Truncate(time.Millisecond), maxClientTTL), Level: o.level},
+	u := &uplink{dial: dial, jitter: o.jitter, log: o.Logger, hello: hello{Secret: newSecret(), TTL: min(o.SessionTTL.Truncate(time.Millisecond), maxClientTTL), Level: o.level},
 		questions: make(map[uint64]chan answer)}
 	if o.chained { // see news
 		u.log = slog.New(slog.DiscardHandler)
@@ -77,7 +77,7 @@ func (u *uplink) run() {
 			n.unlinked()
 		}
 		if n.age()-begun < maxBackoff { // whatever ends it at once is not to be met again and again without a pause
-			n.later(maxBackoff/2 + mathrand.N(maxBackoff))
+			n.later(u.jitter.around(maxBackoff))
 		}
 		again, w, err := u.connect(n.ctx)
 		if err != nil {
@@ -410,7 +410,7 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 			u.log.Warn("no replica accepts this client yet: trying again", "err", why)
 		}
 		// Jitter, since all clients of a replica that ends come at once.
-		pause := time.NewTimer(backoff/2 + mathrand.N(backoff))
+		pause := time.NewTimer(u.jitter.around(backoff))
 		select {
 		case <-pause.C:
 		case <-ctx.Done():

@@ -21,7 +21,7 @@ func (g *group) applyEffects(effects []lockfsm.Effect) {
 	}
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
-	if s := g.n.opts.slot; s != nil && g.fsm.viewLocked().Token()+wire.Block > s.tokens {
+	if s := g.n.opts.slot; s != nil && s.overdrawn(g.fsm.viewLocked()) {
 		g.n.failLocked(errTokens) // and nobody is told of it
 		return
 	}

@@ -189,7 +189,7 @@ func (t *fastTier) open(slot int) *opening {
 func (t *fastTier) use(slot int, opening *opening) {
 	n := t.n
 	c, err := openClient(n.ctx, Options{Owner: n.opts.Owner, SessionTTL: n.opts.SessionTTL, Logger: n.log.With("slot", slot), OnJeopardy: n.opts.OnJeopardy,
-		clock: n.opts.clock, trust: n.opts.trust, level: n.opts.level, chained: true, quotas: n.quotas, whole: n}, t.dial(slotHello{Slot: slot}))
+		clock: n.opts.clock, trust: n.opts.trust, level: n.opts.level, jitter: n.opts.jitter, chained: true, quotas: n.quotas, whole: n}, t.dial(slotHello{Slot: slot}))
 	if opening.err = err; err == nil {
 		t.counts.begins(c, &n.counting)
 	}

@@ -83,6 +83,7 @@ type Node struct {
 type uplink struct {
 	n       *Node
 	dial    link.Dial
+	jitter  *jitter
 	log     *slog.Logger
 	hello   hello
 	begun   link.Stream // that of the first welcome

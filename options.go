@@ -180,6 +180,7 @@ type Options struct {
 	clock  clock.Clock  // tests: the time source of the node's loops
 	trust  trustClock   // tests: the clock for a holder's own lease
 	faults *peer.Faults // tests: what the network does to messages
+	jitter *jitter      // tests: the source of random pauses
 	level  byte         // tests: the highest feature level that this process speaks
 
 	snapshots uint64 // tests: entries between two snapshots

@@ -74,3 +74,6 @@ func (o *ownedSlot) refill(fsm *lockFSM) {
 		o.provide(fsm, last)
 	}
 }
+
+// overdrawn reports whether a grant in the slot could use a token that was not reserved.
+func (t *slotTerm) overdrawn(state lockfsm.View) bool { return state.Token()+wire.Block > t.tokens }

@@ -47,6 +47,9 @@ type StartEngine func(replica uint64, zone string, level byte, machines []raft.S
 // snapshot after so many entries; 0 stands for what it does by itself. As Install.
 var Tune func(options any, level byte, snapshotEntries uint64)
 
+// Seed has the node that options describe draw its random pauses from a seeded source. As Install.
+var Seed func(options any, seed uint64)
+
 // Insides are what a node has that nobody but a test asks for.
 type Insides struct {
 	Idle   bool // nothing that its callers asked for is under way
