@@ -25,7 +25,8 @@ type FSM struct {
 	times    map[TimeID]runningTime // what the leader is to tell the end of
 	jobs     map[string]*wire.Job
 
-	origin wire.Origin // the backup that the cluster was bootstrapped from
+	origin   wire.Origin // the backup that the cluster was bootstrapped from
+	identity wire.Identity
 
 	pairs map[uint64][16]byte // the storage that each replica id belongs to, for good
 	made  []wire.Paired       // those of pairs that nobody has asked for yet: see takePairs
@@ -149,6 +150,8 @@ func (f *FSM) outside(e *wire.Entry) {
 			f.restorePart(c.More.Part)
 		case wire.Pair:
 			f.pair(c.Replica, c.More.Storage)
+		case wire.Identify:
+			f.identify(*c.More.Identity)
 		case wire.Enrol:
 			f.enrol(c, 1)
 		case wire.Resume:
@@ -495,7 +498,8 @@ func (f *FSM) Mark() (head []byte, c *Capture) { return f.head(), f.table.mark()
 // head returns what stands before the queues in a snapshot.
 func (f *FSM) head() []byte {
 	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.n,
-		Jobs: f.jobList(), Origin: f.origin, Pairs: f.pairList(), Clients: f.clients})
+		Jobs: f.jobList(), Origin: f.origin, Pairs: f.pairList(), Clients: f.clients,
+		Identity: f.identity})
 }
 
 // HaltedAt returns the version at which this replica stopped for good, and the highest that

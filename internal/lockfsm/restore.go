@@ -25,7 +25,7 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 	}
 	f := New(speaks)
 	f.level, f.token, f.origin, f.clients = head.Level, head.Token, head.Origin, head.Clients
-	f.registry = head.Registry
+	f.registry, f.identity = head.Registry, head.Identity
 	for _, p := range head.Pairs {
 		f.pair(p.Replica, p.Storage)
 	}

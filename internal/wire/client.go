@@ -65,7 +65,7 @@ func (r *reader) client(p *sessions.Process, version byte) {
 // hosted writes the operations of hosted sessions.
 func (w writer) hosted(c *Command) {
 	m := c.More
-	if c.Op == OpenHosted {
+	if c.Op != OnBehalf {
 		w.uint(c.Replica)
 		w.storage(m.Storage)
 		w.uint(c.TTL)
@@ -90,7 +90,7 @@ func (w writer) hosted(c *Command) {
 func (r *reader) hosted(c *Command) {
 	m := new(More)
 	c.More = m
-	if c.Op == OpenHosted {
+	if c.Op != OnBehalf {
 		c.Replica, m.Storage, c.TTL = r.uint(), r.storage(), r.uint()
 		c.Owner, m.Call = r.text(MaxOwner, "owner"), r.uint()
 		return

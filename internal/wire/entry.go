@@ -60,7 +60,12 @@ const (
 	// Since version 9.
 	Advance Op = 30 // raises the token counter to at least a value
 
-	lastOp = Advance
+	// Since version 10.
+	Identify     Op = 31 // gives the cluster its identity, unless it has one
+	OpenNumbered Op = 32 // OpenHosted for a session whose caller numbers its claims
+	Bind         Op = 33 // in a slot: ties the client that speaks to an incarnation of a replica
+
+	lastOp = Bind
 )
 
 // since is the version that brought an operation.
@@ -82,8 +87,10 @@ func (op Op) since() byte {
 		return 7
 	case op <= Reserve:
 		return 8
+	case op <= Advance:
+		return 9
 	}
-	return 9
+	return 10
 }
 
 // String returns the operation's name in lower case.
@@ -93,7 +100,8 @@ func (op Op) String() string {
 		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", Ask: "ask", Due: "due",
 		Publish: "publish", HandOver: "hand over", Claim: "claim", Forget: "forget", Restore: "restore", Pair: "pair",
 		Linger: "linger", Settle: "settle", Enrol: "enrol", Renew: "renew",
-		OpenHosted: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance"}
+		OpenHosted: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance",
+		Identify: "identify", OpenNumbered: "open numbered", Bind: "bind"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
 	}
@@ -144,7 +152,7 @@ type More struct {
 	Value    string        // Take, Publish
 	Call     uint64        // of what is answered: number of the call in the process
 	Token    fencing.Token // Revoke, Settle: of the hold; Advance: the lower bound of the counter
-	Who      sessions.ID   // Evict, OnBehalf: the session; Due: of the hold; HandOver: who is to have it
+	Who      sessions.ID   // Evict, OnBehalf: the session; Due: of the hold; HandOver: who is to have it; Bind: the incarnation
 	Tick     int64         // Claim
 	What     uint8         // Due: which time; OnBehalf: which operation
 	By       string        // Revoke, Evict, Ask: who wants it
@@ -152,6 +160,7 @@ type More struct {
 	Part     *Part         // since version 3: Restore
 	Storage  [16]byte      // since version 4: Pair; Enrol, OpenHosted: what the client is recognized by
 	Idle     bool          // since version 5: Settle
+	Identity *Identity     // since version 10: Identify
 }
 
 // arity is how many elements each operation's array has, itself included.
@@ -171,13 +180,13 @@ func arity(op Op) int {
 		return 5
 	case Forget, Reserve, Advance:
 		return 3
-	case Start, Resize, Claim, Pair, Renew, Resume:
+	case Start, Resize, Claim, Pair, Renew, Resume, Bind:
 		return 4
-	case Downgrade, Ask, Enrol:
+	case Downgrade, Ask, Enrol, Identify:
 		return 5
 	case Revoke, Due, Publish, Settle:
 		return 6
-	case Evict, Restore, OpenHosted:
+	case Evict, Restore, OpenHosted, OpenNumbered:
 		return 7
 	case HandOver:
 		return 8
@@ -253,7 +262,7 @@ func (w writer) command(c *Command) {
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
-	case OpenHosted, OnBehalf:
+	case OpenHosted, OpenNumbered, OnBehalf:
 		w.hosted(c)
 	default:
 		w.more(c)
@@ -347,7 +356,7 @@ func (r *reader) command(c *Command, version byte) {
 		c.TTL = r.uint()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal, c.More = r.uint(), r.uint(), r.uint(), new(More)
-	case OpenHosted, OnBehalf:
+	case OpenHosted, OpenNumbered, OnBehalf:
 		r.hosted(c)
 	default:
 		r.more(c)

@@ -88,6 +88,10 @@ func (w writer) more(c *Command) {
 	case Reserve:
 		w.uint(m.Of)
 		w.uint(m.Call)
+	case Identify:
+		w.identity(*m.Identity)
+	case Bind:
+		w.session(m.Who)
 	}
 }
 
@@ -184,6 +188,10 @@ func (r *reader) more(c *Command) {
 		m.Token, m.Call = fencing.Token(r.uint()), r.uint()
 	case Reserve:
 		m.Of, m.Call = r.uint(), r.uint()
+	case Identify:
+		m.Identity = new(r.identity())
+	case Bind:
+		m.Who = r.session()
 	}
 }
 

@@ -27,6 +27,11 @@ type Head struct {
 	Pairs  []Paired // since version 4, in the order of their ids
 
 	Clients Clients // since version 6
+
+	// Since version 10. The lists are in the order of the clients' numbers.
+	Identity Identity
+	Hosted   []Hosted
+	Bindings []Binding
 }
 
 // A Job is the last tick of a job that was claimed, and by which call.
@@ -39,11 +44,14 @@ type Job struct {
 }
 
 // headFields is how many there are in a head of a version: one more in each from the second to the
-// fourth, and in the sixth.
+// fourth and in the sixth, and three more in the tenth.
 func headFields(version byte) int {
 	n := 2 + min(int(version), 4)
 	if version >= 6 {
 		n++
+	}
+	if version >= 10 {
+		n += 3
 	}
 	return n
 }
@@ -79,6 +87,12 @@ func AppendHead(b []byte, h Head) []byte {
 			w.array(2)
 			w.uint(h.Clients.Last)
 			w.uint(h.Clients.Forgotten)
+		}
+		if h.Level >= 10 {
+			w.array(4)
+			w.identity(h.Identity)
+			w.hostedSessions(h.Hosted)
+			w.bindings(h.Bindings)
 		}
 	})
 }
@@ -272,6 +286,10 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	if fields > 6 {
 		s.r.array(2, "clients")
 		h.Clients = Clients{Last: s.r.uint(), Forgotten: s.r.uint()}
+	}
+	if fields > 7 {
+		s.r.array(4, "identity")
+		h.Identity, h.Hosted, h.Bindings = s.r.identity(), s.r.hostedSessions(), s.r.bindings()
 	}
 	if err := s.err(); err != nil {
 		return nil, Head{}, err

@@ -36,7 +36,7 @@ const (
 // a version above the level that the log has reached.
 const (
 	// Version is the newest version that this package knows.
-	Version = 9
+	Version = 10
 	// BaseVersion is the level of a log in which nothing says more.
 	BaseVersion = 2
 )
