@@ -1,0 +1,138 @@
+// Package spin checks the Promela models in testdata with the model checker Spin.
+// docs/design/models.md says what they show.
+package spin
+
+import (
+	"context"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// spinVar demands the models, which are otherwise skipped where Spin or a C compiler is missing.
+const spinVar = "QUORUMLOCK_TEST_SPIN"
+
+// commandLimit bounds a search that a change to a model has made too large.
+const commandLimit = 5 * time.Minute
+
+// models gives, for each rule of each model, the promise that is broken without it.
+var models = map[string]map[string]string{
+	"numbered": {
+		"repeat_finds_claim":     "honest_refusal",
+		"repeat_keeps_place":     "arrival_order",
+		"acquire_marks":          "at_most_once",
+		"release_marks":          "no_leak",
+		"bitmap":                 "honest_refusal",
+		"below_window_is_ended":  "no_leak",
+		"release_by_number":      "exclusion",
+		"release_ignores_window": "no_leak",
+		"timeout_spares_hold":    "exclusion",
+		"keepalive_names_lost":   "told_of_force",
+		"lost_until_released":    "told_of_force",
+		"one_counter":            "exclusion",
+		"release_unknown":        "no_leak",
+		"release_ended":          "no_leak",
+	},
+	"renewal": {
+		"count_from_before_send": "holder_stops_first",
+		"trust_is_shorter":       "holder_stops_first",
+		"answer_after_apply":     "holder_stops_first",
+		"ended_is_not_renewed":   "holder_stops_first",
+		"judge_counts_anew":      "holder_stops_first",
+		"expiry_is_conditional":  "holder_stops_first",
+		"lapse_is_conditional":   "holder_stops_first",
+		"only_acquire_prolongs":  "holder_stops_first",
+	},
+}
+
+// Each model keeps its promises in every state that it can reach, and needs each of its rules for that.
+func TestModels(t *testing.T) {
+	if testing.Short() && os.Getenv(spinVar) == "" {
+		t.Skip("searches millions of states")
+	}
+	needs(t, "spin", "-V")
+	needs(t, "gcc", "--version")
+	for _, name := range slices.Sorted(maps.Keys(models)) {
+		t.Run(name, func(t *testing.T) {
+			v := compile(t, name)
+			t.Run("all rules", func(t *testing.T) {
+				out := v.search(t)
+				require.Contains(t, out, "errors: 0\n")
+				require.Contains(t, out, "Full statespace search")
+				// The verifier reports no errors either when it ran out of depth or memory.
+				require.NotRegexp(t, `Search not completed|max search depth too small|out of memory|MEMLIM`, out)
+				t.Log(regexp.MustCompile(`\S+ states, stored`).FindString(out))
+			})
+			for _, rule := range slices.Sorted(maps.Keys(models[name])) {
+				t.Run("without "+rule, func(t *testing.T) {
+					promise := models[name][rule]
+					out := v.search(t, "WITHOUT="+rule, "ONLY="+promise)
+					require.Regexp(t, `assertion violated \(\s*!\(`+promise+`\)`, out)
+				})
+			}
+		})
+	}
+}
+
+// No rule escapes TestModels, and no promise is one that nothing can break.
+func TestEveryRuleAndPromiseIsChecked(t *testing.T) {
+	files, err := filepath.Glob("testdata/*.pml")
+	require.NoError(t, err)
+	require.Len(t, files, len(models))
+	for name, broken := range models {
+		source, err := os.ReadFile(filepath.Join("testdata", name+".pml"))
+		require.NoError(t, err)
+		declared := func(macro string) (names []string) {
+			for _, m := range regexp.MustCompile(`\b`+macro+`\((\w+)\)`).FindAllSubmatch(source, -1) {
+				names = append(names, string(m[1]))
+			}
+			return names
+		}
+		require.ElementsMatch(t, declared("RULE"), slices.Collect(maps.Keys(broken)), name)
+		require.ElementsMatch(t, declared("PROMISE"), slices.Compact(slices.Sorted(maps.Values(broken))), name)
+	}
+}
+
+// needs skips a test if a program fails that it needs.
+func needs(t *testing.T, program string, args ...string) {
+	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
+		if os.Getenv(spinVar) != "" {
+			t.Fatalf("%s: %v\n%s", program, err, out)
+		}
+		t.Skipf("%s: %v", program, err)
+	}
+}
+
+// A verifier is the program that Spin generates from a model.
+type verifier struct{ dir string }
+
+func compile(t *testing.T, model string) verifier {
+	v := verifier{t.TempDir()}
+	require.NoError(t, os.CopyFS(v.dir, os.DirFS("testdata")))
+	v.run(t, nil, "spin", "-a", model+".pml")
+	// All variables are global, so partial order reduction would save nothing. MEMLIM is in megabytes.
+	v.run(t, nil, "gcc", "-w", "-O1", "-DSAFETY", "-DNOREDUCE", "-DMEMLIM=1024", "-o", "pan", "pan.c")
+	return v
+}
+
+// search returns the verifier's report. For the switches, see testdata/switches.h.
+func (v verifier) search(t *testing.T, switches ...string) string {
+	return v.run(t, append([]string{"WITHOUT=", "ONLY="}, switches...), filepath.Join(v.dir, "pan"), "-n", "-m200000", "-w21")
+}
+
+func (v verifier) run(t *testing.T, env []string, program string, args ...string) string {
+	ctx, cancel := context.WithTimeout(t.Context(), commandLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir, cmd.Env = v.dir, append(os.Environ(), env...)
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return string(out)
+}
