@@ -225,6 +225,9 @@ func (n *Node) beginClaim(s *Session, r request, wait bool) (h *Hold, told chan 
 	if r.options.linger > 0 && (g.level() < lingerLevel || n.up != nil && n.up.resumable()) {
 		r.options.linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
 	}
+	if r.options.linger > 0 && !n.opts.pacer.mayLinger() {
+		r.options.linger = 0
+	}
 	// All that takes memory is made before the lock is taken: the garbage collector may
 	// have who takes some do part of its work first.
 	told = n.newAnswer()
@@ -457,6 +460,9 @@ func (s *Session) acquireIn(ctx context.Context, r request, wait bool) (h *Hold,
 	}
 	n.answers.Put(answer)
 	queued, refusal := h.answer()
+	if refusal == nil && r.options.maxHold == 0 { // a MaxHold runs already, and the wait could use it up
+		n.paceGrant(h, ctx.Done())
+	}
 	// A session may have run out at the very moment of the grant: it is not handed
 	// out then, and the session's end gives it back.
 	if err := s.Err(); err != nil {

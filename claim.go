@@ -131,6 +131,7 @@ func (c *claim) standLocked() {
 // grantLocked hands the lock to the call that waits for it; of several names, the last one
 // does. The state machine's lock is held, too.
 func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
+	early := lingers && !c.session.n.opts.pacer.admitLinger(token)
 	if !c.unanswered() {
 		return
 	}
@@ -146,6 +147,9 @@ func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
 	c.to(claimGranted)
 	if lingers {
 		c.keepLocked()
+	}
+	if early {
+		c.settleLocked()
 	}
 	c.signalLocked()
 }

@@ -285,22 +285,10 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 	})
 }
 
-// However many tokens slots use, the counter stays near the microseconds since 1970, at which the next cluster would begin.
-func TestFastTokensArePaced(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
-		o := x.owned(1)
-		for range 100 {
-			o.refill(o.node.groups[0].fsm)
-		}
-		require.Less(t, o.term.tokens, tokenAt(time.Now())+2*fastSlots*tokenBlock)
-	})
-}
-
 // However many tokens one batch needs, its owner has reserved them before. Else the owner would have to stop, and all locks of the slot
 // would be lost.
 func TestFastTokensOutlastABatch(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		elapse(10 * time.Second) // or the blocks are paced
 		g := x.owned(1).node.groups[0]
 		var me sessions.ID
 		batch := uint64(0)
@@ -335,7 +323,9 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 			}
 		}
 		say(commands...)
-		g.fsm.change(func() { g.fsm.rules.Reach(x.slot, x.owned(1).term.tokens-needOf(g.fsm.viewLocked())) }) // there are as few as there may be
+		synctest.Wait()
+		o := x.owned(1)
+		g.fsm.change(func() { o.term.tokens = o.supply.needed(g.fsm.viewLocked()) }) // there are as few as there may be
 		say(wire.Command{Op: wire.Close, Session: 1})
 		g.fsm.view(func(state lockfsm.View) {
 			holds, _ := state.Counts(sessions.ID{Replica: me.Replica, Epoch: me.Epoch, Seq: 2})

@@ -134,6 +134,7 @@ func openNode(opts Options, start opener) (*Node, error) {
 	if opts.Restore != "" {
 		opts.backup, opts.backupErr = readRestoration(opts.Restore, opts.Groups)
 	}
+	opts.pacer = &tokenPacer{clk: opts.clock}
 	n := &Node{
 		opts:     opts,
 		clk:      opts.clock,
@@ -336,6 +337,10 @@ const originLevel = 3
 func (g *group) begin() {
 	commands := []wire.Command{{Op: wire.Boot}}
 	if g.bootstraps() {
+		// The clock passes the tokens of an earlier cluster meanwhile. As a rule, the election has taken longer.
+		if wait := tokenLead - g.n.age().Truncate(time.Millisecond); wait > 0 && !g.n.later(wait) {
+			return
+		}
 		part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.n.clk.Now())}
 		commands = append(commands, wire.Command{Op: wire.Restore, More: &wire.More{Part: part}})
 	}

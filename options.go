@@ -196,6 +196,8 @@ type Options struct {
 	chained  bool           // of a client of a slot: it relies on the owner only for as long as that says
 	quotas   *quotas        // likewise: those of its node
 	whole    *Node          // likewise: that node
+
+	pacer *tokenPacer // set by openNode
 }
 
 // complete returns a copy with every default filled in, or an error that lists
@@ -450,8 +452,6 @@ const (
 	fastSlots = 8
 	// slotPrefix begins the names of the strict locks of slots.
 	slotPrefix = "fast tier/"
-	// tokenBlock is how many tokens an owner reserves at once. One entry may need half as many, and two for each claim in a queue.
-	tokenBlock = 1 << 17
 	// fastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
 	// the owner a slot that nobody uses.
 	fastIdle = 30

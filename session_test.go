@@ -436,6 +436,8 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		o.clock, o.trust = manualClock{mock}, trustClockFor(mock)
 		n := s.open(t, o)
 		defer n.Close()
+		synctest.Wait()
+		mock.Add(tokenLead)
 		h, err := n.Acquire(soon(t), "job")
 		require.NoError(t, err)
 		done := h.Done()

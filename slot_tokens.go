@@ -2,76 +2,115 @@ package quorumlock
 
 import (
 	"context"
-	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// reserve reserves tokens, and returns the last one.
-func (o *ownedSlot) reserve(ctx context.Context) (fencing.Token, error) {
+// The tokens of a slot continue from that of its owner's hold, without gaps. Before the owner uses a token, it raises the
+// counter of the group to a ceiling above it. The argument is in docs/design/fast-tier.md, "Tokens".
+const (
+	// entryTokens is what one entry may need beside two tokens for each claim in a queue: two for each command, three blocks
+	// of lingering holds that end, and the block of one that begins.
+	entryTokens = 2*maxBatchCommands + 4*wire.Block
+	// tokenBlock is how many tokens an owner reserves beyond the needs of the next entry, if the clock has passed them.
+	tokenBlock = 1 << 17
+	// minTokenBlock is how many it reserves at first, and if the clock has not.
+	minTokenBlock = 1 << 13
+)
+
+// A tokenSupply is what the owner of a slot knows of its tokens, beside the ceiling in its slotTerm.
+type tokenSupply struct {
+	first   fencing.Token // the sequence begins after it
+	clients uint64        // the last number of a client at that time
+
+	low      fencing.Token // the ceiling is raised when fewer are to spare; guarded by the state machine's lock
+	refilled chan struct{} // closed once it was raised; guarded by the slot's log
+}
+
+// needed returns the ceiling that the next entry needs. It can grant whatever waits, and each hold that is lost may begin a
+// lock delay, which has a number too. The numbers of clients count as well: those of the next table begin at the ceiling.
+func (s *tokenSupply) needed(state lockfsm.View) fencing.Token {
+	used := max(state.Token(), s.first+fencing.Token(state.Clients().Last-s.clients))
+	return used + entryTokens + 2*fencing.Token(state.Queued())
+}
+
+// blockAfter returns how many tokens to reserve beyond those that are needed, when the clock shows now.
+func blockAfter(needed, now fencing.Token) fencing.Token {
+	if needed > now+tokensIn(tokenHorizon) {
+		return tokenBlock
+	}
+	return min(max(now, needed+minTokenBlock)-needed, tokenBlock)
+}
+
+// reserve raises the counter of the slot's group to at least ceiling.
+func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	name := slotName(o.slot)
-	o.reserved = o.t.n.age()
+	g := o.t.n.groupOf(name)
 	for {
-		r, err := o.t.n.groupOf(name).exchange(ctx, name, wire.Command{Op: wire.Reserve, More: &wire.More{Of: tokenBlock}})
-		if err != nil {
-			return 0, err
+		var counter fencing.Token
+		if g.fsm.view(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
+			return nil
 		}
-		if r.why == 0 {
-			return fencing.Token(r.hold), nil
+		c := wire.Command{Op: wire.Advance, More: &wire.More{Token: ceiling}}
+		if g.level() < advanceLevel {
+			c = wire.Command{Op: wire.Reserve, More: &wire.More{Of: uint64(min(ceiling-counter, wire.MaxReserve))}}
+		}
+		if _, err := g.exchange(ctx, name, c); err != nil {
+			return err
 		}
 	}
 }
 
-// provide has the next grants use reserved tokens, of which this is the last one. Those of former blocks are among them if one entry
-// may need so many. Others may have used these for other names, which matters to nobody.
-func (o *ownedSlot) provide(fsm *lockFSM, last fencing.Token) {
+// reserveFirst reserves the tokens with which a new owner begins.
+func (o *ownedSlot) reserveFirst(ctx context.Context) error {
+	o.supply.first, o.supply.low = o.hold.Token(), minTokenBlock/2
+	o.term.tokens = o.supply.first + entryTokens + minTokenBlock
+	return o.reserve(ctx, o.term.tokens)
+}
+
+// provide has the table of a new owner go on with these tokens.
+func (o *ownedSlot) provide(fsm *lockFSM) {
 	fsm.change(func() {
-		fsm.rules.Reach(o.slot, last-tokenBlock/2-needOf(fsm.viewLocked()))
-		o.term.tokens = last
+		fsm.rules.Reach(o.slot, o.supply.first)
+		o.supply.clients = fsm.viewLocked().Clients().Last
 	})
 }
 
-// needOf returns how many tokens the next entry may use. It can grant whatever waits, and each hold that is lost may begin a lock
-// delay, which has a number too. The rest is for its own commands.
-func needOf(state lockfsm.View) fencing.Token {
-	return fencing.Token(tokenBlock/2 + 2*state.Queued())
-}
-
-// admit is called before an entry is applied, one at a time. It returns why none may be, or what to wait for first.
+// admit is called before an entry is applied, one at a time. It returns why none may be, or what to wait for first. That is
+// an entry of the strict tier, and never the clock: renewals would wait too.
 func (o *ownedSlot) admit(fsm *lockFSM) (later <-chan struct{}, err error) {
 	if o.hold.Err() != nil {
 		return nil, errNotOwner
 	}
-	var left, need fencing.Token
-	fsm.view(func(state lockfsm.View) { left, need = o.term.tokens-state.Token(), needOf(state) })
-	if left < need+tokenBlock/4 && (o.refilled == nil || isClosed(o.refilled)) {
+	s := &o.supply
+	var needed, ceiling, low fencing.Token
+	fsm.view(func(state lockfsm.View) { needed, ceiling, low = s.needed(state), o.term.tokens, s.low })
+	if needed+low > ceiling && (s.refilled == nil || isClosed(s.refilled)) {
 		refilled := make(chan struct{})
-		if o.refilled = refilled; !o.t.n.begin(func() {
+		if s.refilled = refilled; !o.t.n.begin(func() {
 			defer close(refilled)
 			o.refill(fsm)
 		}) {
 			return nil, ErrClosed
 		}
 	}
-	if left < need {
-		later = o.refilled
+	if needed > ceiling {
+		later = s.refilled
 	}
 	return later, nil
 }
 
-// refill has the grants go on with the tokens of another block.
+// refill raises the ceiling to a block beyond what is needed.
 func (o *ownedSlot) refill(fsm *lockFSM) {
 	ctx, cancel := o.hold.Context(o.t.n.ctx)
 	defer cancel()
-	n, ahead := o.t.n, false
-	fsm.view(func(lockfsm.View) { ahead = o.term.tokens > tokenAt(n.clk.Now()) })
-	if ahead { // all slots together take a million a second then
-		n.later(o.reserved+fastSlots*tokenBlock*time.Microsecond-n.age(), ctx.Done())
-	}
-	if last, err := o.reserve(ctx); err == nil {
-		o.provide(fsm, last)
+	var needed fencing.Token
+	fsm.view(func(state lockfsm.View) { needed = o.supply.needed(state) })
+	block := blockAfter(needed, tokenAt(o.t.n.clk.Now()))
+	if o.reserve(ctx, needed+block) == nil {
+		fsm.change(func() { o.term.tokens, o.supply.low = max(o.term.tokens, needed+block), block/2 })
 	}
 }
 

@@ -77,8 +77,7 @@ type ownedSlot struct {
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
 
-	reserved time.Duration // when it reserved tokens last
-	refilled chan struct{} // closed once it has more of them; guarded by log
+	supply tokenSupply
 }
 
 // own makes this replica the owner of a slot, unless another one is. take is how, if it is not the owner yet.
@@ -264,8 +263,7 @@ func (o *ownedSlot) take() (err error) {
 // open opens the node of the slot, with the table of the former owner or with an empty one.
 func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
 	n := o.t.n
-	last, err := o.reserve(ctx)
-	if err != nil {
+	if err := o.reserveFirst(ctx); err != nil {
 		return err
 	}
 	o.term.slot, o.term.left, o.term.legacy = o.slot, o.hold.Remaining, &o.t.legacy
@@ -279,7 +277,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 				return nil, raft.Identity{}, err
 			}
 		}
-		o.provide(fsm, last)
+		o.provide(fsm)
 		ev.Leader(0, opts.ReplicaID, 1)
 		o.log = memlog.New(opts.ReplicaID, fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
 		id := raft.Identity{Epoch: uint64(o.hold.Token())}
