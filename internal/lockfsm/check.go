@@ -58,6 +58,7 @@ func Check(t Reporter, f *FSM) {
 		t.Fatalf("%d queues, counted as %d", n.queues, f.table.n)
 	}
 	n.checkMembers(t, f)
+	n.checkHosted(t, f)
 	n.checkTimes(t, f)
 	checkJobs(t, f)
 }
@@ -188,7 +189,7 @@ func (n *census) claim(t Reporter, f *FSM, l *queue.Queue, c *queue.Claim) {
 	if c.Holds() && terms.MinHold > 0 && !c.Is(queue.Matured) {
 		n.times[TimeID{c.Session, c.Seq, MinHold}] = terms.MinHold
 	}
-	if !c.Holds() && f.isHosted(c.Session) {
+	if _, lapses := f.lapse(c.Session, c.Seq); !c.Holds() && f.isHosted(c.Session) && !lapses {
 		n.times[TimeID{c.Session, c.Seq, Await}] = f.registry.Session(c.Session).TTL
 	}
 	if c.Is(queue.Started) && !leaving {
@@ -306,6 +307,23 @@ func (n *census) checkMembers(t Reporter, f *FSM) {
 	}
 }
 
+// checkHosted checks that what is kept of hosted sessions belongs to live sessions and claims, and counts their lapses.
+func (n *census) checkHosted(t Reporter, f *FSM) {
+	t.Helper()
+	for id, h := range f.hosted {
+		if f.registry.Session(id) == nil {
+			t.Fatalf("hosted session %v has ended and is not forgotten", id)
+		}
+		for hold, l := range h.lapses {
+			c := f.table.named(id, l.Name, hold)
+			if hold != 0 && (c == nil || c.Holds() && !l.Abandoned && !f.inSlot) {
+				t.Fatalf("%q: a lapse runs for %v/%d, which needs none", l.Name, id, hold)
+			}
+			n.times[lapseID(id, l)] = l.For
+		}
+	}
+}
+
 // checkTimes checks that exactly those times run that should.
 func (n *census) checkTimes(t Reporter, f *FSM) {
 	t.Helper()
@@ -313,6 +331,7 @@ func (n *census) checkTimes(t Reporter, f *FSM) {
 	for id, x := range f.times {
 		run[id] = x.d
 		switch {
+		case id.What == Lapse, id.What == Grace: // see checkHosted
 		case id.What == LockDelay && !f.table.has(x.line):
 			t.Fatalf("%v of %d runs for a queue that is gone", id.What, id.Hold)
 		case id.What != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Who || x.claim.Seq != id.Hold):

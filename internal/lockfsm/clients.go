@@ -143,6 +143,7 @@ func (f *FSM) link(c *wire.Command, replica uint64) {
 func (f *FSM) forgetClient(c *wire.Command) {
 	if p := f.registry.Forget(c.Replica, c.Epoch, c.Renewal, ttlOf(c)); p != nil {
 		delete(f.clientNumbers, p.Key)
+		delete(f.parents, p.Replica)
 		f.clients.Forgotten = max(f.clients.Forgotten, p.Replica)
 		f.emit(Effect{Kind: Dropped, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
 	}

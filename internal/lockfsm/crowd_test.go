@@ -23,10 +23,12 @@ import (
 // what comes late, twice, too early, from a life that is over, or for no reason.
 type crowd struct {
 	rnd     *rand.Rand
+	level   byte      // it says nothing that needs more
 	epoch   [4]uint64 // by replica, from 1
 	batch   [4]uint64
 	renewal [4]uint64
 	hold    [4]uint64
+	number  uint64                 // of a claim of a numbered session
 	hosted  map[uint64]uint64      // the last renewal of each process that was enrolled
 	asked   map[[3]uint64]askedFor // by replica, epoch, number
 	limits  map[string]uint64      // of counted locks, as they were last seen
@@ -50,7 +52,7 @@ type claimKey struct {
 }
 
 func newCrowd(rnd *rand.Rand) *crowd {
-	return &crowd{rnd: rnd, hosted: map[uint64]uint64{}, asked: map[[3]uint64]askedFor{}, limits: map[string]uint64{}, ticks: map[string]int64{}}
+	return &crowd{rnd: rnd, level: wire.Version, hosted: map[uint64]uint64{}, asked: map[[3]uint64]askedFor{}, limits: map[string]uint64{}, ticks: map[string]int64{}}
 }
 
 // crowdNames are seven names, four of which are on one page of the table.
@@ -235,7 +237,7 @@ func (c *crowd) command(r uint64) wire.Command {
 
 // onBehalf makes a command for a hosted session. There are few, and any replica speaks for each.
 func (c *crowd) onBehalf() wire.Command {
-	m := &wire.More{Call: c.rnd.Uint64N(100)}
+	m := &wire.More{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
 	for _, id := range c.live {
 		if wire.IsHosted(id) {
@@ -244,7 +246,11 @@ func (c *crowd) onBehalf() wire.Command {
 	}
 	if len(live) < 2 || c.chance(20) {
 		m.Storage[0] = byte(1 + c.rnd.IntN(4))
-		return wire.Command{Op: wire.OpenHosted, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", More: m}
+		op := wire.OpenHosted
+		if c.level >= NumberedLevel && m.Storage[0]%2 == 0 {
+			op = wire.OpenNumbered
+		}
+		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", More: m}
 	}
 	m.Who = live[c.rnd.IntN(len(live))]
 	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), Hold: c.rnd.Uint64N(9), More: m}
@@ -259,7 +265,14 @@ func (c *crowd) onBehalf() wire.Command {
 	d.Wait = !c.chance(3)
 	switch k := c.rnd.IntN(20); {
 	case k < 10:
-		m.What, d.Mode, d.Hold, d.Limit = uint8(wire.Take), 1, 0, c.rnd.Uint64N(12)
+		m.What, d.Mode, d.Limit = uint8(wire.Take), 1, c.rnd.Uint64N(12)
+		if c.chance(2) { // a new number, which may overtake others or push them out of the window
+			c.number += 1 + c.rnd.Uint64N(wire.WindowSize/2)
+			d.Hold = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
+		}
+		if c.chance(8) {
+			m.What = uint8(wire.Rejoin)
+		}
 		switch {
 		case slices.Contains(countedNames, d.Name) != c.chance(30):
 			d.Mode, m.Of, m.Permits = uint8(queue.Counted), max(c.limits[d.Name], 1), 1
@@ -271,9 +284,9 @@ func (c *crowd) onBehalf() wire.Command {
 	case k < 13:
 		m.What = uint8(wire.Release)
 	case k < 16:
-		m.What = uint8(wire.Cancel)
+		m.What, d.Limit = uint8(wire.Cancel), c.rnd.Uint64N(3)
 	case k < 18:
-		m.What = uint8(wire.Renew)
+		m.What, m.Delay = uint8(wire.Renew), 1000*(c.rnd.Uint64N(8)/6)
 	default:
 		m.What = uint8(c.rnd.IntN(int(wire.OnBehalf) + 2))
 	}
@@ -513,17 +526,24 @@ func effectTexts(effects []Effect) []string {
 // a replica that is replaced by a restored one now and then, while snapshots are
 // written, somebody watches one of them or the other, and a witness looks on.
 func TestRulesAgainstNaive(t *testing.T) {
+	for _, level := range []byte{NumberedLevel - 1, wire.Version} { // stored logs are replayed by the rules of their level
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { compareWithNaive(t, level) })
+	}
+}
+
+func compareWithNaive(t *testing.T, level byte) {
 	steps := 8_000
 	if testing.Short() {
 		steps = 4_000
 	}
 	rnd := testenv.Rand(t, 0)
 	c := newCrowd(rnd)
+	c.level = level
 	w := NewObserver(t)
-	naive := &naiveFSM{limits: map[string]uint64{}}
+	naive := &naiveFSM{level: level, limits: map[string]uint64{}}
 	f, replica := New(wire.Version), New(wire.Version)
-	for _, m := range []*FSM{f, replica} { // the naive one knows nothing of levels
-		m.Apply(wire.AppendEntryOf(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+	for _, m := range []*FSM{f, replica} {
+		m.Apply(wire.AppendEntryOf(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	}
 	var snap []*slowSnapshot
 	kinds, causes := map[Kind]int{}, map[Cause]int{}

@@ -88,6 +88,7 @@ const (
 	CauseNoWaiter                   // the session does not wait for it
 	causeRestored                   // the part of a backup is there, or another backup is
 	causePaired                     // the replica id belongs to another storage
+	CauseEnded                      // the caller's number of the claim was used before
 )
 
 func (k Kind) String() string {
@@ -106,7 +107,7 @@ func (c Cause) String() string {
 		causeDuplicate: "duplicate", CauseGap: "gap", CauseStranger: "stranger", CauseLimit: "limit",
 		CausePermits: "permits", CauseGone: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
 		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeRestored: "restored",
-		causePaired: "paired with another"}
+		causePaired: "paired with another", CauseEnded: "ended"}
 	return names[c]
 }
 

@@ -9,8 +9,8 @@ import (
 )
 
 // A hosted session belongs to a process that does not run this library. Any replica speaks for it, and several
-// may at once: so it has no batches of its own, and what is done for it stands in the batches of the replicas. It
-// has at most one claim on a name. A caller that does not know what came of its call repeats it, and finds its
+// may at once: so it has no batches of its own, and what is done for it stands in the batches of the replicas. Unless
+// it is numbered, it has at most one claim on a name. A caller that does not know what came of its call repeats it, and finds its
 // hold or its place in the queue. The argument is in docs/design/hosted-sessions.md.
 
 // isHosted reports whether id belongs to a live hosted client.
@@ -25,13 +25,19 @@ func (f *FSM) openHosted(at int64, c *wire.Command) Cause {
 	}
 	if f.registry.Session(id) == nil {
 		f.open(id, at, c)
+		if c.Op == wire.OpenNumbered {
+			f.hostedState(id).used = new(wire.Window)
+		}
 	}
 	return 0
 }
 
 // onBehalf does something for a hosted session, which renews it. Of a request for a lock, it returns the number of
 // the claim.
-func (f *FSM) onBehalf(at int64, c *wire.Command) (hold uint64, why Cause) {
+func (f *FSM) onBehalf(speaker uint64, at int64, c *wire.Command) (hold uint64, why Cause) {
+	if f.level >= NumberedLevel {
+		return f.serveHosted(speaker, at, c)
+	}
 	id := c.More.Who
 	if !f.isHosted(id) || f.registry.Session(id) == nil {
 		return 0, causeSession
@@ -68,14 +74,19 @@ func (f *FSM) onBehalf(at int64, c *wire.Command) (hold uint64, why Cause) {
 }
 
 func (f *FSM) takeHosted(id sessions.ID, at int64, c *wire.Command) (hold uint64, why Cause) {
-	m := c.More
-	take := wire.Command{Op: wire.Take, Hold: f.registry.Process(id.Replica, id.Epoch).Claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
-		More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}
+	take := hostedTake(c, f.registry.Process(id.Replica, id.Epoch).Claimed+1)
 	if why = f.take(id, at, &take); why != 0 {
 		return 0, why
 	}
 	f.await(f.table.of(id, c.Name))
 	return take.Hold, 0
+}
+
+// hostedTake returns the take that a command for a hosted session asks for.
+func hostedTake(c *wire.Command, hold uint64) wire.Command {
+	m := c.More
+	return wire.Command{Op: wire.Take, Hold: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}
 }
 
 // repeat has a call find what an earlier one has asked for. From then on, neither may take it back because its
@@ -84,15 +95,19 @@ func (f *FSM) repeat(own *queue.Claim, c *wire.Command) (hold uint64, why Cause)
 	if own.Mode != queue.Mode(c.Mode) || uint64(own.Permits) != c.More.Permits {
 		return 0, CauseMode
 	}
+	f.markRepeated(own, c.Name)
+	f.await(own)
+	return own.Seq, 0
+}
+
+func (f *FSM) markRepeated(own *queue.Claim, name string) {
 	if !own.Is(queue.Repeated) {
-		l := f.table.edit(f.table.seek(Hash(c.Name), c.Name))
+		l := f.table.edit(f.table.seek(Hash(name), name))
 		if own.Queue() == nil { // it was a record
 			own = l.Alone()
 		}
 		own.State |= queue.Repeated
 	}
-	f.await(own)
-	return own.Seq, 0
 }
 
 // await lets the time run anew after which the wait of a hosted session ends, if no replica speaks for it any more.

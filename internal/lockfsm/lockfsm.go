@@ -33,6 +33,8 @@ type FSM struct {
 
 	clients       wire.Clients
 	clientNumbers map[[16]byte]uint64 // by their keys
+	hosted        map[sessions.ID]*hostedState
+	parents       map[uint64]sessions.ID // of the clients of a slot that live in replicas
 
 	watched bool // effects for watchers are told too; decides nothing
 	inSlot  bool // this is the table of a slot of the fast tier: see Reach
@@ -51,7 +53,8 @@ const manyEffects = 1 << 16
 func New(speaks byte) *FSM {
 	return &FSM{level: wire.BaseVersion, speaks: speaks,
 		registry: new(sessions.Registry), times: make(map[TimeID]runningTime), jobs: make(map[string]*wire.Job),
-		pairs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64)}
+		pairs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
+		hosted: make(map[sessions.ID]*hostedState), parents: make(map[uint64]sessions.ID)}
 }
 
 // Apply applies one entry and returns its effects, which are good until the next
@@ -142,6 +145,9 @@ func (f *FSM) outside(e *wire.Entry) {
 		case wire.Boot:
 			f.boot(e)
 		case wire.Expire:
+			if f.View().Reprieved(c.Replica) {
+				continue
+			}
 			f.end(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
 			f.forgetClient(c)
 		case wire.Due:
@@ -248,10 +254,12 @@ func (f *FSM) command(id sessions.ID, at int64, c *wire.Command) {
 	case wire.Advance:
 		f.token = max(f.token, c.More.Token)
 		f.answer(id, c, 0)
-	case wire.OpenHosted:
+	case wire.Bind:
+		f.bind(id, c.More.Who)
+	case wire.OpenHosted, wire.OpenNumbered:
 		f.answer(id, c, f.openHosted(at, c))
 	case wire.OnBehalf:
-		hold, why := f.onBehalf(at, c)
+		hold, why := f.onBehalf(id.Replica, at, c)
 		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: hold, Cause: why})
 	}
 }
@@ -355,7 +363,7 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	}
 	c.At = at
 	if wire.IsHosted(c.Session) {
-		f.halt(TimeID{c.Session, c.Seq, Await})
+		f.grantedHosted(c)
 	}
 	f.table.served(c)
 	l.Hold(c, token)
@@ -382,6 +390,9 @@ func (f *FSM) giveBack(id sessions.ID, at int64, c *wire.Command) {
 		return
 	}
 	if r := f.table.held(m, c.Lock, c.Hold); r != 0 {
+		if wire.IsHosted(id) {
+			f.endLapse(id, c.Hold)
+		}
 		e.Kind, e.Name, e.Token = Released, f.keep(f.table.nameAt(r)), f.table.at(r).token
 		f.table.drop(r, c.Lock)
 		f.emit(e)
@@ -442,6 +453,7 @@ func (f *FSM) part(c *queue.Claim, held, waited Kind, why Cause, note string, at
 func (f *FSM) end(over []*sessions.Session, why Cause, note string, at int64) {
 	var lines []*queue.Queue
 	for _, s := range over {
+		f.forgetHosted(s.ID)
 		if f.watched {
 			f.tellLosses(s.ID, why, note)
 		}
@@ -499,7 +511,7 @@ func (f *FSM) Mark() (head []byte, c *Capture) { return f.head(), f.table.mark()
 func (f *FSM) head() []byte {
 	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.n,
 		Jobs: f.jobList(), Origin: f.origin, Pairs: f.pairList(), Clients: f.clients,
-		Identity: f.identity})
+		Identity: f.identity, Hosted: f.hostedList(), Bindings: f.View().Bindings()})
 }
 
 // HaltedAt returns the version at which this replica stopped for good, and the highest that

@@ -18,6 +18,8 @@ import (
 // searched from the front. It keeps no lines, no slots and no running times: what
 // those are, it finds out from the claims whenever it needs to know.
 type naiveFSM struct {
+	level    byte
+	hosted   naiveHosted
 	before   uint64 // the last token before this entry
 	token    uint64
 	lives    []*naiveLife
@@ -120,7 +122,7 @@ func (n *naiveFSM) apply(e *wire.Entry) {
 				n.boot(e.Replica, e.Epoch)
 			case wire.Expire:
 				judged := n.life(c.Replica)
-				if judged != nil && judged.epoch == c.Epoch && judged.renewal == c.Renewal {
+				if judged != nil && judged.epoch == c.Epoch && judged.renewal == c.Renewal && n.lapseOf(hostedID(c.Replica), 0) == nil {
 					n.end("expired", func(s naiveSession) bool {
 						return s.id.Replica == c.Replica && s.id.Epoch == c.Epoch && s.ttl <= c.TTL
 					})
@@ -249,10 +251,14 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 			why = ""
 			n.say("forgotten %q", c.Name)
 		}
-	case wire.OpenHosted:
+	case wire.OpenHosted, wire.OpenNumbered:
 		why = n.openHosted(c)
 	case wire.OnBehalf:
-		why = n.onBehalf(c)
+		if n.level >= NumberedLevel {
+			why = n.serveHosted(id.Replica, c)
+		} else {
+			why = n.onBehalf(c)
+		}
 	default:
 		return
 	}
@@ -271,6 +277,9 @@ func (n *naiveFSM) openHosted(c wire.Command) string {
 	if !n.alive(id) {
 		n.sessions = append(n.sessions, naiveSession{id, c.TTL})
 		n.say("opened %v", id)
+		if c.Op == wire.OpenNumbered {
+			n.hosted.used = append(n.hosted.used, claimKey{id, 0})
+		}
 	}
 	return ""
 }
@@ -337,6 +346,7 @@ func (n *naiveFSM) await(x *naiveClaim) {
 }
 
 func (n *naiveFSM) unawait(x *naiveClaim) {
+	n.unlapse(x.session, x.hold)
 	if x.awaits {
 		x.awaits = false
 		n.say("untimed wait of %v/%d", x.session, x.hold)
@@ -590,7 +600,9 @@ func (n *naiveFSM) fits(x *naiveClaim) bool {
 }
 
 func (n *naiveFSM) grant(x *naiveClaim) {
-	n.unawait(x)
+	if !n.abandoned(x) {
+		n.unawait(x)
+	}
 	for _, name := range x.names {
 		token := uint64(0)
 		taken := map[uint64]bool{}
@@ -737,6 +749,7 @@ func (n *naiveFSM) lose(x *naiveClaim, why string) {
 }
 
 func (n *naiveFSM) due(who sessions.ID, hold uint64, what uint8) {
+	n.lapsed(who, hold, what)
 	if what == 3 && who.IsZero() {
 		for i, b := range n.bars {
 			if b.id == hold {
@@ -810,6 +823,7 @@ func (n *naiveFSM) revoke(c wire.Command) string {
 		if i := slices.Index(x.names, c.Name); x.holds() && (x.tokens[i] == uint64(c.More.Token) ||
 			x.lingers && x.tokens[i] < uint64(c.More.Token) && uint64(c.More.Token) < x.tokens[i]+4096) {
 			found = ""
+			n.noteLoss(x)
 			n.lose(x, fmt.Sprintf(": revoked (%q: %q)", c.More.By, c.More.Reason))
 		}
 	}
@@ -827,6 +841,7 @@ func (n *naiveFSM) end(why string, which func(naiveSession) bool) {
 	n.sessions = slices.DeleteFunc(n.sessions, which)
 	var names []string
 	for _, id := range over {
+		n.forgetHosted(id)
 		var own []*naiveClaim
 		for _, x := range n.claims {
 			if x.session == id && !x.leaving {
@@ -886,7 +901,7 @@ func (n *naiveFSM) describe() string {
 		fmt.Fprintf(&b, "%v %d\n", s.id, s.ttl)
 	}
 	names := map[string]bool{}
-	var times []string
+	times := n.lapseTimes()
 	for _, x := range n.claims {
 		for _, name := range x.names {
 			names[name] = true

@@ -30,6 +30,9 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 		f.pair(p.Replica, p.Storage)
 	}
 	f.effects = nil
+	for _, b := range head.Bindings {
+		f.parents[b.Client] = b.Parent
+	}
 	for i := range head.Jobs {
 		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
 	}
@@ -49,7 +52,7 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 			if err = f.checkNumbers(numbers); err == nil && excerpt {
 				return f, nil // who else is in its queues is not known, and it counts no times
 			}
-			if err = errors.Join(err, f.checkQueues()); err == nil {
+			if err = errors.Join(err, f.checkQueues(), f.adoptHosted(head.Hosted)); err == nil {
 				f.resume()
 				return f, nil
 			}
@@ -171,7 +174,7 @@ func (f *FSM) checkQueues() error {
 func (f *FSM) resume() {
 	for l := range f.table.allQueues {
 		for c := range l.Waiters() {
-			if f.isHosted(c.Session) {
+			if _, lapses := f.lapse(c.Session, c.Seq); f.isHosted(c.Session) && !lapses {
 				f.times[TimeID{c.Session, c.Seq, Await}] = runningTime{claim: c, d: f.registry.Session(c.Session).TTL}
 			}
 		}

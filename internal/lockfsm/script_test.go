@@ -32,7 +32,7 @@ var rewrite = flag.Bool("rewrite", false, "write what testdata/rules/*.txt expec
 //	1.2 boot                     replica 1 begins its life with epoch 2
 //	1.2 renew 5                  its renewal 5, outside the batches
 //	2.1 expire 1.2 5 10s         replica 2 asks to end what 1.2 has with a TTL up to 10s
-//	2.1 due max|min|wait 1.2.1/4      replica 2 says that this time of acquisition 4 of session 1.2.1 is over
+//	2.1 due max|min|wait|lapse|grace 1.2.1/4      replica 2 says that this time of acquisition 4 of session 1.2.1 is over
 //	2.1 due delay 7              replica 2 says that the lock delay of bar 7 is over
 //	1.2 #7 open 1 10s; ...       its batch 7: any of
 //	                             open SESSION TTL, close SESSION,
@@ -45,8 +45,8 @@ var rewrite = flag.Bool("rewrite", false, "write what testdata/rules/*.txt expec
 //	                             resize NAME N, revoke NAME TOKEN, evict SESSION-ID, ask NAME
 //	                             claim JOB TICK, forget JOB
 //	                             The last eight and downgrade are calls: [call=N], 1 if none is given
-//	                             host KEY TTL [NUMBER]: opens a hosted session
-//	                             for SESSION-ID take|release|cancel|renew|close NAME [hold=N] [try=] and as take
+//	                             host|numbered KEY TTL [NUMBER]: opens a hosted session
+//	                             for SESSION-ID take|rejoin|release|cancel|renew|close NAME [hold=N] [try=] and as take
 //	1.2 #7 renewal=5 ...         a renewal that travels with it
 //	1.2 level 3                  an entry of version 3 that says nothing
 //	1.2 restore S DONE/OF [token=N] [tick=JOB:TICK] [bar=NAME:D]  a part of the backup SS...S
@@ -120,7 +120,7 @@ func (s *story) tell(script string) string {
 			other.At = -e.At - 1
 			other.Commands = append([]wire.Command{}, e.Commands...)
 			for i := range other.Commands {
-				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenHosted {
+				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenHosted || c.Op == wire.OpenNumbered {
 					c.Owner = "somebody else"
 				}
 			}
@@ -308,8 +308,8 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 			c.Replica = s.number(w[3])
 		}
 		return c
-	case "host": // a key, and a number in a group that is not the first
-		c := wire.Command{Op: wire.OpenHosted, TTL: s.millis(w[2]), Owner: "owner", More: &wire.More{Call: 1}}
+	case "host", "numbered": // a key, and a number in a group that is not the first
+		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenHosted, "numbered": wire.OpenNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", More: &wire.More{Call: 1}}
 		c.More.Storage[15] = byte(s.number(w[1]))
 		if len(w) > 3 {
 			c.Replica = s.number(w[3])
@@ -317,7 +317,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		return c
 	case "for": // SESSION-ID take|release|... NAME [hold=N] [token=N] [try] and what a take has
 		c := wire.Command{Op: wire.OnBehalf, Mode: uint8(queue.Exclusive), Wait: true, Limit: 100, More: &wire.More{Call: 1, Who: s.session(w[1])}}
-		c.More.What = uint8(map[string]wire.Op{"take": wire.Take, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close}[w[2]])
+		c.More.What = uint8(map[string]wire.Op{"take": wire.Take, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
 		if len(w) > 3 {
 			c.Name = w[3]
 			s.options(&c, w[4:])
@@ -339,7 +339,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		default:
 			who, hold, _ := strings.Cut(w[2], "/")
 			m.Who, c.Hold = s.session(who), s.number(hold)
-			m.What = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(Await), "none": 9}[w[1]]
+			m.What = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(Await), "lapse": uint8(Lapse), "grace": uint8(Grace), "none": 9}[w[1]]
 			require.NotZero(s.t, m.What, w)
 		}
 	default:
@@ -471,6 +471,11 @@ func describeFSM(f *FSM) string {
 	for i := range Pages {
 		for _, name := range slices.Sorted(slices.Values(f.table.names(i))) {
 			b.WriteString(describeLine(f.table.queue(name)) + "\n")
+		}
+	}
+	for _, h := range f.hostedList() {
+		for _, l := range h.Lost {
+			fmt.Fprintf(&b, "lost by %d: %s, claim %d\n", h.Client, l.Name, l.Hold)
 		}
 	}
 	for _, t := range timesOf(f) {

@@ -277,6 +277,7 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 		return CauseGone
 	}
 	for _, h := range holders {
+		f.noteLoss(h)
 		f.lose(h, CauseRevoked, because(c.More), at)
 	}
 	return 0

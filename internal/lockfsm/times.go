@@ -31,10 +31,12 @@ const (
 	MinHold   timeKind = 2
 	LockDelay timeKind = 3
 	Await     timeKind = 4
+	Lapse     timeKind = 5 // see wire.Lapse
+	Grace     timeKind = 6 // the lapse of an abandoned claim
 )
 
 func (k timeKind) String() string {
-	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", Await: "wait"}
+	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", Await: "wait", Lapse: "lapse", Grace: "grace"}
 	if int(k) < len(names) {
 		return names[k]
 	}
@@ -69,6 +71,7 @@ func (f *FSM) stop(c *queue.Claim) {
 	}
 	if wire.IsHosted(c.Session) {
 		f.halt(TimeID{c.Session, c.Seq, Await})
+		f.endLapse(c.Session, c.Seq)
 	}
 }
 
@@ -139,6 +142,8 @@ func (f *FSM) due(id TimeID, at int64) {
 		f.promote(t.line, at)
 	case Await:
 		f.part(c, Lost, Left, CauseExpired, "", at)
+	case Lapse, Grace:
+		f.lapsed(id, at)
 	}
 }
 

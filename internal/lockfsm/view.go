@@ -111,7 +111,7 @@ func (v View) Captures() int { return len(v.f.table.captures) }
 // done, or there was nothing to do.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
-	case wire.OpenHosted:
+	case wire.OpenHosted, wire.OpenNumbered:
 		if v.f.clientNumbers[c.More.Storage] == 0 {
 			return CauseStranger
 		}
@@ -119,8 +119,9 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 		if v.f.registry.Session(c.More.Who) == nil {
 			return causeSession
 		}
-		if wire.Op(c.More.What) == wire.Take {
-			return CauseGap // which claim is its own cannot be told: it is to ask again
+		switch wire.Op(c.More.What) {
+		case wire.Take, wire.Rejoin, wire.Renew: // neither its claim nor whether it was refused can be told
+			return CauseGap
 		}
 	case wire.Reserve:
 		return CauseGone // which tokens they were is not to be seen any more

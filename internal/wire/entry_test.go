@@ -129,10 +129,21 @@ func entryV9() *Entry {
 		Commands: []Command{{Op: Advance, More: &More{Token: 1_767_225_600_131_001, Call: 73}}}}
 }
 
+// entryV10 is an entry with each operation of version 10 in it.
+func entryV10() *Entry {
+	return &Entry{Replica: 12, Epoch: 70_009, Renewal: 139, Batch: 5_000_000_007, At: 1_767_225_600_132,
+		Commands: []Command{
+			{Op: Identify, More: &More{Identity: anIdentity()}},
+			{Op: OpenNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", More: &More{Storage: aStorage(), Call: 74}},
+			{Op: Bind, More: &More{Who: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
+}
+
+func anIdentity() *Identity { return &Identity{ID: aStorage(), Parent: [16]byte{0: 0x82, 15: 17}} }
+
 func aStorage() [16]byte { return [16]byte{0x81, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16} }
 
 func entries() []*Entry {
-	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8(), entryV9()}
+	return []*Entry{entryV1(), entryV2(), entryV3(), entryV4(), entryV5(), entryV6(), entryV7(), entryV8(), entryV9(), entryV10()}
 }
 
 func decoded(t testing.TB, b []byte) *Entry {
@@ -170,7 +181,7 @@ func fromHex(t testing.TB, name string) []byte {
 }
 
 func TestEntryGolden(t *testing.T) {
-	require.Equal(t, 9, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 10, Version, "keep the golden files of old versions, and add one")
 	for i, e := range entries() {
 		b := golden(t, fmt.Sprintf("entry.v%d.hex", i+1), AppendEntry(nil, e))
 		require.EqualValues(t, i+1, b[0])
@@ -263,6 +274,10 @@ var fieldsOf = map[Op]string{
 	OnBehalf:   "Who Call What Name Hold Mode Wait Limit Permits Of Delay Value",
 	Reserve:    "Of Call",
 	Advance:    "Token Call",
+
+	Identify:     "Identity",
+	OpenNumbered: "Replica Storage TTL Owner Call",
+	Bind:         "Who",
 }
 
 // A command with every field filled comes back with those that its operation has,
@@ -273,7 +288,7 @@ func TestFieldsOfEachOp(t *testing.T) {
 	more := More{Names: []string{"a", "b"}, Permits: 1_000_009, Of: 1_000_010, MaxWaits: 1_000_011,
 		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, Call: 1_000_015, Token: 1_000_016,
 		Who: sessions.ID{Replica: 1_000_017, Epoch: 1_000_018, Seq: 1_000_019}, What: 202, By: "by", Reason: "reason",
-		Value: "value", Tick: -1_000_020, Storage: aStorage(), Idle: true,
+		Value: "value", Tick: -1_000_020, Storage: aStorage(), Idle: true, Identity: anIdentity(),
 		Part: &Part{Origin: anOrigin(), Token: 1_000_021, Ticks: []Tick{{"job", 1, 2}}, Delays: []NamedDelay{{"name", time.Second}}}}
 	// pick copies the fields of these names.
 	pick := func(to, from reflect.Value, names []string) (n int) {
@@ -320,7 +335,7 @@ func TestEntryHasTheLowestVersion(t *testing.T) {
 	require.EqualValues(t, 1, b[0])
 	for op := Op(1); op <= lastOp; op++ {
 		e := &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: op, Name: "n", Replica: 1,
-			More: &More{Names: []string{"n"}, Part: &Part{Origin: anOrigin()}, Storage: aStorage()}}}}
+			More: &More{Names: []string{"n"}, Part: &Part{Origin: anOrigin()}, Storage: aStorage(), Identity: anIdentity()}}}}
 		b := AppendEntry(nil, e)
 		require.Equal(t, op.since(), b[0], op)
 		for _, at := range []int{0, 1} {
@@ -742,6 +757,10 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 	who := func() sessions.ID { return sessions.ID{Replica: number(), Epoch: number(), Seq: number()} }
 	because := func() { m.Call, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
 	switch c.Op {
+	case Identify:
+		m.Identity = &Identity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
+	case Bind:
+		m.Who = who()
 	case Advance:
 		m.Token, m.Call = fencing.Token(number()), number()
 	case Reserve:
@@ -795,7 +814,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Replica, m.Storage, c.TTL = number(), aStorage(), number()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal = number(), number(), number()
-	case OpenHosted:
+	case OpenHosted, OpenNumbered:
 		c.Replica, m.Storage, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
 	case OnBehalf:
 		m.Who, m.Call, m.What, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)

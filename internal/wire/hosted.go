@@ -1,6 +1,10 @@
 package wire
 
-import "time"
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+)
 
 // An OnBehalf command names an operation in More.What. From feature level 10 on, they read these fields:
 //
@@ -27,8 +31,9 @@ type Hosted struct {
 
 // A LostHold was forced out, and its caller has not released it yet.
 type LostHold struct {
-	Name string
-	Hold uint64
+	Name  string
+	Hold  uint64
+	Token fencing.Token
 }
 
 // A Lapse ends a claim of a hosted session unless a call renews the claim first. One without a claim is a reprieve: while
@@ -51,9 +56,10 @@ func (w writer) hostedSessions(all []Hosted) {
 		w.window(h.Used)
 		w.array(len(h.Lost))
 		for _, l := range h.Lost {
-			w.array(2)
+			w.array(3)
 			w.string(l.Name)
 			w.uint(l.Hold)
+			w.uint(uint64(l.Token))
 		}
 		w.array(len(h.Lapses))
 		for _, l := range h.Lapses {
@@ -85,8 +91,8 @@ func (r *reader) hostedSessions() (all []Hosted) {
 func (r *reader) lostHolds() (all []LostHold) {
 	n := r.arrayLen(1<<30, "lost holds")
 	for i := 0; i < n && r.err == nil; i++ {
-		r.array(2, "lost hold")
-		all = append(all, LostHold{Name: r.name(), Hold: r.uint()})
+		r.array(3, "lost hold")
+		all = append(all, LostHold{Name: r.name(), Hold: r.uint(), Token: fencing.Token(r.uint())})
 	}
 	return all
 }

@@ -222,6 +222,15 @@ func tell(h Head, lines []*queue.Queue) string {
 	if h.Clients != (Clients{}) {
 		fmt.Fprintf(&b, "clients %+v\n", h.Clients)
 	}
+	if h.Identity != (Identity{}) {
+		fmt.Fprintf(&b, "identity %x\n", h.Identity)
+	}
+	for _, x := range h.Hosted {
+		fmt.Fprintf(&b, "hosted %d used %v lost %v lapses %v\n", x.Client, x.Used, x.Lost, x.Lapses)
+	}
+	for _, x := range h.Bindings {
+		fmt.Fprintf(&b, "client %d lives in %v\n", x.Client, x.Parent)
+	}
 	for _, p := range h.Pairs {
 		fmt.Fprintf(&b, "replica %d with storage %x\n", p.Replica, p.Storage)
 	}
@@ -271,7 +280,7 @@ func tellClaim(b *strings.Builder, how string, l *queue.Queue, c *queue.Claim) {
 }
 
 func TestSnapshotGolden(t *testing.T) {
-	require.Equal(t, 9, Version, "keep the golden files of old versions, and add one")
+	require.Equal(t, 10, Version, "keep the golden files of old versions, and add one")
 	for level := byte(2); level <= Version; level++ {
 		h, lines := aState()
 		if h.Level = level; level >= 3 {
@@ -288,6 +297,15 @@ func TestSnapshotGolden(t *testing.T) {
 			h.Clients = Clients{Last: sessions.FirstClient + 9, Forgotten: sessions.FirstClient + 5}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: sessions.FirstClient + 8, Epoch: 1, Renewal: 130, Batch: 4, Claimed: 91, TTL: 10 * time.Second, Key: aStorage()}))
 			h.Registry.Open(sessions.Session{ID: sessions.ID{Replica: sessions.FirstClient + 8, Epoch: 1, Seq: 3}, TTL: 11 * time.Second, Owner: "worker", OpenedAt: 1_767_225_600_600})
+		}
+		if level >= 10 {
+			h.Identity = *anIdentity()
+			h.Bindings = []Binding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
+			h.Hosted = []Hosted{{Client: sessions.FirstClient + 9, Used: &Window{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
+				Lost: []LostHold{{Name: "forced", Hold: 699, Token: 398}},
+				Lapses: []Lapse{{Stamp: 130, For: 14 * time.Second},
+					{Hold: 701, Name: "asked for twice", Stamp: 131, For: time.Second, Replica: 2, Call: 503, Abandoned: true}}},
+				{Client: sessions.FirstClient + 10}}
 		}
 		if level >= 7 {
 			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: HostedEpoch, Seq: 1}

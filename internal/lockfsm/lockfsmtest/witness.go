@@ -122,7 +122,7 @@ func (w *Witness) answers(e *wire.Entry, effects []lockfsm.Effect, f func(*wire.
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
 		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.Ask, wire.Publish, wire.HandOver, wire.Claim, wire.Forget,
-			wire.OpenHosted, wire.OnBehalf, wire.Reserve, wire.Advance:
+			wire.OpenHosted, wire.OpenNumbered, wire.OnBehalf, wire.Reserve, wire.Advance:
 			require.NotEmpty(w.t, told, "%v has no answer", c.Op)
 			require.Equal(w.t, c.More.Call, told[0].Hold)
 			f(c, told[0])
