@@ -41,6 +41,7 @@ func (g *group) applyEffects(effects []lockfsm.Effect) {
 		case lockfsm.Restored:
 			g.restoredPartLocked(e)
 		case lockfsm.Raised:
+			g.noteLevelLocked()
 			if isClosed(g.ready) { // else it may have been long ago
 				g.n.log.Info("feature level raised", "level", e.N)
 			}
@@ -265,6 +266,7 @@ func (g *group) reconcile() {
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
 	g.n.stats.entered()
+	g.noteLevelLocked()
 	state := g.fsm.viewLocked()
 	if g.fsm.watchedLocked() {
 		g.changes.skip()

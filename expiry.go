@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -135,7 +136,7 @@ func (n *Node) leaderLoop() {
 		for _, g := range n.leading() {
 			due, again := g.findOverdue()
 			next = min(next, again)
-			if len(due.sessions)+len(due.times) > 0 {
+			if len(due.sessions)+len(due.times) > 0 || due.level > 0 {
 				n.aside(&g.expiring, func() { g.expire(due) })
 			}
 			n.aside(&g.pairing, g.pair) // it may wait for the disk
@@ -174,6 +175,7 @@ func (n *Node) whileLeading(d time.Duration) bool {
 type overdue struct {
 	sessions []sessions.Expiry
 	times    []lockfsm.TimeID
+	level    byte // of a slot: the feature level to which the cluster has risen, or 0
 }
 
 // findOverdue asks the monitor, and tells how soon it is to look again.
@@ -183,11 +185,17 @@ func (g *group) findOverdue() (due overdue, next time.Duration) {
 		defer g.n.mu.Unlock()
 		now := g.n.clk.Now()
 		due.sessions = g.monitor.Look(now, state.Registry())
+		due.sessions = slices.DeleteFunc(due.sessions, func(e sessions.Expiry) bool { return state.Reprieved(e.Replica) })
 		due.times = g.timers.due(now, maxBatchCommands)
 		next = checkEvery(g.n.opts.ElectionTimeout, state.Registry().ShortestTTL())
 	})
 	if slot := g.n.opts.slot; slot != nil {
+		strict := slot.legacy.n.groupOf(slotName(slot.slot))
 		due.times = slot.legacy.extendDelays(g, due.times)
+		due.sessions = append(due.sessions, g.orphans(strict)...)
+		if level := strict.level(); level > g.level() {
+			due.level = level
+		}
 	}
 	return due, next
 }
@@ -223,7 +231,7 @@ func (g *group) expire(due overdue) {
 			Op: wire.Due, Hold: id.Hold, More: &wire.More{Who: id.Who, What: uint8(id.What)},
 		})
 	}
-	g.propose(g.termNow(), g.n.encode(e))
+	g.propose(g.termNow(), g.n.encodeOf(max(due.level, 1), e))
 }
 
 // begin notes that a time is over at a moment. Once noted it stays as it is.

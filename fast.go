@@ -25,6 +25,7 @@ type fastTier struct {
 	tries  [fastSlots]atomic.Uint32        // how often replicas were asked to own a slot without an owner
 	owns   atomic.Int32                    // how many slots this replica owns
 	moving atomic.Bool                     // one of them is handed to a replica that has returned
+	binds  atomic.Bool                     // the cluster has bindLevel
 
 	counts fastCount
 	legacy legacyLocks
@@ -149,6 +150,10 @@ func (t *fastTier) within(ctx context.Context, c *Node, s *Session) (*Session, e
 func (s *Session) endWith(other *Session) {
 	select {
 	case <-other.done:
+		if err := other.n.err(); err != nil { // a node that stops tells nobody: its holders may not be done
+			s.n.fail(err)
+			return
+		}
 		cause := other.Err()
 		s.n.mu.Lock()
 		defer s.n.mu.Unlock()

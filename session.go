@@ -138,6 +138,7 @@ func (s *Session) inLocked(g *group) *groupSession {
 	if p := s.inGroups[g.index]; p != nil {
 		return p
 	}
+	g.bindLocked()
 	g.proposer.ask(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
 	return s.partLocked(g)
 }

@@ -269,7 +269,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	o.term.slot, o.term.left, o.term.legacy = o.slot, o.hold.Remaining, &o.t.legacy
 	level := n.groupOf(o.hold.name).level()
 	opts := Options{ReplicaID: n.opts.ReplicaID, Cluster: cluster, Groups: 1, Owner: n.opts.Owner, SessionTTL: n.opts.SessionTTL,
-		ElectionTimeout: n.opts.ElectionTimeout, Logger: n.log.With("slot", o.slot), clock: n.opts.clock, trust: n.opts.trust, level: level, slot: &o.term}
+		ElectionTimeout: n.opts.ElectionTimeout, Logger: n.log.With("slot", o.slot), clock: n.opts.clock, trust: n.opts.trust, level: n.opts.level, slot: &o.term}
 	node, err := openNode(opts, func(_ Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 		fsm := m[0].(*lockFSM)
 		if table != nil {
