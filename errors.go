@@ -271,6 +271,8 @@ func errorOf(why lockfsm.Cause) error {
 		return ErrRevoked
 	case lockfsm.CauseClosed:
 		return ErrSessionClosed
+	case lockfsm.CauseEnded:
+		return link.ErrClaimEnded
 	default:
 		return ErrSessionExpired
 	}

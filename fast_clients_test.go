@@ -256,7 +256,11 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 			require.NoError(t, err)
 			waited <- g
 		}()
-		elapse(5 * time.Second)
+		for range 5 {
+			_, err = at(3).Acquire(ctx, id, "fast/job", 0, plain) // or it is free after its lease
+			require.NoError(t, err)
+			elapse(time.Second)
+		}
 		require.ErrorIs(t, at(4).Release(ctx, id, "fast/job", 1), ErrNotHeld)
 		require.NoError(t, at(4).Release(ctx, id, "fast/job", g.Token))
 		require.ErrorIs(t, at(5).Release(ctx, id, "fast/job", g.Token), ErrNotHeld)

@@ -7,10 +7,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -22,6 +22,7 @@ const hostedLevel = 7
 
 func init() {
 	link.HostSessions = func(node any, caller *link.Caller) link.Hosting { return hosting{node.(*Node), caller} }
+	link.HostNumbered = func(node any, caller *link.Caller) link.NumberedHosting { return hosting{node.(*Node), caller} }
 }
 
 // hosting serves sessions of processes that do not run this library. This replica counts what they use, and keeps nothing
@@ -34,13 +35,22 @@ type hosting struct {
 
 // A hostedSession is one of them, as the state machine has it.
 type hostedSession struct {
-	id    sessions.ID
-	ttl   time.Duration
-	owner string
+	id       sessions.ID
+	ttl      time.Duration
+	owner    string
+	numbered bool
 }
 
-// Open implements link.Hosting, as all of the methods below.
+// Open implements link.NumberedHosting, as all exported methods of hosting.
 func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openAs(ctx, wire.OpenHosted, owner, ttl)
+}
+
+func (h hosting) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openAs(ctx, wire.OpenNumbered, owner, ttl)
+}
+
+func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	n := h.n
 	ttl = cmp.Or(ttl, n.opts.SessionTTL).Truncate(time.Millisecond)
 	if err := checkTTL(ttl, n.opts.ElectionTimeout); err != nil {
@@ -54,7 +64,7 @@ func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (str
 		return "", 0, err
 	}
 	secret := rand.Text()
-	s, err := h.open(ctx, wire.Command{Op: wire.OpenHosted, TTL: milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
+	s, err := h.open(ctx, wire.Command{Op: op, TTL: milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
 	if h.use(s, true); err != nil {
 		return "", 0, err
 	}
@@ -65,7 +75,7 @@ func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (str
 // in the others.
 func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err error) {
 	for i, g := range h.n.groups {
-		if err = g.canHost(ctx); err == nil {
+		if err = g.canHost(ctx, c.Op == wire.OpenNumbered); err == nil {
 			c.Replica = s.id.Replica
 			err = g.openHosted(ctx, c)
 		}
@@ -132,18 +142,25 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 	return u
 }
 
-// canHost returns nil if all replicas know hosted sessions. This one may have to catch up first.
-func (g *group) canHost(ctx context.Context) error {
+// canHost returns nil if all replicas know hosted sessions, or numbered ones. This one may have to catch up first.
+func (g *group) canHost(ctx context.Context, numbered bool) error {
+	level, feature := byte(hostedLevel), "sessions over the wire"
+	if numbered {
+		if g.n.opts.slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
+			return nil
+		}
+		level, feature = lockfsm.NumberedLevel, "numbered sessions"
+	}
 	if g.n.up != nil {
 		return ErrNotReplica
 	}
-	if g.level() >= hostedLevel {
+	if g.level() >= level {
 		return nil
 	}
 	if err := g.consult(ctx); err != nil {
 		return err
 	}
-	return g.awaitLevel(ctx, hostedLevel, "sessions over the wire")
+	return g.awaitLevel(ctx, level, feature)
 }
 
 // key is what the state machine knows a hosted session by. It is never that of a client, which has a secret too, and
@@ -153,19 +170,30 @@ func (h hosting) key(secret string) [16]byte {
 	return [16]byte(sum[:16])
 }
 
-// speak has the cluster do something for a hosted session. It returns which claim that was about.
-func (g *group) speak(ctx context.Context, c wire.Command) (hold uint64, err error) {
+// A spoken is a command for a hosted session that was applied.
+type spoken struct {
+	hold uint64 // which claim it was about
+	call uint64 // its number among the calls of this replica
+}
+
+// speak has the cluster do something for a hosted session.
+func (g *group) speak(ctx context.Context, c wire.Command) (spoken, error) {
 	for {
 		more := *c.More
 		c.More = &more
 		a, err := g.exchange(ctx, c.Name, c)
 		switch {
 		case err != nil:
-			return 0, err
+			return spoken{}, err
 		case a.why == 0:
-			return a.hold, nil
-		case a.why != lockfsm.CauseGap: // or the answer was lost
-			return 0, &hostedRefusal{a.why}
+			return spoken{a.hold, more.Call}, nil
+		case a.why != lockfsm.CauseGap:
+			return spoken{}, &hostedRefusal{a.why}
+		}
+		// It was applied, and a snapshot hid the answer. Without a number, a second Take could follow the caller's release.
+		if wire.Op(more.What) == wire.Take && c.Hold == 0 && g.level() >= lockfsm.NumberedLevel {
+			c.More = new(more)
+			c.More.What = uint8(wire.Rejoin)
 		}
 	}
 }
@@ -182,7 +210,7 @@ func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err 
 		return s, &InvalidError{"session_id", `""`, "must be that of an open session"}
 	}
 	g := h.n.groups[0]
-	if err := g.canHost(ctx); err != nil {
+	if err := g.canHost(ctx, false); err != nil {
 		return s, err
 	}
 	for late := range 2 {
@@ -195,7 +223,7 @@ func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err 
 			id := state.Client(h.key(secret))
 			id.Seq = 1
 			if known := state.Registry().Session(id); known != nil {
-				s = hostedSession{id, known.TTL, known.Owner}
+				s = hostedSession{id, known.TTL, known.Owner, state.Numbered(id)}
 			}
 		})
 		if s.ttl != 0 {
@@ -212,18 +240,67 @@ func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command 
 	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}
 }
 
+// check returns an error unless a call has a number exactly if its session is numbered.
+func (s hostedSession) check(number uint64) error {
+	switch {
+	case s.numbered && number == 0:
+		return &InvalidError{"number", "0", "must be 1 or more in a numbered session: use the next number for each new claim"}
+	case !s.numbered && number != 0:
+		return &InvalidError{"number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`}
+	}
+	return nil
+}
+
 func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
+	lease, lost, err := h.Renew(ctx, secret)
+	if len(lost) > 0 {
+		return 0, errForcedOut(lost)
+	}
+	return lease, err
+}
+
+func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
 	begun := h.n.trust()
 	s, err := h.find(ctx, secret)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	h.n.later(h.n.untilRound(s.ttl, 0), ctx.Done())
 	sent := h.n.trust()
-	if _, err := h.n.speakInAll(ctx, s, nil, wire.Command{}); err != nil {
-		return 0, err
+	if _, err := h.n.speakInAll(ctx, s, nil, s.about(wire.Renew, "", 0)); err != nil {
+		return 0, nil, err
 	}
-	return h.n.leaseOf(s, begun, sent), nil
+	lost, live := h.n.lostHolds(s)
+	switch {
+	case !live: // it has ended since the renewal, and the list of its losses with it
+		return 0, nil, errNotHosted
+	case len(lost) > 0 && !s.numbered:
+		return 0, nil, errForcedOut(lost)
+	}
+	return h.n.leaseOf(s, begun, sent), lost, nil
+}
+
+// lostHolds returns the holds of a session that were forced out and not released yet, and whether it lives in all groups.
+func (n *Node) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
+	live = true
+	for _, g := range n.groups {
+		g.fsm.view(func(state lockfsm.View) {
+			live = live && state.Registry().Session(s.id) != nil
+			for _, l := range state.Lost(s.id) {
+				lost = append(lost, link.Claim{Name: l.Name, Number: l.Hold})
+			}
+		})
+	}
+	return lost, live
+}
+
+// errForcedOut tells a caller of a loss that no answer of its session can name.
+func errForcedOut(lost []link.Claim) error {
+	what := "a lock"
+	if len(lost) > 0 {
+		what = strconv.Quote(lost[0].Name)
+	}
+	return fmt.Errorf("%w: an operator released %s by force: stop using it, and release it, or the session is not renewed", ErrNotHeld, what)
 }
 
 // untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an
@@ -234,17 +311,24 @@ func (n *Node) untilRound(ttl, from time.Duration) time.Duration {
 }
 
 // speakInAll does something for the session in one group, and renews it in all others: its caller has one lease for
-// whatever it holds. It returns which claim the command was about.
-func (n *Node) speakInAll(ctx context.Context, s hostedSession, in *group, c wire.Command) (hold uint64, err error) {
+// whatever it holds. With no group, it says the same in all.
+func (n *Node) speakInAll(ctx context.Context, s hostedSession, in *group, c wire.Command) (said spoken, err error) {
 	err = atOnce(n.groups, func(g *group) (err error) {
-		if g == in {
-			hold, err = g.speak(ctx, c)
-		} else {
+		switch in {
+		case g:
+			said, err = g.speak(ctx, c)
+		case nil:
+			_, err = g.speak(ctx, c)
+		default:
 			_, err = g.speak(ctx, s.about(wire.Renew, "", 0))
 		}
 		return err
 	})
-	return hold, err
+	if errors.Is(err, ErrRevoked) {
+		lost, _ := n.lostHolds(s)
+		err = errForcedOut(lost)
+	}
+	return said, err
 }
 
 // leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
@@ -258,48 +342,16 @@ func (n *Node) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration
 	return lease
 }
 
+// Close asks the slots also if the session has ended: this may be the repeat of a call that did not reach them all.
 func (h hosting) Close(ctx context.Context, secret string) error {
 	s, err := h.find(ctx, secret)
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = h.n.speakInAll(ctx, s, nil, s.about(wire.Close, "", 0))
 	}
-	if h.n.fast != nil {
-		h.closeInSlots(ctx, s, secret)
+	if h.n.fast != nil && (err == nil || errors.Is(err, ErrSessionExpired)) {
+		return cmp.Or(h.closeInSlots(ctx, secret), err)
 	}
-	return atOnce(h.n.groups, func(g *group) error {
-		_, err := g.speak(ctx, s.about(wire.Close, "", 0))
-		return err
-	})
-}
-
-func (h hosting) Release(ctx context.Context, secret, name string, token fencing.Token) error {
-	if err := checkCall(ctx, name); err != nil {
-		return err
-	}
-	s, err := h.find(ctx, secret)
-	if err != nil {
-		return err
-	}
-	if h.n.fast != nil && isFast(name) {
-		_, err := h.askSlot(ctx, slotOf(name), s, secret, hostedQuestion{Op: wire.Release, Lock: name, Token: token})
-		return err
-	}
-	g := h.n.groupOf(name)
-	for late := range 2 { // this replica may have to see first what came to another one a moment ago
-		if late == 1 {
-			if err := g.consult(ctx); err != nil {
-				return err
-			}
-		}
-		own := g.hosted(s, name)
-		if own.seq == 0 || token != 0 && token != own.token {
-			continue
-		}
-		if _, err := g.speak(ctx, s.about(wire.Release, name, own.seq)); !errors.Is(err, ErrNotHeld) {
-			return err
-		}
-	}
-	return fmt.Errorf("release %q, token %s: %w", name, token, ErrNotHeld)
+	return err
 }
 
 // hostedPage is how many locks a caller is shown at once.

@@ -40,7 +40,7 @@ func (h hosting) enter(ctx context.Context) error {
 
 // count admits the call to the bounds of its guest, unless it asks again for what the session has.
 func (x *hostedCall) count() error {
-	if x.group.hosted(x.session, x.request.name).seq != 0 {
+	if x.look().seq != 0 {
 		return nil
 	}
 	if err := x.n.spend(x.use.guest, 1); err != nil {
@@ -68,9 +68,12 @@ func (g *group) tellHostedLocked(e *lockfsm.Effect) {
 	}
 	for _, x := range u.calls[e.Name] {
 		nudge(x.news)
-		if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // and so counts from now on as what it is
+		if (e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued) && (x.number == 0 || x.number == e.Hold) { // and so counts from now on as what it is
 			x.uncountLocked()
 		}
+	}
+	if e.Kind == lockfsm.Timed && e.What == lockfsm.Grace { // a call that still waits is to rejoin the claim
+		u.wakeLocked()
 	}
 	u.follow(g.index, e)
 	if e.Kind == lockfsm.Ended {
@@ -85,11 +88,7 @@ func (g *group) recountHostedLocked(client uint64) {
 	if u == nil {
 		return
 	}
-	for _, calls := range u.calls {
-		for _, x := range calls {
-			nudge(x.news)
-		}
-	}
+	u.wakeLocked()
 	p := g.fsm.viewLocked().Registry().Process(client, wire.HostedEpoch)
 	if p == nil {
 		p = new(sessions.Process)
@@ -118,5 +117,14 @@ func (x *hostedCall) uncountLocked() {
 	if x.counted != nil {
 		x.use.quotas.forgotten(x.counted)
 		x.counted = nil
+	}
+}
+
+// wakeLocked has all calls of the session look again. n.mu is held.
+func (u *hostedUse) wakeLocked() {
+	for _, calls := range u.calls {
+		for _, x := range calls {
+			nudge(x.news)
+		}
 	}
 }

@@ -272,7 +272,7 @@ func (g *group) withdraw(x *pendingCall) bool {
 	if g.calls.under[x.command.More.Call] == nil {
 		return false
 	}
-	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenHosted) {
+	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenHosted || x.command.Op == wire.OpenNumbered) {
 		x.answer = nil // it will be applied, and what comes of it is taken back then
 		return true
 	}

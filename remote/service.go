@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,14 +101,14 @@ func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealt
 type service struct{ node *quorumlock.Node }
 
 // allowed returns what serves the sessions of the caller, if it may do something.
-func (s *service) allowed(ctx context.Context, verb Verb, name string) (link.Hosting, error) {
+func (s *service) allowed(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != "" {
 		if err := caller.May(ctx, string(verb), name); err != nil {
 			return nil, fail(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err)
 		}
 	}
-	return link.HostSessions(s.node, caller), nil
+	return link.HostNumbered(s.node, caller), nil
 }
 
 func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error) {
@@ -115,8 +116,12 @@ func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRe
 	if err != nil {
 		return nil, err
 	}
-	id, lease, err := h.Open(ctx, r.Client, span(r.TtlMs))
-	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: millis(lease)}, failure(err)
+	open := h.Open
+	if r.Numbered {
+		open = h.OpenNumbered
+	}
+	id, lease, err := open(ctx, r.Client, span(r.TtlMs))
+	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: millis(lease), Numbered: r.Numbered}, failure(err)
 }
 
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
@@ -124,8 +129,12 @@ func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveReques
 	if err != nil {
 		return nil, err
 	}
-	lease, err := h.KeepAlive(ctx, r.SessionId)
-	return &quorumlockv1.KeepAliveResponse{LeaseMs: millis(lease)}, failure(err)
+	lease, lost, err := h.Renew(ctx, r.SessionId)
+	a := &quorumlockv1.KeepAliveResponse{LeaseMs: millis(lease)}
+	for _, c := range lost {
+		a.Lost = append(a.Lost, &quorumlockv1.LostHold{Name: c.Name, Number: c.Number})
+	}
+	return a, failure(err)
 }
 
 func (s *service) CloseSession(ctx context.Context, r *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error) {
@@ -141,7 +150,7 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTier(r.Tier, r.Name); err != nil {
+	if err := cmp.Or(checkTier(r.Tier, r.Name), checkMode(r)); err != nil {
 		return nil, failure(err)
 	}
 	options := []quorumlock.AcquireOption{quorumlock.Value(r.Value), quorumlock.LockDelay(span(r.LockDelayMs))}
@@ -151,15 +160,27 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	if r.Mode == quorumlockv1.Mode_MODE_COUNTED || r.Limit > 0 || r.Permits > 0 {
 		options = append(options, quorumlock.Limit(int(r.Limit)), quorumlock.Permits(int(max(r.Permits, 1))))
 	}
-	g, err := h.Acquire(ctx, r.SessionId, r.Name, span(r.WaitMs), options)
+	g, err := h.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, span(r.WaitMs), options)
 	if held := new(quorumlock.HeldError); errors.As(err, &held) {
-		a := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead)}
+		a := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: g.Waiting}
 		if len(held.Holders) > 0 {
 			a.Holder = held.Holders[0].Owner
 		}
 		return a, nil
 	}
 	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(g.Token), LeaseMs: millis(g.Lease), Slots: unsigned(g.Slots)}, failure(err)
+}
+
+// checkMode returns an error if a request has permits, and a mode that has none. Without a mode, they make it counted.
+func checkMode(r *quorumlockv1.AcquireRequest) error {
+	if r.Mode == quorumlockv1.Mode_MODE_UNSPECIFIED || r.Mode == quorumlockv1.Mode_MODE_COUNTED || r.Limit == 0 && r.Permits == 0 {
+		return nil
+	}
+	field, value := "limit", r.Limit
+	if value == 0 {
+		field, value = "permits", r.Permits
+	}
+	return &quorumlock.InvalidError{What: field, Value: fmt.Sprint(value), Rule: fmt.Sprintf("is for MODE_COUNTED, and the mode is %s", r.Mode)}
 }
 
 // checkTier returns an error if a caller takes a name for one of the other tier.
@@ -180,7 +201,7 @@ func (s *service) Release(ctx context.Context, r *quorumlockv1.ReleaseRequest) (
 	if err != nil {
 		return nil, err
 	}
-	return &quorumlockv1.ReleaseResponse{}, failure(h.Release(ctx, r.SessionId, r.Name, fencing.Token(r.Token)))
+	return &quorumlockv1.ReleaseResponse{}, failure(h.ReleaseClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fencing.Token(r.Token)))
 }
 
 func (s *service) Describe(ctx context.Context, r *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error) {
@@ -293,6 +314,7 @@ var failures = []struct {
 	{quorumlock.ErrQueueFull, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_QUEUE_FULL},
 	{quorumlock.ErrTooManyJobs, connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_JOBS},
 	{quorumlock.ErrNotHeld, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_NOT_HELD},
+	{link.ErrClaimEnded, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_CLAIM_ENDED},
 	{quorumlock.ErrMode, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_MODE},
 	{quorumlock.ErrPermits, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_MODE},
 	{quorumlock.ErrTickAhead, connect.CodeFailedPrecondition, quorumlockv1.Failure_REASON_TICK_AHEAD},

@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -28,7 +29,32 @@ type Grant struct {
 	Token fencing.Token
 	Slots []int
 	Lease time.Duration
+
+	Waiting bool // it is not granted yet, and keeps its place
 }
 
 // HostSessions returns what serves the hosted sessions of a caller through the replica of node, a *quorumlock.Node. As Open.
 var HostSessions func(node any, caller *Caller) Hosting
+
+// NumberedHosting is Hosting with sessions whose callers number their claims. In the calls of any other session, number is 0.
+type NumberedHosting interface {
+	Hosting
+	OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (id string, lease time.Duration, err error)
+	// Renew is KeepAlive, and returns the holds of a numbered session that were forced out and not released yet.
+	Renew(ctx context.Context, id string) (lease time.Duration, lost []Claim, err error)
+	// AcquireClaim is Acquire. With the error of a held lock, the grant says whether the claim still waits.
+	AcquireClaim(ctx context.Context, id string, c Claim, wait time.Duration, options any) (Grant, error)
+	ReleaseClaim(ctx context.Context, id string, c Claim, token fencing.Token) error
+}
+
+// A Claim is a hold or a wait of a hosted session, as its caller names it.
+type Claim struct {
+	Name   string
+	Number uint64
+}
+
+// ErrClaimEnded is the error of an Acquire whose number was used before.
+var ErrClaimEnded = errors.New("quorumlock: the claim with this number has ended, or the number is too old: use the next number")
+
+// HostNumbered is HostSessions with numbered sessions.
+var HostNumbered func(node any, caller *Caller) NumberedHosting

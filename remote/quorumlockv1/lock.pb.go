@@ -179,7 +179,7 @@ func (x WatchResponse_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchResponse_Kind.Descriptor instead.
 func (WatchResponse_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{17, 0}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{18, 0}
 }
 
 // Reason says what went wrong, for programs.
@@ -212,6 +212,8 @@ const (
 	Failure_REASON_TICK_AHEAD Failure_Reason = 11
 	// There are too many jobs.
 	Failure_REASON_JOBS Failure_Reason = 12
+	// The claim with this number was released, refused or lost, or the number is too old. Use the next one.
+	Failure_REASON_CLAIM_ENDED Failure_Reason = 13
 )
 
 // Enum value maps for Failure_Reason.
@@ -230,6 +232,7 @@ var (
 		10: "REASON_DENIED",
 		11: "REASON_TICK_AHEAD",
 		12: "REASON_JOBS",
+		13: "REASON_CLAIM_ENDED",
 	}
 	Failure_Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED": 0,
@@ -245,6 +248,7 @@ var (
 		"REASON_DENIED":      10,
 		"REASON_TICK_AHEAD":  11,
 		"REASON_JOBS":        12,
+		"REASON_CLAIM_ENDED": 13,
 	}
 )
 
@@ -272,7 +276,7 @@ func (x Failure_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failure_Reason.Descriptor instead.
 func (Failure_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{20, 0}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type OpenSessionRequest struct {
@@ -281,7 +285,9 @@ type OpenSessionRequest struct {
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// The time within which the locks are free after a crash: at least 5 election timeouts of the replicas (1 s each
 	// by default), at most 24 hours. 0: that of the replicas, 10 s by default.
-	TtlMs         uint32 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint32 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Whether Acquire and Release carry the number of their claim. Set it.
+	Numbered      bool `protobuf:"varint,3,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -330,12 +336,21 @@ func (x *OpenSessionRequest) GetTtlMs() uint32 {
 	return 0
 }
 
+func (x *OpenSessionRequest) GetNumbered() bool {
+	if x != nil {
+		return x.Numbered
+	}
+	return false
+}
+
 type OpenSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name the session by it in other calls. It is a secret: whoever knows it can release the locks.
 	SessionId string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// For how long you may rely on the session, from before you sent the request.
-	LeaseMs       uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// Whether the session is numbered. A replica of an older version ignores the request for that.
+	Numbered      bool `protobuf:"varint,3,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +399,13 @@ func (x *OpenSessionResponse) GetLeaseMs() uint32 {
 	return 0
 }
 
+func (x *OpenSessionResponse) GetNumbered() bool {
+	if x != nil {
+		return x.Numbered
+	}
+	return false
+}
+
 type KeepAliveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -430,8 +452,10 @@ func (x *KeepAliveRequest) GetSessionId() string {
 
 type KeepAliveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For how long you may rely on the session with all its locks of the strict tier, from before you sent the request.
-	LeaseMs       uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// For how long you may rely on the session with all its locks of the strict tier but those in lost, from before you sent the request.
+	LeaseMs uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// The holds that an operator forced out. Stop using them. Each is listed until you release it.
+	Lost          []*LostHold `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +497,67 @@ func (x *KeepAliveResponse) GetLeaseMs() uint32 {
 	return 0
 }
 
+func (x *KeepAliveResponse) GetLost() []*LostHold {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+// A LostHold is a hold of a numbered session that was forced out.
+type LostHold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// That of its Acquire.
+	Number        uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostHold) Reset() {
+	*x = LostHold{}
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostHold) ProtoMessage() {}
+
+func (x *LostHold) ProtoReflect() protoreflect.Message {
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostHold.ProtoReflect.Descriptor instead.
+func (*LostHold) Descriptor() ([]byte, []int) {
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LostHold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LostHold) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -482,7 +567,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[4]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +579,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[4]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +592,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{4}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CloseSessionRequest) GetSessionId() string {
@@ -525,7 +610,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[5]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +622,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[5]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +635,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{5}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{6}
 }
 
 type AcquireRequest struct {
@@ -561,7 +646,7 @@ type AcquireRequest struct {
 	Mode Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=quorumlock.v1.Mode" json:"mode,omitempty"`
 	// For how long to wait in the queue. 0: do not wait.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// MODE_COUNTED: how many permits there are in all. All callers must say the same.
+	// MODE_COUNTED: how many permits there are in all. All callers must say the same. Other modes refuse it.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// MODE_COUNTED: how many permits to take. 0: one.
 	Permits uint32 `protobuf:"varint,6,opt,name=permits,proto3" json:"permits,omitempty"`
@@ -570,14 +655,16 @@ type AcquireRequest struct {
 	// A text that others see with the lock. At most 1,024 bytes.
 	Value string `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
 	// "fast" or "strict", if you want it checked: names that begin with "fast/" are of the fast tier, and all others of the strict one.
-	Tier          string `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`
+	Tier string `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`
+	// In a numbered session: the number of the claim, from 1. Calls may arrive out of order, by less than 1,024 numbers.
+	Number        uint64 `protobuf:"varint,10,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[6]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +676,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[6]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +689,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{6}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AcquireRequest) GetSessionId() string {
@@ -668,6 +755,13 @@ func (x *AcquireRequest) GetTier() string {
 	return ""
 }
 
+func (x *AcquireRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the session holds the lock.
@@ -682,14 +776,16 @@ type AcquireResponse struct {
 	// If it was not granted: the client that holds the lock.
 	Holder string `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`
 	// If it was not granted: how many wait for the lock.
-	Waiters       uint32 `protobuf:"varint,6,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	Waiters uint32 `protobuf:"varint,6,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	// If it was not granted, in a numbered session: the claim still waits. Repeat the call with what is left of wait_ms, or release it.
+	Waiting       bool `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[7]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +797,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[7]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +810,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{7}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AcquireResponse) GetGranted() bool {
@@ -759,19 +855,28 @@ func (x *AcquireResponse) GetWaiters() uint32 {
 	return 0
 }
 
+func (x *AcquireResponse) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
 type ReleaseRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// That of the grant. 0: whatever the session has, also a wait that nobody speaks for any more.
-	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// That of the grant, if you want it checked. Without numbers, 0 ends whatever the session has on the name.
+	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// In a numbered session: that of the Acquire.
+	Number        uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[8]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +888,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[8]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +901,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{8}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleaseRequest) GetSessionId() string {
@@ -820,6 +925,13 @@ func (x *ReleaseRequest) GetToken() uint64 {
 	return 0
 }
 
+func (x *ReleaseRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type ReleaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -828,7 +940,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[9]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +952,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[9]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +965,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{9}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{10}
 }
 
 type DescribeRequest struct {
@@ -865,7 +977,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[10]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +989,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[10]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1002,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{10}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DescribeRequest) GetName() string {
@@ -909,7 +1021,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[11]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1033,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[11]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1046,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{11}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeResponse) GetLock() *Lock {
@@ -956,7 +1068,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[12]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1080,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[12]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1093,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{12}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListRequest) GetPrefix() string {
@@ -1008,7 +1120,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[13]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1132,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[13]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1145,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{13}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListResponse) GetLocks() []*Lock {
@@ -1059,7 +1171,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[14]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1183,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[14]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1196,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{14}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Lock) GetName() string {
@@ -1142,7 +1254,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[15]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1266,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[15]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1279,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{15}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Claim) GetClient() string {
@@ -1229,7 +1341,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[16]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1353,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[16]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1366,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{16}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchRequest) GetPrefix() string {
@@ -1282,7 +1394,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[17]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1406,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[17]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1419,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{17}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WatchResponse) GetKind() WatchResponse_Kind {
@@ -1368,7 +1480,7 @@ type ClaimTickRequest struct {
 
 func (x *ClaimTickRequest) Reset() {
 	*x = ClaimTickRequest{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[18]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1492,7 @@ func (x *ClaimTickRequest) String() string {
 func (*ClaimTickRequest) ProtoMessage() {}
 
 func (x *ClaimTickRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[18]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1505,7 @@ func (x *ClaimTickRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimTickRequest.ProtoReflect.Descriptor instead.
 func (*ClaimTickRequest) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{18}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClaimTickRequest) GetJob() string {
@@ -1456,7 +1568,7 @@ type ClaimTickResponse struct {
 
 func (x *ClaimTickResponse) Reset() {
 	*x = ClaimTickResponse{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[19]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1580,7 @@ func (x *ClaimTickResponse) String() string {
 func (*ClaimTickResponse) ProtoMessage() {}
 
 func (x *ClaimTickResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[19]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1593,7 @@ func (x *ClaimTickResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimTickResponse.ProtoReflect.Descriptor instead.
 func (*ClaimTickResponse) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{19}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClaimTickResponse) GetClaimed() bool {
@@ -1503,7 +1615,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[20]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1627,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_quorumlock_v1_lock_proto_msgTypes[20]
+	mi := &file_quorumlock_v1_lock_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1640,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{20}
+	return file_quorumlock_v1_lock_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Failure) GetReason() Failure_Reason {
@@ -1549,23 +1661,29 @@ var File_quorumlock_v1_lock_proto protoreflect.FileDescriptor
 
 const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\n" +
-	"\x18quorumlock/v1/lock.proto\x12\rquorumlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"C\n" +
+	"\x18quorumlock/v1/lock.proto\x12\rquorumlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"_\n" +
 	"\x12OpenSessionRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x15\n" +
-	"\x06ttl_ms\x18\x02 \x01(\rR\x05ttlMs\"O\n" +
+	"\x06ttl_ms\x18\x02 \x01(\rR\x05ttlMs\x12\x1a\n" +
+	"\bnumbered\x18\x03 \x01(\bR\bnumbered\"k\n" +
 	"\x13OpenSessionResponse\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x19\n" +
-	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\"1\n" +
+	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12\x1a\n" +
+	"\bnumbered\x18\x03 \x01(\bR\bnumbered\"1\n" +
 	"\x10KeepAliveRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\".\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"[\n" +
 	"\x11KeepAliveResponse\x12\x19\n" +
-	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\"4\n" +
+	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12+\n" +
+	"\x04lost\x18\x02 \x03(\v2\x17.quorumlock.v1.LostHoldR\x04lost\"6\n" +
+	"\bLostHold\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\"\x16\n" +
-	"\x14CloseSessionResponse\"\x83\x02\n" +
+	"\x14CloseSessionResponse\"\x9b\x02\n" +
 	"\x0eAcquireRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
@@ -1576,19 +1694,23 @@ const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\apermits\x18\x06 \x01(\rR\apermits\x12\"\n" +
 	"\rlock_delay_ms\x18\a \x01(\rR\vlockDelayMs\x12\x14\n" +
 	"\x05value\x18\b \x01(\tR\x05value\x12\x12\n" +
-	"\x04tier\x18\t \x01(\tR\x04tier\"\xa4\x01\n" +
+	"\x04tier\x18\t \x01(\tR\x04tier\x12\x16\n" +
+	"\x06number\x18\n" +
+	" \x01(\x04R\x06number\"\xbe\x01\n" +
 	"\x0fAcquireResponse\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\bR\agranted\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\rR\aleaseMs\x12\x14\n" +
 	"\x05slots\x18\x04 \x03(\rR\x05slots\x12\x16\n" +
 	"\x06holder\x18\x05 \x01(\tR\x06holder\x12\x18\n" +
-	"\awaiters\x18\x06 \x01(\rR\awaiters\"Y\n" +
+	"\awaiters\x18\x06 \x01(\rR\awaiters\x12\x18\n" +
+	"\awaiting\x18\a \x01(\bR\awaiting\"q\n" +
 	"\x0eReleaseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"\x11\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\"\x11\n" +
 	"\x0fReleaseResponse\"%\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\";\n" +
@@ -1645,10 +1767,10 @@ const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\aplanned\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampH\x00R\aplannedB\x05\n" +
 	"\x03run\"-\n" +
 	"\x11ClaimTickResponse\x12\x18\n" +
-	"\aclaimed\x18\x01 \x01(\bR\aclaimed\"\xf5\x02\n" +
+	"\aclaimed\x18\x01 \x01(\bR\aclaimed\"\x8d\x03\n" +
 	"\aFailure\x125\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1d.quorumlock.v1.Failure.ReasonR\x06reason\x12$\n" +
-	"\x0eretry_after_ms\x18\x02 \x01(\rR\fretryAfterMs\"\x8c\x02\n" +
+	"\x0eretry_after_ms\x18\x02 \x01(\rR\fretryAfterMs\"\xa4\x02\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eREASON_INVALID\x10\x01\x12\x12\n" +
@@ -1663,7 +1785,8 @@ const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\rREASON_DENIED\x10\n" +
 	"\x12\x15\n" +
 	"\x11REASON_TICK_AHEAD\x10\v\x12\x0f\n" +
-	"\vREASON_JOBS\x10\f*S\n" +
+	"\vREASON_JOBS\x10\f\x12\x16\n" +
+	"\x12REASON_CLAIM_ENDED\x10\r*S\n" +
 	"\x04Mode\x12\x14\n" +
 	"\x10MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMODE_EXCLUSIVE\x10\x01\x12\x0f\n" +
@@ -1693,7 +1816,7 @@ func file_quorumlock_v1_lock_proto_rawDescGZIP() []byte {
 }
 
 var file_quorumlock_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorumlock_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_quorumlock_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_quorumlock_v1_lock_proto_goTypes = []any{
 	(Mode)(0),                     // 0: quorumlock.v1.Mode
 	(WatchResponse_Kind)(0),       // 1: quorumlock.v1.WatchResponse.Kind
@@ -1702,62 +1825,64 @@ var file_quorumlock_v1_lock_proto_goTypes = []any{
 	(*OpenSessionResponse)(nil),   // 4: quorumlock.v1.OpenSessionResponse
 	(*KeepAliveRequest)(nil),      // 5: quorumlock.v1.KeepAliveRequest
 	(*KeepAliveResponse)(nil),     // 6: quorumlock.v1.KeepAliveResponse
-	(*CloseSessionRequest)(nil),   // 7: quorumlock.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 8: quorumlock.v1.CloseSessionResponse
-	(*AcquireRequest)(nil),        // 9: quorumlock.v1.AcquireRequest
-	(*AcquireResponse)(nil),       // 10: quorumlock.v1.AcquireResponse
-	(*ReleaseRequest)(nil),        // 11: quorumlock.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),       // 12: quorumlock.v1.ReleaseResponse
-	(*DescribeRequest)(nil),       // 13: quorumlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),      // 14: quorumlock.v1.DescribeResponse
-	(*ListRequest)(nil),           // 15: quorumlock.v1.ListRequest
-	(*ListResponse)(nil),          // 16: quorumlock.v1.ListResponse
-	(*Lock)(nil),                  // 17: quorumlock.v1.Lock
-	(*Claim)(nil),                 // 18: quorumlock.v1.Claim
-	(*WatchRequest)(nil),          // 19: quorumlock.v1.WatchRequest
-	(*WatchResponse)(nil),         // 20: quorumlock.v1.WatchResponse
-	(*ClaimTickRequest)(nil),      // 21: quorumlock.v1.ClaimTickRequest
-	(*ClaimTickResponse)(nil),     // 22: quorumlock.v1.ClaimTickResponse
-	(*Failure)(nil),               // 23: quorumlock.v1.Failure
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*LostHold)(nil),              // 7: quorumlock.v1.LostHold
+	(*CloseSessionRequest)(nil),   // 8: quorumlock.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 9: quorumlock.v1.CloseSessionResponse
+	(*AcquireRequest)(nil),        // 10: quorumlock.v1.AcquireRequest
+	(*AcquireResponse)(nil),       // 11: quorumlock.v1.AcquireResponse
+	(*ReleaseRequest)(nil),        // 12: quorumlock.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),       // 13: quorumlock.v1.ReleaseResponse
+	(*DescribeRequest)(nil),       // 14: quorumlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),      // 15: quorumlock.v1.DescribeResponse
+	(*ListRequest)(nil),           // 16: quorumlock.v1.ListRequest
+	(*ListResponse)(nil),          // 17: quorumlock.v1.ListResponse
+	(*Lock)(nil),                  // 18: quorumlock.v1.Lock
+	(*Claim)(nil),                 // 19: quorumlock.v1.Claim
+	(*WatchRequest)(nil),          // 20: quorumlock.v1.WatchRequest
+	(*WatchResponse)(nil),         // 21: quorumlock.v1.WatchResponse
+	(*ClaimTickRequest)(nil),      // 22: quorumlock.v1.ClaimTickRequest
+	(*ClaimTickResponse)(nil),     // 23: quorumlock.v1.ClaimTickResponse
+	(*Failure)(nil),               // 24: quorumlock.v1.Failure
+	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
 }
 var file_quorumlock_v1_lock_proto_depIdxs = []int32{
-	0,  // 0: quorumlock.v1.AcquireRequest.mode:type_name -> quorumlock.v1.Mode
-	17, // 1: quorumlock.v1.DescribeResponse.lock:type_name -> quorumlock.v1.Lock
-	17, // 2: quorumlock.v1.ListResponse.locks:type_name -> quorumlock.v1.Lock
-	0,  // 3: quorumlock.v1.Lock.mode:type_name -> quorumlock.v1.Mode
-	18, // 4: quorumlock.v1.Lock.holders:type_name -> quorumlock.v1.Claim
-	18, // 5: quorumlock.v1.Lock.waiters:type_name -> quorumlock.v1.Claim
-	0,  // 6: quorumlock.v1.Claim.mode:type_name -> quorumlock.v1.Mode
-	24, // 7: quorumlock.v1.Claim.since:type_name -> google.protobuf.Timestamp
-	1,  // 8: quorumlock.v1.WatchResponse.kind:type_name -> quorumlock.v1.WatchResponse.Kind
-	17, // 9: quorumlock.v1.WatchResponse.locks:type_name -> quorumlock.v1.Lock
-	18, // 10: quorumlock.v1.WatchResponse.claim:type_name -> quorumlock.v1.Claim
-	24, // 11: quorumlock.v1.ClaimTickRequest.planned:type_name -> google.protobuf.Timestamp
-	2,  // 12: quorumlock.v1.Failure.reason:type_name -> quorumlock.v1.Failure.Reason
-	3,  // 13: quorumlock.v1.LockService.OpenSession:input_type -> quorumlock.v1.OpenSessionRequest
-	5,  // 14: quorumlock.v1.LockService.KeepAlive:input_type -> quorumlock.v1.KeepAliveRequest
-	7,  // 15: quorumlock.v1.LockService.CloseSession:input_type -> quorumlock.v1.CloseSessionRequest
-	9,  // 16: quorumlock.v1.LockService.Acquire:input_type -> quorumlock.v1.AcquireRequest
-	11, // 17: quorumlock.v1.LockService.Release:input_type -> quorumlock.v1.ReleaseRequest
-	13, // 18: quorumlock.v1.LockService.Describe:input_type -> quorumlock.v1.DescribeRequest
-	15, // 19: quorumlock.v1.LockService.List:input_type -> quorumlock.v1.ListRequest
-	19, // 20: quorumlock.v1.LockService.Watch:input_type -> quorumlock.v1.WatchRequest
-	21, // 21: quorumlock.v1.LockService.ClaimTick:input_type -> quorumlock.v1.ClaimTickRequest
-	4,  // 22: quorumlock.v1.LockService.OpenSession:output_type -> quorumlock.v1.OpenSessionResponse
-	6,  // 23: quorumlock.v1.LockService.KeepAlive:output_type -> quorumlock.v1.KeepAliveResponse
-	8,  // 24: quorumlock.v1.LockService.CloseSession:output_type -> quorumlock.v1.CloseSessionResponse
-	10, // 25: quorumlock.v1.LockService.Acquire:output_type -> quorumlock.v1.AcquireResponse
-	12, // 26: quorumlock.v1.LockService.Release:output_type -> quorumlock.v1.ReleaseResponse
-	14, // 27: quorumlock.v1.LockService.Describe:output_type -> quorumlock.v1.DescribeResponse
-	16, // 28: quorumlock.v1.LockService.List:output_type -> quorumlock.v1.ListResponse
-	20, // 29: quorumlock.v1.LockService.Watch:output_type -> quorumlock.v1.WatchResponse
-	22, // 30: quorumlock.v1.LockService.ClaimTick:output_type -> quorumlock.v1.ClaimTickResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	7,  // 0: quorumlock.v1.KeepAliveResponse.lost:type_name -> quorumlock.v1.LostHold
+	0,  // 1: quorumlock.v1.AcquireRequest.mode:type_name -> quorumlock.v1.Mode
+	18, // 2: quorumlock.v1.DescribeResponse.lock:type_name -> quorumlock.v1.Lock
+	18, // 3: quorumlock.v1.ListResponse.locks:type_name -> quorumlock.v1.Lock
+	0,  // 4: quorumlock.v1.Lock.mode:type_name -> quorumlock.v1.Mode
+	19, // 5: quorumlock.v1.Lock.holders:type_name -> quorumlock.v1.Claim
+	19, // 6: quorumlock.v1.Lock.waiters:type_name -> quorumlock.v1.Claim
+	0,  // 7: quorumlock.v1.Claim.mode:type_name -> quorumlock.v1.Mode
+	25, // 8: quorumlock.v1.Claim.since:type_name -> google.protobuf.Timestamp
+	1,  // 9: quorumlock.v1.WatchResponse.kind:type_name -> quorumlock.v1.WatchResponse.Kind
+	18, // 10: quorumlock.v1.WatchResponse.locks:type_name -> quorumlock.v1.Lock
+	19, // 11: quorumlock.v1.WatchResponse.claim:type_name -> quorumlock.v1.Claim
+	25, // 12: quorumlock.v1.ClaimTickRequest.planned:type_name -> google.protobuf.Timestamp
+	2,  // 13: quorumlock.v1.Failure.reason:type_name -> quorumlock.v1.Failure.Reason
+	3,  // 14: quorumlock.v1.LockService.OpenSession:input_type -> quorumlock.v1.OpenSessionRequest
+	5,  // 15: quorumlock.v1.LockService.KeepAlive:input_type -> quorumlock.v1.KeepAliveRequest
+	8,  // 16: quorumlock.v1.LockService.CloseSession:input_type -> quorumlock.v1.CloseSessionRequest
+	10, // 17: quorumlock.v1.LockService.Acquire:input_type -> quorumlock.v1.AcquireRequest
+	12, // 18: quorumlock.v1.LockService.Release:input_type -> quorumlock.v1.ReleaseRequest
+	14, // 19: quorumlock.v1.LockService.Describe:input_type -> quorumlock.v1.DescribeRequest
+	16, // 20: quorumlock.v1.LockService.List:input_type -> quorumlock.v1.ListRequest
+	20, // 21: quorumlock.v1.LockService.Watch:input_type -> quorumlock.v1.WatchRequest
+	22, // 22: quorumlock.v1.LockService.ClaimTick:input_type -> quorumlock.v1.ClaimTickRequest
+	4,  // 23: quorumlock.v1.LockService.OpenSession:output_type -> quorumlock.v1.OpenSessionResponse
+	6,  // 24: quorumlock.v1.LockService.KeepAlive:output_type -> quorumlock.v1.KeepAliveResponse
+	9,  // 25: quorumlock.v1.LockService.CloseSession:output_type -> quorumlock.v1.CloseSessionResponse
+	11, // 26: quorumlock.v1.LockService.Acquire:output_type -> quorumlock.v1.AcquireResponse
+	13, // 27: quorumlock.v1.LockService.Release:output_type -> quorumlock.v1.ReleaseResponse
+	15, // 28: quorumlock.v1.LockService.Describe:output_type -> quorumlock.v1.DescribeResponse
+	17, // 29: quorumlock.v1.LockService.List:output_type -> quorumlock.v1.ListResponse
+	21, // 30: quorumlock.v1.LockService.Watch:output_type -> quorumlock.v1.WatchResponse
+	23, // 31: quorumlock.v1.LockService.ClaimTick:output_type -> quorumlock.v1.ClaimTickResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_quorumlock_v1_lock_proto_init() }
@@ -1765,7 +1890,7 @@ func file_quorumlock_v1_lock_proto_init() {
 	if File_quorumlock_v1_lock_proto != nil {
 		return
 	}
-	file_quorumlock_v1_lock_proto_msgTypes[18].OneofWrappers = []any{
+	file_quorumlock_v1_lock_proto_msgTypes[19].OneofWrappers = []any{
 		(*ClaimTickRequest_Tick)(nil),
 		(*ClaimTickRequest_Planned)(nil),
 	}
@@ -1775,7 +1900,7 @@ func file_quorumlock_v1_lock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorumlock_v1_lock_proto_rawDesc), len(file_quorumlock_v1_lock_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -11,12 +11,14 @@
 package quorumlockv1connect
 
 import (
-	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
-	quorumlockv1 "github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	http "net/http"
 	strings "strings"
+
+	connect "connectrpc.com/connect"
+
+	quorumlockv1 "github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -66,19 +68,21 @@ type LockServiceClient interface {
 	OpenSession(context.Context, *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error)
 	// KeepAlive renews a session with all its locks. Call it every quarter of the TTL. It takes a moment, since
 	// renewals of many sessions travel together. NOT_FOUND: the session has ended, and all its locks are lost.
+	// FAILED_PRECONDITION, without numbers: an operator forced out the lock that the message names. Release it.
 	KeepAlive(context.Context, *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error)
-	// CloseSession ends a session and frees its locks at once.
+	// CloseSession ends a session and frees its locks at once. If it fails with another code than NOT_FOUND, repeat it.
 	CloseSession(context.Context, *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error)
-	// Acquire takes a lock, or waits for it in the order of arrival. A session has one claim on a name: asking again
-	// for what it holds returns the same token, and asking again for what it waits for keeps its place. So use two
-	// sessions for two workers of one process that compete for one name.
+	// Acquire takes a lock, or waits for it in the order of arrival. A call with the number of a hold returns the same
+	// token, and one with the number of a wait keeps its place. Claims with different numbers exclude each other.
 	//
-	// The session is renewed for as long as the call waits. If you cancel the call, its wait ends.
+	// One call waits for a quarter of the TTL at most, and then answers "waiting": repeat it. Cancelling a call ends no
+	// wait. A wait ends by Release, when wait_ms is over, or if no call repeats it within the TTL.
 	//
-	// To keep a lock of the fast tier, call Acquire again once half of its lease is over. If the answer has another token, you had lost it.
+	// To keep a lock of the fast tier, repeat Acquire once half of its lease is over. If the answer is not a grant with
+	// the same token, you had lost it.
 	Acquire(context.Context, *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error)
-	// Release frees a lock. FAILED_PRECONDITION: the session does not hold the name with this token, as after a
-	// release whose answer was lost.
+	// Release ends a hold or a wait. FAILED_PRECONDITION: the session has no such claim, as after a release whose answer
+	// was lost. The claim is over in both cases, unless the token was wrong.
 	Release(context.Context, *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error)
 	// Describe tells who holds a lock and who waits for it. It shows the effect of every call that returned before.
 	Describe(context.Context, *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error)
@@ -261,19 +265,21 @@ type LockServiceHandler interface {
 	OpenSession(context.Context, *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error)
 	// KeepAlive renews a session with all its locks. Call it every quarter of the TTL. It takes a moment, since
 	// renewals of many sessions travel together. NOT_FOUND: the session has ended, and all its locks are lost.
+	// FAILED_PRECONDITION, without numbers: an operator forced out the lock that the message names. Release it.
 	KeepAlive(context.Context, *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error)
-	// CloseSession ends a session and frees its locks at once.
+	// CloseSession ends a session and frees its locks at once. If it fails with another code than NOT_FOUND, repeat it.
 	CloseSession(context.Context, *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error)
-	// Acquire takes a lock, or waits for it in the order of arrival. A session has one claim on a name: asking again
-	// for what it holds returns the same token, and asking again for what it waits for keeps its place. So use two
-	// sessions for two workers of one process that compete for one name.
+	// Acquire takes a lock, or waits for it in the order of arrival. A call with the number of a hold returns the same
+	// token, and one with the number of a wait keeps its place. Claims with different numbers exclude each other.
 	//
-	// The session is renewed for as long as the call waits. If you cancel the call, its wait ends.
+	// One call waits for a quarter of the TTL at most, and then answers "waiting": repeat it. Cancelling a call ends no
+	// wait. A wait ends by Release, when wait_ms is over, or if no call repeats it within the TTL.
 	//
-	// To keep a lock of the fast tier, call Acquire again once half of its lease is over. If the answer has another token, you had lost it.
+	// To keep a lock of the fast tier, repeat Acquire once half of its lease is over. If the answer is not a grant with
+	// the same token, you had lost it.
 	Acquire(context.Context, *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error)
-	// Release frees a lock. FAILED_PRECONDITION: the session does not hold the name with this token, as after a
-	// release whose answer was lost.
+	// Release ends a hold or a wait. FAILED_PRECONDITION: the session has no such claim, as after a release whose answer
+	// was lost. The claim is over in both cases, unless the token was wrong.
 	Release(context.Context, *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error)
 	// Describe tells who holds a lock and who waits for it. It shows the effect of every call that returned before.
 	Describe(context.Context, *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error)
