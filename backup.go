@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -251,6 +252,7 @@ const (
 // A restoration is what is taken from a backup.
 type restoration struct {
 	info   BackupInfo
+	parent [16]byte      // the id of its cluster; zero if that had none
 	token  fencing.Token // the last one granted
 	ticks  []wire.Tick
 	delays []wire.NamedDelay
@@ -301,6 +303,7 @@ func (r *restoration) fits(groups int) error {
 
 // head takes what outlives a cluster: the tokens, and which ticks were claimed.
 func (r *restoration) head(h wire.Head) {
+	r.parent = cmp.Or(r.parent, h.Identity.ID)
 	r.token = max(r.token, h.Token)
 	for _, j := range h.Jobs {
 		r.ticks = append(r.ticks, wire.Tick{Job: j.Name, Tick: j.Tick, At: j.At})
@@ -406,6 +409,9 @@ func (g *group) restore(r *restoration) {
 	var last *wire.Part
 	for p := g.nextPart(r); p != nil && (last == nil || p.Done != last.Done); p = g.nextPart(r) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: p}}}}
+		if g.index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before any replica is ready, and proposes an id without a parent
+			e.Commands = append(e.Commands, identifyCommand(r.parent))
+		}
 		g.propose(g.termNow(), g.n.encodeOf(byte(r.info.Level), e))
 		last = p
 	}

@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,19 +20,26 @@ import (
 
 func init() {
 	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
-		o := *options.(*Options)
-		o.identity = id
-		return openClient(ctx, o, dial)
+		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})
+	}
+	link.Connect = func(ctx context.Context, options any, r link.Route) (any, error) {
+		return openRouted(ctx, *options.(*Options), r)
 	}
 }
 
 // openClient opens a client once a replica has answered, and nobody else relies on what it resumes.
 func openClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
+	return openRouted(ctx, o, link.Route{Dial: dial, Identity: o.identity})
+}
+
+// openRouted is openClient with all that is known of the way to the cluster.
+func openRouted(ctx context.Context, o Options, route link.Route) (*Node, error) {
 	if err := checkCtx(ctx); err != nil {
 		return nil, err
 	}
+	o.identity = route.Identity
 	o.fillDefaults()
-	u := &uplink{dial: dial, jitter: o.jitter, log: o.Logger, hello: hello{Secret: newSecret(), TTL: min(o.SessionTTL.Truncate(time.Millisecond), maxClientTTL), Level: o.level},
+	u := &uplink{dial: route.Dial, jitter: o.jitter, log: o.Logger, hello: hello{Secret: newSecret(), TTL: min(o.SessionTTL.Truncate(time.Millisecond), maxClientTTL), Level: o.level},
 		questions: make(map[uint64]chan answer)}
 	if o.chained { // see news
 		u.log = slog.New(slog.DiscardHandler)
@@ -39,9 +47,15 @@ func openClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
 	if id := o.identity; id != nil {
 		u.hello.Secret, u.hello.Mark, u.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
+	if !o.chained {
+		u.home = newHome(route, u.hello.Secret)
+	}
 	stream, w, err := u.connect(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if u.home != nil {
+		u.home.since = o.trust()
 	}
 	u.begun, u.client = stream, w.Client
 	if w.TTL > 0 { // the cluster may know the client by a shorter one
@@ -174,6 +188,12 @@ func (u *uplink) hear(frame []byte) error {
 		}
 		u.n.miss(l.Missing)
 		u.n.groups[l.Group].onLeader(l.Replica, l.Term)
+	case frameCluster:
+		var c clusterRef
+		if err := readJSON(frame, &c); err != nil || u.home == nil {
+			return err
+		}
+		u.settle(c)
 	case frameVerdict:
 		var v verdict
 		if err := readJSON(frame, &v); err != nil || v.Group < 0 || v.Group >= len(u.n.groups) {
@@ -430,6 +450,11 @@ func (u *uplink) greet(ctx context.Context, tries int) (link.Stream, welcome, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if u.home != nil {
+		u.home.attempt(u.renewed())
+		u.hello.Home = u.home.asked()
+	}
+	u.hello.Link++
 	stream, err := u.dial(ctx)
 	if err != nil {
 		return nil, welcome{}, err
@@ -460,30 +485,39 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 		return w, err
 	}
 	frame, err := stream.Receive()
+	if err == nil && len(frame) > 0 && frame[0] == frameConfirm {
+		if err = stream.Send([]byte{frameConfirm}); err == nil {
+			frame, err = stream.Receive()
+		}
+	}
 	switch {
 	case err != nil:
 		return w, err
 	case len(frame) == 0 || frame[0] != frameWelcome:
 		return w, fmt.Errorf("%w: no welcome", errLink)
 	}
-	if err = readJSON(frame, &w); err == nil {
-		err = w.refusal.err()
+	if err = readJSON(frame, &w); err == nil && u.home != nil {
+		err = u.checkHome(&w)
 	}
-	switch same := u.n == nil || w.Cluster == u.cluster; {
+	switch err = cmp.Or(err, w.refusal.err()); {
 	case err != nil:
-	case w.TakenOver && same:
+	case w.TakenOver:
 		if err = ErrTakenOver; u.n != nil {
 			u.n.fail(err)
 		}
-	case w.Refused != "" && same:
+	case w.Refused != "":
 		err = errors.New(strings.TrimPrefix(w.Refused, ErrNoQuorum.Error()+": "))
-	case u.resumable() && w.Refused == "" && w.First == 0:
+	case u.resumable() && w.First == 0:
 		err = errNoIdentity
 	default:
 		err = u.recognize(&w)
 	}
 	if err == nil {
 		u.hello.Client, u.hello.First = w.Client.Replica, w.First
+		if u.home != nil {
+			u.home.warned = false
+			u.settle(clusterRef{w.Cluster, w.ID})
+		}
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()

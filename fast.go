@@ -259,11 +259,7 @@ func (t *fastTier) dial(h slotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) {
 		n, tries := t.n, &t.tries[h.Slot]
 		if n.up != nil { // any replica knows the way
-			s, err := n.up.dial(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return s, s.Send(jsonFrame(frameSlot, h))
+			return n.up.home.dialSlot(ctx, h)
 		}
 		to := t.ownerOf(h.Slot)
 		if to == 0 {

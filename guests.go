@@ -68,7 +68,7 @@ func (n *Node) guestLocked(c *link.Caller) *guest {
 }
 
 func (g *guest) newTally() tally {
-	return tally{guest: g, quotas: g.quotas, own: &groupSession{Session: &Session{quota: g.quotas.ofSession()}}}
+	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), own: &groupSession{Session: &Session{quota: g.quotas.ofSession()}}}
 }
 
 // leave gives back what the client had of this replica.
@@ -138,7 +138,9 @@ func (s *served) enrol() (id sessions.ID, err error) {
 			}
 			number := id.Replica
 			if i == 0 {
-				_, number = g.nextClient()
+				if number, err = g.numberAbove(max(h.Client, h.Former)); err != nil {
+					return id, err
+				}
 			}
 			g.propose(g.termNow(), n.encode(wire.Entry{Commands: []wire.Command{{
 				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, maxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}}}}))
@@ -182,10 +184,11 @@ func (s *served) admit(g *group, entry []byte, e *wire.Entry) []byte {
 	}
 	link.Pause(s.ctx, all)
 	kept := make([]wire.Command, 0, len(e.Commands))
+	counted := make(map[omitted]bool)
 	for i, c := range e.Commands {
 		decided, err := link.Now(asked[i])
 		if decided && err == nil {
-			err = s.count(g, e.Batch, &c)
+			err = s.count(g, e.Batch, &c, counted)
 		}
 		if decided && err == nil {
 			kept = append(kept, c)
@@ -249,8 +252,8 @@ func (s *served) await(v verdict, asked []*link.Decision) {
 	})
 }
 
-// count admits an acquire of the client to the quotas.
-func (s *served) count(g *group, batch uint64, x *wire.Command) error {
+// count admits an acquire of the client to the quotas. counted has the acquires before it in its entry.
+func (s *served) count(g *group, batch uint64, x *wire.Command, counted map[omitted]bool) error {
 	verb, names := accesses(x)
 	switch {
 	case verb != link.VerbAcquire:
@@ -258,6 +261,11 @@ func (s *served) count(g *group, batch uint64, x *wire.Command) error {
 	case s.full != nil || s.tally.quotas == nil:
 		return s.full
 	}
+	id := omitted{Group: g.index, Session: x.Session, Hold: x.Hold}
+	if counted[id] {
+		return errNumberReused
+	}
+	counted[id] = true
 	r := request{name: strings.Clone(names[0])} // they may be part of a long frame
 	if len(names) > 1 {
 		for _, name := range names {
@@ -266,14 +274,20 @@ func (s *served) count(g *group, batch uint64, x *wire.Command) error {
 	}
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
-	return s.tally.admit(omitted{Group: g.index, Session: x.Session, Hold: x.Hold}, batch, &r, x.Wait)
+	return s.tally.admit(id, batch, &r, x.Wait)
 }
 
-// admit counts a request, once however often it comes.
+var errNumberReused = fmt.Errorf("%w: two requests under one number", errLink)
+
+// admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
+// accept once the first has ended.
 func (t *tally) admit(id omitted, batch uint64, r *request, wait bool) error {
+	if batch <= t.applied[id.Group] { // it has no effect
+		return nil
+	}
 	if c := t.claims[id]; c != nil {
-		if c.state() == claimSent && (c.name != r.name || c.wait != wait || r.names != nil && !slices.Equal(c.moreLocked().names, r.names)) {
-			return fmt.Errorf("%w: two requests under one number", errLink) // in any later state, the rules refuse it
+		if c.batch != batch || c.name != r.name || c.wait != wait || !slices.Equal(c.moreLocked().names, r.names) {
+			return errNumberReused
 		}
 		return nil
 	}
@@ -348,6 +362,10 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 			}
 		}
 	case lockfsm.Batch: // all is known of those before
+		if e.Cause != 0 { // it was not applied
+			return
+		}
+		t.applied[group] = e.N
 		t.fresh = slices.DeleteFunc(t.fresh, func(other omitted) bool {
 			c := t.claims[other]
 			switch {
@@ -367,6 +385,7 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 	if t.quotas == nil {
 		return
 	}
+	t.applied[group] = p.Batch
 	for id := range t.claims {
 		if id.Group == group {
 			t.drop(id)

@@ -50,12 +50,18 @@ const (
 	frameVerdict  = 'v' // replica: a verdict
 	frameOffer    = 'o' // replica to replica, first of all: which slot it hands over
 	frameSlot     = 'f' // to a replica, first of all: a slotHello
+	frameCluster  = 'c' // replica: a clusterRef, once the cluster has an id, and first of all over a link to a slot
+	frameConfirm  = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
 )
 
 // A slotHello says to which slot of the fast tier a client is to be linked. A replica that passes the link on says whose it is.
 type slotHello struct {
 	Slot       int
 	Name, Host string
+
+	// From a client, unless it is of an older version: its cluster, and its secret there.
+	Home   *clusterRef `json:",omitempty"`
+	Secret []byte      `json:",omitempty"`
 }
 
 func readSlotHello(frame []byte) (h slotHello, err error) {
@@ -75,6 +81,11 @@ type hello struct {
 	First  uint64
 
 	Known []lockfsm.Sum // by group: what it knows to have there
+
+	// Older versions send none of these.
+	Link   uint64      // counts the attempts of the process, from 1
+	Home   *clusterRef `json:",omitempty"` // the cluster that it wants; nil for any
+	Former uint64      `json:",omitempty"` // its highest number in other clusters
 }
 
 type welcome struct {
@@ -85,6 +96,10 @@ type welcome struct {
 	ElectionTimeout time.Duration
 	Refused         string // why not, or ""
 	refusal
+
+	ID, Parent string `json:",omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
+	Stranger   bool   `json:",omitempty"` // the client is of another cluster
+	Serves     bool   `json:",omitempty"` // and that is the only reason to refuse it
 
 	// To a client that can be resumed:
 	First     uint64        // from where this incarnation counts its batches
@@ -446,7 +461,7 @@ func (s *served) resume(w *welcome) error {
 	if h.Client == s.id.Replica {
 		s.first = h.First
 	}
-	begun, next := n.age(), uint64(0)
+	begun, next, confirmed := n.age(), uint64(0), false
 	for _, g := range n.groups {
 		for {
 			p, err := g.processOf(s.id)
@@ -479,6 +494,12 @@ func (s *served) resume(w *welcome) error {
 				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas", ErrFormat, g.level(), resumeLevel)
 			case n.age()-begun > n.opts.ElectionTimeout:
 				return n.noQuorum()
+			case s.first == 0 && !confirmed:
+				if err := s.confirm(); err != nil {
+					return err
+				}
+				begun, confirmed = n.age(), true
+				continue
 			default:
 				g.beginFrom(s, next)
 				continue

@@ -137,8 +137,9 @@ func (g *group) mayVote() (err error) {
 
 // levelLoop raises the feature level of the groups that this replica leads, once every
 // replica speaks a higher one. It ends when this process speaks no higher one than is in
-// force.
+// force. The cluster's id comes with a level, so it starts the loop for that.
 func (n *Node) levelLoop() {
+	n.loops.Go(n.identityLoop)
 	for n.later(n.opts.ElectionTimeout) {
 		if !slices.ContainsFunc(n.groups, (*group).mayRise) {
 			return

@@ -73,6 +73,7 @@ type Node struct {
 	linked                int                   // how many there are, with those that are not known yet
 	relayed               int                   // links of clients to slots of the fast tier that this replica passes on
 	guests                map[string]*guest     // to whom they belong
+	acquaintances         acquaintances         // clients that the state does not have
 	complaints            rate.Sometimes        // about clients
 	metered               link.Meter            // of links
 	lastSession, lastHold uint64                // the last numbers given out
@@ -88,8 +89,9 @@ type uplink struct {
 	hello   hello
 	begun   link.Stream // that of the first welcome
 	client  sessions.ID // as it was then
-	cluster string      // its name
-	moved   bool        // it is another one than before
+	home    *home       // its cluster; nil for a client of a slot
+	cluster string      // of a client of a slot: the name of the slot's table
+	moved   bool        // the cluster is another one than before
 	// What a former incarnation held. Of unsure ones nobody can say how much of their MaxHold is left.
 	inherited, unsure []*Hold
 	release           func()     // gives its identity free; may be nil
@@ -113,6 +115,7 @@ type served struct {
 	hello     hello
 	first     uint64 // from where its incarnation counts, if it can be resumed
 	stream    link.Stream
+	ahead     chan []byte // gets the frame after the hello; nil unless that is being read
 	ctx       context.Context
 	end       context.CancelCauseFunc
 	under     chan struct{}         // has a token for each proposal under way
@@ -476,11 +479,12 @@ type guest struct {
 
 // A tally is what a client has that counts for the quotas of its guest. Node.mu guards it, and its methods need that.
 type tally struct {
-	guest  *guest
-	quotas *quotas       // nil if there are none
-	own    *groupSession // has the use of those that are for each client
-	claims map[omitted]*claim
-	fresh  []omitted // of which nothing was heard
+	guest   *guest
+	quotas  *quotas       // nil if there are none
+	own     *groupSession // has the use of those that are for each client
+	claims  map[omitted]*claim
+	fresh   []omitted      // of which nothing was heard
+	applied map[int]uint64 // by group: the last batch whose effects were followed
 
 	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
 }

@@ -354,7 +354,11 @@ func (w *answering) tellEvents() {
 // bounds what it can use up.
 func (s *served) relay(h slotHello) error {
 	defer s.leaveSlot()
-	err := s.enterSlot()
+	err := s.vouch(&h)
+	if err != nil {
+		return errors.Join(err, s.stream.Send(jsonFrame(frameWelcome, welcome{Refused: err.Error()})))
+	}
+	err = s.enterSlot()
 	if err == nil {
 		err = s.may(s.ctx, link.VerbConnect, "")
 	}

@@ -72,7 +72,7 @@ func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Strea
 	}
 	for pace := rate.NewLimiter(maxFrames, maxFrames); err == nil; {
 		var frame []byte
-		if frame, err = stream.Receive(); err == nil {
+		if frame, err = s.receive(); err == nil {
 			err = s.hear(frame)
 		}
 		if err == nil && !caller.Replica {
@@ -122,14 +122,10 @@ func (s *served) welcome(late *clock.Timer) error {
 	}
 	n := s.n
 	w := welcome{Cluster: n.opts.Cluster, Replica: n.self.Replica, Groups: len(n.groups), ElectionTimeout: n.opts.ElectionTimeout}
-	if err = full; err == nil {
-		err = s.may(s.ctx, link.VerbConnect, "")
-		w.refusal = refusalFor(err)
+	if s.hello.Mark != 0 {
+		s.readAhead()
 	}
-	if err == nil && !n.ready() { // a backup may have to be restored before anything is granted
-		err = errEarly
-	}
-	if err == nil {
+	if err = s.screen(&w, full); err == nil {
 		s.id, err = s.enrol()
 	}
 	if err == nil && s.hello.Mark != 0 {
@@ -148,6 +144,10 @@ func (s *served) welcome(late *clock.Timer) error {
 	}
 	n.mu.Lock()
 	if before := n.served[s.id.Replica]; before != nil {
+		if before.follows(s) {
+			n.mu.Unlock()
+			return errAbandoned
+		}
 		before.end(errOtherLink)
 		before.tally.clear()
 	}
@@ -159,6 +159,9 @@ func (s *served) welcome(late *clock.Timer) error {
 		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
 	}
 	n.mu.Unlock()
+	if now := n.clusterRef(); now.ID != w.ID { // identityLoop may have missed this link
+		s.put(jsonFrame(frameCluster, now))
+	}
 	for _, g := range n.groups {
 		g.show(s)
 	}
@@ -401,8 +404,10 @@ func (g *group) tellLocked(e *lockfsm.Effect) {
 	}
 	s.tally.follow(g.index, e)
 	notice, held := noticeOf(g.index, e), (*HeldError)(nil)
-	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && g.n.opts.slot != nil {
-		notice.Name = "" // the client knows it by the number, and the name may be good no longer than the effect
+	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && s.caller.Replica {
+		// The client knows it by the number, and the name may be good no longer than the effect. A replica that passes
+		// a link on counts grants by their names.
+		notice.Name = ""
 	}
 	if own := g.n.opts.slot; own != nil && e.Kind == lockfsm.Renewed {
 		notice.Hold = uint64(max(own.left(), 0) / time.Millisecond)

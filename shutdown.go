@@ -451,22 +451,14 @@ func (n *Node) Resumed() []*Hold {
 	return slices.Clone(n.up.inherited)
 }
 
-// recognize reports whether a replica may be spoken to. If it is of another cluster than before, which was bootstrapped in the place of
-// a lost one, the client needs a secret that nobody there has seen: its number there says nothing about that which it had.
+// recognize reports whether a replica of the client's cluster may be spoken to. A slot that has lost its table is another cluster
+// than before. Its client needs a secret that nobody there has seen: its number there says nothing about that which it had.
 func (u *uplink) recognize(w *welcome) error {
 	switch n := u.n; {
 	case n == nil:
 		u.cluster = w.Cluster
-	case w.Groups != len(n.groups): // names would be looked for in the wrong ones
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.failLocked(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", ErrGroups, w.Groups, len(n.groups)))
-		return ErrGroups
-	case w.Cluster != u.cluster:
-		u.cluster, u.moved, u.hello.Client = w.Cluster, true, 0
-		if !u.resumable() {
-			u.hello.Secret = newSecret()
-		}
+	case u.home == nil && w.Cluster != u.cluster:
+		u.cluster, u.moved, u.hello.Client, u.hello.Secret = w.Cluster, true, 0, newSecret()
 		return errMoved
 	case !u.moved && n.outgrew(w.Client):
 		return errBehind

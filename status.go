@@ -206,6 +206,9 @@ func (g *group) linkedLocked(client, to uint64) {
 		g.linked = make(map[uint64]linkedTo)
 	}
 	now, known := g.linked[client]
+	if !known {
+		g.rememberLocked(client)
+	}
 	if known && now.to != to {
 		now.since = g.n.clk.Now().Round(0)
 	}

@@ -28,14 +28,18 @@ type Options struct {
 	// its host name has the addresses of all replicas, as that of a headless Service in Kubernetes. It is looked up for
 	// each new link, and its addresses are tried in turn.
 	Replicas []string
+	// Cluster is the name that the cluster must have (quorumlock.Options.Cluster). Replicas of other clusters are skipped like
+	// dead ones. Default: the client belongs to the first cluster that answers, and follows one that takes its place under any
+	// name. See docs/SCALING.md#which-cluster-a-client-belongs-to.
+	Cluster string
 	// TLS is for URLs with https. Default: the authorities of the system, and no client certificate.
 	TLS *tls.Config
 
 	// IdentityFile makes the client resumable: if its process ends without Shutdown, the next one with the same file takes
 	// over the locks that it held. They get new tokens, except that a shared hold keeps the token of its readers.
 	// quorumlock.Node.Resumed has them. Connect creates the file
-	// if it is not there. Keep it on a disk that outlives the process, and give each process a file of its own. See
-	// docs/SCALING.md#resume-a-client.
+	// if it is not there, and notes its cluster in a file with the suffix ".cluster". Keep it on a disk that outlives the
+	// process, and give each process a file of its own. See docs/SCALING.md#resume-a-client.
 	IdentityFile string
 	// Identity does the same for applications that store it themselves: at least 16 random bytes, which are a secret.
 	Identity []byte
@@ -66,12 +70,15 @@ func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
 	for _, u := range urls {
 		d.urls = append(d.urls, u.JoinPath(path))
 	}
+	slots := newDialer(o.TLS)
+	slots.urls = d.urls
 	id, err := o.identity()
 	if err != nil {
 		return nil, err
 	}
-	node, err := link.Open(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
-		OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer}, id, d.dial)
+	node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
+		OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer},
+		link.Route{Dial: d.dial, DialSlot: slots.dial, Addresses: d.addresses, Cluster: o.Cluster, Identity: id})
 	if err != nil {
 		if id != nil && id.Release != nil {
 			id.Release()
@@ -104,6 +111,7 @@ type dialer struct {
 	tls    *tls.Config
 	urls   []*url.URL
 	next   atomic.Uint32
+	widest atomic.Uint32 // the most addresses that a host had
 	lookup func(ctx context.Context, host string) (addresses []string, err error)
 }
 
@@ -113,6 +121,9 @@ func newDialer(conf *tls.Config) *dialer {
 	return d
 }
 
+// addresses returns in how many turns every address is chosen.
+func (d *dialer) addresses() int { return len(d.urls) * int(max(d.widest.Load(), 1)) }
+
 // choose returns the next URL, and the next address of its host.
 func (d *dialer) choose(ctx context.Context) (to *url.URL, address string, err error) {
 	turn, urls := d.next.Add(1), uint32(len(d.urls))
@@ -121,6 +132,7 @@ func (d *dialer) choose(ctx context.Context) (to *url.URL, address string, err e
 	if err != nil || len(all) == 0 {
 		return nil, "", fmt.Errorf("%s has no address: %w", to.Redacted(), err)
 	}
+	d.widest.Store(max(d.widest.Load(), uint32(len(all))))
 	slices.Sort(all) // name servers answer in any order
 	port := to.Port()
 	if port == "" {

@@ -35,6 +35,13 @@ func (o *Options) identity() (*link.Identity, error) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
+		// The identity is the whole content of its file, also for older versions. So the cluster has a file of its own.
+		cluster := o.IdentityFile + ".cluster"
+		if id.Cluster, err = os.ReadFile(cluster); err != nil && !errors.Is(err, os.ErrNotExist) {
+			id.Release()
+			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
+		}
+		id.Remember = func(text []byte) error { return writeWhole(cluster, text) }
 	case secret == nil:
 		return nil, nil
 	}

@@ -19,7 +19,25 @@ type Dial func(ctx context.Context) (Stream, error)
 type Identity struct {
 	Secret  []byte // of the length of a SHA-256 sum
 	Release func() // called once the client has ended; may be nil
+
+	// Cluster is what Remember was given last, by this process or a former one. Both may be nil.
+	Cluster  []byte
+	Remember func(cluster []byte) error
 }
+
+// A Route says how a client finds its cluster. Only Dial is required.
+type Route struct {
+	Dial Dial
+	// DialSlot is Dial for links to slots of the fast tier. It keeps its own turn, so that Dial skips no address.
+	DialSlot Dial
+	// Addresses returns in how many calls Dial tries every address.
+	Addresses func() int
+	Cluster   string // the name that the cluster must have; "" for any
+	Identity  *Identity
+}
+
+// Connect is Open with a Route.
+var Connect func(ctx context.Context, options any, r Route) (node any, err error)
 
 // Open opens a client: a *quorumlock.Node without a replica. Of options, a *quorumlock.Options, only what
 // concerns this process counts. Without an identity, nobody can resume it. It returns once a replica has answered. The root package sets the function.

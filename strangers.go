@@ -1,0 +1,169 @@
+package quorumlock
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A stranger is a client of another cluster. This file has how a replica tells it from its own, and client_home.go how a client
+// tells replicas apart. The argument is in docs/design/clients.md.
+
+var errStranger = errors.New("quorumlock: this replica is of another cluster than the client")
+
+const (
+	// maxRemembered is how many of the latest clients a replica remembers at least, and maxProbations for how many
+	// strangers it keeps the time.
+	maxRemembered, maxProbations = 1 << 14, 1 << 16
+	// A probation takes probationHellos hellos at least, and begins anew after probationGap without one.
+	probationHellos, probationGap = 4, 15 * time.Second
+)
+
+// An acquaintances is what a replica knows of clients that are not in the state. Node.mu guards it.
+type acquaintances struct {
+	recent, older map[[16]byte]bool // keys that the log has enrolled
+	probations    map[[16]byte]probation
+	swept         time.Duration
+}
+
+// A probation is the time for which a stranger of an older version has kept coming back.
+type probation struct {
+	first, last time.Duration
+	hellos      int
+}
+
+// remember notes the key of a client of this cluster.
+func (a *acquaintances) remember(key [16]byte) {
+	if a.recent == nil || len(a.recent) >= maxRemembered {
+		a.older, a.recent = a.recent, make(map[[16]byte]bool)
+	}
+	a.recent[key] = true
+}
+
+// knock notes a hello of a stranger, and reports whether it has found no replica of its own for a TTL. One that has
+// found one stays there, and its probation lapses.
+func (a *acquaintances) knock(key [16]byte, ttl, now time.Duration) bool {
+	if now-a.swept > probationGap {
+		a.swept = now
+		maps.DeleteFunc(a.probations, func(_ [16]byte, p probation) bool { return now-p.last > probationGap })
+	}
+	p, ok := a.probations[key]
+	if !ok && len(a.probations) >= maxProbations {
+		return false
+	}
+	if !ok || now-p.last > probationGap {
+		p = probation{first: now}
+	}
+	p.last, p.hellos = now, p.hellos+1
+	if a.probations == nil {
+		a.probations = make(map[[16]byte]probation)
+	}
+	a.probations[key] = p
+	return p.hellos >= probationHellos && now-p.first >= ttl
+}
+
+// rememberLocked remembers a client beyond its time in the state. The state machine's lock and n.mu are held.
+func (g *group) rememberLocked(client uint64) {
+	registry := g.fsm.viewLocked().Registry()
+	if id := registry.Present(client); g.n.opts.slot == nil && !id.IsZero() && id.Epoch != wire.HostedEpoch {
+		g.n.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
+	}
+}
+
+// isStranger reports whether a client may be of another cluster. home is the cluster that it asks for, if it names one. A
+// client that returns and knows no id is judged by whether this log has seen its secret.
+func (s *served) isStranger(home *clusterRef, secret []byte, returns bool) bool {
+	n := s.n
+	switch {
+	case n.opts.slot != nil: // the replica that passes the link on has looked
+		return false
+	case home != nil && home.ID != "":
+		return *home != n.clusterRef()
+	case home != nil && home.Name != n.opts.Cluster:
+		return true
+	case !returns:
+		return false
+	}
+	key := keyOf(s.caller.Name, secret)
+	if !n.groups[0].client(key).IsZero() {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !n.acquaintances.recent[key] && !n.acquaintances.older[key]
+}
+
+// screen returns why a client is not served here, and fills in what it needs to choose its cluster. full is the result of enter.
+func (s *served) screen(w *welcome, full error) (err error) {
+	n, h := s.n, &s.hello
+	if err = full; err == nil {
+		err = s.may(s.ctx, link.VerbConnect, "")
+		w.refusal = refusalFor(err)
+	}
+	allowed := err == nil
+	if err == nil && !n.ready() { // a backup may have to be restored before anything is granted
+		err = errEarly
+	}
+	if err == nil {
+		err = n.identify(s.ctx)
+	}
+	id := n.identity()
+	w.ID, w.Parent = idText(id.ID), idText(id.Parent)
+	if w.Stranger = s.isStranger(h.Home, h.Secret, h.Client != 0); !w.Stranger {
+		return err
+	}
+	if h.Link != 0 { // it decides for itself, and comes back as a new client
+		w.Serves = err == nil
+		return cmp.Or(err, errStranger)
+	}
+	n.mu.Lock()
+	over := allowed && n.acquaintances.knock(keyOf(s.caller.Name, h.Secret), min(h.TTL, maxClientTTL), n.age())
+	n.mu.Unlock()
+	if over && err == nil {
+		return nil
+	}
+	// A client of an older version goes over to any cluster that it sees in a welcome, unless that has a refusal.
+	if err = cmp.Or(err, errStranger); w.refusal.err() == nil {
+		w.refusal = refusal{Busy: err.Error()}
+	}
+	return err
+}
+
+// numberAbove returns what an Enrol must request for the client to get a higher number than it had, here or in another
+// cluster. With the same number it would take this cluster's renewals for those of its sessions.
+func (g *group) numberAbove(former uint64) (request uint64, err error) {
+	g.fsm.view(func(state lockfsm.View) {
+		var next uint64
+		if next, request = state.NextClient(); next > former {
+			return
+		}
+		// Whatever a client claims, half of the numbers are left.
+		if most := sessions.FirstClient + (wire.LastClient(state.Level())-sessions.FirstClient)/2; former > most {
+			err = fmt.Errorf("%w: former client number %d: must be at most %d", errLink, former, most)
+			return
+		}
+		for request = former + 1; !state.Registry().Present(request).IsZero(); request++ {
+		}
+	})
+	return request, err
+}
+
+// vouch tells a client that wants a slot that this replica is of its cluster. It returns errStranger if it is not.
+func (s *served) vouch(h *slotHello) error {
+	home, secret := h.Home, h.Secret
+	h.Home, h.Secret = nil, nil // they do not concern the owner
+	switch {
+	case home == nil: // of an older version
+		return nil
+	case s.isStranger(home, secret, true):
+		return errStranger
+	}
+	return s.stream.Send(jsonFrame(frameCluster, s.n.clusterRef()))
+}
