@@ -52,17 +52,24 @@ func (c *client) name(kind lockKind, at int64) string {
 	return fmt.Sprintf("%s%s-%d", prefix, nameOf(kind, at), i)
 }
 
+// pick picks a name of the round, of any kind. It fails if the name was picked too often.
+func (c *client) pick(most int) (name string, kind lockKind, ok bool) {
+	at := c.w.now()
+	if round := at / int64(roundLength); round != c.round {
+		c.round = round
+		clear(c.calls)
+	}
+	kind = modelled[c.rng.IntN(len(modelled))]
+	name = c.name(kind, at)
+	c.calls[name]++
+	return name, kind, c.calls[name] <= most
+}
+
 // locks takes locks of all kinds at random, under the names of the round.
 func (c *client) locks(ctx context.Context) {
 	for ctx.Err() == nil {
-		at := c.w.now()
-		if round := at / int64(roundLength); round != c.round {
-			c.round = round
-			clear(c.calls)
-		}
-		kind := modelled[c.rng.IntN(len(modelled))]
-		name := c.name(kind, at)
-		if c.calls[name]++; c.calls[name] > callsPerName {
+		name, kind, ok := c.pick(callsPerName)
+		if !ok {
 			pause(ctx, 20*time.Millisecond)
 			continue
 		}
@@ -83,7 +90,9 @@ func (c *client) locks(ctx context.Context) {
 			pause(ctx, 10*time.Millisecond)
 			continue
 		}
-		c.keep(ctx, op, hold)
+		alive, cancel := hold.Context(ctx)
+		c.keep(op, alive)
+		cancel()
 		c.giveBack(op, hold)
 	}
 }
@@ -121,10 +130,8 @@ func (c *client) take(ctx context.Context, name string, shared, mayTry bool, opt
 
 // keep looks at the hold's context for a while; now and then until it is lost, or for
 // longer than a lease.
-func (c *client) keep(ctx context.Context, op uint64, hold *quorumlock.Hold) {
+func (c *client) keep(op uint64, alive context.Context) {
 	const every = 10 * time.Millisecond
-	alive, cancel := hold.Context(ctx)
-	defer cancel()
 	looks := 1 + c.rng.IntN(8)
 	if c.rng.IntN(15) == 0 || c.w.keeps.Load() {
 		looks = int(2 * sessionTTL / every)

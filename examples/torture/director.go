@@ -192,6 +192,12 @@ func (d *director) hear(id uint64, life int, r report) {
 	case reportEvent:
 		d.history.add(id, life, r.Event)
 		return
+	case reportLate:
+		d.history.lateRequest()
+		return
+	case reportWrong:
+		d.history.wrong("worker %d: %s", id, r.Text)
+		return
 	case reportProbe:
 		d.history.probe(id, r.Tokens)
 	}

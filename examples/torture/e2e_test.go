@@ -68,7 +68,8 @@ func TestTorture(t *testing.T) {
 			if n := number(t, out, `violations (\d+)`); n != 0 {
 				t.Errorf("%d violations", n)
 			}
-			for _, some := range []string{`(?m)^ *all +(\d+) `, `granted (\d+),`, `lock-set, without the token: (\d+)`, `fenced-set, with the token: (\d+)`} {
+			for _, some := range []string{`(?m)^ *all +(\d+) `, `granted (\d+),`, `lock service \d+: (\d+) granted`,
+				`lock-set, without the token: (\d+)`, `fenced-set, with the token: (\d+)`} {
 				if number(t, out, some) <= 0 {
 					t.Errorf("nothing of %q", some)
 				}

@@ -44,12 +44,17 @@ type attempt struct {
 	last      int64     // before the last one
 	free      int64     // when it was given back
 	freed     int64     // when that was confirmed; 0 if it was not
+	service   bool      // through the lock service
+	stray     bool      // see eventStray
 }
 
 // operations returns what a model is told of the attempt.
 func (a *attempt) operations() (ops []porcupine.Operation) {
 	add := func(kind opKind, call, ret int64) {
 		ops = append(ops, porcupine.Operation{Input: operation{kind, a.claim}, Call: call, Return: ret})
+	}
+	if a.stray {
+		add(opUnknown, a.call, a.call)
 	}
 	switch a.outcome {
 	case eventGrant:
@@ -77,6 +82,14 @@ type tally struct {
 	Asked, Granted, Refused, Unknown, Lost int
 	Names, Late                            int
 	Wrong                                  []string
+	Service                                serviceTally
+}
+
+// A serviceTally is the part of a tally that went through the lock service.
+type serviceTally struct {
+	Asked, Granted int
+	Fast           int // of those granted
+	Late           int // requests that were answered after their retry
 }
 
 // A history is what the clients of all workers saw, as far as it is not yet judged.
@@ -101,11 +114,14 @@ func (h *history) add(worker uint64, life int, e *event) {
 	id := owner{worker, life, e.Op}
 	a := h.attempts[id]
 	if e.Kind == eventAsk {
-		a = &attempt{name: e.Name, claim: claim{owner: id, shared: e.Shared}, call: e.At}
+		a = &attempt{name: e.Name, claim: claim{owner: id, shared: e.Shared}, call: e.At, service: e.Service}
 		h.attempts[id] = a
 		h.names[e.Name] = append(h.names[e.Name], a)
 		h.asked[e.Name] = max(h.asked[e.Name], e.At)
 		h.tally.Asked++
+		if a.service {
+			h.tally.Service.Asked++
+		}
 		return
 	}
 	if a == nil {
@@ -116,6 +132,12 @@ func (h *history) add(worker uint64, life int, e *event) {
 	case eventGrant:
 		a.outcome, a.ret = e.Kind, e.At
 		a.claim.token, a.claim.slots = e.Token, e.Slots
+		if a.service {
+			h.tally.Service.Granted++
+			if isFast(a.name) {
+				h.tally.Service.Fast++
+			}
+		}
 	case eventRefused:
 		a.outcome, a.ret = e.Kind, e.At
 	case eventLook:
@@ -129,7 +151,16 @@ func (h *history) add(worker uint64, life int, e *event) {
 		a.freed = e.At
 	case eventLost:
 		h.tally.Lost++
+	case eventStray:
+		a.stray = true
 	}
+}
+
+// lateRequest counts a request that the lock service answered after its retry.
+func (h *history) lateRequest() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tally.Service.Late++
 }
 
 // probe takes the tokens of a worker's own locks, which nobody else asks for: each is

@@ -8,7 +8,7 @@
 //	go run ./examples/torture -groups 3     the names are spread over three Raft groups
 //
 // Each worker is a process of its own. Five have a replica, and two are clients without one, over package
-// remote. As root on
+// remote. Each also calls the lock service as a program in another language would. As root on
 // Linux each also has a network namespace and a small disk of its own, so that packets
 // can be lost, late or cut off in one direction, and a disk can be full; they have no
 // name and are gone with the processes. Elsewhere all share the loopback, and what is
@@ -21,8 +21,9 @@
 //
 // It ends with a table, and with status 0 only if nothing that is promised was broken.
 //
-// Where to read: client.go is what is done with locks, history.go and models.go how
-// that is judged, nemesis.go and harm.go what goes wrong, store.go what the token is for.
+// Where to read: client.go and service_claim.go are what is done with locks,
+// history.go and models.go how that is judged, nemesis.go and harm.go what goes wrong,
+// store.go what the token is for.
 package main
 
 import (

@@ -35,6 +35,8 @@ func kindOf(name string) lockKind {
 	return lockKind(kind)
 }
 
+func isFast(name string) bool { return strings.HasPrefix(name, quorumlock.FastPrefix) }
+
 // An owner names one acquisition: of which process, and the how manieth.
 type owner struct {
 	Worker uint64

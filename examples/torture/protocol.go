@@ -46,6 +46,8 @@ const (
 	reportProbe  reportKind = "probe"  // its own locks were granted
 	reportIdle   reportKind = "idle"   // all calls have ended
 	reportBroken reportKind = "broken" // the worker gives up
+	reportLate   reportKind = "late"   // the lock service has answered a request after its retry
+	reportWrong  reportKind = "wrong"  // the lock service has given an answer that its contract rules out
 )
 
 // An eventKind is one thing that a client saw of one acquisition.
@@ -60,6 +62,7 @@ const (
 	eventFree    eventKind = "free"    // it gives the lock back, from At on
 	eventFreed   eventKind = "freed"   // and that was confirmed by At
 	eventLost    eventKind = "lost"    // or not: it lost the lock, or had no answer
+	eventStray   eventKind = "stray"   // a request of it may take a fast lock once more, which nobody is told of
 )
 
 type event struct {
@@ -71,6 +74,8 @@ type event struct {
 	Shared bool          `json:",omitempty"` // ask
 	Token  fencing.Token `json:",omitempty"` // grant
 	Slots  uint8         `json:",omitempty"` // grant: a bit for each permit
+
+	Service bool `json:",omitempty"` // ask: through the lock service
 }
 
 type report struct {
@@ -79,5 +84,5 @@ type report struct {
 	At      int64           `json:",omitempty"` // probe: when they were asked for
 	Tokens  []fencing.Token `json:",omitempty"` // probe: of each
 	Leaders []uint64        `json:",omitempty"` // probe: who leads each group, as far as the worker knows
-	Text    string          `json:",omitempty"` // broken
+	Text    string          `json:",omitempty"` // broken, wrong
 }

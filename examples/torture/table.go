@@ -38,6 +38,8 @@ func (d *director) table(w io.Writer) {
 	fmt.Fprintf(w, "\nprocesses started %d, names used %d\n", d.lives, h.Names)
 	fmt.Fprintf(w, "acquires %d: granted %d, refused %d, with unknown outcome %d; holds whose release had no answer or that were lost %d\n",
 		h.Asked, h.Granted, h.Refused, h.Unknown, h.Lost)
+	fmt.Fprintf(w, "of these through the lock service %d: %d granted, %d of them fast; requests delivered after their retry %d\n",
+		h.Service.Asked, h.Service.Granted, h.Service.Fast, h.Service.Late)
 	if d.net != nil {
 		fmt.Fprintf(w, "packets carried %d, dropped %d\n", d.net.passed.Load(), d.net.dropped.Load())
 	}
@@ -66,6 +68,9 @@ func (d *director) verdict(w io.Writer) int {
 		return exitFailed
 	case h.Granted == 0 || d.store.result().Written[fencedSetKind] == 0:
 		fmt.Fprintln(w, "\nThe check FAILS: nothing was done, so it shows nothing.")
+		return exitFailed
+	case h.Service.Granted == 0:
+		fmt.Fprintln(w, "\nThe check FAILS: no lock was granted through the lock service, so it shows nothing about that.")
 		return exitFailed
 	}
 	fmt.Fprintln(w, "\nThe check HOLDS: nothing that is promised was broken. What the lock-set lost is what\n"+

@@ -26,6 +26,8 @@ const (
 	// lockClients and setClients are how many of each a worker has.
 	lockClients = 2
 	setClients  = 2
+	// serviceClients is how many share a worker's session of the lock service.
+	serviceClients = 2
 	// probeTimeout bounds a try of the probe for each group, and so what recovery times are
 	// exact to.
 	probeTimeout = 300 * time.Millisecond
@@ -121,6 +123,11 @@ func (w *worker) tell(r report) {
 	_ = w.out.Encode(r) // an error means that the director is gone, which is seen elsewhere
 }
 
+// wrong reports a violation that this worker has seen for itself.
+func (w *worker) wrong(format string, args ...any) {
+	w.tell(report{What: reportWrong, Text: fmt.Sprintf(format, args...)})
+}
+
 func (w *worker) now() int64 { return machineTime() - w.cfg.Begin }
 
 // run opens the replica, or connects, and lets the clients call until ctx ends.
@@ -156,16 +163,22 @@ func (w *worker) run(ctx context.Context) error {
 	var clients sync.WaitGroup
 	clients.Go(func() { w.probe(ctx) })
 	for i := range uint64(lockClients + setClients) {
-		rng := rand.New(rand.NewPCG(w.cfg.Seed, w.cfg.ID<<32|uint64(w.cfg.Life)<<8|i))
-		c := &client{w: w, rng: rng, calls: make(map[string]int)}
+		c := w.newClient(i)
 		if i < lockClients {
 			clients.Go(func() { c.locks(ctx) })
 		} else {
 			clients.Go(func() { c.sets(ctx, []lockKind{lockSetKind, fencedSetKind}[i%2]) })
 		}
 	}
+	clients.Go(func() { w.useService(ctx) })
 	clients.Wait()
 	return nil // the node lives on: the others may still need it
+}
+
+// newClient returns the worker's client number i.
+func (w *worker) newClient(i uint64) *client {
+	rng := rand.New(rand.NewPCG(w.cfg.Seed, w.cfg.ID<<32|uint64(w.cfg.Life)<<8|i))
+	return &client{w: w, rng: rng, calls: make(map[string]int)}
 }
 
 // serve serves clients through the replica.
