@@ -498,6 +498,8 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 	}
 	if err = readJSON(frame, &w); err == nil && u.home != nil {
 		err = u.checkHome(&w)
+	} else if l, ok := stream.(*slotLink); ok {
+		w.Cluster = l.table(w.Cluster)
 	}
 	switch err = cmp.Or(err, w.refusal.err()); {
 	case err != nil:

@@ -41,6 +41,7 @@ type home struct {
 type residence struct {
 	cluster clusterRef // zero before the first welcome, unless it is pinned or stored
 	secret  []byte
+	moves   int             // how many stays came before
 	left    context.Context // ends when the client follows another cluster
 	leave   context.CancelFunc
 }
@@ -68,9 +69,11 @@ func newHome(route link.Route, secret []byte) *home {
 func (h *home) moveIn(cluster clusterRef, secret []byte) {
 	r := &residence{cluster: cluster, secret: secret}
 	r.left, r.leave = context.WithCancel(context.Background())
-	if former := h.now.Swap(r); former != nil {
+	if former := h.now.Load(); former != nil {
+		r.moves = former.moves + 1
 		former.leave()
 	}
+	h.now.Store(r)
 	h.survey = nil
 }
 
@@ -291,6 +294,9 @@ func (l *slotLink) Receive() ([]byte, error) {
 	}
 	return frame, nil
 }
+
+// table returns a name for the slot's table that no table of an earlier cluster had, even with the same name and tokens.
+func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.of.moves) }
 
 func (l *slotLink) Close() {
 	l.stop()

@@ -137,11 +137,12 @@ func (s *served) screen(w *welcome, full error) (err error) {
 }
 
 // numberAbove returns what an Enrol must request for the client to get a higher number than it had, here or in another
-// cluster. With the same number it would take this cluster's renewals for those of its sessions.
+// cluster. With the same number it would take this cluster's renewals for those of its sessions. The tables of a slot have
+// numbers of their own, which use up tokens.
 func (g *group) numberAbove(former uint64) (request uint64, err error) {
 	g.fsm.view(func(state lockfsm.View) {
 		var next uint64
-		if next, request = state.NextClient(); next > former {
+		if next, request = state.NextClient(); next > former || g.n.opts.slot != nil {
 			return
 		}
 		// Whatever a client claims, half of the numbers are left.

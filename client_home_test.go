@@ -1,0 +1,473 @@
+package quorumlock
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// An addressBook has the five addresses of clients. Each leads to any node, or to none.
+type addressBook struct {
+	t     *testing.T
+	links *lab.Links
+	way   *lab.Way
+	start time.Time
+
+	mu    sync.Mutex
+	at    map[uint64]*Node
+	nodes []*Node
+}
+
+func withAddressBook(t *testing.T, name string, test func(t *testing.T, b *addressBook)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			b := &addressBook{t: t, start: time.Now()}
+			b.links = lab.NewLinks(func(address uint64) any {
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				if n := b.at[address]; n != nil {
+					return n
+				}
+				return nil
+			}, nil)
+			b.way = b.links.NewWay(1, 2, 3, 4, 5)
+			defer func() {
+				for _, n := range b.nodes {
+					require.NoError(t, n.Close())
+				}
+				b.links.Served.Wait()
+			}()
+			test(t, b)
+		})
+	})
+}
+
+// cluster opens five replicas and waits for the highest level that they speak. change may be nil.
+func (b *addressBook) cluster(change func(*Options)) map[uint64]*Node {
+	_, nodes := b.young(change)
+	awaitFeatureLevel(b.t, nodes, nodes[1].opts.level)
+	elapse(DefaultElectionTimeout)
+	return nodes
+}
+
+// young opens five replicas and waits only until they are ready.
+func (b *addressBook) young(change func(*Options)) (*sim, map[uint64]*Node) {
+	s, nodes := newSim(1, 5), make(map[uint64]*Node)
+	for _, id := range s.IDs() {
+		o := s.options(id)
+		if change != nil {
+			change(&o)
+		}
+		nodes[id] = s.open(b.t, o)
+		b.nodes = append(b.nodes, nodes[id])
+	}
+	for _, n := range nodes {
+		require.NoError(b.t, n.Ready(soon(b.t)))
+	}
+	return s, nodes
+}
+
+// lead ends all links. From then on the addresses lead to these nodes, in order, and the first is tried next.
+func (b *addressBook) lead(to ...*Node) {
+	b.mu.Lock()
+	b.at = make(map[uint64]*Node)
+	for i, n := range to {
+		b.at[uint64(i+1)] = n
+	}
+	b.mu.Unlock()
+	b.way.Reach(1, 2, 3, 4, 5)
+	b.way.Cut()
+}
+
+func replicasOf(nodes map[uint64]*Node) []*Node {
+	return []*Node{nodes[1], nodes[2], nodes[3], nodes[4], nodes[5]}
+}
+
+func (b *addressBook) connect(ctx context.Context, r link.Route) (*Node, error) {
+	if r.Dial == nil {
+		r.Dial = b.way.Dial
+	}
+	r.Addresses = func() int { return 5 }
+	c, err := openRouted(ctx, Options{trust: func() time.Duration { return time.Since(b.start) + time.Hour }}, r)
+	if err == nil {
+		b.nodes = append(b.nodes, c)
+	}
+	return c, err
+}
+
+func (b *addressBook) client(r link.Route) *Node {
+	c, err := b.connect(soon(b.t), r)
+	require.NoError(b.t, err)
+	return c
+}
+
+func (b *addressBook) hold(n *Node, name string) *Hold {
+	h, err := n.TryAcquire(soon(b.t), name)
+	require.NoError(b.t, err, name)
+	return h
+}
+
+// requireIn checks that a client locks in the cluster of n, in both tiers.
+func (b *addressBook) requireIn(client, n *Node) {
+	b.t.Helper()
+	for _, name := range []string{"probe", "fast/probe"} {
+		h := b.hold(n, name)
+		_, err := client.TryAcquire(soon(b.t), name)
+		require.ErrorIs(b.t, err, ErrHeld, name)
+		require.NoError(b.t, h.Release(soon(b.t)))
+	}
+}
+
+func named(name string) func(*Options) { return func(o *Options) { o.Cluster = name } }
+
+func withoutID(o *Options) { o.level = identityLevel - 1 }
+
+// lastWithoutID has replica 5 hold the feature level back.
+func lastWithoutID(o *Options) {
+	if o.ReplicaID == 5 {
+		withoutID(o)
+	}
+}
+
+func TestClusterHasOneID(t *testing.T) {
+	withAddressBook(t, "restored", func(t *testing.T, b *addressBook) {
+		first, second := b.cluster(nil), b.cluster(nil)
+		id := first[1].identity()
+		require.NotZero(t, id.ID)
+		require.Zero(t, id.Parent)
+		require.NotEqual(t, id.ID, second[1].identity().ID)
+		backup, _ := backupOf(t, first[1])
+		_, restored := bootstrapped(t, 2, backup, 3, simlog.Faults{Drop: 0.1, Duplicate: 0.1})
+		defer closeAll(t, restored)
+		for i := range restored {
+			require.NoError(t, restored[i].Ready(soon(t)))
+		}
+		for i := range restored {
+			require.Equal(t, id, first[i].identity())
+			require.Equal(t, wire.Identity{ID: restored[1].identity().ID, Parent: id.ID}, restored[i].identity())
+		}
+		require.NotEqual(t, id.ID, restored[1].identity().ID)
+	})
+	withAddressBook(t, "told to a linked client", func(t *testing.T, b *addressBook) {
+		s, nodes := b.young(lastWithoutID)
+		b.lead(nodes[2])
+		c := b.client(link.Route{})
+		require.Empty(t, c.up.home.asked().ID)
+		require.NoError(t, nodes[5].Close())
+		b.nodes = append(b.nodes, s.open(t, s.options(5)))
+		elapse(3 * DefaultElectionTimeout)
+		require.NotEmpty(t, c.up.home.asked().ID)
+		require.Equal(t, nodes[1].clusterRef(), *c.up.home.asked())
+	})
+	withAddressBook(t, "before the first welcome of its level", func(t *testing.T, b *addressBook) {
+		_, nodes := b.young(lastWithoutID)
+		n := nodes[2]
+		n.groups[0].propose(t.Context(), n.encodeOf(identityLevel, wire.Entry{}))
+		require.True(t, n.lacksID())
+		b.lead(n)
+		require.NotEmpty(t, b.client(link.Route{}).up.home.asked().ID)
+	})
+}
+
+// A cluster that is created again renews nothing that it has not granted, and the client goes on in it.
+func TestClientOfARecreatedCluster(t *testing.T) {
+	for name, change := range map[string][2]func(*Options){
+		"same name":         {nil, nil},
+		"another name":      {nil, named("second")},
+		"neither has an id": {withoutID, withoutID},
+		"only the new one":  {withoutID, nil},
+		"only the old one":  {nil, withoutID},
+	} {
+		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
+			old, fresh := b.cluster(change[0]), b.cluster(change[1])
+			b.lead(replicasOf(old)...)
+			c := b.client(link.Route{})
+			number, holds := c.Status().ReplicaID, []*Hold{b.hold(c, "job"), b.hold(c, "fast/job")}
+			closeAll(t, old)
+			b.lead(replicasOf(fresh)...)
+			elapse(DefaultSessionTTL / 2)
+			require.False(t, c.Status().Ready)
+			require.Contains(t, c.Status().Health.Summary, "another cluster")
+			elapse(DefaultSessionTTL / 2)
+			for _, h := range holds {
+				require.ErrorIs(t, h.Err(), ErrSessionExpired)
+			}
+			b.requireIn(c, fresh[1])
+			require.True(t, c.Status().Ready)
+			require.Greater(t, c.Status().ReplicaID, number)
+		})
+	}
+}
+
+// Addresses of another cluster are skipped like dead ones, for slots too.
+func TestClientSkipsAnotherCluster(t *testing.T) {
+	for name, change := range map[string][2]func(*Options){
+		"same name":         {nil, nil},
+		"another name":      {nil, named("staging")},
+		"other groups":      {nil, func(o *Options) { o.Groups = 3 }},
+		"neither has an id": {withoutID, withoutID},
+	} {
+		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
+			own, other := b.cluster(change[0]), b.cluster(change[1])
+			b.lead(own[1])
+			c := b.client(link.Route{})
+			holds := []*Hold{b.hold(c, "job"), b.hold(c, "fast/job")}
+			for range 5 {
+				b.lead(other[1], other[2], other[3], own[4], own[5])
+				elapse(DefaultSessionTTL)
+			}
+			for _, h := range holds {
+				require.NoError(t, h.Validate(soon(t)))
+			}
+			b.lead(other[1], other[2], other[3], own[4], own[5])
+			b.requireIn(c, own[1])
+			clients, err := other[1].Clients(soon(t))
+			require.NoError(t, err)
+			require.Empty(t, clients)
+			require.Zero(t, other[1].Stats().SlotsOwned+other[2].Stats().SlotsOwned+other[3].Stats().SlotsOwned)
+		})
+	}
+}
+
+// A client stays with its cluster through outages that outlast its trust.
+func TestClientWaitsForItsCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		other  func(*Options)
+		pinned string
+		outage func(own, other map[uint64]*Node) []*Node
+	}{
+		"no address answers": {outage: func(_, _ map[uint64]*Node) []*Node { return nil }},
+		"a replica without a majority answers": {outage: func(own, other map[uint64]*Node) []*Node {
+			return []*Node{other[1], other[2], other[3], other[4], own[5]}
+		}},
+		"few addresses show another name": {other: named("staging"), outage: func(_, other map[uint64]*Node) []*Node {
+			return replicasOf(other)[:2]
+		}},
+		"few addresses show other groups": {other: func(o *Options) { o.Groups = 3 }, outage: func(_, other map[uint64]*Node) []*Node {
+			return replicasOf(other)[:2]
+		}},
+		"the name is pinned": {other: named("staging"), pinned: "quorumlock", outage: func(_, other map[uint64]*Node) []*Node {
+			return replicasOf(other)
+		}},
+	} {
+		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
+			s, own := b.young(nil)
+			other := b.cluster(c.other)
+			b.lead(own[1])
+			client := b.client(link.Route{Cluster: c.pinned})
+			s.Cut(5)
+			b.lead(c.outage(own, other)...)
+			elapse(6 * DefaultSessionTTL)
+			require.NoError(t, client.Status().Err)
+			b.lead(other[1], other[2], own[3], own[4])
+			b.requireIn(client, own[1])
+		})
+	}
+}
+
+// A restored cluster is followed although a survivor of the lost one answers. With other groups the client ends.
+func TestClientFollowsARestoredCluster(t *testing.T) {
+	for _, groups := range []int{1, 3} {
+		withAddressBook(t, fmt.Sprint(groups, " groups"), func(t *testing.T, b *addressBook) {
+			s, old := b.young(nil)
+			elapse(3 * DefaultElectionTimeout)
+			b.lead(old[5])
+			c := b.client(link.Route{})
+			h := b.hold(c, "job")
+			backup, _ := backupOf(t, old[1])
+			s.Cut(5)
+			_, restored := bootstrapped(t, 2, backup, groups, simlog.Faults{})
+			defer closeAll(t, restored)
+			b.lead(restored[1], old[5])
+			elapse(6 * DefaultSessionTTL)
+			require.ErrorIs(t, h.Err(), ErrSessionExpired)
+			if groups == 1 {
+				b.requireIn(c, restored[1])
+			} else {
+				require.ErrorIs(t, c.Status().Err, ErrGroups)
+			}
+		})
+	}
+}
+
+// A client that follows another cluster keeps no fast lock, even if its link to the slot is well.
+func TestClientThatFollowsLosesFastHolds(t *testing.T) {
+	withAddressBook(t, "slots reached apart", func(t *testing.T, b *addressBook) {
+		old, fresh := b.cluster(nil), b.cluster(nil)
+		slots := b.links.NewWay(1, 2, 3, 4, 5)
+		b.lead(old[1])
+		c := b.client(link.Route{DialSlot: slots.Dial})
+		h := b.hold(c, "fast/job")
+		b.lead(replicasOf(fresh)...)
+		elapse(DefaultSessionTTL / 2)
+		require.NoError(t, h.Err())
+		b.hold(c, "job")
+		require.ErrorIs(t, h.Err(), ErrSessionExpired)
+		b.requireIn(c, fresh[1])
+	})
+}
+
+func TestFirstLinkOfAClient(t *testing.T) {
+	withAddressBook(t, "pinned name", func(t *testing.T, b *addressBook) {
+		own, other := b.cluster(named("production")), b.cluster(nil)
+		b.lead(replicasOf(other)...)
+		_, err := b.connect(soon(t), link.Route{Cluster: "production"})
+		require.ErrorIs(t, err, ErrNoQuorum)
+		require.ErrorContains(t, err, "this client belongs to production")
+		b.lead(other[1], other[2], own[3])
+		b.requireIn(b.client(link.Route{Cluster: "production"}), own[1])
+	})
+	withAddressBook(t, "stored cluster", func(t *testing.T, b *addressBook) {
+		own, other := b.cluster(nil), b.cluster(nil)
+		id := &link.Identity{Secret: newSecret()}
+		id.Remember = func(cluster []byte) error {
+			id.Cluster = cluster
+			return nil
+		}
+		b.lead(own[1])
+		first := b.client(link.Route{Identity: id})
+		b.hold(first, "job")
+		require.NoError(t, first.Close())
+
+		b.lead(other[1], other[2], other[3], other[4], own[5])
+		second := b.client(link.Route{Identity: id})
+		require.Len(t, second.Resumed(), 1)
+		require.NoError(t, second.Close())
+
+		b.lead(replicasOf(other)...)
+		third := b.client(link.Route{Identity: id})
+		require.Empty(t, third.Resumed())
+		b.requireIn(third, other[1])
+		require.Contains(t, string(id.Cluster), other[1].clusterRef().ID)
+	})
+}
+
+// olderHello sends a hello as versions without cluster ids do, and returns the welcome.
+func (b *addressBook) olderHello(secret []byte, former uint64) (w welcome) {
+	s, err := b.way.Dial(b.t.Context())
+	require.NoError(b.t, err)
+	defer s.Close()
+	require.NoError(b.t, s.Send(jsonFrame(frameHello, hello{Secret: secret, TTL: DefaultSessionTTL, Level: identityLevel - 1, Client: former})))
+	frame, err := s.Receive()
+	require.NoError(b.t, err)
+	require.NoError(b.t, readJSON(frame, &w))
+	return w
+}
+
+func TestStrangerOfAnOlderVersion(t *testing.T) {
+	// persist says hello once a second until it is not turned away, and returns after what time that was.
+	persist := func(b *addressBook, secret []byte, former uint64) (welcome, time.Duration) {
+		for begun := time.Now(); ; elapse(time.Second) {
+			if w := b.olderHello(secret, former); w.refusal.err() == nil || time.Since(begun) > time.Minute {
+				return w, time.Since(begun)
+			}
+		}
+	}
+	only := func(b *addressBook) {
+		b.lead(b.cluster(nil)[1])
+		b.way.Reach(1)
+	}
+	withAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *addressBook) {
+		only(b)
+		w, took := persist(b, newSecret(), sessions.FirstClient+7)
+		require.Equal(t, DefaultSessionTTL, took.Truncate(time.Second))
+		require.Equal(t, uint64(sessions.FirstClient+8), w.Client.Replica)
+	})
+	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
+		only(b)
+		secret := newSecret()
+		for range 2 * probationHellos {
+			w := b.olderHello(secret, sessions.FirstClient)
+			require.ErrorIs(t, w.refusal.err(), ErrBusy)
+			elapse(2 * probationGap)
+		}
+	})
+	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {
+		only(b)
+		w, _ := persist(b, newSecret(), sessions.LastClient-1)
+		require.Contains(t, w.Refused, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
+	})
+	withAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *addressBook) {
+		nodes, secret := b.cluster(nil), newSecret()
+		b.lead(nodes[1], nodes[2])
+		first := b.olderHello(secret, 0).Client.Replica
+		elapse(3 * DefaultSessionTTL)
+		require.Equal(t, first+1, b.olderHello(secret, first).Client.Replica)
+	})
+}
+
+// The number that a client claims to have had does not move those of a slot, and its tokens with them.
+func TestSlotIgnoresTheFormerNumber(t *testing.T) {
+	withAddressBook(t, "far above", func(t *testing.T, b *addressBook) {
+		b.lead(b.cluster(nil)[1])
+		s, err := b.way.Dial(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, s.Send(jsonFrame(frameSlot, slotHello{})))
+		const former = 1 << 51
+		require.NoError(t, s.Send(jsonFrame(frameHello, hello{Secret: newSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		frame, err := s.Receive()
+		require.NoError(t, err)
+		var w welcome
+		require.NoError(t, readJSON(frame, &w))
+		require.Empty(t, w.Refused)
+		require.Less(t, w.Client.Replica, uint64(former))
+	})
+}
+
+// An olderReplica is a link to a replica that reads nothing of the client's cluster, and says nothing of its id.
+type olderReplica struct{ link.Stream }
+
+func (o olderReplica) Send(frame []byte) error {
+	if frame[0] == frameHello || frame[0] == frameSlot {
+		var fields map[string]json.RawMessage
+		err := readJSON(frame, &fields)
+		for _, unknown := range []string{"Home", "Link", "Former", "Client"} {
+			delete(fields, unknown)
+		}
+		return errors.Join(err, o.Stream.Send(jsonFrame(frame[0], fields)))
+	}
+	return o.Stream.Send(frame)
+}
+
+// The client tells clusters apart by itself if their replicas do not.
+func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
+	for name, change := range map[string][2]func(*Options){
+		"by its id":   {nil, withoutID},
+		"by its name": {withoutID, func(o *Options) { withoutID(o); o.Cluster = "staging" }},
+	} {
+		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
+			own, other := b.cluster(change[0]), b.cluster(change[1])
+			dial := func(addresses ...uint64) link.Dial {
+				return func(ctx context.Context) (link.Stream, error) {
+					address := addresses[0]
+					addresses = append(slices.Clone(addresses[1:]), address)
+					s, err := b.links.NewWay(address).Dial(ctx)
+					if address == 1 {
+						s = olderReplica{s}
+					}
+					return s, err
+				}
+			}
+			b.lead(other[1], own[2], own[3])
+			c := b.client(link.Route{Dial: dial(3, 1, 2), DialSlot: dial(1, 2)})
+			h := b.hold(c, "job")
+			(*c.up.stream.Load()).Close()
+			b.requireIn(c, own[1])
+			require.NoError(t, h.Validate(soon(t)))
+		})
+	}
+}
