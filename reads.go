@@ -374,6 +374,7 @@ func (s *served) relay(h slotHello) error {
 	defer to.Close()
 	defer context.AfterFunc(s.ctx, to.Close)()
 	counts := s.tally.quotas != nil
+	shown := make(chan struct{}) // closed once what the client has in the slot is counted
 	s.work.Go(func() {
 		var client sessions.ID
 		for {
@@ -385,6 +386,9 @@ func (s *served) relay(h slotHello) error {
 				s.end(err)
 				return
 			}
+			if counts && frame[0] == frameState && !isClosed(shown) {
+				close(shown)
+			}
 			s.put(frame)
 		}
 	})
@@ -393,6 +397,13 @@ func (s *served) relay(h slotHello) error {
 			return err
 		}
 		frame, err := s.stream.Receive()
+		if err == nil && counts && len(frame) > 0 && frame[0] == frameEntry { // or each new link would bring a new quota
+			select {
+			case <-shown:
+			case <-s.ctx.Done():
+				err = context.Cause(s.ctx)
+			}
+		}
 		if err == nil {
 			frame, err = s.allowed(frame)
 		}

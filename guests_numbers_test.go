@@ -1,0 +1,123 @@
+package quorumlock
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A rawSlotClient writes its own batches to slot 0, and does not wait for their effects.
+type rawSlotClient struct {
+	b      *addressBook
+	secret []byte
+	id     sessions.ID
+	stream link.Stream
+	batch  uint64
+}
+
+// link makes a new link. Only the first waits for its welcome.
+func (c *rawSlotClient) link() {
+	t := c.b.t
+	var err error
+	c.stream, err = c.b.way.Dial(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, c.stream.Send(jsonFrame(frameSlot, slotHello{})))
+	require.NoError(t, c.stream.Send(jsonFrame(frameHello, hello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
+	if c.id.IsZero() {
+		frame, err := c.stream.Receive()
+		require.NoError(t, err)
+		var w welcome
+		require.NoError(t, readJSON(frame, &w))
+		c.id = w.Client
+		c.send(wire.Command{Op: wire.Open, Session: 1, TTL: 60_000, Owner: "raw"})
+		elapse(time.Millisecond)
+	}
+}
+
+func (c *rawSlotClient) send(commands ...wire.Command) {
+	c.batch++
+	e := wire.Entry{Replica: c.id.Replica, Epoch: c.id.Epoch, Batch: c.batch, Commands: commands}
+	require.NoError(c.b.t, c.stream.Send(groupFrame(frameEntry, 0, wire.AppendEntry(nil, &e))))
+}
+
+// inSlotZero returns names of slot 0 with a prefix.
+func inSlotZero(prefix string, count int) (names []string) {
+	for i := 0; len(names) < count; i++ {
+		if name := fmt.Sprint(prefix, i); slotOf(name) == 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// However a client numbers and times its requests, it gets no more fast locks than its quota allows.
+func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
+	const most = 3
+	few := inSlotZero("fast/few/", 4*most)
+	acquireIn := func(session, number uint64, name string) wire.Command {
+		return wire.Command{Op: wire.Acquire, Session: session, Hold: number, Name: name, Mode: uint8(queue.Exclusive)}
+	}
+	acquire := func(number uint64, name string) wire.Command { return acquireIn(1, number, name) }
+	open := func(session uint64) wire.Command {
+		return wire.Command{Op: wire.Open, Session: session, TTL: 60_000, Owner: "raw"}
+	}
+	for name, try := range map[string]func(c *rawSlotClient, number uint64, name string){
+		// A request in a session that is not open yet is refused, and the rules accept its number again.
+		"number of a refused request, in its batch": func(c *rawSlotClient, number uint64, name string) {
+			c.send(acquireIn(number+1, number, name), open(number+1), acquireIn(number+1, number, name))
+		},
+		"number of a refused request, in the next batch": func(c *rawSlotClient, number uint64, name string) {
+			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.send(acquireIn(number+1, number, name))
+			c.send(open(number+1), acquireIn(number+1, number, name))
+			c.b.way.Is(lab.Faults{})
+		},
+		"request behind a batch that is not applied": func(c *rawSlotClient, number uint64, name string) {
+			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.batch += 100
+			c.send()
+			c.batch -= 101
+			c.send(acquire(number, name))
+			c.b.way.Is(lab.Faults{})
+		},
+		"request before the excerpt": func(c *rawSlotClient, number uint64, name string) {
+			c.stream.Close()
+			elapse(time.Millisecond)
+			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.link()
+			c.send(acquire(number, name))
+			c.b.way.Is(lab.Faults{})
+		},
+	} {
+		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
+			n := b.cluster(nil)[1]
+			b.links.Caller = link.Caller{Quotas: []Quota{{Prefix: "fast/few/", Holds: most}}}
+			b.lead(n)
+			b.way.Reach(1)
+			c := &rawSlotClient{b: b, secret: newSecret()}
+			c.link()
+			for i, name := range few {
+				try(c, uint64(i+1), name)
+				elapse(time.Millisecond)
+			}
+			for i, name := range few { // as an honest client, which must get what is left
+				c.send(acquire(uint64(1000+i), name))
+				elapse(time.Millisecond)
+			}
+			held := 0
+			for _, err := range n.List(soon(t), "fast/few/") {
+				require.NoError(t, err)
+				held++
+			}
+			require.Equal(t, most, held)
+		})
+	}
+}
