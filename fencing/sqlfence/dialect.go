@@ -36,6 +36,8 @@ type statements struct {
 	exists string // finds no row, and fails without the table
 	upsert string // raises the token unless it is higher; locks the row either way
 	read   string // the token as it stands, under that lock
+	lock   string // MySQL: locks the rows of a resource without changing them
+	state  string // MySQL: those rows as the snapshot has them
 }
 
 // Resource names are stored as bytes in every dialect. A text column would fold
@@ -100,6 +102,9 @@ func (d Dialect) statements(table string) statements {
 	s.exists = `SELECT token FROM %s WHERE 1 = 0`
 
 	name := quote + strings.ReplaceAll(table, ".", quote+"."+quote) + quote
+	if d == MySQL {
+		s.lock, s.state = fmt.Sprintf(lockMySQL, name), fmt.Sprintf(stateMySQL, name)
+	}
 	for _, text := range []*string{&s.schema, &s.exists, &s.upsert, &s.read} {
 		*text = fmt.Sprintf(*text, name)
 	}

@@ -10,9 +10,8 @@
 //	// read, decide and write in tx
 //	return tx.Commit()
 //
-// One table holds the highest admitted token per resource. Admit raises it with
-// one conditional upsert, which also locks the resource's row until tx ends. Three
-// things follow:
+// One table holds the highest admitted token per resource. Admit raises it, and
+// locks the resource's row until tx ends. Three things follow:
 //
 //   - The token and the writes of tx are committed or rolled back together.
 //   - Between the check and the end of tx no transaction can admit a newer
@@ -24,24 +23,27 @@
 //
 // Call Admit before tx reads anything that its writes depend on. No older
 // holder can change what tx reads after Admit: it either committed before, and
-// tx sees it, or it is refused. A value read before Admit may be out of date,
+// tx sees it, or it is refused. If tx reads from a snapshot that is older than
+// such a commit, Admit fails. A value read before Admit may be out of date,
 // and a decision based on it is not protected.
 //
 // Every write to the resource must do this. Other writes are not fenced.
 //
 // # Isolation levels, waiting and deadlocks
 //
-// The guarantee holds at every isolation level of the databases from read
-// committed up. The levels differ in how they report a conflict. The following
-// are the driver's own errors, wrapped. They do not match fencing.ErrStale and
-// say nothing about the token. Roll back, and retry while you hold the lock:
+// The guarantee holds at every isolation level of the databases. The levels
+// differ in how they report a conflict. Except for [ErrOutdatedSnapshot], the
+// following are the driver's own errors, wrapped. None matches fencing.ErrStale.
+// Roll back, and retry while you hold the lock:
 //
 //   - PostgreSQL, read committed: none. Admit waits for the row and then checks
 //     its newest version. Repeatable read and serializable: SQLSTATE 40001 when
 //     the row changed after tx's snapshot was taken. Serializable may also
 //     report 40001 at Commit: only a Commit that returned nil has written.
-//   - MySQL and MariaDB: Admit checks the newest row at every level, whatever
-//     tx read before. Error 1205 after innodb_lock_wait_timeout (50 s unless
+//   - MySQL and MariaDB: Admit checks the newest row at every level. At
+//     repeatable read, the default, ErrOutdatedSnapshot when another transaction
+//     was admitted for the resource and committed after tx's snapshot was taken.
+//     Error 1205 after innodb_lock_wait_timeout (50 s unless
 //     set), error 1213 for a deadlock, which two first admissions of one name
 //     can meet too, and in MariaDB with innodb_snapshot_isolation 1020 in place
 //     of PostgreSQL's 40001. After 1205 the server keeps the transaction open:
@@ -49,6 +51,10 @@
 //   - SQLite has one writer at a time. Admit waits for it until the busy
 //     timeout ends, then fails with SQLITE_BUSY. It fails at once if tx has
 //     read before and another transaction wrote since, so begin with Admit.
+//
+// The first read or the first Admit of tx takes its snapshot. A transaction that
+// admits for several resources can therefore meet a conflict at the second,
+// although it has read nothing. Read committed has no such conflicts.
 //
 // To avoid deadlocks, transactions that admit for several resources must use
 // the same order, such as that of the names. Only the database's timeout and
@@ -69,7 +75,18 @@
 // fenced writes to one node. In MySQL and MariaDB the table must be InnoDB, as
 // [Fence.Schema] makes it.
 //
-// The table has one small row per resource, and the package never deletes one.
-// You may delete a row, and so forget its token, once no transaction with an
-// older token can still arrive.
+// In MySQL and MariaDB, releases up to cee3eef do not check their own snapshot,
+// and leave no trace when they admit a token for the second time, so Admit cannot
+// tell that a snapshot lacks such a transaction. While one of them writes, use
+// read committed, or begin each transaction with its only Admit.
+//
+// # The table
+//
+// The table has one small row per resource. In MySQL and MariaDB a second row,
+// named CONCAT('sqlfence:', SHA2(resource, 256)), counts the admissions that did
+// not raise the token. Do not give a resource such a name.
+//
+// The package never deletes a row. You may delete those of a resource, and so
+// forget its token, once no transaction for it is open and none with an older
+// token can still arrive.
 package sqlfence

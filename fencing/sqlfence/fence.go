@@ -95,6 +95,8 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 //
 //   - one that matches fencing.ErrStale, a *fencing.StaleError, when a newer token
 //     was admitted and committed, or was admitted in tx itself;
+//   - one that matches ErrOutdatedSnapshot, in MySQL and MariaDB, when tx would
+//     not see the writes of a transaction that was admitted before it;
 //   - fencing.ErrToken for the zero token and for one above MaxToken, and
 //     fencing.ErrResource for a bad name, without touching the database;
 //   - the driver's own, wrapped, when the token could not be checked. It says so if
@@ -104,6 +106,13 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 //
 // Roll tx back after any of them.
 func (f *Fence) Admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+	return f.admit(ctx, tx, resource, t, f.admitIfCurrent)
+}
+
+// An admission is one way to admit a valid token.
+type admission func(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error
+
+func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token, inMySQL admission) error {
 	if err := fencing.Check(ctx, resource, t); err != nil {
 		return err
 	}
@@ -115,12 +124,14 @@ func (f *Fence) Admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 	}
 	admit := f.admitOrNothing
 	if f.dialect == MySQL {
-		admit = f.admitByRaising
+		admit = inMySQL
 	}
 	err := admit(ctx, tx, resource, t)
 	switch {
 	case err == nil, errors.Is(err, fencing.ErrStale):
 		return err
+	case errors.Is(err, ErrOutdatedSnapshot):
+		return fmt.Errorf("sqlfence: token %d for %q not admitted: %w", t, resource, err)
 	case noTable.MatchString(err.Error()):
 		return fmt.Errorf("sqlfence: the database has no table %s: call CreateTable once, or run what Schema returns: %w", f.table, err)
 	}

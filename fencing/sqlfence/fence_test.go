@@ -223,21 +223,25 @@ func (s *script) ExecContext(context.Context, string, []driver.NamedValue) (driv
 	return s, s.execErr
 }
 
-func (s *script) QueryContext(context.Context, string, []driver.NamedValue) (driver.Rows, error) {
-	return &oneRow{token: s.token}, s.readErr
+func (s *script) QueryContext(_ context.Context, _ string, keys []driver.NamedValue) (driver.Rows, error) {
+	return &oneRow{token: s.token, columns: len(keys)}, s.readErr
 }
 
 type oneRow struct {
-	token int64
-	read  bool
+	token   int64
+	columns int // one for each key that was asked for
+	read    bool
 }
 
-func (r *oneRow) Columns() []string { return []string{"token"} }
+func (r *oneRow) Columns() []string { return make([]string, r.columns) }
 func (r *oneRow) Close() error      { return nil }
 func (r *oneRow) Next(dest []driver.Value) error {
 	if r.read {
 		return io.EOF
 	}
-	r.read, dest[0] = true, r.token
+	r.read = true
+	for i := range dest {
+		dest[i] = r.token
+	}
 	return nil
 }

@@ -35,7 +35,9 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
 	}
-	if err := g.fence.Admit(ctx, tx, resource, t); err != nil {
+	// This transaction reads and writes nothing else: its snapshot does not
+	// matter, and others have nothing of it to miss.
+	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByRaising); err != nil {
 		_ = tx.Rollback() // there is nothing in it, and err says more
 		return err
 	}

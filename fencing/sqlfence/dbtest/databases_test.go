@@ -28,7 +28,7 @@ const (
 
 // levels are the isolation levels that a client can ask the servers for.
 var levels = []sql.IsolationLevel{
-	sql.LevelDefault, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable,
+	sql.LevelDefault, sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable,
 }
 
 // database is one database as one client sees it, with a fence of its own and a
@@ -59,7 +59,7 @@ func openSQLite(t *testing.T) *database {
 		"?_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)&_pragma=busy_timeout(10000)"
 	db, err := sql.Open("sqlite", dsn)
 	must(t, err)
-	return prepare(t, &database{DB: db, dialect: sqlfence.SQLite, levels: levels[:1]},
+	return prepare(t, &database{DB: db, dialect: sqlfence.SQLite, levels: levels},
 		"id INTEGER PRIMARY KEY AUTOINCREMENT, resource INTEGER NOT NULL, token BIGINT NOT NULL")
 }
 

@@ -69,7 +69,7 @@ func (d *database) refusesOldSnapshots(t *testing.T, level sql.IsolationLevel) b
 		return false
 	}
 	must(t, err)
-	return value == "ON" && level != sql.LevelReadCommitted
+	return value == "ON" && level != sql.LevelReadCommitted && level != sql.LevelReadUncommitted
 }
 
 // A newer token waits until the older transaction ends, whether the row is there

@@ -15,6 +15,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/fencing/sqlfence"
 )
 
 const (
@@ -115,6 +116,9 @@ func (c *crowd) try(ctx context.Context, e entry, giveUp bool) (*attempt, error)
 // isConflict reports whether the database gave up a transaction for another's
 // sake, as the documentation of sqlfence says it may.
 func isConflict(err error) bool {
+	if errors.Is(err, sqlfence.ErrOutdatedSnapshot) {
+		return true
+	}
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {
 		return pg.Code == "40001" || pg.Code == "40P01"

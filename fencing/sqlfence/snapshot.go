@@ -1,0 +1,77 @@
+package sqlfence
+
+import (
+	"context"
+	"crypto/sha256"
+	"database/sql"
+	"encoding/hex"
+	"errors"
+
+	"github.com/quorumlock/quorumlock/fencing"
+)
+
+// ErrOutdatedSnapshot is returned by Admit in MySQL and MariaDB when another
+// transaction was admitted for the resource and committed after tx's snapshot
+// was taken, so that tx would not see its writes. The token is not stale. Roll
+// back, and run the whole transaction again while you hold the lock.
+var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than the last admission: roll back and retry")
+
+// At repeatable read, InnoDB lets a transaction lock and change a row that is
+// newer than its snapshot, while its plain reads stay in the past. So Admit reads
+// the resource's state twice, with a lock and without, and compares.
+//
+// That needs every admission to change the state, and an equal token changes
+// nothing. Those admissions are counted. The count is a second row and not a
+// column, so that existing tables need no migration.
+//
+// Locking must not change a row, since a transaction sees its own changes
+// whatever its snapshot. The join makes two lookups by primary key. With IN, the
+// server may scan a small table, and lock the rows of other resources.
+const (
+	lockMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
+ON DUPLICATE KEY UPDATE token = token`
+	stateMySQL = `SELECT held.token, counter.token FROM %[1]s AS held, %[1]s AS counter
+WHERE held.resource = ? AND counter.resource = ?`
+)
+
+// state is what every committed admission for a resource changes.
+type state struct {
+	token   int64
+	repeats int64 // admissions that did not raise the token
+}
+
+// counterOf returns the key of the row that counts a resource's repeats. It is a
+// hash because the name itself may fill the column.
+func counterOf(resource string) []byte {
+	sum := sha256.Sum256([]byte(resource))
+	return hex.AppendEncode([]byte("sqlfence:"), sum[:])
+}
+
+// admitIfCurrent admits the token only if tx's plain reads see every transaction
+// that was admitted before it.
+func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+	name, counter := []byte(resource), counterOf(resource)
+	if _, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter); err != nil {
+		return err
+	}
+	var newest, seen state
+	if err := tx.QueryRowContext(ctx, f.sql.state+" FOR UPDATE", name, counter).Scan(&newest.token, &newest.repeats); err != nil {
+		return err
+	}
+	if admitted := fencing.Token(newest.token); admitted > t {
+		return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
+	}
+	// If tx has no snapshot yet, this read takes it, and so must follow the wait
+	// for the lock.
+	err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
+	switch {
+	case errors.Is(err, sql.ErrNoRows), err == nil && seen != newest:
+		return ErrOutdatedSnapshot
+	case err != nil:
+		return err
+	case newest.token < int64(t):
+		return f.admitByRaising(ctx, tx, resource, t)
+	}
+	_, err = tx.ExecContext(ctx, f.sql.upsert, counter, newest.repeats+1, newest.repeats+1)
+	return err
+}
