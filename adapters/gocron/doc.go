@@ -27,22 +27,37 @@
 // ahead by more than five minutes, Options.OnError gets quorumlock.ErrTickAhead for
 // each run: correct that clock, then call quorumlock.Admin.ForgetJob.
 //
+// # Singleton jobs
+//
+// gocron.WithSingletonMode holds in the whole cluster, also as a global job option.
+// The replica that has claimed a run holds the lock "singleton-job/" + name while it
+// runs. If the lock is held, the run is skipped with gocron.LimitModeReschedule. With
+// gocron.LimitModeWait it waits, and is lost if its scheduler stops first. The lock of
+// a replica that died is free when its lease ends. A replica that is cut off for
+// longer than its lease loses the lock while its job runs on, and the next run may
+// overlap it. A job that must exclude that takes a lock itself, with
+// quorumlock.Node.Do, and passes the token to what it writes.
+//
 // # How the planned time is known
 //
 // gocron passes only the name of the job to its Locker. So the scheduler that
 // NewScheduler returns remembers its jobs, and its Locker asks the job for its
-// planned times (gocron.Job.NextRuns). While gocron locks a run, the planned time of
-// that run is still the first. The clock only decides whether that time is now. Its
-// reading is never part of the claim.
+// planned times (gocron.Job.NextRuns). A run claims the latest of them that has come.
+// The clock only decides which that is. Its reading is never part of the claim. Times
+// that pass while a scheduler is stopped are left to the other replicas. Runs of one
+// job that have queued up on a replica, under gocron.LimitModeWait, become one.
 //
-// The times of a gocron.DurationJob count from each scheduler's own start. Its tick
-// is the interval since 1970 that contains the planned time. A scheduler plans one
-// run in each interval, so there is one run per interval in the cluster. All replicas
-// must use the same interval.
+// The times of a gocron.DurationJob and of the crontab "@every" count from each
+// scheduler's own start. Their tick is the interval since 1970 that contains the
+// planned time. A scheduler plans one run in each interval, so there is one run per
+// interval in the cluster. All replicas must use the same interval. Any other schedule
+// of a gocron.WithCronImplementation must give all replicas the same times.
 //
 // NewJob refuses jobs whose planned times would differ between replicas:
 // gocron.DurationRandomJob, and gocron.DailyJob, WeeklyJob and MonthlyJob with an
 // interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are
-// skipped, except that RunNow starts a planned run that is less than five seconds
-// away. Use gocron.NewScheduler for jobs that should run on every replica.
+// skipped, with two exceptions. RunNow may start a planned run that is less than five
+// seconds away, or one that gocron has skipped at a limit. An interval job that starts
+// immediately takes the run of the current interval. Use gocron.NewScheduler for jobs
+// that should run on every replica.
 package gocronlock

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,11 +12,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/jonboulle/clockwork"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
 )
 
 var (
-	// ErrTaken means that another replica has claimed the run.
+	// ErrTaken means that another replica has claimed the run, or that a singleton
+	// job is still running.
 	ErrTaken = errors.New("gocronlock: another replica runs it")
 	// ErrNotPlanned means that no run is planned for this time.
 	ErrNotPlanned = errors.New("gocronlock: no run is planned for now")
@@ -25,31 +28,44 @@ const (
 	// early is by how much a clock that was set back may fall behind a timer that
 	// was started before: the run is then the planned one all the same.
 	early = 5 * time.Second
-	// ahead is how many planned times are looked at.
+	// nearer is how many times nearer than the last planned time the next one must be
+	// for a run to count as early and not as late.
+	nearer = 10
+	// ahead is how many planned times are looked at first.
 	ahead = 4
+	// longestList bounds the work after a clock has jumped. The run is then skipped,
+	// and gocron plans anew.
+	longestList = 1 << 20
 )
 
 // A locker is the gocron.Locker of a scheduler.
 type locker struct {
 	register once.Register
+	node     *quorumlock.Node // for the locks of singleton jobs
 	clock    clockwork.Clock
 	patience time.Duration
 	elector  *Elector // or nil
 	onError  func(job string, err error)
 
-	mu   sync.Mutex
-	jobs map[string]*plan // by name
+	mu      sync.Mutex
+	jobs    map[string]*plan // by name
+	running bool
+	started time.Time // when the scheduler last began to run
 }
 
 // A plan is what is known of a job.
 type plan struct {
 	job    job
-	every  time.Duration // of a gocron.DurationJob; otherwise 0
+	every  time.Duration // of a gocron.DurationJob or "@every"; otherwise 0
 	once   bool          // a gocron.OneTimeJob
 	claims *once.Claims
 
-	mu    sync.Mutex
-	asked time.Time // the last planned time for which a claim was begun
+	overlap   overlap
+	singleton *once.Singleton
+
+	mu        sync.Mutex
+	asked     time.Time // the last planned time for which a claim was begun
+	inAdvance bool      // whether that time had yet to come
 }
 
 // A job is what of a gocron.Job is needed.
@@ -58,12 +74,12 @@ type job interface {
 	NextRuns(count int) ([]time.Time, error)
 }
 
-// Lock claims the run that is due. gocron calls it to decide whether to run. The
-// returned lock has nothing to unlock, since a claim is permanent.
+// Lock claims the run that is due. gocron calls it to decide whether to run. A claim
+// is permanent, so only the lock of a singleton job has something to unlock.
 func (l *locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
-	err := l.lock(ctx, name)
+	lock, err := l.lock(ctx, name)
 	if err == nil {
-		return claimed{}, nil
+		return lock, nil
 	}
 	if l.onError != nil && !errors.Is(err, ErrTaken) && !errors.Is(err, once.ErrNotLeading) {
 		l.onError(name, err)
@@ -71,55 +87,97 @@ func (l *locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	return nil, err
 }
 
-func (l *locker) lock(ctx context.Context, name string) error {
+func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if l.elector != nil {
 		if err := l.elector.IsLeader(ctx); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	l.mu.Lock()
-	p := l.jobs[name]
+	p, started := l.jobs[name], l.started
 	l.mu.Unlock()
 	if p == nil {
-		return fmt.Errorf("%w: %q", ErrNotPlanned, name)
+		return nil, fmt.Errorf("%w: %q", ErrNotPlanned, name)
 	}
-	planned, err := p.due(l.clock.Now())
+	planned, err := p.due(l.clock.Now(), started)
 	if err != nil {
-		return fmt.Errorf("%q: %w", name, err)
+		return nil, fmt.Errorf("%q: %w", name, err)
 	}
 	won, err := p.claims.Claim(ctx, planned)
-	if err == nil && !won {
-		err = fmt.Errorf("%w: %q", ErrTaken, name)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	if !won {
+		return nil, fmt.Errorf("%w: %q", ErrTaken, name)
+	}
+	return p.begin(ctx, name)
 }
 
-// due returns the planned time of the run that gocron asks for: the first in its list
-// for which nobody has asked. Those before it are there only while a clock that was set
-// back says that they are to come.
-func (p *plan) due(now time.Time) (time.Time, error) {
+// setRunning notes that the scheduler starts or stops. gocron ignores a second start.
+func (l *locker) setRunning(running bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if running && !l.running {
+		l.started = l.clock.Now()
+	}
+	l.running = running
+}
+
+// due returns the planned time of the run that gocron asks for: the latest that has
+// come, unless it was asked for before or lies before the scheduler's start. gocron's
+// list may begin with earlier ones, since it keeps the times that it skipped while it
+// was stopped or at a limit.
+func (p *plan) due(now, started time.Time) (time.Time, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	times, err := p.job.NextRuns(ahead)
+	times, err := p.timesPast(now)
 	if err != nil {
 		return time.Time{}, err
 	}
+	var come, next time.Time
 	for _, t := range times {
-		if !t.After(p.asked) {
-			continue
-		}
-		if t.Sub(now) > early {
-			break
-		}
-		p.asked = t
 		switch {
-		case p.every > 0:
-			return once.Floor(t, p.every), nil
-		case p.once || t.Nanosecond() == 0:
-			return t, nil
+		case !t.After(p.asked), t.Before(started):
+		case t.After(now):
+			if next.IsZero() || t.Before(next) {
+				next = t
+			}
+		case t.After(come):
+			come = t
 		}
 	}
+	// The timer may be early by the clock. But the run may also be a late one, or the
+	// timer of a time that was taken in advance, so the next time must be far nearer.
+	t, last := come, come
+	if last.IsZero() && p.inAdvance {
+		last = p.asked
+	}
+	if wait := next.Sub(now); !next.IsZero() && wait <= early && wait < now.Sub(last)/nearer {
+		t = next
+	}
+	if t.IsZero() {
+		return time.Time{}, ErrNotPlanned
+	}
+	p.asked, p.inAdvance = t, t.After(now)
+	switch {
+	case p.every > 0:
+		return once.Floor(t, p.every), nil
+	case p.once || t.Nanosecond() == 0:
+		return t, nil
+	}
 	return time.Time{}, ErrNotPlanned
+}
+
+// timesPast returns gocron's list for the job, continued until it passes now or the
+// schedule ends.
+func (p *plan) timesPast(now time.Time) ([]time.Time, error) {
+	for count := ahead; count <= longestList; count *= 4 {
+		times, err := p.job.NextRuns(count)
+		if err != nil || len(times) < count || times[count-1].After(now) || slices.ContainsFunc(times, time.Time.IsZero) {
+			return times, err
+		}
+	}
+	return nil, ErrNotPlanned
 }
 
 type claimed struct{}

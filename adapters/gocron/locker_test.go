@@ -87,7 +87,7 @@ func TestDueIsWhatGocronPlanned(t *testing.T) {
 	var list planned
 	p := &plan{job: &list}
 	due := func(now float64) any {
-		got, err := p.due(second(now))
+		got, err := p.due(second(now), time.Time{})
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func TestDueIsWhatGocronPlanned(t *testing.T) {
 	require.Equal(t, 120.0, due(119.9), "gocron still has the one before, and its timer is early")
 	list.set(180, 240)
 	require.Equal(t, ErrNotPlanned, due(150), "by hand")
-	require.Equal(t, 180.0, due(245), "late, and gocron means the earlier one")
+	require.Equal(t, 240.0, due(245), "so late that gocron will not ask for the later one")
 	list.set(300.25, 360)
 	require.Equal(t, ErrNotPlanned, due(300.3), "started at once, for no time that others have too")
 	p.every = time.Minute

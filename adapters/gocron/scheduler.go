@@ -1,13 +1,17 @@
 package gocronlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 	"github.com/google/uuid"
 	"github.com/jonboulle/clockwork"
+	"github.com/robfig/cron/v3"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
@@ -48,10 +52,15 @@ type Options struct {
 // (gocron.WithName; the default is the function's name). It accepts gocron's own
 // options, except gocron.WithDistributedLocker and gocron.WithDistributedElector.
 func NewScheduler(node *quorumlock.Node, o Options, more ...gocron.SchedulerOption) (gocron.Scheduler, error) {
-	return newScheduler(node, o, more...)
+	s, err := newScheduler(node, o, more...)
+	if err != nil {
+		return nil, err
+	}
+	s.locker.node = node
+	return s, nil
 }
 
-func newScheduler(node once.Register, o Options, more ...gocron.SchedulerOption) (gocron.Scheduler, error) {
+func newScheduler(node once.Register, o Options, more ...gocron.SchedulerOption) (*scheduler, error) {
 	if o.Clock == nil {
 		o.Clock = clockwork.NewRealClock()
 	}
@@ -76,32 +85,56 @@ type scheduler struct {
 	locker *locker
 }
 
+// Start is like gocron's. Times that passed before it are not run.
+func (s *scheduler) Start() {
+	s.locker.setRunning(true)
+	s.Scheduler.Start()
+}
+
+// StopJobs is like gocron's.
+func (s *scheduler) StopJobs() error {
+	s.locker.setRunning(false)
+	return s.Scheduler.StopJobs()
+}
+
+// StopJobsWithContext is like gocron's.
+func (s *scheduler) StopJobsWithContext(ctx context.Context) error {
+	s.locker.setRunning(false)
+	return s.Scheduler.StopJobsWithContext(ctx)
+}
+
 // NewJob is like gocron's, and can also return ErrSchedule and ErrSameName.
 func (s *scheduler) NewJob(d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	return s.add(s.Scheduler.NewJob(d, t, options...))
+	var o overlap
+	j, err := s.Scheduler.NewJob(d, t, append(slices.Clip(options), noteOverlap(&o))...)
+	return s.add(j, o, err)
 }
 
 // Update is like gocron's, and can also return ErrSchedule and ErrSameName. It then
 // removes the job.
 func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	return s.add(s.Scheduler.Update(id, d, t, options...))
+	var o overlap
+	j, err := s.Scheduler.Update(id, d, t, append(slices.Clip(options), noteOverlap(&o))...)
+	return s.add(j, o, err)
 }
 
 // add remembers a job that gocron has, or takes it away again.
-func (s *scheduler) add(j gocron.Job, err error) (gocron.Job, error) {
+func (s *scheduler) add(j gocron.Job, o overlap, err error) (gocron.Job, error) {
 	if err != nil || j == nil {
 		return j, err
 	}
-	if err := s.locker.remember(j); err != nil {
+	if err := s.locker.remember(j, o); err != nil {
 		return nil, errors.Join(fmt.Errorf("job %q: %w", j.Name(), err), s.RemoveJob(j.ID()))
 	}
 	return j, nil
 }
 
-func (l *locker) remember(j gocron.Job) error {
-	p := &plan{job: j, claims: once.NewClaims(l.register, j.Name(), l.patience)}
+func (l *locker) remember(j gocron.Job, o overlap) error {
+	p := &plan{job: j, claims: once.NewClaims(l.register, j.Name(), l.patience),
+		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.patience)}
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
+		p.every = intervalOf(d.Crontab)
 	case gocron.OneTimeJobSchedule:
 		p.once = true
 		if len(d.StartAt) == 0 {
@@ -122,6 +155,18 @@ func (l *locker) remember(j gocron.Job) error {
 		return fmt.Errorf("%w: %T", ErrSchedule, d)
 	}
 	return l.keep(p, j.Name(), 1)
+}
+
+// intervalOf returns the interval of an "@every" crontab, as gocron's parser rounds
+// it, and 0 for any other. A time zone may precede it, and changes nothing.
+func intervalOf(crontab string) time.Duration {
+	at := strings.Index(crontab, "@every ")
+	if at < 0 {
+		return 0
+	}
+	schedule, _ := cron.ParseStandard(strings.TrimSpace(crontab[at:]))
+	every, _ := schedule.(cron.ConstantDelaySchedule)
+	return every.Delay
 }
 
 // keep keeps the plan of a job that runs in every interval of its kind. Were some
