@@ -25,6 +25,16 @@
 // gets quorumlock.ErrTickAhead for each run: correct that clock, then call
 // quorumlock.Admin.ForgetJob. The wrapped job does not receive its planned time.
 //
+// # Runs that overlap
+//
+// A run that lasts beyond the next planned time overlaps the next run, which may be on
+// another replica, where cron.SkipIfStillRunning and cron.DelayIfStillRunning do not
+// see it. With Options.Singleton, a run holds the lock "singleton-job/" + name, and is
+// skipped if that is held. The lock of a replica that died is free when its lease ends.
+// A replica that is cut off for longer than its lease loses the lock while its job runs
+// on. A job that must exclude that, or should wait, takes a lock itself, with
+// quorumlock.Node.Do, and passes the token to what it writes.
+//
 // # How the planned time is known
 //
 // A Cron does not pass the planned time to its jobs. So Once has the schedule too,
@@ -37,5 +47,6 @@
 //
 // The times of cron.Every and "@every" count from each Cron's own start. Their tick
 // is the latest multiple of the interval since 1970. A Cron fires once between two of
-// them, so there is one run per interval in the cluster.
+// them, so there is one run per interval in the cluster. A cron.Schedule of your own
+// must give all replicas the same times.
 package robfigcron

@@ -2,6 +2,7 @@ package robfigcron
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -33,6 +34,10 @@ type Options struct {
 	// have claimed it, for example without a majority. Default: the run is skipped
 	// silently.
 	OnError func(job string, err error)
+	// Singleton skips a run while another run of the job is under way on any replica.
+	// cron.SkipIfStillRunning sees only those of its own. Set it on every replica.
+	// Default: runs may overlap.
+	Singleton bool
 }
 
 // Add adds a job to a Cron, to run once per planned time in the whole cluster. The
@@ -48,7 +53,33 @@ func Add(c *cron.Cron, node *quorumlock.Node, name string, schedule cron.Schedul
 // claimed it. The schedule must be that of the job. Once panics if the schedule is
 // nil, and the wrapper panics if the job is nil.
 func Once(node *quorumlock.Node, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
-	return wrapper(node, name, schedule, o)
+	claim := wrapper(node, name, schedule, o)
+	if !o.Singleton {
+		return claim
+	}
+	return func(j cron.Job) cron.Job { return claim(alone(node, name, j, o)) }
+}
+
+// alone returns a job that runs j unless it is running somewhere in the cluster.
+func alone(node *quorumlock.Node, name string, j cron.Job, o Options) cron.Job {
+	if j == nil {
+		panic("robfigcron: nil job")
+	}
+	if o.Patience <= 0 {
+		o.Patience = DefaultPatience
+	}
+	singleton := once.NewSingleton(node, name, o.Patience)
+	return cron.FuncJob(func() {
+		end, err := singleton.TryBegin(context.Background())
+		if err != nil {
+			if o.OnError != nil && !errors.Is(err, quorumlock.ErrHeld) {
+				o.OnError(name, err)
+			}
+			return
+		}
+		defer end(context.Background())
+		j.Run()
+	})
 }
 
 func wrapper(node once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
@@ -65,7 +96,10 @@ func wrapper(node once.Register, name string, schedule cron.Schedule, o Options)
 		o.Patience = DefaultPatience
 	}
 	var times once.Schedule = schedule
-	if every, ok := schedule.(cron.ConstantDelaySchedule); ok {
+	switch every := schedule.(type) {
+	case cron.ConstantDelaySchedule:
+		times = once.Every(every.Delay)
+	case *cron.ConstantDelaySchedule:
 		times = once.Every(every.Delay)
 	}
 	now := func() time.Time { return o.Clock().In(o.Location) }
