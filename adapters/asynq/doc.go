@@ -17,6 +17,12 @@
 // Options.CatchUp, Redis accepts the task, and the leader does not die between claim
 // and enqueuing.
 //
+// A request whose answer is lost is sent again. Redis stores a receipt in the same
+// script that enqueues the task, so the repetition enqueues nothing, even if the task
+// has been processed meanwhile. A receipt is a small key, "asynq:{queue}:receipt:...",
+// that expires after Options.Patience and one hour. Redis must not evict it earlier:
+// use the maxmemory-policy noeviction.
+//
 // asynq may run an enqueued task more than once, after an error or when a server
 // dies. The task's id consists of the name and the planned time, and is the same each
 // time: see TaskID.

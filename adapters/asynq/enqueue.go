@@ -81,20 +81,17 @@ func (s *Scheduler) leading() error {
 	return leader.Err()
 }
 
-// enqueue enqueues the task for a planned time that was claimed. The id names that
-// time, so a try whose answer was lost does no harm when it is repeated: the second
-// finds the task there.
+// enqueue enqueues the task for a planned time that was claimed. All tries share a
+// receipt, so one whose answer was lost does no harm when it is repeated.
 func (s *Scheduler) enqueue(e *entry, planned time.Time) (*asynq.TaskInfo, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
+	ctx, cancel := context.WithTimeout(withReceipt(s.ctx), s.o.Patience)
 	defer cancel()
 	opts := append(slices.Clone(e.opts), asynq.TaskID(TaskID(e.name, planned)))
-	for tried := false; ; tried = true {
+	for {
 		info, err := s.client.EnqueueContext(ctx, e.task, opts...)
 		switch {
 		case err == nil:
 			return info, nil
-		case tried && errors.Is(err, asynq.ErrTaskIDConflict):
-			return nil, nil
 		case errors.Is(err, asynq.ErrTaskIDConflict), errors.Is(err, asynq.ErrDuplicateTask), ctx.Err() != nil:
 			return nil, err
 		}

@@ -28,8 +28,7 @@ var ErrSameName = errors.New("asynqlock: another task has this name")
 // Options configure NewScheduler. The zero value has the defaults.
 type Options struct {
 	// Scheduler has asynq's own options. PostEnqueueFunc is called for each task that
-	// this replica enqueues or gives up. Its info is also nil if a second try found
-	// the task already enqueued. The other functions are not called.
+	// this replica enqueues or gives up. The other functions are not called.
 	Scheduler asynq.SchedulerOpts
 	// Leader is the name of the lock that the leader holds. Default:
 	// "asynq/scheduler".
@@ -50,6 +49,7 @@ type Options struct {
 type Scheduler struct {
 	asynq    *asynq.Scheduler
 	client   *asynq.Client
+	redis    receiptClient // the client's connections
 	register once.Register
 	o        Options
 	lead     func(began func()) *once.Leader
@@ -95,7 +95,8 @@ func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead 
 	if o.CatchUp <= 0 {
 		o.CatchUp = DefaultCatchUp
 	}
-	s := &Scheduler{register: register, o: o, lead: lead, client: asynq.NewClient(r), entries: make(map[*asynq.Task]*entry)}
+	s := &Scheduler{register: register, o: o, lead: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
+	s.client = asynq.NewClientFromRedisClient(s.redis)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	// The user's functions are omitted, since asynq would call them for the
 	// stand-ins.
@@ -189,7 +190,7 @@ func (s *Scheduler) Shutdown() error {
 	if leader != nil {
 		leader.Stop()
 	}
-	return s.client.Close()
+	return s.redis.Close()
 }
 
 func (s *Scheduler) now() time.Time { return s.o.Clock().In(s.o.Scheduler.Location) }
