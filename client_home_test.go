@@ -83,14 +83,19 @@ func (b *addressBook) young(change func(*Options)) (*sim, map[uint64]*Node) {
 
 // lead ends all links. From then on the addresses lead to these nodes, in order, and the first is tried next.
 func (b *addressBook) lead(to ...*Node) {
+	b.point(to...)
+	b.way.Reach(1, 2, 3, 4, 5)
+	b.way.Cut()
+}
+
+// point is lead without disturbing links, or the turn of the addresses.
+func (b *addressBook) point(to ...*Node) {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.at = make(map[uint64]*Node)
 	for i, n := range to {
 		b.at[uint64(i+1)] = n
 	}
-	b.mu.Unlock()
-	b.way.Reach(1, 2, 3, 4, 5)
-	b.way.Cut()
 }
 
 func replicasOf(nodes map[uint64]*Node) []*Node {
@@ -175,6 +180,7 @@ func TestClusterHasOneID(t *testing.T) {
 	})
 	withAddressBook(t, "before the first welcome of its level", func(t *testing.T, b *addressBook) {
 		_, nodes := b.young(lastWithoutID)
+		elapse(DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
 		n.groups[0].propose(t.Context(), n.encodeOf(identityLevel, wire.Entry{}))
 		require.True(t, n.lacksID())
@@ -273,7 +279,7 @@ func TestClientWaitsForItsCluster(t *testing.T) {
 			b.lead(c.outage(own, other)...)
 			elapse(6 * DefaultSessionTTL)
 			require.NoError(t, client.Status().Err)
-			b.lead(other[1], other[2], own[3], own[4])
+			b.point(other[1], other[2], own[3], own[4])
 			b.requireIn(client, own[1])
 		})
 	}
