@@ -40,7 +40,7 @@ func TestOldClient(t *testing.T) {
 	load.audit()
 }
 
-// A client keeps its lock while the replicas are upgraded, and then across its own restart and upgrade.
+// A client keeps its lock while the replicas are upgraded, and then across its own restart, upgrade and downgrade.
 func TestOldClientWithIdentity(t *testing.T) {
 	testenv.Exclusive(t)
 	c := newCluster(t, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries}, 1, 2, 3)
@@ -54,7 +54,7 @@ func TestOldClientWithIdentity(t *testing.T) {
 		r.restart(t, current)
 		client.must("Validate", hold)
 	}
-	for _, version := range []*release{cee3eef, current} {
+	for _, version := range []*release{cee3eef, current, cee3eef} {
 		client.must("Detach", none)
 		client.kill()
 		var resumed []protocol.Hold
