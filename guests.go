@@ -286,7 +286,7 @@ func (t *tally) admit(id omitted, batch uint64, r *request, wait bool) error {
 		return nil
 	}
 	if c := t.claims[id]; c != nil {
-		if c.batch != batch || c.name != r.name || c.wait != wait || !slices.Equal(c.moreLocked().names, r.names) {
+		if c.batch != batch || c.name != r.name || c.wait != wait || r.names != nil && !slices.Equal(c.moreLocked().names, r.names) {
 			return errNumberReused
 		}
 		return nil

@@ -121,3 +121,24 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 		})
 	}
 }
+
+// A batch that comes again before it was applied keeps its requests, which count once.
+func TestRepeatedBatchPassesItsQuota(t *testing.T) {
+	withAddressBook(t, "behind a gap", func(t *testing.T, b *addressBook) {
+		n, name := b.cluster(nil)[1], inSlotZero("fast/few/", 1)[0]
+		b.links.Caller = link.Caller{Quotas: []Quota{{Prefix: "fast/few/", Holds: 1}}}
+		b.lead(n)
+		c := &rawSlotClient{b: b, secret: newSecret()}
+		c.link()
+		acquire := wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: name, Mode: uint8(queue.Exclusive)}
+		c.batch++
+		c.send(acquire)
+		elapse(time.Millisecond)
+		c.batch -= 2
+		c.send()
+		c.send(acquire)
+		elapse(time.Millisecond)
+		_, err := n.TryAcquire(soon(t), name)
+		require.ErrorIs(t, err, ErrHeld)
+	})
+}
