@@ -104,3 +104,21 @@ func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
 		})
 	}
 }
+
+// An Acquire waits for the slot's next owner while its session is closed.
+func TestFastHostedLockIsNotGrantedAfterCloseSession(t *testing.T) {
+	inService(t, 1, func(s *service) {
+		name := "fast/0"
+		for i := 1; s.nodes[1].fast.order(slotOf(name))[0] == 1; i++ {
+			name = fmt.Sprint("fast/", i)
+		}
+		require.NoError(s.t, s.hold(name).Release(s.ctx))
+		id := s.session("worker", true)
+		via, owner := s.bystander(name)
+		require.NoError(s.t, s.nodes[owner].Close())
+		answer, _ := s.aside(via, id, name, 1, time.Minute)
+		require.NoError(s.t, s.at(via).Close(s.ctx, id))
+		require.ErrorIs(s.t, (<-answer).err, ErrSessionExpired)
+		require.Empty(s.t, s.claims(name))
+	})
+}

@@ -235,6 +235,9 @@ func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err 
 
 var errNotHosted = fmt.Errorf("%w, was closed or never opened: open a new one", ErrSessionExpired)
 
+// errDelayed refuses a request without a number that may be a late copy.
+var errDelayed = fmt.Errorf("%w: the request was delayed, and could undo what its caller has done since: repeat it", ErrNoQuorum)
+
 // about is a command for the session.
 func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
 	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}

@@ -45,6 +45,11 @@ func (h hosting) Acquire(ctx context.Context, secret, name string, wait time.Dur
 }
 
 func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+	return h.acquire(ctx, wire.Take, secret, c, wait, options)
+}
+
+// acquire serves a request by wire.Take or wire.Rejoin.
+func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
 	n := h.n
 	x := hostedCall{n: n, number: c.Number, begun: n.trust()}
 	r, err := n.checkRequest(ctx, []string{c.Name}, options.([]AcquireOption))
@@ -68,7 +73,7 @@ func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 	x.group, x.request, x.until = n.groupOf(c.Name), r, x.begun+wait
 	x.listen()
 	defer x.leave()
-	return x.acquire(ctx)
+	return x.acquire(ctx, op)
 }
 
 // A hostedCall is an acquire of a hosted session that is under way here.
@@ -115,19 +120,26 @@ func (x *hostedCall) look() hostedClaim {
 
 // acquire asks for the lock once, and looks in the state machine for what comes of it. If the claim ends, so does the call:
 // the caller may have had its answer from another replica, and have released the lock.
-func (x *hostedCall) acquire(ctx context.Context) (link.Grant, error) {
+func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
 	if err := x.count(); err != nil {
 		return link.Grant{}, x.request.refused(err)
 	}
-	err := x.ask(ctx, wire.Take)
+	err := x.ask(ctx, op)
 	if errors.Is(err, ErrSessionExpired) {
 		err = errNotHosted
+	} else if err == errHeld && op == wire.Rejoin {
+		err = errDelayed
 	}
 	for err == nil {
 		own := x.look()
 		switch {
 		case ctx.Err() != nil: // there is nobody to be told
 			err = fmt.Errorf("acquire %q: %w", x.request.name, x.group.noAnswer(ctx.Err()))
+		case own.seq != x.asked.hold && x.group.level() < lockfsm.NumberedLevel && x.n.trust() < x.until:
+			if err = x.count(); err != nil { // under the former rules, the late cancel of another call ends the wait
+				return link.Grant{}, x.request.refused(err)
+			}
+			err = x.ask(ctx, wire.Take)
 		case own.seq != x.asked.hold: // any other claim may be taken back by the call that made it
 			return link.Grant{}, x.ended()
 		case x.timedOut && (own.token == 0 || own.abandoned): // a later call waits in this one's place, or did
@@ -214,6 +226,7 @@ func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
 
 // lease returns that of a grant. It counts from before the request, less an eighth of the wait for the caller's clock, so
 // little or nothing may be left of it. Then the session is renewed once more, with a reprieve for what its TTL does not cover.
+// That is at most the lease of twice the TTL, since a dead caller keeps all its locks for so long.
 func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
 	n, s := x.n, x.session
 	lease, waited, least := n.leaseOf(s, x.begun, x.sent), n.trust()-x.begun, sessions.Trust(s.ttl)/2
@@ -221,12 +234,13 @@ func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
 		slices.ContainsFunc(n.groups, func(g *group) bool { return g.level() < lockfsm.NumberedLevel }) {
 		return lease, nil
 	}
-	c := s.about(wire.Renew, "", 0)
-	if beyond := least + waited - trusted(waited); beyond > sessions.Trust(s.ttl) {
-		c.More.Delay = milliseconds(beyond*8/7) + 1
+	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
+	margin := waited - trusted(waited)
+	if reprieve := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond); trusted(reprieve) > max(covered, margin) {
+		c.More.Delay, covered = milliseconds(reprieve), trusted(reprieve)
 	}
 	_, err := n.speakInAll(ctx, s, nil, c)
-	return max(n.leaseOf(s, x.begun, x.begun+waited), waited+least), err
+	return trusted(waited) + covered, err
 }
 
 // takeBack has the cluster cancel what a call has asked for whose caller has gone. Nobody waits for that.

@@ -31,6 +31,7 @@ type hostedQuestion struct {
 
 	Number uint64        // of the claim, in a numbered session
 	Age    time.Duration // for how long the asking replica has had the request
+	Rejoin bool          // it has asked before, and the caller may have released the lock since
 }
 
 type hostedAnswer struct {
@@ -39,7 +40,7 @@ type hostedAnswer struct {
 	Held  *HeldError  `json:",omitempty"`
 	Mode  *ModeError  `json:",omitempty"`
 	Quota *QuotaError `json:",omitempty"`
-	Late  bool        `json:",omitempty"` // see errLateRelease
+	Late  bool        `json:",omitempty"` // see errDelayed
 }
 
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
@@ -47,14 +48,20 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 	n, told := h.n, (*hostedAnswer)(nil)
 	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]Quota)
-	wait := q.Wait
+	wait, asked, closed := q.Wait, false, false
 	err := n.fast.ask(ctx, slot, func(c *Node) error {
 		return eachAnswer(ctx, c.up, func() *question {
 			if told != nil {
 				return nil
 			}
+			if closed = q.Op == wire.Take && n.closedHosted(s); closed { // while the slot had no owner
+				return nil
+			}
 			q.Age = n.trust() - arrived
 			q.Wait = max(wait-q.Age, 0)
+			// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
+			q.Rejoin = asked && q.Number == 0 && q.Age > n.opts.ElectionTimeout/2
+			asked = asked || c.up.linked()
 			return &question{What: askHosted, Hosted: &q}
 		}, func(a hostedAnswer) bool {
 			told = &a
@@ -64,6 +71,8 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 	switch {
 	case err != nil:
 		return link.Grant{}, err
+	case closed:
+		return link.Grant{}, errNotHosted
 	case told.Held != nil:
 		err = told.Held
 	case told.Mode != nil:
@@ -71,13 +80,23 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 	case told.Quota != nil:
 		err = told.Quota
 	case told.Late:
-		err = errLateRelease
+		err = errDelayed
 	case told.Why != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, errorOf(told.Why))
 	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
 		told.Grant.Lease += trusted(q.Age)
 	}
 	return told.Grant, err
+}
+
+// closedHosted reports whether a session was closed within the last TTL. One that expires is forgotten at once, and
+// that ends no wait for a fast lock, which does not renew it.
+func (n *Node) closedHosted(s hostedSession) (closed bool) {
+	n.groups[0].fsm.view(func(state lockfsm.View) {
+		p := state.Registry().Process(s.id.Replica, s.id.Epoch)
+		closed = p != nil && p.Len() == 0
+	})
+	return closed
 }
 
 // closeInSlots frees what a hosted session has in the fast tier. It waits for each owner until that has answered, or has
@@ -113,7 +132,7 @@ func (n *Node) answerHosted(ctx context.Context, q question) answer {
 	a.Grant, err = h.inSlot(ctx, q.Hosted)
 	switch {
 	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
-	case err == errLateRelease:
+	case err == errDelayed:
 		a.Late, a.Why = true, lockfsm.CauseGone // which is what a replica of an older version reads
 	case errors.Is(err, link.ErrClaimEnded):
 		a.Why = lockfsm.CauseEnded
@@ -134,7 +153,11 @@ func (h hosting) inSlot(ctx context.Context, q *hostedQuestion) (g link.Grant, e
 	serve := func() {
 		switch q.Op {
 		case wire.Take:
-			g, err = h.AcquireClaim(ctx, q.Session, c, q.Wait, []AcquireOption{func(o *acquireOptions) {
+			op := wire.Take
+			if q.Rejoin && h.n.groups[0].level() >= lockfsm.NumberedLevel {
+				op = wire.Rejoin
+			}
+			g, err = h.acquire(ctx, op, q.Session, c, q.Wait, []AcquireOption{func(o *acquireOptions) {
 				*o = acquireOptions{mode: q.Mode, permits: q.Permits, limit: q.Limit, maxQueue: q.MaxQueue, delay: q.Delay, value: q.Value}
 			}})
 		case wire.Release:

@@ -16,8 +16,6 @@ import (
 // was stopped finds the request in its socket, and the end of the connection behind it.
 const hangUpTime = 5 * time.Millisecond
 
-var errLateRelease = fmt.Errorf("%w: the release was delayed, and could end a later hold of the session: repeat it", ErrNoQuorum)
-
 func (h hosting) Release(ctx context.Context, secret, name string, token fencing.Token) error {
 	return h.ReleaseClaim(ctx, secret, link.Claim{Name: name}, token)
 }
@@ -100,7 +98,7 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 		}
 		if r.token == 0 || own.shared {
 			if n.trust()-r.arrived > n.opts.ElectionTimeout/2 {
-				return errLateRelease
+				return errDelayed
 			}
 			n.later(hangUpTime, ctx.Done())
 		}

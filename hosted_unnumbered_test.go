@@ -134,9 +134,10 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 	})
 }
 
-// The lease is not over on arrival, and still ends before the next grant on a clock that is slower by an eighth.
+// The lease is not over on arrival, unless a dead caller would keep its locks for more than two TTLs. It always ends before the
+// next grant on a clock that is slower by an eighth.
 func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
-	for _, wait := range []time.Duration{time.Second, 2 * serviceTTL, 6 * serviceTTL, 60 * serviceTTL} {
+	for _, wait := range []time.Duration{time.Second, 2 * serviceTTL, 8 * serviceTTL, 10 * serviceTTL, 60 * serviceTTL} {
 		inService(t, 2, func(s *service) {
 			other := nameIn(s.nodes[1], 1-s.nodes[1].groupOf("job").index, "other")
 			h, id := s.hold("job"), s.session("worker", false)
@@ -147,11 +148,63 @@ func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
 			require.NoError(s.t, h.Release(s.ctx))
 			g := <-answer
 			require.NoError(s.t, g.err)
-			require.GreaterOrEqual(s.t, time.Until(sent.Add(g.Lease)), sessions.Trust(serviceTTL)/2)
+			left := time.Until(sent.Add(g.Lease))
+			require.Equal(s.t, wait <= 8*serviceTTL, left >= sessions.Trust(serviceTTL)/2, "%v after %v", left, wait)
+			require.Equal(s.t, wait <= 11*serviceTTL, left > 0)
 			s.hold(other)
 			require.GreaterOrEqual(s.t, time.Since(sent), g.Lease*8/7)
 			s.hold("job")
-			require.LessOrEqual(s.t, time.Since(sent), wait+wait/7+serviceTTL)
+			require.LessOrEqual(s.t, time.Since(sent), wait+2*serviceTTL)
 		})
 	}
+}
+
+func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
+	inService(t, 1, func(s *service) {
+		const name = "fast/job"
+		h, id := s.hold(name), s.session("worker", false)
+		via, _ := s.bystander(name)
+		zombie, _ := s.aside(via, id, name, 0, time.Minute)
+		elapse(time.Second)
+		require.Equal(s.t, []string{"owner-1", "worker"}, s.claims(name))
+		s.nodes[via].fast.using[slotOf(name)].Load().up.current().Close() // the link breaks
+		s.Cut(via)
+		elapse(time.Millisecond)
+		require.NoError(s.t, h.Release(s.ctx))
+		require.NoError(s.t, s.at(1).Release(s.ctx, id, name, s.grant(id, name, 0).Token))
+		require.Empty(s.t, s.claims(name))
+		s.Heal()
+		require.ErrorIs(s.t, (<-zombie).err, errDelayed)
+		require.Empty(s.t, s.claims(name))
+	})
+}
+
+func TestUnnumberedRequestOnOtherTermsReplacesAnAbandonedWait(t *testing.T) {
+	inService(t, 1, func(s *service) {
+		id := s.session("worker", false)
+		s.grant(s.session("reader", false), "job", 0, Shared())
+		_, hangUp := s.aside(2, id, "job", 0, time.Minute)
+		hangUp()
+		elapse(500 * time.Millisecond)
+		_, err := s.at(2).Acquire(s.ctx, id, "job", 0, []AcquireOption{Shared()})
+		require.NoError(s.t, err)
+	})
+}
+
+func TestUnnumberedCallerThatWasRefusedIsNotGrantedLater(t *testing.T) {
+	inService(t, 1, func(s *service) {
+		h, id := s.hold("job"), s.session("worker", false)
+		heard, _ := s.aside(2, id, "job", 0, 2*time.Second)
+		s.aside(3, id, "job", 0, 2*time.Second) // the first copy, late
+		require.NoError(s.t, s.nodes[3].Close())
+		require.ErrorIs(s.t, (<-heard).err, ErrHeld)
+		elapse(time.Second)
+		require.NoError(s.t, h.Release(s.ctx))
+		for range 20 {
+			elapse(2 * time.Second)
+			_, err := s.at(1).KeepAlive(s.ctx, id)
+			require.NoError(s.t, err)
+		}
+		require.Empty(s.t, s.claims("job"))
+	})
 }

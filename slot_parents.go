@@ -19,11 +19,21 @@ func (g *group) bindLocked() {
 	}
 }
 
-// noteLevelLocked notes the feature level for bindLocked, which may not take the state machine's lock. That lock is held.
+// noteLevelLocked notes the feature level for bindLocked, which may not take the state machine's lock. That lock and n.mu are held.
 func (g *group) noteLevelLocked() {
-	if t := g.n.fast; t != nil && g.fsm.viewLocked().Level() >= bindLevel {
-		t.binds.Store(true)
+	if t := g.n.fast; t != nil && g.fsm.viewLocked().Level() >= bindLevel && !t.binds.Swap(true) {
+		for slot := range t.using { // their sessions were opened before an upgrade
+			if c := t.using[slot].Load(); c != nil && g.n.failed == nil {
+				g.n.loops.Go(c.groups[0].bind)
+			}
+		}
 	}
+}
+
+func (g *group) bind() {
+	g.n.mu.Lock()
+	defer g.n.mu.Unlock()
+	g.bindLocked()
 }
 
 // orphans returns the expiries of those clients of a slot whose replica has started again. The directory is locked, so the

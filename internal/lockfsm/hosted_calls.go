@@ -62,6 +62,10 @@ func (x *hostedCall) take(mayBegin bool) (hold uint64, why Cause) {
 	if !numbered {
 		own = f.table.of(x.id, x.Name)
 	}
+	if own != nil && mayBegin && x.state.lapses[own.Seq].Abandoned && !x.repeats(own) {
+		f.giveBack(x.id, x.at, &wire.Command{Op: wire.Cancel, Lock: Hash(x.Name), Hold: own.Seq})
+		own = nil
+	}
 	switch {
 	case own != nil && (own.Mode != queue.Mode(x.Mode) || uint64(own.Permits) != x.More.Permits):
 		return 0, CauseMode
@@ -83,6 +87,16 @@ func (x *hostedCall) take(mayBegin bool) (hold uint64, why Cause) {
 	}
 	x.keep(hold, x.speaker, x.More.Call)
 	return hold, 0
+}
+
+// repeats reports whether the command asks for a claim on the same terms.
+func (x *hostedCall) repeats(own *queue.Claim) bool {
+	var delay time.Duration
+	if own.Terms != nil {
+		delay = own.Terms.Delay
+	}
+	m := x.More
+	return own.Mode == queue.Mode(x.Mode) && uint64(own.Permits) == m.Permits && delay == termOf(m.Delay) && own.Value == m.Value
 }
 
 // begin makes a new claim, under its caller's number if there is one.
@@ -147,16 +161,17 @@ func (x *hostedCall) giveBack(op wire.Op) {
 func (x *hostedCall) cancel() {
 	own, gone := x.claim(), !x.Wait
 	l := x.state.lapses[x.Hold]
+	superseded := l.Call != 0 && (l.Replica != x.speaker || l.Call != x.Limit) // a later call has asked for the claim
 	switch {
 	case own == nil, gone && x.state.used != nil:
 	case own.Holds():
 		if gone && !own.Is(queue.Repeated) { // else a caller may have been told of the grant
 			x.giveBack(wire.Cancel)
 		}
-	case l.Call != 0 && (l.Replica != x.speaker || l.Call != x.Limit): // a later call waits in its place
-	case !gone || l.Hold == 0:
+	case superseded && (gone || x.state.used != nil):
+	case !superseded && (!gone || l.Hold == 0):
 		x.giveBack(wire.Cancel)
-	case !l.Abandoned:
+	case !l.Abandoned: // also if this call tells its caller that the wait is over: the later one may be dead
 		x.f.endLapse(x.id, x.Hold)
 		l.Abandoned, l.For = true, min(abandonedGrace, l.For)
 		x.f.beginLapse(x.id, l)

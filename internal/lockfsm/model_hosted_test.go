@@ -89,6 +89,11 @@ func (n *naiveFSM) serveHosted(speaker uint64, c wire.Command) string {
 
 func (n *naiveFSM) takeHosted(own *naiveClaim, speaker uint64, c wire.Command, numbered bool) string {
 	id, m, l := c.More.Who, c.More, n.life(c.More.Who.Replica)
+	if own != nil && wire.Op(m.What) == wire.Take && n.abandoned(own) &&
+		(own.mode != c.Mode || own.permits != m.Permits || own.delay != m.Delay || own.value != m.Value) {
+		n.part(own, "released", "left", "")
+		own = nil
+	}
 	switch {
 	case own != nil && (own.mode != c.Mode || own.permits != m.Permits):
 		return ": mode"
@@ -128,8 +133,8 @@ func (n *naiveFSM) cancelHosted(own *naiveClaim, speaker uint64, c wire.Command,
 		if !c.Wait && !own.repeated {
 			n.part(own, "released", "left", "")
 		}
-	case l.call != 0 && (l.replica != speaker || l.call != c.Limit):
-	case c.Wait:
+	case l.call != 0 && (l.replica != speaker || l.call != c.Limit) && (numbered || !c.Wait):
+	case c.Wait && (l.call == 0 || l.replica == speaker && l.call == c.Limit):
 		n.part(own, "released", "left", "")
 	case !l.abandoned:
 		next := *l
