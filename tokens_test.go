@@ -91,17 +91,17 @@ var tokenUsers = map[string]func(t *testing.T, n *Node, check func()){
 	},
 	"lost strict blocks": func(t *testing.T, n *Node, check func()) { loseBlocks(t, n, "strict", check) },
 	"lost fast blocks":   func(t *testing.T, n *Node, check func()) { loseBlocks(t, n, "fast/job", check) },
-	"lost blocks that nobody saw": func(t *testing.T, n *Node, check func()) {
+	"lost blocks of callers that do not wait": func(t *testing.T, n *Node, check func()) {
 		for range 100 {
 			s, err := n.OpenSession(soon(t))
 			require.NoError(t, err)
-			holder := acquired(t, n, "job", MaxHold(time.Minute))
-			var waiter sync.WaitGroup
-			waiter.Go(func() { _, _ = s.Acquire(context.Background(), "job", Linger(time.Minute)) })
+			ctx, cancel := context.WithCancel(t.Context())
+			var caller sync.WaitGroup
+			caller.Go(func() { _, _ = s.Acquire(ctx, "job", Linger(time.Minute)) })
 			synctest.Wait()
-			require.NoError(t, holder.Release(soon(t)))
+			cancel()
+			caller.Wait()
 			require.NoError(t, n.Admin().ForceClose(soon(t), s.id, Audit{By: "ops", Reason: "test"}))
-			waiter.Wait()
 			check()
 		}
 	},
