@@ -54,7 +54,8 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 			if told != nil {
 				return nil
 			}
-			if closed = q.Op == wire.Take && n.closedHosted(s); closed { // while the slot had no owner
+			// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
+			if closed = q.Op == wire.Take && s.numbered && !n.groups[0].hasSessions(s.id.Replica, s.id.Epoch); closed {
 				return nil
 			}
 			q.Age = n.trust() - arrived
@@ -87,16 +88,6 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 		told.Grant.Lease += trusted(q.Age)
 	}
 	return told.Grant, err
-}
-
-// closedHosted reports whether a session was closed within the last TTL. One that expires is forgotten at once, and
-// that ends no wait for a fast lock, which does not renew it.
-func (n *Node) closedHosted(s hostedSession) (closed bool) {
-	n.groups[0].fsm.view(func(state lockfsm.View) {
-		p := state.Registry().Process(s.id.Replica, s.id.Epoch)
-		closed = p != nil && p.Len() == 0
-	})
-	return closed
 }
 
 // closeInSlots frees what a hosted session has in the fast tier. It waits for each owner until that has answered, or has
