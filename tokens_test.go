@@ -46,7 +46,7 @@ func counterOf(n *Node) (counter fencing.Token) {
 // leadOf returns how far the counter is ahead of the clock.
 func leadOf(n *Node) time.Duration {
 	counter := counterOf(n)
-	return time.UnixMicro(int64(counter)).Sub(time.Now())
+	return time.Until(time.UnixMicro(int64(counter)))
 }
 
 func advanceCounter(t *testing.T, n *Node, to fencing.Token) {
