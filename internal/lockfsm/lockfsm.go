@@ -370,6 +370,9 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	if l.Waiting() > 0 {
 		c.State &^= queue.Lingers // others want it: it is to be released to them
 	}
+	if f.inSlot && f.token-f.before > 2*wire.Block {
+		c.State &^= queue.Lingers // each could be lost in this entry, and the owner has reserved few blocks for it
+	}
 	e := Effect{Kind: Granted, Session: c.Session, Hold: c.Seq, Name: l.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
 		e.N = wire.Block
