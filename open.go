@@ -344,6 +344,9 @@ func (g *group) begin() {
 		part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.n.clk.Now())}
 		commands = append(commands, wire.Command{Op: wire.Restore, More: &wire.More{Part: part}})
 	}
+	if g.n.err() != nil { // bootstraps may have had no answer: a Boot without the first token must not be the first entry
+		return
+	}
 	_ = g.deliver(g.booted, func() []byte { return g.n.encode(wire.Entry{Commands: commands}) })
 }
 
