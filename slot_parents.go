@@ -14,7 +14,7 @@ const bindLevel = 10
 // bindLocked tells the owner of a slot in which incarnation of a replica this client of the slot lives. It goes with each
 // opening of a session, since the slot may have a new table, or the client a new number. n.mu is held.
 func (g *group) bindLocked() {
-	if whole := g.n.opts.whole; g.n.opts.chained && whole.up == nil && whole.fast.binds.Load() {
+	if whole := g.n.opts.whole; whole != nil && whole.up == nil && whole.fast.binds.Load() {
 		g.proposer.say(wire.Command{Op: wire.Bind, More: &wire.More{Who: whole.self}})
 	}
 }
