@@ -103,9 +103,8 @@ func (h *home) attempt(renewed time.Duration) {
 	h.survey = h.survey[max(len(h.survey)-h.surveyLength(), 0):]
 }
 
-// succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's. alike says that it has the
-// same name and number of groups.
-func (h *home) succeededBy(w *welcome, alike bool) bool {
+// succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's.
+func (h *home) succeededBy(w *welcome) bool {
 	if len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
 		return false
 	}
@@ -125,7 +124,7 @@ func (h *home) succeededBy(w *welcome, alike bool) bool {
 			shown++
 		}
 	}
-	return alike || 2*shown > len(h.survey)
+	return 2*shown > len(h.survey) // an equal name says little, since most clusters have the default
 }
 
 // renewed returns when the last renewal was sent that the cluster acknowledged.
@@ -185,8 +184,7 @@ func (u *uplink) checkHome(w *welcome) error {
 		return nil
 	}
 	seen.other = w.Cluster
-	fits := n == nil || w.Groups == len(n.groups)
-	if !w.Serves && w.Refused != "" || u.trusts() || !h.succeededBy(w, fits && w.Cluster == own.Name) {
+	if !w.Serves && w.Refused != "" || u.trusts() || !h.succeededBy(w) {
 		err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 		if other == own {
 			err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
@@ -197,7 +195,7 @@ func (u *uplink) checkHome(w *welcome) error {
 		}
 		return err
 	}
-	if !fits { // names would be looked for in the wrong groups
+	if n != nil && w.Groups != len(n.groups) { // names would be looked for in the wrong groups
 		n.fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", ErrGroups, w.Groups, len(n.groups)))
 		return ErrGroups
 	}

@@ -260,6 +260,7 @@ func TestClientWaitsForItsCluster(t *testing.T) {
 		"a replica without a majority answers": {outage: func(own, other map[uint64]*Node) []*Node {
 			return []*Node{other[1], other[2], other[3], other[4], own[5]}
 		}},
+		"few addresses show the same name": {outage: func(_, other map[uint64]*Node) []*Node { return replicasOf(other)[:2] }},
 		"few addresses show another name": {other: named("staging"), outage: func(_, other map[uint64]*Node) []*Node {
 			return replicasOf(other)[:2]
 		}},
