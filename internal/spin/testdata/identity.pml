@@ -1,6 +1,6 @@
 /*
  * Cluster identity: a client of the cluster FIRST has two addresses, which it tries in turn.
- * One leads to the cluster OTHER, and the other one may come to. OTHER has the same name or
+ * One leads to the cluster OTHER, and the other one may at times. OTHER has the same name or
  * not, and is unrelated or restored from a backup of FIRST. FIRST may lose its majority, and
  * may get its id only later. Any attempt to link may go unanswered, before or after the
  * replica has acted on the hello. The client changes its cluster once at most.
@@ -28,9 +28,8 @@ bool number_is_higher;      /* a client gets a higher number than it had in any 
 /* Rules of the client. */
 bool new_number_ends_holds; /* under another number it begins anew */
 bool trust_ends_first;      /* it follows another cluster only once its trust has run out */
-bool other_answers_twice;   /* and every address was tried between two answers of that cluster */
 bool own_answer_keeps;      /* and no address has shown its own cluster meanwhile */
-bool other_name_needs_most; /* and, for one of another name, most attempts have led there */
+bool most_attempts_agree;   /* and most attempts have led to the other one */
 bool parent_is_enough;      /* the last two do not apply to a cluster that was restored from its own */
 bool name_is_pinned;        /* with Options.Cluster, it follows no cluster of another name */
 
@@ -41,7 +40,7 @@ bool secret_is_new_abroad;  /* a client that knows no id greets no other cluster
 bool renewed_by_grantor;    /* a hold is renewed only by the cluster that granted it */
 bool stays_while_trusting;  /* the client does not leave a cluster that it trusts, unless it is old and has served its probation */
 bool asks_home_first;       /* it leaves for an unrelated cluster only after its own has failed to answer */
-bool ignores_stale_address; /* one address of two does not lead it to an unrelated cluster of another name */
+bool ignores_stale_address; /* one address of two does not lead it to an unrelated cluster */
 bool keeps_pin;
 bool follows_restored;      /* it follows a restored cluster that keeps answering */
 
@@ -67,8 +66,9 @@ mtype survey[SURVEY];
 byte attempts;
 
 /* What only the promises look at. */
-byte doubt;  /* 1: another cluster has answered; 2: after that, the address of its own has failed */
-byte offers; /* answers in a row of a restored cluster, since trust ended */
+byte doubt;     /* 1: another cluster has answered; 2: after that, the address of its own has failed */
+bool repointed; /* both addresses have led to OTHER */
+byte offers;    /* answers in a row of a restored cluster, since trust ended */
 
 hidden byte i, c, shown;
 hidden byte stranger, refused, welcomed, at_home, follows;
@@ -88,7 +88,7 @@ inline clear_survey() {
 inline leave_for(c) {
 	CHECK(stays_while_trusting, !trusts || probation[c] == over);
 	CHECK(asks_home_first, old_client || restored || doubt == 2);
-	CHECK(ignores_stale_address, old_client || restored || same_name || leads_to[0] == leads_to[1]);
+	CHECK(ignores_stale_address, old_client || restored || repointed);
 	CHECK(keeps_pin, !pinned || same_name);
 	home = c; leads_to[0] = c; address = 0;
 	clear_survey()
@@ -153,10 +153,10 @@ inline judge_survey(c) {
 		shown = shown + (survey[i] == foreign);
 		follows = follows && (survey[i] != own || !own_answer_keeps)
 	}
-	follows = follows && (same_name || 2 * shown > SURVEY || !other_name_needs_most) ||
+	follows = follows && (2 * shown > SURVEY || !most_attempts_agree) ||
 		parent_is_enough && knows_id && SUCCESSOR(c);
 	follows = follows && attempts == SURVEY && (same_name || !pinned || !name_is_pinned) &&
-		(survey[0] == foreign || survey[1] == foreign || !other_answers_twice)
+		(survey[0] == foreign || survey[1] == foreign) /* no switch: most_attempts_agree implies it, except after a restore */
 }
 
 /* isHome and checkHome */
@@ -188,7 +188,7 @@ inline observe(answered) {
 	:: else ->
 		if
 		:: answered && c == home -> doubt = 0
-		:: else -> doubt = (doubt > 0 && (address == 0 || leads_to[0] == leads_to[1]) -> 2 : MAX(doubt, answered))
+		:: else -> doubt = (doubt > 0 && address == 0 -> 2 : MAX(doubt, answered))
 		fi;
 		if
 		:: SUCCESSOR(c) && knows_id && (same_name || !pinned) -> offers = (answered && !trusts -> offers + 1 : 0)
@@ -245,7 +245,8 @@ proctype cluster(byte k) {
 proctype operator() {
 	do
 	:: has_majority[FIRST] = false
-	:: leads_to[0] = OTHER
+	:: d_step { leads_to[0] = OTHER; repointed = true }
+	:: d_step { home == FIRST -> leads_to[0] = FIRST }
 	od
 }
 
@@ -259,8 +260,8 @@ inline either(flag) {
 init {
 	atomic {
 		RULE(ids_are_compared); RULE(restore_draws_id); RULE(unknown_secret_waits); RULE(number_is_higher);
-		RULE(new_number_ends_holds); RULE(trust_ends_first); RULE(other_answers_twice); RULE(own_answer_keeps);
-		RULE(other_name_needs_most); RULE(parent_is_enough); RULE(name_is_pinned);
+		RULE(new_number_ends_holds); RULE(trust_ends_first); RULE(own_answer_keeps);
+		RULE(most_attempts_agree); RULE(parent_is_enough); RULE(name_is_pinned);
 		RULE(secret_is_new_abroad);
 		PROMISE(renewed_by_grantor); PROMISE(stays_while_trusting); PROMISE(asks_home_first);
 		PROMISE(ignores_stale_address); PROMISE(keeps_pin); PROMISE(follows_restored);
