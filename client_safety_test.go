@@ -283,7 +283,10 @@ func TestUnexpectedGrantCountsAllNames(t *testing.T) {
 		l.Caller = link.Caller{Quotas: []Quota{{Prefix: "few/", Holds: 1}}}
 		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
 		f := l.forge(t)
-		f.say(0, take, forgedOpen, take) // the first is refused, and leaves the number unused
+		f.entry.Batch, f.entry.Commands = 1, []wire.Command{forgedOpen, take}
+		other := l.nodes[2].groups[0] // over a former link, whose replica has let it pass
+		other.propose(soon(t), wire.AppendEntry(nil, &f.entry))
+		synctest.Wait()
 		f.say(0, forgedAcquire(2, "few/2"))
 		_, err := l.nodes[1].TryAcquire(soon(t), "few/2")
 		require.NoError(t, err)

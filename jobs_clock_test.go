@@ -21,6 +21,8 @@ type aheadClock struct {
 
 func (c aheadClock) Now() time.Time { return c.Clock.Now().Add(c.by) }
 
+func (c aheadClock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
+
 // present is the time of the others' clocks: it has ten digits, as that of a bubble has not.
 func present() time.Time { return time.Now().Add(2 * year) }
 
