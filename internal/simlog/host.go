@@ -63,8 +63,8 @@ func (h host) Goodbye() {
 	s := h[0].sim
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	for id, other := range s.Replicas {
-		if id != h[0].Id && h[0].Connected() && other.Connected() {
+	for _, other := range s.inOrder() {
+		if other.Id != h[0].Id && h[0].Connected() && other.Connected() {
 			other.heardBye[h[0].Id] = h[0].epoch
 			other.ev.Departed()
 		}

@@ -2,6 +2,7 @@
 package simlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -217,7 +218,7 @@ func (s *Sim) Voters() []uint64 {
 // everyone. s.mu is held.
 func (s *Sim) elect() {
 	defer s.change()
-	for id := range s.Gone { // who can be told is
+	for _, id := range slices.Sorted(maps.Keys(s.Gone)) { // who can be told is
 		if r := s.Replicas[id]; r != nil && !r.down && !r.Cut && !r.Mute && !r.Paused && s.Peers.Removed(id) {
 			r.ev.Refused(raft.ErrRemoved)
 		}
@@ -272,7 +273,7 @@ func (s *Sim) commit(entry []byte) {
 // tell announces who leads, in the order in which leaders come and go: the node
 // never calls the engine with a lock of its own held. s.mu is held.
 func (s *Sim) tell() {
-	for _, r := range s.Replicas {
+	for _, r := range s.inOrder() {
 		if r.Connected() {
 			if s.Led != nil && s.Leader == r.Id && s.term != r.term {
 				r.term = s.term
@@ -281,6 +282,11 @@ func (s *Sim) tell() {
 			r.onLeader(s.Leader, s.term)
 		}
 	}
+}
+
+// inOrder returns the replicas by id, so that they are told in the same order in every run. s.mu is held.
+func (s *Sim) inOrder() []*Replica {
+	return slices.SortedFunc(maps.Values(s.Replicas), func(a, b *Replica) int { return cmp.Compare(a.Id, b.Id) })
 }
 
 // AlterAll changes the simulations of all groups in the same way.
@@ -424,7 +430,7 @@ func (s *Sim) alterMembers(c raft.Change) {
 		s.Altered(c)
 	}
 	s.elect()
-	for _, r := range s.Replicas {
+	for _, r := range s.inOrder() {
 		if r.Connected() {
 			r.ev.Members()
 		}
