@@ -32,6 +32,7 @@ var mayImport = map[string][]string{
 	"internal/lockfsm":             {"internal/wire", "queue", "sessions", "fencing"},
 	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},    // for tests only
 	"internal/proctest":            {},                                                                       // tests only
+	"internal/simulation":          {},                                                                       // tests only
 	"internal/upgradetest":         {},                                                                       // tests only
 	"internal/upgradetest/...":     {},                                                                       // compiled into earlier releases too
 	"internal/ports":               {},                                                                       // for tests and examples only

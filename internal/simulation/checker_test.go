@@ -1,0 +1,246 @@
+package simulation
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+)
+
+// A sketch is a history made by hand. Its times are in seconds, its TTL is 10 and its election timeout 1.
+type sketch struct{ *History }
+
+func at(seconds float64) moment { return moment(seconds * float64(time.Second)) }
+
+func newSketch() sketch {
+	s := sketch{&History{Start: time.UnixMicro(0), Plan: &Plan{Election: at(1), TTL: at(10), Features: []feature{quotas}}}}
+	for _, k := range []kind{kindReplica, kindClient, kindIdentity, kindNumbered, kindUnnumbered} {
+		s.Lives = append(s.Lives, &Life{Name: string(k), Process: string(k), Kind: k})
+	}
+	return s
+}
+
+func (s sketch) life(k kind) *Life {
+	return s.Lives[slices.IndexFunc(s.Lives, func(l *Life) bool { return l.Kind == k })]
+}
+
+// hold adds an exclusive hold that is asked for just before from, and released at until.
+func (s sketch) hold(k kind, name string, token fencing.Token, from, until float64) *Claim {
+	c := &Claim{ID: len(s.Claims) + 1, Name: name, Life: string(k), Owner: string(k), TTL: at(10), Terms: Terms{Mode: quorumlock.ModeExclusive},
+		Asked: at(from - .1), Granted: at(from), Until: at(until), Token: token, LastToken: token, Outcome: released}
+	s.Claims = append(s.Claims, c)
+	return c
+}
+
+func (s sketch) end(c *Claim, how exit) {
+	l := s.life(kind(c.Life))
+	c.Outcome, l.Ended, l.Gone, l.Exit, l.Clean = withLife, c.Until, c.Until, how, how == byShutdown
+}
+
+func (s sketch) request(c *Claim, method string, delivered float64) *Request {
+	r := &Request{Life: c.Life, Method: method, Claim: c.ID, Sent: c.Asked, Delivered: at(delivered), Done: at(delivered)}
+	s.Requests = append(s.Requests, r)
+	return r
+}
+
+func (s sketch) shows(c *Claim, when float64) {
+	s.Looks = append(s.Looks, &Look{Name: c.Name, From: at(when), To: at(when), Holders: []Seen{{Owner: c.Owner}}})
+}
+
+func (s sketch) fault(k feature, from, to float64) {
+	s.Faults = append(s.Faults, &Fault{Kind: k, From: at(from), To: at(to), Slot: -1})
+}
+
+func (s sketch) force(c *Claim, when float64) {
+	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
+}
+
+// Each case makes a history that breaks one guarantee, and returns the small change after which it breaks none.
+var badHistories = []struct {
+	check, name string
+	make        func(s sketch) (mend func())
+}{
+	{"exclusion", "two writers", func(s sketch) func() {
+		a, _ := s.hold(kindReplica, "a", 1, 1, 3), s.hold(kindClient, "a", 2, 2, 4)
+		return func() { a.Until = at(2) }
+	}},
+	{"exclusion", "a reader beside a writer", func(s sketch) func() {
+		a, b := s.hold(kindReplica, "a", 1, 1, 3), s.hold(kindClient, "a", 2, 2, 4)
+		b.Mode = quorumlock.ModeShared
+		return func() { a.Downgraded = at(1.5) }
+	}},
+	{"exclusion", "one slot twice", func(s sketch) func() {
+		a, b := s.hold(kindReplica, "pool", 1, 1, 3), s.hold(kindClient, "pool", 2, 2, 4)
+		a.Mode, a.Permits, a.Slots = quorumlock.ModeCounted, 2, []int{0, 1}
+		b.Mode, b.Permits, b.Slots = quorumlock.ModeCounted, 1, []int{1}
+		return func() { b.Slots = []int{2} }
+	}},
+	{"exclusion", "a force excuses only what follows it", func(s sketch) func() {
+		a, _ := s.hold(kindReplica, "a", 1, 1, 3), s.hold(kindClient, "a", 2, 2, 4)
+		s.force(a, 2.5)
+		return func() { s.force(a, 1.5) }
+	}},
+	{"exclusion", "a hold outlives its cluster by more than a lease", func(s sketch) func() {
+		a, _ := s.hold(kindClient, "a", 1, 1, 20), s.hold(kindReplica, "a", 2, 3, 30)
+		s.fault(recreate, 2, 3)
+		return func() { a.Until = at(9) }
+	}},
+	{"exclusion", "a late Release whose caller had gone", func(s sketch) func() {
+		late := s.request(s.hold(kindUnnumbered, "a", 1, 1, 2), "Release", 4)
+		late.HungUp = at(3.5)
+		s.hold(kindUnnumbered, "a", 2, 3, 6)
+		s.hold(kindClient, "a", 3, 5, 6)
+		return func() { late.HungUp = 0 }
+	}},
+	{"holder knows first", "the log ends it first", func(s sketch) func() {
+		s.Plan.Names, s.LogHolds = []string{"a"}, []*LogHold{{"a", "client", at(1), at(2)}}
+		a := s.hold(kindClient, "a", 1, 1, 3)
+		return func() { a.Until = at(2) }
+	}},
+	{"holds are shown", "a look misses a holder", func(s sketch) func() {
+		a := s.hold(kindClient, "fast/a", 1, 1, 3)
+		s.Looks = []*Look{{Name: a.Name, From: at(2), To: at(2)}}
+		return func() { s.Looks[0].To = at(3) }
+	}},
+	{"forced holder is told", "KeepAlive prolongs it", func(s sketch) func() {
+		a := s.hold(kindNumbered, "a", 1, 1, 5)
+		s.force(a, 2)
+		a.Prolonged = at(3)
+		return func() { a.Prolonged = at(1.5) }
+	}},
+	{"token order", "a token twice", func(s sketch) func() {
+		a, b := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 1, 3, 4)
+		return func() { a.Mode, b.Mode = quorumlock.ModeShared, quorumlock.ModeShared }
+	}},
+	{"token order", "back after a restore", func(s sketch) func() {
+		_, b := s.hold(kindReplica, "a", 9, 1, 2), s.hold(kindClient, "a", 5, 20, 21)
+		s.fault(restore, 3, 4)
+		return func() { b.Token, b.LastToken = 10, 10 }
+	}},
+	{"tokens follow the clock", "a second ahead", func(s sketch) func() {
+		a := s.hold(kindReplica, "a", 2_000_000, 1, 3)
+		return func() { a.Granted = at(2) }
+	}},
+	{"arrival order", "the second is served first", func(s sketch) func() {
+		a, b := s.hold(kindNumbered, "a", 2, 5, 6), s.hold(kindClient, "a", 1, 3, 4)
+		a.Asked, b.Asked = at(1), at(1)
+		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}}
+		return func() { slices.Reverse(s.Looks[0].Waiters) }
+	}},
+	{"bounds in time", "LockDelay after Close", func(s sketch) func() {
+		a, _ := s.hold(kindReplica, "fast/a", 1, 1, 2), s.hold(kindClient, "fast/a", 2, 4, 5)
+		a.LockDelay = at(3)
+		s.end(a, byClose)
+		return func() { s.end(a, byShutdown) }
+	}},
+	{"bounds in time", "MinHold", func(s sketch) func() {
+		a, _ := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 2, 4, 5)
+		a.MinHold, a.Freed = at(5), at(2)
+		return func() { a.MinHold = at(3) }
+	}},
+	{"bounds in time", "MaxHold", func(s sketch) func() {
+		a := s.hold(kindReplica, "a", 1, 1, 5)
+		a.MaxHold = at(3)
+		return func() { a.Until = at(3) }
+	}},
+	{"quotas", "one hold too many", func(s sketch) func() {
+		a, _, _ := s.hold(kindClient, "a", 1, 1, 5), s.hold(kindClient, "b", 1, 2, 5), s.hold(kindClient, "fast/c", 1, 3, 5)
+		return func() { a.Until = at(2) }
+	}},
+	{"ticks", "claimed twice", func(s sketch) func() {
+		s.Ticks = []Tick{{0, 1}, {0, 1}}
+		return func() { s.Ticks[1].Tick = 2 }
+	}},
+	{"freed in time", "not within the TTL", func(s sketch) func() {
+		a := s.hold(kindClient, "a", 1, 1, 2)
+		s.end(a, byCrash)
+		s.shows(a, 12.5)
+		return func() { s.fault(newLeader, 5, 5) }
+	}},
+	{"freed in time", "not at once after a restart", func(s sketch) func() {
+		a := s.hold(kindReplica, "fast/a", 1, 1, 2)
+		s.end(a, byCrash)
+		s.Lives = append(s.Lives, &Life{Name: "next", Process: a.Life, Kind: kindReplica, Begun: at(3), Ready: at(3)})
+		s.shows(a, 5)
+		return func() { s.Lives[len(s.Lives)-1].Ready = at(5) }
+	}},
+	{"freed in time", "not at once after CloseSession", func(s sketch) func() {
+		a := s.hold(kindNumbered, "fast/a", 1, 1, 2)
+		s.request(a, "Acquire", 1)
+		s.end(a, byShutdown)
+		s.shows(a, 3)
+		return func() { s.life(kindNumbered).Clean = false }
+	}},
+	{"freed in time", "a fast lock outlives its lease", func(s sketch) func() {
+		a := s.hold(kindNumbered, "fast/a", 1, 1, 2)
+		s.request(a, "Acquire", 1)
+		s.shows(a, 7)
+		return func() { s.request(a, "Acquire", 3) }
+	}},
+	{"freed in time", "a released lock is back", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 1, 1, 2)
+		a.Freed = at(2)
+		s.request(a, "Acquire", 1)
+		s.shows(a, 4)
+		return func() { s.request(a, "Acquire", 3) }
+	}},
+	{"freed in time", "a cancelled wait stays", func(s sketch) func() {
+		a := s.hold(kindClient, "a", 0, 1, 2)
+		a.Granted, a.Outcome = 0, refused
+		s.shows(a, 20)
+		return func() { s.fault(cut, 1, 19) }
+	}},
+	{"no refusal without a holder", "refused by nobody", func(s sketch) func() {
+		a, b := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 0, 3, 3)
+		a.Freed, b.Granted, b.Outcome, b.Busy = at(2), 0, refused, true
+		return func() { a.Freed = at(3) }
+	}},
+	{"no loss without a fault", "a new leader is none", func(s sketch) func() {
+		s.hold(kindClient, "a", 1, 1, 5).Outcome = lost
+		s.fault(newLeader, 3, 3)
+		return func() { s.fault(cut, 3, 4) }
+	}},
+	{"progress", "a probe is refused", func(s sketch) func() {
+		a := s.hold(kindClient, "a", 1, 1, 2)
+		a.Probe, a.Granted = true, 0
+		return func() { a.Granted = at(1) }
+	}},
+	{"surprise", "an unexpected error", func(s sketch) func() {
+		s.Surprises = []string{"taken over"}
+		return func() { s.Surprises = nil }
+	}},
+}
+
+func TestChecksBite(t *testing.T) {
+	tested := make(map[string]bool)
+	for _, c := range badHistories {
+		tested[c.check] = true
+		t.Run(c.check+": "+c.name, func(t *testing.T) {
+			s := newSketch()
+			mend := c.make(s)
+			found := check(s.History)
+			require.Len(t, found, 1)
+			require.Equal(t, c.check, found[0].check, found[0].text)
+			mend()
+			require.Empty(t, check(s.History))
+		})
+	}
+	for _, c := range checks {
+		require.True(t, tested[c.name], "no bad history for %q", c.name)
+	}
+}
+
+func TestSavedHistoryIsComplete(t *testing.T) {
+	h := play(t, newPlan(3))
+	path, err := h.save(t.TempDir())
+	require.NoError(t, err)
+	loaded, err := loadHistory(path)
+	require.NoError(t, err)
+	require.NotEmpty(t, loaded.Claims)
+	require.JSONEq(t, asJSON(t, h), asJSON(t, loaded))
+	require.Equal(t, check(h), check(loaded))
+}

@@ -1,0 +1,215 @@
+package simulation
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// A client is what the life of a Go client has beside its node.
+type client struct {
+	way      *lab.Way
+	replaced bool // another life has connected with its identity; the world's mutex guards it
+
+	mu    sync.Mutex // held while it dials
+	turns [2]int     // of links to replicas, and to slots
+}
+
+// equipLinks makes the links of Go clients, with the options that a handler would have.
+func (w *world) equipLinks() {
+	w.links = lab.NewLinks(w.nodeAt, nil)
+	w.links.Caller.Host = "clients"
+	if w.has(quotas) {
+		w.links.Caller.Quotas = []quorumlock.Quota{{PerSession: true, Holds: quotaHolds}}
+	}
+	if w.has(slowAuthorize) {
+		w.links.Caller.Authorize = func(ctx context.Context, verb, name string) error {
+			if d := newDice(w.Seed+uint64(w.now()), verb+name); verb == link.VerbAcquire && d.chance(.25) {
+				pause(ctx, d.upTo(w.Election/2))
+			}
+			return nil
+		}
+	}
+}
+
+// startClient connects until that succeeds. One with an identity may first abandon attempts.
+func (w *world) startClient(p *process, d dice) {
+	for p.kind == kindIdentity && d.chance(.4) {
+		w.abandonConnect(p, d)
+	}
+	var err error
+	for end := w.Span + time.Minute; w.now() < end; {
+		l := w.newClient(p)
+		if err = w.connect(l, 3*w.TTL+2*time.Second); err == nil {
+			w.note(func() { l.Ready, p.life = w.now(), l })
+			w.finishResumed(l)
+			w.startWorkers(l)
+			return
+		}
+		if errors.Is(err, quorumlock.ErrTakenOver) {
+			break
+		}
+		pause(w.ctx, d.upTo(w.Election))
+	}
+	w.surprise("%s cannot connect: %v", p.name, err)
+}
+
+func (w *world) newClient(p *process) *life {
+	l := w.newLife(p)
+	l.client = &client{way: w.links.NewWay(), turns: [2]int{l.dice.IntN(60), l.dice.IntN(60)}}
+	return l
+}
+
+// abandonConnect makes a Connect that runs out of time, and whose greeting arrives later.
+func (w *world) abandonConnect(p *process, d dice) {
+	l, late := w.newClient(p), d.upTo(2*w.TTL)
+	l.client.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+	if w.connect(l, d.upTo(w.Election)) == nil {
+		w.surprise("%s connected although nothing that it sent has arrived", l.Name)
+		_ = l.node.Close()
+	}
+	w.busy.Go(func() {
+		pause(w.ctx, late)
+		l.client.way.Is(lab.Faults{})
+		w.note(func() { l.Gone = w.now() })
+	})
+}
+
+// connect is remote.Connect over links in memory.
+func (w *world) connect(l *life, patience time.Duration) error {
+	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	defer cancel()
+	var o quorumlock.Options
+	w.equip(&o, l)
+	route := link.Route{
+		Dial:      func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 0) },
+		DialSlot:  func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 1) },
+		Addresses: func() int { return len(w.addressesOf(l)) },
+	}
+	if !w.has(recreate) && !w.has(restore) && l.dice.chance(.3) { // else the name may change
+		route.Cluster = read(w, &w.cluster).name
+	}
+	if p := l.process; p.kind == kindIdentity {
+		secret := sha256.Sum256([]byte(p.name))
+		route.Identity = &link.Identity{Secret: secret[:], Cluster: read(w, &p.remembered), Remember: func(cluster []byte) error {
+			w.note(func() { p.remembered = cluster })
+			return nil
+		}}
+	}
+	node, err := link.Connect(ctx, &o, route)
+	if err != nil {
+		w.endLife(l, byClose)
+		w.note(func() { l.Gone = w.now() })
+		l.stop()
+		return err
+	}
+	l.node = node.(*quorumlock.Node)
+	return nil
+}
+
+// addressesOf returns where a client's addresses lead now. Nobody listens at 0.
+func (w *world) addressesOf(l *life) (addresses []uint64) {
+	for _, p := range w.ofKind(kindReplica) {
+		address := uint64(0)
+		if r := read(w, &p.life); r != nil {
+			address = r.replica.address
+		}
+		addresses = append(addresses, address)
+	}
+	switch {
+	case w.meetsAlien(l):
+		addresses = append(addresses, alienAddress, alienAddress)
+	case w.has(strayAddress):
+		addresses = append(addresses, 0, 0)
+	}
+	return addresses
+}
+
+// dial tries the client's addresses in turn.
+func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error) {
+	c, addresses := l.client, w.addressesOf(l)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.turns[turn]++
+	c.way.Reach(addresses[c.turns[turn]%len(addresses)])
+	return c.way.Dial(ctx)
+}
+
+// meetsAlien reports whether some of a client's addresses lead to another cluster now. They do only while its own is well: a
+// client that has never seen its cluster, or has lost it, may take any.
+func (w *world) meetsAlien(l *life) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	knows := l.Ready != 0 || l.process.remembered != nil && !w.has(coldStart) && w.cluster.number == 0 // its cluster by id
+	return w.alien != nil && knows && !slices.ContainsFunc(w.history.Faults, func(f *Fault) bool {
+		return f.To > w.now()-w.TTL && f.Slot < 0 && (f.Process == "" || f.Process == l.Process) && f.Kind != breakLink && f.Kind != newLeader
+	})
+}
+
+func (w *world) stopClient(p *process, d dice) {
+	how := pick(d, byCrash, byClose, byShutdown)
+	if p.kind == kindIdentity && d.chance(.4) {
+		how = byDetach
+	}
+	l := read(w, &p.life)
+	if l == nil {
+		return
+	}
+	w.endLife(l, how)
+	if how == byCrash {
+		l.client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
+	}
+	w.closeNode(l, how)
+}
+
+// takeOver connects with the identity of a client that still runs, and may not hear of it.
+func (w *world) takeOver(e Event, d dice, p *process) {
+	former := read(w, &p.life)
+	if former == nil {
+		return
+	}
+	f := w.begin(takeOver, p.name, "")
+	w.note(func() { p.life, former.client.replaced = nil, true })
+	former.client.way.Hold(d.chance(.6))
+	w.startClient(p, d)
+	former.client.way.Hold(false)
+	pause(w.ctx, e.For)
+	w.endLife(former, byClose)
+	w.closeNode(former, byClose)
+	w.finish(f, 0)
+}
+
+func (w *world) disturbLinks(e Event, d dice, p *process) {
+	l := read(w, &p.life)
+	if l == nil {
+		return
+	}
+	f, way := w.begin(e.Kind, p.name, ""), l.client.way
+	if e.Kind == breakLink {
+		way.Cut()
+		w.finish(f, w.Election)
+		return
+	}
+	var bad lab.Faults
+	for direction := range 2 {
+		switch d.IntN(4) {
+		case 0:
+			bad.Hold[direction] = true
+		case 1:
+			bad.Lose[direction] = true
+		case 2:
+			bad.Delay[direction] = d.upTo(w.Election)
+		}
+	}
+	way.Is(bad)
+	pause(w.ctx, e.For)
+	way.Is(lab.Faults{})
+	w.finish(f, w.longestTTL()+2*time.Second) // a link that has lost a frame is silent until the client gives it up
+}

@@ -1,0 +1,278 @@
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/remote"
+)
+
+// A cluster is what one bootstrap has made.
+type cluster struct {
+	number   int
+	name     string
+	log      *simlog.Sim
+	backup   string // the path of the file that it was restored from
+	sum      string // of that backup
+	auditors []*auditor
+	nodes    []*quorumlock.Node // of an alien cluster
+}
+
+// A replica is what the life of a replica has beside its node.
+type replica struct {
+	cluster *cluster
+	address uint64
+	handler http.Handler
+}
+
+// olderLevel is the last feature level at which entries of clients are not bundled.
+const olderLevel = 7
+
+// alienAddress leads to a cluster that is not the callers'.
+const alienAddress = 1 << 20
+
+// bootstrap starts all replicas with empty directories.
+func (w *world) bootstrap(name, backup string) {
+	c := &cluster{name: name, backup: backup}
+	if former := read(w, &w.cluster); former != nil {
+		c.number = former.number + 1
+	}
+	if backup != "" {
+		text, _ := os.ReadFile(backup)
+		info, err := quorumlock.InspectBackup(bytes.NewReader(text))
+		if err != nil {
+			w.surprise("backup: %v", err)
+		}
+		c.sum = info.Sum
+	}
+	c.log = simlog.New(w.Seed+uint64(c.number)<<32, w.Replicas)
+	for _, group := range c.log.All(w.Groups) {
+		c.auditors = append(c.auditors, w.audit(group, backup != ""))
+	}
+	w.note(func() { w.cluster = c })
+	for _, p := range w.ofKind(kindReplica) {
+		w.startReplica(p)
+	}
+}
+
+func (w *world) replicaOptions(c *cluster, id uint64) quorumlock.Options {
+	o := quorumlock.Options{ReplicaID: id, Address: simlog.Address(id), Dir: w.dir, Cluster: c.name, Groups: w.Groups,
+		ElectionTimeout: w.Election, SessionTTL: w.TTL, Restore: c.backup, Join: id > uint64(w.Replicas)}
+	if !o.Join {
+		o.Members = make(map[uint64]string)
+		for member := range uint64(w.Replicas) {
+			o.Members[member+1] = simlog.Address(member + 1)
+		}
+	}
+	start := time.Now()
+	lab.InstallEngine(&o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+		host, identity := c.log.OpenReplica(id, zone, level, m, ev)
+		identity.Backup = c.sum
+		return host, identity
+	}, func() time.Duration { return time.Hour + time.Since(start) })
+	return o
+}
+
+// equip sets the options that replicas and clients have in common.
+func (w *world) equip(o *quorumlock.Options, l *life) {
+	o.Owner, o.SessionTTL = l.owner(), w.TTL
+	if w.has(quotas) {
+		o.Quotas = []quorumlock.Quota{{Holds: quotaHolds}}
+	}
+	lab.InstallClock(o, l.process.clock, l.process.clock.Trust)
+	lab.Seed(o, l.dice.Uint64())
+}
+
+// owner is the name under which a life's locks are shown. A resumed session keeps the name that it had.
+func (l *life) owner() string {
+	if l.Kind == kindIdentity {
+		return l.Process
+	}
+	return l.Name
+}
+
+func (w *world) startReplica(p *process) {
+	c, l := read(w, &w.cluster), w.newLife(p)
+	o := w.replicaOptions(c, p.id)
+	w.equip(&o, l)
+	if w.has(electionTimeouts) && l.dice.chance(.5) { // as while all are changed in turn
+		o.ElectionTimeout /= 2
+	}
+	if w.has(upgrade) && p.lives == 1 && !o.Join {
+		lab.Tune(&o, olderLevel, 0)
+	}
+	var err error
+	if l.node, err = quorumlock.Open(o); err != nil {
+		w.surprise("%s: Open: %v", l.Name, err)
+		return
+	}
+	var served remote.HandlerOptions
+	if w.has(quotas) {
+		served.Quotas = []quorumlock.Quota{{PerSession: true, Holds: quotaHolds}}
+	}
+	l.replica = &replica{cluster: c, handler: remote.NewHandler(l.node, served)}
+	w.note(func() {
+		l.replica.address = uint64(len(w.addresses) + 1)
+		w.addresses[l.replica.address], p.life = l, l
+	})
+	w.background.Go(func() {
+		if l.node.Ready(l.ctx) == nil {
+			w.note(func() { l.Ready = w.now() })
+		}
+	})
+	if w.has(replicaCallers) {
+		w.startWorkers(l)
+	}
+}
+
+// stopReplica ends the present life of a replica. Close may say things to others that a crash does not.
+func (w *world) stopReplica(p *process, how exit) {
+	l := read(w, &p.life)
+	if l == nil {
+		return
+	}
+	f, log := w.begin(stopReplica, "", p.name+": "+string(how)), l.replica.cluster.log
+	w.endLife(l, how)
+	if how == byCrash {
+		w.links.Hold(l.replica.address, true)
+		log.Cut(p.id)
+	}
+	w.closeNode(l, how)
+	log.AlterAll(func(s *simlog.Sim) { s.Replicas[p.id].Cut = false })
+	w.finish(f, 0)
+}
+
+// closeNode ends the node of a replica or a client.
+func (w *world) closeNode(l *life, how exit) {
+	ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
+	defer cancel()
+	var err error
+	switch how {
+	case byShutdown:
+		err = l.node.Shutdown(ctx)
+	case byDetach:
+		err = l.node.Detach(ctx)
+	default:
+		err = l.node.Close()
+	}
+	w.note(func() { l.Gone, l.Clean = w.now(), how == byShutdown && err == nil })
+	l.stop()
+}
+
+// countReplicas records an outage for as long as too few replicas run. While the members change, one may be too many to lose.
+func (w *world) countReplicas() {
+	down := len(w.ofKind(kindReplica)) - len(w.living(kindReplica))
+	without := 2*down >= w.Replicas || down > 0 && w.has(changeMembers)
+	switch f := read(w, &w.outage); {
+	case without && f == nil:
+		f = w.begin(outage, "", "")
+		w.note(func() { w.outage = f })
+	case !without && f != nil:
+		w.finish(f, 2*w.Election)
+		w.note(func() { w.outage = nil })
+	}
+}
+
+// replaceCluster loses all replicas with their disks, and bootstraps another cluster at their addresses.
+func (w *world) replaceCluster(e Event, d dice) {
+	backup := ""
+	if e.Kind == restore {
+		if backup = w.takeBackup(d); backup == "" {
+			return
+		}
+		pause(w.ctx, e.For) // the backup is not the latest state
+	}
+	replicas := w.ofKind(kindReplica)
+	for _, p := range replicas {
+		p.take()
+		defer p.give()
+	}
+	if w.has(fastTier) && d.chance(.5) { // new owners reserve tokens
+		for i := range 16 {
+			w.sampleToken(d, fmt.Sprint("fast/sample", i), w.Election)
+		}
+	}
+	w.sampleToken(d, "sample", w.Election)
+	f := w.begin(e.Kind, "", "")
+	for _, p := range replicas {
+		w.stopReplica(p, byCrash)
+	}
+	pause(w.ctx, d.upTo(pick(d, time.Millisecond, w.Election, w.TTL)))
+	name := read(w, &w.cluster).name
+	w.bootstrap(pick(d, name, name+"-2"), backup)
+	first := d.fork()
+	w.busy.Go(func() { w.sampleToken(first, "sample", 4*w.TTL) })
+	w.finish(f, 2*w.longestTTL()+2*time.Second) // a restore waits for a TTL, and so do clients before they follow
+}
+
+// sampleToken takes a lock for its token. The last one of a cluster and the first of the next are closest.
+func (w *world) sampleToken(d dice, name string, wait time.Duration) {
+	if l := w.anyLiving(d, kindReplica); l != nil {
+		w.newWorker(l, d).lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: wait}, 1)
+	}
+}
+
+func (w *world) takeBackup(d dice) (path string) {
+	l := w.anyLiving(d, kindReplica)
+	if l == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
+	defer cancel()
+	var b bytes.Buffer
+	if l.node.Ready(ctx) != nil || l.node.Admin().Backup(ctx, &b) != nil {
+		return ""
+	}
+	path = filepath.Join(w.dir, "backup")
+	if err := os.WriteFile(path, b.Bytes(), 0o600); err != nil {
+		w.surprise("backup: %v", err)
+		return ""
+	}
+	return path
+}
+
+func (w *world) startAlien() {
+	c := &cluster{name: pick(newDice(w.Seed, "alien"), "quorumlock", "staging"), log: simlog.New(w.Seed, w.Replicas)}
+	for _, id := range c.log.IDs() {
+		o := w.replicaOptions(c, id)
+		o.Owner = fmt.Sprint("alien", id)
+		lab.Seed(&o, id)
+		n, err := quorumlock.Open(o)
+		if err != nil {
+			w.surprise("alien cluster: %v", err)
+			return
+		}
+		c.nodes = append(c.nodes, n)
+	}
+	w.note(func() { w.alien = c })
+}
+
+func (w *world) stopAlien() {
+	if c := read(w, &w.alien); c != nil {
+		for _, n := range c.nodes {
+			_ = n.Close()
+		}
+	}
+}
+
+// nodeAt returns the node that listens at an address, or nil.
+func (w *world) nodeAt(address uint64) any {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if address == alienAddress {
+		return w.alien.nodes[0]
+	}
+	if l := w.addresses[address]; l != nil && l.Gone == 0 {
+		return l.node
+	}
+	return nil
+}

@@ -1,0 +1,209 @@
+package simulation
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+)
+
+// begin records that a fault begins. It disturbs one process, or with "" the whole cluster.
+func (w *world) begin(k feature, process, note string) *Fault {
+	f := &Fault{Kind: k, From: w.now(), To: never, Process: process, Slot: -1, Note: note}
+	w.note(func() { w.history.Faults = append(w.history.Faults, f) })
+	return f
+}
+
+// finish records that a fault ends, and for how much longer its effects last.
+func (w *world) finish(f *Fault, aftermath time.Duration) {
+	w.note(func() { f.To = w.now() + aftermath })
+}
+
+// happen plays one event from its beginning to its end.
+func (w *world) happen(e Event) {
+	d := newDice(e.Seed, "event")
+	switch e.Kind {
+	case moveLeader:
+		pick(d, read(w, &w.cluster).log.All(1)...).MoveLeader()
+	case cut, mute, lag, badLog:
+		w.withOne(d, func(p *process) { w.disturbLog(e, d, p) }, kindReplica)
+	case freeze, suspend, wallJump:
+		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
+	case stopReplica:
+		w.withOne(d, func(p *process) {
+			w.stopReplica(p, pick(d, byCrash, byClose, byShutdown))
+			w.countReplicas()
+			pause(w.ctx, e.For)
+			w.startReplica(p)
+			w.countReplicas()
+		}, kindReplica)
+	case moveSlots:
+		if from, to := w.anyLiving(d, kindReplica), w.anyLiving(d, kindReplica); from != to && from != nil && to != nil {
+			ctx, cancel := context.WithTimeout(w.ctx, d.upTo(w.Election))
+			defer cancel()
+			f := w.begin(moveSlots, "", from.Name+" to "+to.Name)
+			lab.MoveSlots(ctx, from.node, to.process.id)
+			w.finish(f, 0)
+		}
+	case changeMembers:
+		w.changeMembers(e, d)
+	case recreate, restore:
+		w.replaceCluster(e, d)
+	case stopClient:
+		w.withOne(d, func(p *process) {
+			w.stopClient(p, d)
+			pause(w.ctx, e.For)
+			w.startClient(p, d)
+		}, kindClient, kindIdentity)
+	case takeOver:
+		w.withOne(d, func(p *process) { w.takeOver(e, d, p) }, kindIdentity)
+	case breakLink, badLink:
+		w.withOne(d, func(p *process) { w.disturbLinks(e, d, p) }, kindClient, kindIdentity)
+	case stopHosted:
+		w.withOne(d, func(p *process) {
+			w.stopHosted(p, d)
+			pause(w.ctx, e.For)
+			w.startHosted(p)
+		}, kindNumbered, kindUnnumbered)
+	case badRequests:
+		w.disturbRequests(e, d)
+	case force:
+		w.force(d)
+	case operate:
+		w.operate(d)
+	case hotLoop:
+		for i := range 1 + d.IntN(3) {
+			loop := d.fork()
+			w.busy.Go(func() { w.hotLoop(loop, i) })
+		}
+	}
+}
+
+// withOne gives one process of these kinds to an event, once no other event has it.
+func (w *world) withOne(d dice, do func(*process), kinds ...kind) {
+	all := w.ofKind(kinds...)
+	if len(all) == 0 {
+		return
+	}
+	p := pick(d, all...)
+	p.take()
+	defer p.give()
+	pause(w.ctx, d.upTo(pick(d, time.Microsecond, w.Election)))
+	if slices.Contains(w.ofKind(kinds...), p) { // it may have been removed meanwhile
+		do(p)
+	}
+}
+
+// strayTime bounds how late a proposal is committed without a change of the leader.
+const strayTime = time.Second
+
+func (w *world) disturbLog(e Event, d dice, p *process) {
+	log, f := read(w, &w.cluster).log, w.begin(e.Kind, "", p.name)
+	weather := simlog.Faults{Drop: pick(d, 0, .05), Duplicate: pick(d, 0, .2), Late: pick(d, 0, .1), Snapshot: pick(d, 0, .3),
+		Delay: pick(d, 0, 5*time.Millisecond, 30*time.Millisecond), Stray: strayTime}
+	set := func(on bool) {
+		log.AlterAll(func(s *simlog.Sim) {
+			switch r := s.Replicas[p.id]; {
+			case e.Kind == cut:
+				r.Cut = on
+			case e.Kind == mute:
+				r.Mute = on
+			case e.Kind == lag:
+				r.Paused = on
+			case on:
+				s.Faults = weather
+			default:
+				s.Faults = simlog.Faults{}
+			}
+		})
+	}
+	set(true)
+	if e.Kind != badLog {
+		pause(w.ctx, e.For)
+		set(false)
+		w.finish(f, 2*w.Election)
+		return
+	}
+	p.give() // other faults of the replica may come meanwhile
+	pause(w.ctx, 3*e.For)
+	set(false)
+	w.finish(f, strayTime+2*w.Election)
+	log.Each(func(s *simlog.Sim) { s.Strays.Wait() })
+	p.take()
+}
+
+func (w *world) disturbMachine(e Event, d dice, p *process) {
+	l, c := read(w, &p.life), p.clock
+	if l == nil {
+		return
+	}
+	only := p.name
+	if p.kind == kindReplica {
+		only = ""
+	}
+	f := w.begin(e.Kind, only, p.name)
+	switch e.Kind {
+	case wallJump:
+		c.SetWall(pick(d, -time.Hour, time.Hour))
+	case suspend:
+		c.Suspend()
+		fallthrough
+	case freeze:
+		c.Freeze()
+		w.holdBack(l, true)
+		pause(w.ctx, e.For)
+		c.Thaw()
+		pause(w.ctx, d.upTo(5*time.Millisecond)) // it acts before it hears what became of the others
+		w.holdBack(l, false)
+	}
+	w.finish(f, 2*w.Election)
+}
+
+// holdBack stops or resumes all traffic of a replica or a client.
+func (w *world) holdBack(l *life, yes bool) {
+	if l.client != nil {
+		l.client.way.Hold(yes)
+		return
+	}
+	w.links.Hold(l.replica.address, yes)
+	l.replica.cluster.log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[l.process.id]; r.Cut, r.Paused = yes, yes })
+}
+
+// changeMembers adds a replica, and then removes one.
+func (w *world) changeMembers(e Event, d dice) {
+	f := w.begin(changeMembers, "", "")
+	defer w.finish(f, 2*w.Election)
+	id := uint64(100 + e.Seed%60_000)
+	joiner := w.addProcess(kindReplica, id)
+	joiner.take()
+	w.startReplica(joiner)
+	joiner.give()
+	w.administer(d, nil, func(ctx context.Context, l *life) error {
+		return l.node.Admin().AddReplica(ctx, id, simlog.Address(id))
+	})
+	pause(w.ctx, e.For)
+	w.withOne(d, func(p *process) {
+		w.administer(d, p, func(ctx context.Context, l *life) error { return l.node.Admin().RemoveReplica(ctx, p.id) })
+		w.stopReplica(p, byClose)
+		w.note(func() {
+			w.processes = slices.DeleteFunc(slices.Clone(w.processes), func(other *process) bool { return other == p })
+		})
+	}, kindReplica)
+}
+
+// administer repeats a change of the members until it succeeds, through any replica but one.
+func (w *world) administer(d dice, except *process, change func(context.Context, *life) error) {
+	var err error
+	for end := w.Span + time.Minute; w.now() < end; pause(w.ctx, d.upTo(w.Election)) {
+		if l := w.anyLiving(d, kindReplica); l != nil && l.process != except {
+			ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
+			err = change(ctx, l)
+			if cancel(); err == nil {
+				return
+			}
+		}
+	}
+	w.surprise("a change of the members never succeeds: %v", err)
+}

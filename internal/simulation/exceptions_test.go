@@ -1,0 +1,110 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// This file has the exceptions that the README and docs/SERVICE.md make to the guarantees.
+
+// hits reports whether a force can have ended a hold. Any token of a lingering lock's block stands for all of them.
+func (f *Force) hits(c *Claim) bool {
+	switch {
+	case f.Token == 0:
+		return c.Owner == f.Owner && c.Until >= f.From
+	case c.Name != f.Name:
+		return false
+	case c.Linger > 0 && c.Owner == f.Owner:
+		return c.Token < f.Token+wire.Block && f.Token < c.LastToken+wire.Block
+	}
+	return c.Token == f.Token
+}
+
+// forcedBy reports whether an operator had begun to force a hold out by some moment. Its holder may learn of that late.
+func (k *checker) forcedBy(c *Claim, at moment) bool {
+	parts := []*Claim{c}
+	if c.Set { // it ends as a whole
+		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool { return part.Life != c.Life || part.Asked != c.Asked })
+	}
+	return slices.ContainsFunc(k.Forces, func(f *Force) bool { return f.From <= at && slices.ContainsFunc(parts, f.hits) })
+}
+
+// outlives reports whether old, a claim in a cluster that was then replaced, may still be relied on at some moment: until its lease
+// ends. A restored cluster waits for that, unless the session's TTL is longer than any that it knows of.
+func (k *checker) outlives(old *Claim, at moment) bool {
+	return slices.ContainsFunc(k.Faults, func(f *Fault) bool {
+		return (f.Kind == recreate || f.Kind == restore && old.TTL > k.Plan.TTL) && old.Asked <= f.From && f.From <= at && at <= f.From+old.TTL
+	})
+}
+
+// replacedBetween reports whether the cluster was replaced in a span.
+func (k *checker) replacedBetween(from, to moment) bool {
+	return slices.ContainsFunc(k.Faults, func(f *Fault) bool {
+		return (f.Kind == recreate || f.Kind == restore) && from <= f.From && f.From <= to
+	})
+}
+
+// slotLostBetween reports whether the table of a fast claim can have been lost in a span, with its places and lock delays.
+func (k *checker) slotLostBetween(c *Claim, from, to moment) bool {
+	return slices.ContainsFunc(k.Faults, func(f *Fault) bool { return f.Kind == slotLost && k.concerns(f, c) && f.From <= to && f.To >= from })
+}
+
+// arrival returns when a request has taken effect at the latest. Faults of the cluster delay it beyond its handler.
+func (k *checker) arrival(c *Claim, r *Request) moment {
+	if !k.disturbed(c, r.Delivered-k.Plan.Election, r.Delivered, badRequests) {
+		return r.Delivered
+	}
+	return k.calmFor(c, r.Delivered, k.Plan.Election, badRequests)
+}
+
+// begun reports whether a handler may act on a request: not if it sees at once that the caller has gone.
+func (r *Request) begun() bool { return r.HungUp == 0 || r.HungUp >= r.Delivered }
+
+// hitByLateRelease reports whether a session without numbers has a copy of an earlier Release, without a token or with that of a
+// shared hold, that arrived after the claim was asked for.
+func (k *checker) hitByLateRelease(c *Claim) bool {
+	return k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
+		if r.Method != "Release" || r.Claim >= c.ID || !r.begun() || r.Delivered > c.Until {
+			return false
+		}
+		former := k.Claims[r.Claim-1]
+		arrival := min(r.Done, r.Delivered+k.Plan.atMost(k.Plan.Election/2)) // a handler that takes longer to find the hold refuses
+		if c.fast() {                                                        // it arrives at the slot's owner
+			arrival = max(arrival, k.arrival(c, r))
+		}
+		return former.Name == c.Name && (!r.WithToken || former.Mode == quorumlock.ModeShared) && arrival >= c.Asked
+	})
+}
+
+// lateAcquire returns when the last copy of a claim's Acquire arrived, if that was after the caller had ended the claim, and else 0.
+// Without numbers, such a copy takes the lock again. With them it can take a fast lock for one lease.
+func (k *checker) lateAcquire(c *Claim) (last moment) {
+	for _, r := range k.requests[c.Life] {
+		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
+			if at := k.arrival(c, r); at >= c.Until {
+				last = max(last, at)
+			}
+		}
+	}
+	return last
+}
+
+// mayInherit reports whether a claim of a session without numbers can have found what an earlier claim on the name left, with its
+// place, token and terms.
+func (k *checker) mayInherit(c *Claim) bool {
+	return k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.byName[c.Name], func(former *Claim) bool {
+		return former.Life == c.Life && former.ID < c.ID && (former.Outcome == dropped || k.lateAcquire(former) != 0)
+	})
+}
+
+// firstOfBlock returns the claim that the log granted, of which a lingering one may be a grant from memory.
+func (k *checker) firstOfBlock(c *Claim) *Claim {
+	for _, first := range k.byName[c.Name] {
+		if first.Life == c.Life && first.Linger > 0 && first.Granted != 0 && first.Token <= c.Token && c.Token < first.Token+wire.Block {
+			return first
+		}
+	}
+	return c
+}

@@ -1,0 +1,42 @@
+package simulation
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The harness draws everything from the seed, but Go does not: goroutines that wake at the same instant run in any order, and
+// select picks any ready case. So a seed repeats its plan always, and its history only if no such race decides anything.
+
+func asJSON(t *testing.T, v any) string {
+	t.Helper()
+	text, err := json.Marshal(v)
+	require.NoError(t, err)
+	return string(text)
+}
+
+func TestSeedRepeatsItsPlan(t *testing.T) {
+	seen := make(map[feature]bool)
+	for seed := range uint64(500) {
+		p := newPlan(seed)
+		require.Equal(t, p, newPlan(seed))
+		for _, f := range p.Features {
+			seen[f] = true
+		}
+	}
+	require.Len(t, seen, len(odds), "each feature is on in some seed")
+}
+
+// Without faults, callers on replicas never act at the same instant.
+func TestQuietRunRepeatsItsClaims(t *testing.T) {
+	for seed := range uint64(3) {
+		p := &Plan{Seed: seed, Features: []feature{replicaCallers, strictTier, shared, counted, tags}, Replicas: 3, Groups: 1,
+			Election: 200 * time.Millisecond, TTL: time.Second, WarmUp: time.Second, Span: 5 * time.Second, Names: []string{"a", "b", "pool"}}
+		first := play(t, p).Claims
+		require.Greater(t, len(first), 30)
+		require.Equal(t, first, play(t, p).Claims)
+	}
+}
