@@ -1,11 +1,9 @@
-// Command soak plays the simulation of the root package from fresh seeds, one process
-// for each core, for as long as it is told to; or real replicas whose directories are set
-// back. It stops at the first promise that is broken, and shows the seed and the script
-// that show it.
+// Command soak plays internal/simulation from fresh seeds, one process for each core, for as
+// long as it is told to; or real replicas whose directories are set back. It stops at the
+// first promise that is broken, and shows the seed and where its history was saved.
 //
 //	go run ./internal/soak -for 1h
 //	go run ./internal/soak -for 30m -of setback
-//	go run ./internal/soak -for 10m -of TestLinearizableFast
 package main
 
 import (
@@ -28,7 +26,7 @@ func main() {
 	span := flag.Duration("for", time.Minute, "how long")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano())>>20<<20, "the first seed")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "processes beside each other")
-	of := flag.String("of", "simulation", "what is played: simulation, setback, or the name of a simulated test such as TestLinearizableFast")
+	of := flag.String("of", "simulation", "what is played: simulation, setback, or the name of another test of the root package that plays seeds")
 	flag.Parse()
 	test, ok := map[string]string{"simulation": "TestSimulation", "setback": "TestSetBackAtRandom"}[*of]
 	if strings.HasPrefix(*of, "Test") {
@@ -76,7 +74,11 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 	}
 	defer os.RemoveAll(dir)
 	binary := filepath.Join(dir, "quorumlock.test")
-	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, "github.com/quorumlock/quorumlock")
+	pkg := "github.com/quorumlock/quorumlock"
+	if test == "TestSimulation" {
+		pkg += "/internal/simulation"
+	}
+	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, pkg)
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("build: %w", err)
@@ -116,7 +118,7 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 func play(ctx context.Context, binary, test string, job int, span time.Duration, seed uint64, total *tally) error {
 	cmd := exec.CommandContext(ctx, binary, "-test.run=^"+test+"$", "-test.timeout=0")
 	cmd.Dir = filepath.Dir(binary)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "QUORUMLOCK_SCRIPT=",
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "QUORUMLOCK_HISTORY=",
 		fmt.Sprint("QUORUMLOCK_SEED=", seed), fmt.Sprint("QUORUMLOCK_SOAK=", span))
 	out, err := cmd.StdoutPipe()
 	if err != nil {
