@@ -247,7 +247,7 @@ func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command 
 func (s hostedSession) check(number uint64) error {
 	switch {
 	case s.numbered && number == 0:
-		return &InvalidError{"number", "0", "must be 1 or more in a numbered session: use the next number for each new claim"}
+		return &InvalidError{"number", "0", "must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one"}
 	case !s.numbered && number != 0:
 		return &InvalidError{"number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`}
 	}

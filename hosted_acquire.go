@@ -280,6 +280,8 @@ func (x *hostedCall) refused(err error) error {
 	err = x.request.refused(no.Unwrap())
 	x.group.fsm.view(func(state lockfsm.View) {
 		switch no.why {
+		case lockfsm.CauseEnded:
+			err = errClaimEnded(name, x.number)
 		case lockfsm.CauseHeld:
 			err = heldError(state, nil, name)
 		case lockfsm.CauseMode, lockfsm.CauseLimit:
@@ -289,4 +291,8 @@ func (x *hostedCall) refused(err error) error {
 		}
 	})
 	return err
+}
+
+func errClaimEnded(name string, number uint64) error {
+	return fmt.Errorf("acquire %q, number %d: %w", name, number, link.ErrClaimEnded)
 }

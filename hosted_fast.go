@@ -82,6 +82,8 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 		err = told.Quota
 	case told.Late:
 		err = errDelayed
+	case told.Why == lockfsm.CauseEnded:
+		err = errClaimEnded(q.Lock, q.Number)
 	case told.Why != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, errorOf(told.Why))
 	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here

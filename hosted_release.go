@@ -52,8 +52,10 @@ func (h hosting) release(ctx context.Context, secret string, c link.Claim, token
 	case s.numbered && token == 0:
 		return fmt.Errorf("release %q, number %d: %w", c.Name, c.Number, ErrNotHeld)
 	}
-	return fmt.Errorf("release %q, token %s: %w", c.Name, token, ErrNotHeld)
+	return fmt.Errorf("release %q, token %s: %w", c.Name, token, err)
 }
+
+var errOtherToken = fmt.Errorf("%w: the claim with this number has another token, and goes on", ErrNotHeld)
 
 // A hostedRelease is a release of a hosted session that is under way here.
 type hostedRelease struct {
@@ -76,7 +78,7 @@ func (r *hostedRelease) byNumber(ctx context.Context) error {
 			return err
 		}
 		if own := r.group.hostedOrLost(r.session, r.claim); own.seq != 0 && own.token != r.token {
-			return ErrNotHeld
+			return errOtherToken
 		}
 	}
 	return r.end(ctx, r.claim.Number)

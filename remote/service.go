@@ -171,9 +171,14 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(g.Token), LeaseMs: millis(g.Lease), Slots: unsigned(g.Slots)}, failure(err)
 }
 
-// checkMode returns an error if a request has permits, and a mode that has none. Without a mode, they make it counted.
+// checkMode returns an error if the permits of a request do not fit its mode. Callers without numbers may leave the mode
+// of a counted lock out, as they always could.
 func checkMode(r *quorumlockv1.AcquireRequest) error {
-	if r.Mode == quorumlockv1.Mode_MODE_UNSPECIFIED || r.Mode == quorumlockv1.Mode_MODE_COUNTED || r.Limit == 0 && r.Permits == 0 {
+	counted := r.Mode == quorumlockv1.Mode_MODE_COUNTED
+	switch {
+	case counted && r.Limit == 0:
+		return &quorumlock.InvalidError{What: "limit", Value: "0", Rule: "must be 1 or more with MODE_COUNTED"}
+	case counted, r.Limit == 0 && r.Permits == 0, r.Mode == quorumlockv1.Mode_MODE_UNSPECIFIED && r.Number == 0:
 		return nil
 	}
 	field, value := "limit", r.Limit

@@ -28,7 +28,7 @@ func numberedSession(t *testing.T) (*quorumlock.Node, quorumlockv1connect.LockSe
 
 func TestOnlyCountedLocksHavePermits(t *testing.T) {
 	_, client, session := numberedSession(t)
-	for _, mode := range []quorumlockv1.Mode{quorumlockv1.Mode_MODE_EXCLUSIVE, quorumlockv1.Mode_MODE_SHARED} {
+	for _, mode := range []quorumlockv1.Mode{quorumlockv1.Mode_MODE_UNSPECIFIED, quorumlockv1.Mode_MODE_EXCLUSIVE, quorumlockv1.Mode_MODE_SHARED} {
 		for field, r := range map[string]*quorumlockv1.AcquireRequest{"limit": {Limit: 3}, "permits": {Permits: 3}} {
 			r.SessionId, r.Name, r.Number, r.Mode = session, "job", 1, mode
 			_, err := client.Acquire(t.Context(), r)
@@ -37,10 +37,16 @@ func TestOnlyCountedLocksHavePermits(t *testing.T) {
 			require.ErrorContains(t, err, mode.String())
 		}
 	}
-	for i, mode := range []quorumlockv1.Mode{quorumlockv1.Mode_MODE_COUNTED, quorumlockv1.Mode_MODE_UNSPECIFIED} {
-		g, err := client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "job", Number: uint64(i + 1), Mode: mode, Limit: 3})
+	counted := &quorumlockv1.AcquireRequest{SessionId: session, Name: "job", Number: 1, Mode: quorumlockv1.Mode_MODE_COUNTED}
+	_, err := client.Acquire(t.Context(), counted)
+	require.ErrorContains(t, err, "limit")
+	counted.Limit = 3
+	unnumbered, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{TtlMs: 300_000})
+	require.NoError(t, err)
+	for slot, r := range []*quorumlockv1.AcquireRequest{counted, {SessionId: unnumbered.SessionId, Name: "job", Limit: 3}} {
+		g, err := client.Acquire(t.Context(), r)
 		require.NoError(t, err)
-		require.Equal(t, []uint32{uint32(i)}, g.Slots)
+		require.Equal(t, []uint32{uint32(slot)}, g.Slots)
 	}
 }
 

@@ -54,7 +54,7 @@ type Claim struct {
 }
 
 // ErrClaimEnded is the error of an Acquire whose number was used before.
-var ErrClaimEnded = errors.New("quorumlock: the claim with this number has ended, or the number is too old: use the next number")
+var ErrClaimEnded = errors.New("quorumlock: its claim has ended or is on another name, or 1,024 later numbers have overtaken it: use the next number")
 
 // HostNumbered is HostSessions with numbered sessions.
 var HostNumbered func(node any, caller *Caller) NumberedHosting

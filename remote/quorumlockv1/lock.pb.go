@@ -454,7 +454,7 @@ type KeepAliveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For how long you may rely on the session with all its locks of the strict tier but those in lost, from before you sent the request.
 	LeaseMs uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// The holds that an operator forced out. Stop using them. Each is listed until you release it.
+	// The strict holds that an operator forced out. Stop using them. Each is listed until you release it.
 	Lost          []*LostHold `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -646,7 +646,8 @@ type AcquireRequest struct {
 	Mode Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=quorumlock.v1.Mode" json:"mode,omitempty"`
 	// For how long to wait in the queue. 0: do not wait.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// MODE_COUNTED: how many permits there are in all. All callers must say the same. Other modes refuse it.
+	// MODE_COUNTED: how many permits there are in all. All callers must say the same. Other modes refuse it, but
+	// without numbers, a limit with no mode means MODE_COUNTED.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// MODE_COUNTED: how many permits to take. 0: one.
 	Permits uint32 `protobuf:"varint,6,opt,name=permits,proto3" json:"permits,omitempty"`

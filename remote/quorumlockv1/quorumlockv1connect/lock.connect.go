@@ -11,14 +11,12 @@
 package quorumlockv1connect
 
 import (
+	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
+	quorumlockv1 "github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	http "net/http"
 	strings "strings"
-
-	connect "connectrpc.com/connect"
-
-	quorumlockv1 "github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -82,7 +80,7 @@ type LockServiceClient interface {
 	// the same token, you had lost it.
 	Acquire(context.Context, *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error)
 	// Release ends a hold or a wait. FAILED_PRECONDITION: the session has no such claim, as after a release whose answer
-	// was lost. The claim is over in both cases, unless the token was wrong.
+	// was lost. So it answers for a hold that was forced out. The claim is over in all cases, unless its name or token was wrong.
 	Release(context.Context, *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error)
 	// Describe tells who holds a lock and who waits for it. It shows the effect of every call that returned before.
 	Describe(context.Context, *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error)
@@ -279,7 +277,7 @@ type LockServiceHandler interface {
 	// the same token, you had lost it.
 	Acquire(context.Context, *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error)
 	// Release ends a hold or a wait. FAILED_PRECONDITION: the session has no such claim, as after a release whose answer
-	// was lost. The claim is over in both cases, unless the token was wrong.
+	// was lost. So it answers for a hold that was forced out. The claim is over in all cases, unless its name or token was wrong.
 	Release(context.Context, *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error)
 	// Describe tells who holds a lock and who waits for it. It shows the effect of every call that returned before.
 	Describe(context.Context, *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error)
