@@ -33,6 +33,7 @@ type Replica struct {
 	Cut      bool // from all others
 	Mute     bool // heard by nobody, but it hears
 	Paused   bool // applies nothing
+	Apart    bool // takes part in the log, but its streams to other replicas pass nothing
 	down     bool
 	closed   chan struct{}
 	applier  sync.WaitGroup

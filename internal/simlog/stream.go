@@ -38,7 +38,7 @@ func (h host) Connect(ctx context.Context, replica uint64) (raft.Stream, error) 
 }
 
 // passes reports whether anything comes to the replica and from it. sim.Mu is held.
-func (r *Replica) passes() bool { return !r.down && !r.Cut && !r.Mute }
+func (r *Replica) passes() bool { return !r.down && !r.Cut && !r.Mute && !r.Apart }
 
 // A pipe is one direction of a stream. The sim's Mu guards it.
 type pipe struct {

@@ -203,6 +203,14 @@ func (k *checker) boundsInTime() {
 			k.report("%v has a MinHold of %v, and then %v", a, a.MinHold, b)
 		}
 	})
+	for _, look := range k.Looks { // the delay is there also if nobody wants the lock
+		for _, c := range k.byName[look.Name] {
+			if len(look.Holders) == 0 && !look.Delayed && c.relied() && c.Until < look.From && look.To < c.Until+k.Plan.atLeast(c.LockDelay) &&
+				k.unreleased(c, look.To) && !k.replacedBetween(c.Asked, look.To) && !k.slotLostBetween(c, c.Asked, look.To) && !k.forcedBy(c, look.To) {
+				k.report("%v has a LockDelay of %v, and the lock is free at %v", c, c.LockDelay, look.To)
+			}
+		}
+	}
 	for _, c := range k.Claims {
 		if c.MaxHold > 0 && c.relied() && c.Until > c.Granted+c.MaxHold {
 			k.report("%v has a MaxHold of %v", c, c.MaxHold)

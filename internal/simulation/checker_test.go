@@ -137,6 +137,12 @@ var badHistories = []struct {
 		s.end(a, byClose)
 		return func() { s.end(a, byShutdown) }
 	}},
+	{"bounds in time", "no LockDelay is shown", func(s sketch) func() {
+		a := s.hold(kindReplica, "a", 1, 1, 2)
+		a.LockDelay, s.Looks = at(3), []*Look{{Name: "a", From: at(3), To: at(3)}}
+		s.end(a, byCrash)
+		return func() { s.Looks[0].Delayed = true }
+	}},
 	{"bounds in time", "MinHold", func(s sketch) func() {
 		a, _ := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 2, 4, 5)
 		a.MinHold, a.Freed = at(5), at(2)

@@ -27,12 +27,13 @@ func (w *world) happen(e Event) {
 	switch e.Kind {
 	case moveLeader:
 		pick(d, read(w, &w.cluster).log.All(1)...).MoveLeader()
-	case cut, mute, lag, badLog:
+	case cut, mute, lag, apart, badLog:
 		w.withOne(d, func(p *process) { w.disturbLog(e, d, p) }, kindReplica)
 	case freeze, suspend, wallJump:
 		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
 	case stopReplica:
 		w.withOne(d, func(p *process) {
+			w.awaitHold(p, d)
 			w.stopReplica(p, pick(d, byCrash, byClose, byShutdown))
 			w.countReplicas()
 			pause(w.ctx, e.For)
@@ -53,6 +54,7 @@ func (w *world) happen(e Event) {
 		w.replaceCluster(e, d)
 	case stopClient:
 		w.withOne(d, func(p *process) {
+			w.awaitHold(p, d)
 			w.stopClient(p, d)
 			pause(w.ctx, e.For)
 			w.startClient(p, d)
@@ -63,6 +65,7 @@ func (w *world) happen(e Event) {
 		w.withOne(d, func(p *process) { w.disturbLinks(e, d, p) }, kindClient, kindIdentity)
 	case stopHosted:
 		w.withOne(d, func(p *process) {
+			w.awaitHold(p, d)
 			w.stopHosted(p, d)
 			pause(w.ctx, e.For)
 			w.startHosted(p)
@@ -96,6 +99,22 @@ func (w *world) withOne(d dice, do func(*process), kinds ...kind) {
 	}
 }
 
+// awaitHold mostly waits, for up to a TTL, until a process holds a lock: one that ends with nothing shows little.
+func (w *world) awaitHold(p *process, d dice) {
+	fast, delayed := w.has(fastTier) && d.chance(.6), w.has(lockDelays) && d.chance(.6)
+	holds := func() (yes bool) {
+		w.note(func() {
+			yes = p.life == nil || slices.ContainsFunc(w.history.Claims, func(c *Claim) bool {
+				return c.Life == p.life.Name && c.Granted != 0 && c.Outcome == "" && (c.fast() || !fast) && (c.LockDelay > 0 || !delayed)
+			})
+		})
+		return yes
+	}
+	for end := w.now() + pick(d, 0, w.TTL, w.TTL, w.TTL); w.now() < end && !w.over() && !holds(); {
+		pause(w.ctx, w.Election/16)
+	}
+}
+
 // strayTime bounds how late a proposal is committed without a change of the leader.
 const strayTime = time.Second
 
@@ -110,6 +129,8 @@ func (w *world) disturbLog(e Event, d dice, p *process) {
 				r.Cut = on
 			case e.Kind == mute:
 				r.Mute = on
+			case e.Kind == apart:
+				r.Apart = on
 			case e.Kind == lag:
 				r.Paused = on
 			case on:

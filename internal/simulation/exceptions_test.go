@@ -108,3 +108,9 @@ func (k *checker) firstOfBlock(c *Claim) *Claim {
 	}
 	return c
 }
+
+// waitAteLease reports whether a grant without a number came after so long a wait that clocks of different rates can leave too
+// little of its lease for a KeepAlive.
+func (k *checker) waitAteLease(c *Claim) bool {
+	return k.kind(c) == kindUnnumbered && k.Plan.has(clockRates) && c.Outcome == lapsed && c.Prolonged < c.Granted-c.TTL
+}

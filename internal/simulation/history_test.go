@@ -173,6 +173,7 @@ type Look struct {
 	Name             string
 	From, To         moment
 	Holders, Waiters []Seen `json:",omitempty"`
+	Delayed          bool   `json:",omitempty"`
 }
 
 // Seen is a holder or a waiter in a look.

@@ -113,6 +113,9 @@ func (s *hosted) expire() {
 func (s *hosted) call(d dice, c call) answer {
 	if c.patience == 0 {
 		c.patience = s.Election
+		if c.method != "KeepAlive" { // which has to try another replica while the lease lasts
+			c.patience = pick(d, s.Election, 3*s.Election)
+		}
 	}
 	a := s.send(d, s.life, c)
 	switch {

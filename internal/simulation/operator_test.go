@@ -34,7 +34,7 @@ func (w *world) look(l *life, name string) (info quorumlock.LockInfo) {
 		return quorumlock.LockInfo{}
 	}
 	shown(info)
-	look.To = w.now()
+	look.To, look.Delayed = w.now(), !info.DelayedUntil.IsZero()
 	for _, h := range info.Holders {
 		if !h.Released { // else only MinHold keeps it
 			look.Holders = append(look.Holders, Seen{h.Owner, h.Value})

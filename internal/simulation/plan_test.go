@@ -50,6 +50,7 @@ const (
 	cut           feature = "cut"
 	mute          feature = "mute"
 	lag           feature = "lag"
+	apart         feature = "apart" // a replica reaches the leader, but not the owners of slots
 	freeze        feature = "freeze"
 	suspend       feature = "suspend"
 	wallJump      feature = "wall clock jump"
@@ -88,7 +89,7 @@ var odds = []featureOdds{
 	{moveLeader, .2, 4}, {cut, .2, 3}, {mute, .1, 2}, {lag, .15, 3}, {freeze, .12, 2}, {suspend, .08, 2}, {wallJump, .08, 2},
 	{badLog, .2, 2}, {stopReplica, .35, 3}, {changeMembers, .08, 2}, {stopClient, .5, 4}, {breakLink, .4, 6}, {badLink, .25, 3},
 	{strayAddress, .25, 0}, {stopHosted, .5, 4}, {badRequests, .65, 4}, {force, .25, 8}, {operate, .15, 8}, {hotLoop, .08, 1},
-	{moveSlots, .2, 6}, {takeOver, .3, 2}, {recreate, .12, 1}, {restore, .08, 1},
+	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .2, 3}, {recreate, .12, 2}, {restore, .08, 1},
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -146,11 +147,16 @@ func newPlan(seed uint64) *Plan {
 			continue
 		}
 		n := 1 + d.IntN(o.most)
-		if (p.has(storm) || p.has(upgrade)) && o.most > 1 && o.feature != changeMembers {
+		if (p.has(storm) || p.has(upgrade)) && o.most > 1 && o.feature != changeMembers && o.feature != recreate {
 			n *= 3
 		}
 		for range n {
 			p.Events = append(p.Events, Event{o.feature, p.WarmUp + d.upTo(p.Span-p.WarmUp), d.upTo(pick(d, p.Election, p.TTL, 2*p.TTL)), d.Uint64()})
+		}
+	}
+	for i := range p.Events { // faults of the edges mostly need two events at once
+		if other := pick(d, p.Events...); d.chance(.4) {
+			p.Events[i].At = other.At + d.upTo(pick(d, other.For/8+1, other.For))
 		}
 	}
 	return p

@@ -136,6 +136,9 @@ func (k *worker) expect(err error) {
 	if c := k.life.client; c != nil && read(k.world, &c.replaced) {
 		usual = append(usual, quorumlock.ErrTakenOver)
 	}
+	if k.has(coldStart) || k.has(recreate) || k.has(restore) { // a new cluster has no fast tier until all replicas were heard
+		usual = append(usual, quorumlock.ErrFormat)
+	}
 	if k.has(changeMembers) {
 		usual = append(usual, quorumlock.ErrRemoved)
 	}
