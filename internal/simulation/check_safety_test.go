@@ -66,7 +66,7 @@ func (k *checker) holdsAreShown() {
 		for _, c := range k.byName[look.Name] {
 			if c.Granted != 0 && c.Granted < look.From && look.To < c.Until &&
 				!slices.ContainsFunc(look.Holders, func(s Seen) bool { return s.Owner == c.Owner }) &&
-				!k.forcedBy(c, look.To) && !k.replacedBetween(c.Asked, look.To) && !k.hitByLateRelease(c) {
+				!k.forcedBy(c, look.To) && !k.replacedBetween(k.origin(c), look.To) && !k.hitByLateRelease(c) {
 				k.report("%v is not shown at %v", c, look.To)
 			}
 		}
@@ -97,7 +97,7 @@ func (k *checker) tokenOrder() {
 		}
 		before := a.Granted < b.Asked && !b.Resumed && !k.mayInherit(b) ||
 			a.relied() && b.relied() && conflict(a, b, b.Granted) && !k.hitByLateRelease(b) && !k.outlives(b, b.Granted)
-		if before && !k.forcedBy(b, b.Granted) && !(b.Linger > 0 && k.outlives(k.firstOfBlock(b), b.Granted)) {
+		if before && !k.forcedBy(b, b.Granted) && !(b.Linger > 0 && k.outlives(b, b.Granted)) {
 			k.report("%v, and then %v", a, b)
 		}
 	})
@@ -192,7 +192,7 @@ func (k *checker) attended(c *Claim) bool {
 func (k *checker) boundsInTime() {
 	k.grantedPairs(func(a, b *Claim) {
 		if a.MinHold+a.LockDelay == 0 || !a.relied() || !b.relied() || b.Resumed || b.Token < a.Token || !conflict(a, b, b.Granted) ||
-			k.replacedBetween(a.Asked, b.Granted) || k.slotLostBetween(a, a.Asked, b.Granted) || k.forcedBy(a, b.Granted) {
+			k.replacedBetween(k.origin(a), b.Granted) || k.slotLostBetween(a, a.Asked, b.Granted) || k.forcedBy(a, b.Granted) {
 			return
 		}
 		if k.unreleased(a, b.Granted) && b.Granted < a.Until+k.Plan.atLeast(a.LockDelay) {
@@ -206,7 +206,7 @@ func (k *checker) boundsInTime() {
 	for _, look := range k.Looks { // the delay is there also if nobody wants the lock
 		for _, c := range k.byName[look.Name] {
 			if len(look.Holders) == 0 && !look.Delayed && c.relied() && c.Until < look.From && look.To < c.Until+k.Plan.atLeast(c.LockDelay) &&
-				k.unreleased(c, look.To) && !k.replacedBetween(c.Asked, look.To) && !k.slotLostBetween(c, c.Asked, look.To) && !k.forcedBy(c, look.To) {
+				k.unreleased(c, look.To) && !k.replacedBetween(k.origin(c), look.To) && !k.slotLostBetween(c, c.Asked, look.To) && !k.forcedBy(c, look.To) {
 				k.report("%v has a LockDelay of %v, and the lock is free at %v", c, c.LockDelay, look.To)
 			}
 		}

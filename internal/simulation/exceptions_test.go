@@ -35,7 +35,7 @@ func (k *checker) forcedBy(c *Claim, at moment) bool {
 // ends. A restored cluster waits for that, unless the session's TTL is longer than any that it knows of.
 func (k *checker) outlives(old *Claim, at moment) bool {
 	return slices.ContainsFunc(k.Faults, func(f *Fault) bool {
-		return (f.Kind == recreate || f.Kind == restore && old.TTL > k.Plan.TTL) && old.Asked <= f.From && f.From <= at && at <= f.From+old.TTL
+		return (f.Kind == recreate || f.Kind == restore && old.TTL > k.Plan.TTL) && f.From <= at && at <= f.From+old.TTL && k.origin(old) <= f.From
 	})
 }
 
@@ -99,14 +99,17 @@ func (k *checker) mayInherit(c *Claim) bool {
 	})
 }
 
-// firstOfBlock returns the claim that the log granted, of which a lingering one may be a grant from memory.
-func (k *checker) firstOfBlock(c *Claim) *Claim {
+// origin returns when the cluster was asked for a hold. That is before its caller asked if it was resumed, or granted from memory.
+func (k *checker) origin(c *Claim) moment {
+	if c.Resumed {
+		return k.lives[c.Life].Begun
+	}
 	for _, first := range k.byName[c.Name] {
-		if first.Life == c.Life && first.Linger > 0 && first.Granted != 0 && first.Token <= c.Token && c.Token < first.Token+wire.Block {
-			return first
+		if c.Linger > 0 && first.Life == c.Life && first.Linger > 0 && first.Granted != 0 && first.Token <= c.Token && c.Token < first.Token+wire.Block {
+			return first.Asked
 		}
 	}
-	return c
+	return c.Asked
 }
 
 // waitAteLease reports whether a grant without a number came after so long a wait that clocks of different rates can leave too

@@ -131,8 +131,9 @@ func newPlan(seed uint64) *Plan {
 	}
 	p.needOne(d, replicaCallers, clients, identities, numbered, unnumbered)
 	p.needOne(d, strictTier, fastTier)
-	if p.has(recreate) || p.has(restore) { // the first token of a new cluster comes from the wall clock
-		p.without(wallJump, changeMembers)
+	if p.has(recreate) || p.has(restore) {
+		// A new cluster takes its first token from the wall clock. Nor can it know which of two running processes had an identity last.
+		p.without(wallJump, changeMembers, takeOver)
 	}
 	if !p.has(coldStart) {
 		p.WarmUp = time.Second
