@@ -38,6 +38,7 @@ type statements struct {
 	read   string // the token as it stands, under that lock
 	lock   string // MySQL: locks the rows of a resource without changing them
 	state  string // MySQL: those rows as the snapshot has them
+	count  string // MySQL: sets the counter of repeats
 }
 
 // Resource names are stored as bytes in every dialect. A text column would fold
@@ -104,6 +105,7 @@ func (d Dialect) statements(table string) statements {
 	name := quote + strings.ReplaceAll(table, ".", quote+"."+quote) + quote
 	if d == MySQL {
 		s.lock, s.state = fmt.Sprintf(lockMySQL, name), fmt.Sprintf(stateMySQL, name)
+		s.count = fmt.Sprintf(countMySQL, name)
 	}
 	for _, text := range []*string{&s.schema, &s.exists, &s.upsert, &s.read} {
 		*text = fmt.Sprintf(*text, name)

@@ -52,9 +52,20 @@
 //     timeout ends, then fails with SQLITE_BUSY. It fails at once if tx has
 //     read before and another transaction wrote since, so begin with Admit.
 //
-// The first read or the first Admit of tx takes its snapshot. A transaction that
+// In PostgreSQL the first statement of tx takes its snapshot. A transaction that
 // admits for several resources can therefore meet a conflict at the second,
 // although it has read nothing. Read committed has no such conflicts.
+//
+// In MySQL and MariaDB at repeatable read, the Admits with which tx begins take no
+// snapshot, so the first plain SELECT still does. An Admit takes it, once it has
+// the resource's row, if tx has used a table before its first Admit (also by a
+// write or SELECT FOR UPDATE), or has run any statement between two Admits. A plain
+// SELECT then misses what was committed after that Admit, even under a row lock
+// that tx takes later, and a further Admit can meet a conflict. Call all Admits
+// first, or take those locks before Admit, or read with FOR UPDATE, or use read
+// committed. Admit tells these cases apart by SHOW SESSION STATUS and a savepoint
+// named quorumlock_sqlfence. Where the server does not report Handler_savepoint,
+// every Admit takes the snapshot. No other goroutine may use tx during Admit.
 //
 // To avoid deadlocks, transactions that admit for several resources must use
 // the same order, such as that of the names. Only the database's timeout and
@@ -84,7 +95,9 @@
 //
 // The table has one small row per resource. In MySQL and MariaDB a second row,
 // named CONCAT('sqlfence:', SHA2(resource, 256)), counts the admissions that did
-// not raise the token. Do not give a resource such a name.
+// not raise the token. Do not give a resource such a name. The count starts at the
+// token, so deleting all rows below some token does no harm to the resources that
+// remain.
 //
 // The package never deletes a row. You may delete those of a resource, and so
 // forget its token, once no transaction for it is open and none with an older

@@ -223,7 +223,10 @@ func (s *script) ExecContext(context.Context, string, []driver.NamedValue) (driv
 	return s, s.execErr
 }
 
-func (s *script) QueryContext(_ context.Context, _ string, keys []driver.NamedValue) (driver.Rows, error) {
+func (s *script) QueryContext(_ context.Context, query string, keys []driver.NamedValue) (driver.Rows, error) {
+	if strings.HasPrefix(query, "SHOW") {
+		return &oneRow{columns: 2}, nil
+	}
 	return &oneRow{token: s.token, columns: len(keys)}, s.readErr
 }
 

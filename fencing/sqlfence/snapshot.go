@@ -32,12 +32,23 @@ const (
 ON DUPLICATE KEY UPDATE token = token`
 	stateMySQL = `SELECT held.token, counter.token FROM %[1]s AS held, %[1]s AS counter
 WHERE held.resource = ? AND counter.resource = ?`
+	countMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
 )
 
 // state is what every committed admission for a resource changes.
 type state struct {
 	token   int64
-	repeats int64 // admissions that did not raise the token
+	repeats int64 // changes with each admission that does not raise the token
+}
+
+// nextRepeat counts from the token up, so that a cleanup of the rows below some token
+// cannot erase a repeat while it keeps the resource. Near MaxToken the count wraps,
+// which is still a change.
+func (s state) nextRepeat() int64 {
+	if 0 <= s.repeats && s.repeats < s.token {
+		return s.token
+	}
+	return s.repeats + 1
 }
 
 // counterOf returns the key of the row that counts a resource's repeats. It is a
@@ -51,7 +62,11 @@ func counterOf(resource string) []byte {
 // that was admitted before it.
 func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	name, counter := []byte(resource), counterOf(resource)
-	if _, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter); err != nil {
+	untouched, err := lockUntouched(ctx, tx, func() error {
+		_, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	var newest, seen state
@@ -61,17 +76,24 @@ func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string,
 	if admitted := fencing.Token(newest.token); admitted > t {
 		return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
 	}
-	// If tx has no snapshot yet, this read takes it, and so must follow the wait
-	// for the lock.
-	err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
-	switch {
-	case errors.Is(err, sql.ErrNoRows), err == nil && seen != newest:
-		return ErrOutdatedSnapshot
-	case err != nil:
-		return err
-	case newest.token < int64(t):
-		return f.admitByRaising(ctx, tx, resource, t)
+	if !untouched {
+		// If tx has no snapshot after all, this read takes it, and so must follow
+		// the wait for the lock.
+		err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
+		switch {
+		case errors.Is(err, sql.ErrNoRows), err == nil && seen != newest:
+			return ErrOutdatedSnapshot
+		case err != nil:
+			return err
+		}
 	}
-	_, err = tx.ExecContext(ctx, f.sql.upsert, counter, newest.repeats+1, newest.repeats+1)
-	return err
+	if newest.token < int64(t) {
+		err = f.admitByRaising(ctx, tx, resource, t)
+	} else {
+		_, err = tx.ExecContext(ctx, f.sql.count, newest.nextRepeat(), counter)
+	}
+	if err != nil || !untouched {
+		return err
+	}
+	return leaveUntouched(ctx, tx)
 }

@@ -135,8 +135,8 @@ func TestBesideAWriterThatDoesNotCount(t *testing.T) {
 	var token, repeats int
 	must(t, d.QueryRowContext(t.Context(), "SELECT token FROM "+table+" WHERE resource = 'a'").Scan(&token))
 	must(t, d.QueryRowContext(t.Context(), "SELECT token FROM "+table+" WHERE resource = CONCAT('sqlfence:', SHA2('a', 256))").Scan(&repeats))
-	if token != 9 || repeats != 1 {
-		t.Errorf("the table has token %d and %d repeats, want 9 and 1", token, repeats)
+	if token != 9 || repeats != 9 {
+		t.Errorf("the table has token %d and count %d, want 9 and 9", token, repeats)
 	}
 }
 
