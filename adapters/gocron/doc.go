@@ -30,13 +30,19 @@
 // # Singleton jobs
 //
 // gocron.WithSingletonMode holds in the whole cluster, also as a global job option.
-// The replica that has claimed a run holds the lock "singleton-job/" + name while it
+// The replica that has claimed a run holds the lock name + "#singleton" while it
 // runs. If the lock is held, the run is skipped with gocron.LimitModeReschedule. With
 // gocron.LimitModeWait it waits, and is lost if its scheduler stops first. The lock of
 // a replica that died is free when its lease ends. A replica that is cut off for
 // longer than its lease loses the lock while its job runs on, and the next run may
 // overlap it. A job that must exclude that takes a lock itself, with
 // quorumlock.Node.Do, and passes the token to what it writes.
+//
+// Options.OnError is told when the lock is lost during a run. It is also told when
+// the lock is denied or exceeds a quota. The job then runs without it, and may overlap
+// a run on another replica. The lock counts towards quotas like any other. A very long
+// name is cut and gets a hash. So that the lock is a strict one, that of a job under
+// "fast/" or "fast tier/" begins with "singleton-job/".
 //
 // # How the planned time is known
 //

@@ -81,10 +81,16 @@ func (l *locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if err == nil {
 		return lock, nil
 	}
-	if l.onError != nil && !errors.Is(err, ErrTaken) && !errors.Is(err, once.ErrNotLeading) {
-		l.onError(name, err)
+	if !errors.Is(err, ErrTaken) && !errors.Is(err, once.ErrNotLeading) {
+		l.report(name, err)
 	}
 	return nil, err
+}
+
+func (l *locker) report(name string, err error) {
+	if l.onError != nil {
+		l.onError(name, err)
+	}
 }
 
 func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
@@ -110,7 +116,14 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if !won {
 		return nil, fmt.Errorf("%w: %q", ErrTaken, name)
 	}
-	return p.begin(ctx, name)
+	lock, err := p.begin(ctx, name)
+	if errors.Is(err, quorumlock.ErrDenied) || errors.Is(err, quorumlock.ErrQuota) {
+		// A process may be allowed to claim but not to lock. The run is its own by
+		// now, so to skip it would stop the job for good, on every replica.
+		l.report(name, fmt.Errorf("gocronlock: running without the singleton lock: %w", err))
+		return claimed{}, nil
+	}
+	return lock, err
 }
 
 // setRunning notes that the scheduler starts or stops. gocron ignores a second start.

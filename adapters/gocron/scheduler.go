@@ -44,6 +44,10 @@ type Options struct {
 	// OnError is called when a run is skipped although no other replica is known to
 	// have claimed it, for example without a majority. Default: gocron's own
 	// AfterLockError.
+	//
+	// It is also called for a run of a singleton job that goes on without its lock:
+	// the error matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's
+	// AfterLockError is not called for these.
 	OnError func(job string, err error)
 }
 
@@ -131,7 +135,7 @@ func (s *scheduler) add(j gocron.Job, o overlap, err error) (gocron.Job, error) 
 
 func (l *locker) remember(j gocron.Job, o overlap) error {
 	p := &plan{job: j, claims: once.NewClaims(l.register, j.Name(), l.patience),
-		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.patience)}
+		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.patience, func(err error) { l.report(j.Name(), err) })}
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
 		p.every = intervalOf(d.Crontab)

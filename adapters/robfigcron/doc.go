@@ -29,11 +29,16 @@
 //
 // A run that lasts beyond the next planned time overlaps the next run, which may be on
 // another replica, where cron.SkipIfStillRunning and cron.DelayIfStillRunning do not
-// see it. With Options.Singleton, a run holds the lock "singleton-job/" + name, and is
+// see it. With Options.Singleton, a run holds the lock name + "#singleton", and is
 // skipped if that is held. The lock of a replica that died is free when its lease ends.
 // A replica that is cut off for longer than its lease loses the lock while its job runs
 // on. A job that must exclude that, or should wait, takes a lock itself, with
 // quorumlock.Node.Do, and passes the token to what it writes.
+//
+// Options.OnError is told when the lock is lost during a run, and when a run is skipped
+// because the lock is denied or exceeds a quota. A very long name is cut and gets a
+// hash. So that the lock is a strict one, that of a job under "fast/" or "fast tier/"
+// begins with "singleton-job/".
 //
 // # How the planned time is known
 //

@@ -33,6 +33,9 @@ type Options struct {
 	// OnError is called when a run is given up although no other replica is known to
 	// have claimed it, for example without a majority. Default: the run is skipped
 	// silently.
+	//
+	// With Singleton, it is also called when a run loses its lock and goes on: the
+	// error matches quorumlock.ErrLost.
 	OnError func(job string, err error)
 	// Singleton skips a run while another run of the job is under way on any replica.
 	// cron.SkipIfStillRunning sees only those of its own. Set it on every replica.
@@ -68,7 +71,11 @@ func alone(node *quorumlock.Node, name string, j cron.Job, o Options) cron.Job {
 	if o.Patience <= 0 {
 		o.Patience = DefaultPatience
 	}
-	singleton := once.NewSingleton(node, name, o.Patience)
+	singleton := once.NewSingleton(node, name, o.Patience, func(err error) {
+		if o.OnError != nil {
+			o.OnError(name, err)
+		}
+	})
 	return cron.FuncJob(func() {
 		end, err := singleton.TryBegin(context.Background())
 		if err != nil {

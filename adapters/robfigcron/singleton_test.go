@@ -90,3 +90,19 @@ func TestTimesOfAPauseAreNotRun(t *testing.T) {
 		require.EqualValues(t, 1, runs.Load())
 	})
 }
+
+func TestSingletonReportsALostLock(t *testing.T) {
+	inBubble(t, func(t *testing.T, nodes []*quorumlock.Node) {
+		reports := make(chan error, 8)
+		o := Options{Singleton: true, OnError: func(_ string, err error) { reports <- err }}
+		job := Once(nodes[0], "sweep", cron.Every(time.Second), o)(cron.FuncJob(func() {
+			require.NoError(t, nodes[0].Close())
+			synctest.Wait()
+			require.Len(t, reports, 1, "during the run")
+		}))
+		time.Sleep(time.Second)
+		job.Run()
+		require.Len(t, reports, 1)
+		require.ErrorIs(t, <-reports, quorumlock.ErrLost)
+	})
+}

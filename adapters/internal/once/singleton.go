@@ -3,7 +3,9 @@ package once
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -16,18 +18,31 @@ type Singleton struct {
 	node     *quorumlock.Node
 	lock     string
 	patience time.Duration
+	onLost   func(error)
 }
 
 // NewSingleton makes the Singleton of a job. A request that does not wait for
-// another run is given up after patience.
-func NewSingleton(node *quorumlock.Node, job string, patience time.Duration) *Singleton {
-	// The job's own name is left to the job, which may well take a lock of that name.
-	const prefix = "singleton-job/"
-	lock := prefix + job
-	if len(lock) > quorumlock.MaxNameLen {
-		lock = fmt.Sprintf("%s%x", prefix, sha256.Sum256([]byte(job)))
+// another run is given up after patience. If the lock is lost during a run, onLost is
+// called at once, from another goroutine, with an error that matches quorumlock.ErrLost.
+func NewSingleton(node *quorumlock.Node, job string, patience time.Duration, onLost func(error)) *Singleton {
+	return &Singleton{node: node, lock: singletonLock(job), patience: patience, onLost: onLost}
+}
+
+// singletonLock returns the name of a job's lock. It begins as the job's does, since
+// permissions and quotas go by prefix. The job's own name is left to the job, which may
+// well take a lock of that name.
+func singletonLock(job string) string {
+	const suffix = "#singleton" // without a slash, which would turn "fast" into "fast/"
+	head := job
+	// The lock must be a strict one, and the fast tier keeps "fast tier/" for itself.
+	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
+		head = "singleton-job/" + job
+	} else if len(job+suffix) <= quorumlock.MaxNameLen {
+		return job + suffix
 	}
-	return &Singleton{node: node, lock: lock, patience: patience}
+	tail := fmt.Sprintf("%s-%x", suffix, sha256.Sum256([]byte(job)))
+	head = head[:min(len(head), quorumlock.MaxNameLen-len(tail))]
+	return strings.ToValidUTF8(head, "") + tail // the cut may have split a character
 }
 
 // TryBegin begins a run, which lasts until end is called. The error matches
@@ -47,7 +62,20 @@ func (s *Singleton) begun(hold *quorumlock.Hold, err error) (func(context.Contex
 	if err != nil {
 		return nil, err
 	}
+	ending, watched := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(watched)
+		select {
+		case <-hold.Done():
+		case <-ending:
+		}
+		if err := hold.Err(); errors.Is(err, quorumlock.ErrLost) {
+			s.onLost(fmt.Errorf("another run may overlap this one: %w", err))
+		}
+	}()
 	return func(ctx context.Context) error {
+		close(ending)
+		<-watched
 		ctx, cancel := context.WithTimeout(ctx, s.patience) // the release then goes on in the background
 		defer cancel()
 		return hold.Release(ctx)
