@@ -28,7 +28,17 @@ func (k *checker) forcedBy(c *Claim, at moment) bool {
 	if c.Set { // it ends as a whole
 		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool { return part.Life != c.Life || part.Asked != c.Asked })
 	}
-	return slices.ContainsFunc(k.Forces, func(f *Force) bool { return f.From <= at && slices.ContainsFunc(parts, f.hits) })
+	return slices.ContainsFunc(k.Forces, func(f *Force) bool {
+		return f.From <= at && slices.ContainsFunc(parts, func(part *Claim) bool { return f.hits(part) || k.hitsResumed(f, part) })
+	})
+}
+
+// hitsResumed reports whether a force can have named a hold by the token that it got when another process took its client over.
+func (k *checker) hitsResumed(f *Force, c *Claim) bool {
+	return c.Name == f.Name && c.Owner == f.Owner && c.Token < f.Token && c.Granted <= f.From && f.From <= c.Until &&
+		slices.ContainsFunc(k.Faults, func(x *Fault) bool {
+			return x.Kind == takeOver && x.Process == c.Owner && x.From <= f.To && x.To >= c.Granted
+		})
 }
 
 // outlives reports whether old, a claim in a cluster that was then replaced, may still be relied on at some moment: until its lease
