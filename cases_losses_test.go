@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -177,11 +178,11 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 // lukas-krecan/ShedLock#132, #1502; occurrent#659
 func TestWallClocksDoNotMatter(t *testing.T) {
 	rng := dice(t)
-	clocks := make(map[uint64]*simClock)
+	clocks := make(map[uint64]*simlog.Clock)
 	inSimWith(t, func(o *Options, _ func() time.Duration) {
-		c := newSimClock(1000)
-		c.wall = time.Duration(o.ReplicaID) * 5 * time.Hour
-		clocks[o.ReplicaID], o.clock, o.trust = c, c, c.trust
+		c := simlog.NewClock(1000)
+		c.SetWall(time.Duration(o.ReplicaID) * 5 * time.Hour)
+		clocks[o.ReplicaID], o.clock, o.trust = c, c, c.Trust
 	}, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 		h, err := nodes[1].Acquire(soon(t), "job")
 		require.NoError(t, err)
@@ -189,7 +190,7 @@ func TestWallClocksDoNotMatter(t *testing.T) {
 		set := func() {
 			for id := range uint64(5) {
 				c, to := clocks[id+1], time.Duration(rng.IntN(20)-10)*time.Hour
-				c.set(func() { c.wall = to })
+				c.SetWall(to)
 			}
 		}
 		for range 50 {

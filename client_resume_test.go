@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,15 +14,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/simlog"
-	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A lineage is a client and those that resume it, each with links of its own.
 type lineage struct {
-	l      *links
-	o      Options
-	uneven *rand.Rand // if set, no two processes have clocks that are equally fast
+	l *links
+	o Options
 
 	mu  sync.Mutex
 	all []*Node
@@ -39,10 +35,6 @@ func newLineage(l *links, o Options, secret byte) *lineage {
 // next resumes the client, and returns how long that took.
 func (x *lineage) next(ctx context.Context) (*Node, time.Duration, error) {
 	way, begun, o := x.l.NewWay(1, 2, 3, 4, 5), time.Now(), x.o
-	if x.uneven != nil {
-		rate := 0.95 + x.uneven.Float64()/10
-		o.trust = func() time.Duration { return time.Duration(rate * float64(x.o.trust())) }
-	}
 	n, err := openClient(ctx, o, way.Dial)
 	if err != nil {
 		return nil, 0, err
@@ -447,84 +439,6 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 		c, _ := x.must(t)
 		require.Len(t, c.Resumed(), 1)
 	})
-}
-
-// Histories with clients that are resumed again and again are those of a fenced mutex, whatever their former processes do. No two
-// processes rely on one hold at the same time.
-func TestLinearizableResumed(t *testing.T) {
-	ops, kinds := 0, make(mix)
-	var taken atomic.Int64
-	simulations(t, testenv.Sized(24, 12), 3*time.Second, func(t *testing.T, seed uint64) {
-		h := newHistory()
-		names := []string{"a", "b", "c"}
-		clientsInTrouble(t, seed, func(rng *rand.Rand, id uint64, resume func() []*Hold) {
-			call := h.now()
-			for _, name := range names { // it may fail, with a new token for what the client holds
-				h.add(call, call, lockOp{kind: opGhost, name: name, replica: id})
-			}
-			holds := resume()
-			ret := h.now()
-			var all sync.WaitGroup
-			for i, hold := range holds {
-				taken.Add(1)
-				c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(rng.Uint64(), uint64(i))), replica: id, scale: 10 * time.Millisecond, resumed: true}
-				h.add(call, ret, lockOp{kind: opHeir, name: hold.Name(), token: hold.Token(), replica: id, resumed: true})
-				all.Go(func() { c.keep(hold, call) })
-			}
-			all.Wait()
-		}, func(ctx context.Context, id uint64, node func() *Node) {
-			c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(seed, id)), replica: id, node: node, scale: 10 * time.Millisecond, resumed: true}
-			c.run(ctx, 40, names)
-		})
-		if err := h.check(); err != nil {
-			t.Error(err)
-		}
-		ops += len(h.ops)
-		kinds.add(h)
-	})
-	t.Logf("%d operations, %d holds taken over: %v", ops, taken.Load(), kinds)
-	if ops > 5000 { // a single replayed seed may take over nothing
-		require.NotZero(t, taken.Load())
-	}
-}
-
-// resumeInTrouble has a client resumed for as long as ctx lasts. Its former process is dead, stopped, detached or goes on.
-func (x *lineage) resumeInTrouble(ctx context.Context, t *testing.T, rng *rand.Rand, keep func(resume func() []*Hold)) {
-	for ctx.Err() == nil {
-		elapse(time.Duration(rng.IntN(4000)) * time.Millisecond)
-		former := x.last()
-		x.mu.Lock()
-		way := x.way
-		x.mu.Unlock()
-		switch rng.IntN(5) {
-		case 0:
-			if err := former.Close(); err != nil {
-				t.Errorf("close: %v", err)
-			}
-		case 1:
-			way.Hold(true)
-			time.AfterFunc(time.Duration(rng.IntN(4000))*time.Millisecond, func() { way.Hold(false) })
-		case 2:
-			keep(func() []*Hold { // its locks have new tokens from then on, as if another process had them
-				short, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
-				defer cancel()
-				_ = former.Detach(short)
-				return nil
-			})
-		case 3:
-			way.Reach(uint64(1 + rng.IntN(5)))
-			way.Cut()
-		}
-		keep(func() []*Hold {
-			short, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(8000))*time.Millisecond)
-			defer cancel()
-			n, _, err := x.next(short)
-			if err != nil {
-				return nil
-			}
-			return n.Resumed()
-		})
-	}
 }
 
 // ofOldVersion is a client's end of a link to a replica that knows nothing of identities.

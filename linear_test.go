@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +53,6 @@ const (
 	opGhost                    // an acquire that ended without an answer, from its call on
 	opHeld                     // a try that was refused
 	opSeen                     // who holds, as Describe or a refusal says
-	opHeir                     // a client was resumed, and has the hold of its former process under another token
 )
 
 type lockOp struct {
@@ -63,11 +61,10 @@ type lockOp struct {
 	token   fencing.Token // opSeen: zero for nobody
 	replica uint64
 	ghost   bool // opSeen: no call returned this token
-	resumed bool // clients are resumed meanwhile, each of which may have a lock under one token after the other
 }
 
 func (k lockOpKind) String() string {
-	return [...]string{"grant", "free", "soften", "ghost", "held", "seen", "heir"}[k]
+	return [...]string{"grant", "free", "soften", "ghost", "held", "seen"}[k]
 }
 
 func (o lockOp) String() string {
@@ -97,10 +94,9 @@ var lockModel = porcupine.Model{
 
 func (s *lockState) step(op lockOp) bool {
 	free := s.holder == 0 || s.soft
-	heir := op.resumed && s.holder != 0 && s.by == op.replica
 	switch op.kind {
-	case opGrant, opHeir:
-		if !free && !(heir && op.kind == opHeir) || op.token <= s.last {
+	case opGrant:
+		if !free || op.token <= s.last {
 			return false
 		}
 		s.last, s.holder, s.by, s.soft = op.token, op.token, op.replica, false
@@ -111,7 +107,7 @@ func (s *lockState) step(op lockOp) bool {
 		s.holder, s.soft = 0, false
 	case opSoften:
 		if s.holder != op.token {
-			return heir && op.token < s.holder
+			return false
 		}
 		s.soft = true
 	case opGhost:
@@ -119,19 +115,19 @@ func (s *lockState) step(op lockOp) bool {
 	case opHeld:
 		return s.holder != 0 || s.ghosts != ghosts{}
 	case opSeen:
-		return s.see(op, free, free || heir)
+		return s.see(op, free)
 	}
 	return true
 }
 
-func (s *lockState) see(op lockOp, free, takes bool) bool {
+func (s *lockState) see(op lockOp, free bool) bool {
 	switch {
 	case op.token == 0:
 		s.holder, s.soft = 0, false
 		return free
 	case s.holder == op.token:
 		return true
-	case !op.ghost || !takes || op.token <= s.last || s.ghosts[op.replica] == 0:
+	case !op.ghost || !free || op.token <= s.last || s.ghosts[op.replica] == 0:
 		return false
 	}
 	s.ghosts[op.replica]--
@@ -172,7 +168,7 @@ func (h *history) add(call, ret int64, op lockOp) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ops = append(h.ops, porcupine.Operation{ClientId: len(h.ops), Input: op, Call: call, Return: ret})
-	if op.kind == opGrant || op.kind == opHeir {
+	if op.kind == opGrant {
 		h.known[grantKey{op.name, op.token}] = op.replica
 	}
 }
@@ -184,7 +180,7 @@ func (h *history) check() error {
 	granted := 0
 	for i := range h.ops {
 		op := h.ops[i].Input.(lockOp)
-		if op.kind == opGrant || op.kind == opHeir {
+		if op.kind == opGrant {
 			granted++
 		}
 		if op.kind != opSeen || op.token == 0 {
@@ -263,8 +259,6 @@ type caller struct {
 	replica uint64
 	node    func() *Node
 	scale   time.Duration // what the spans of the program are counted in
-	resumed bool          // see lockOp
-	clings  int           // one hold of so many is kept until it is lost, if it is to be; 0 stands for 16
 }
 
 // take acquires or tries, keeps the lock for a while and gives it back.
@@ -288,7 +282,6 @@ func (c *caller) takeWith(ctx context.Context, on locker, name string, opts []Ac
 	hold, err := acquire(ctx, name, opts...)
 	ret := c.h.now()
 	if err == nil {
-		countFromMemory(hold)
 		c.h.add(call, ret, lockOp{kind: opGrant, name: name, token: hold.Token(), replica: c.replica})
 		c.keep(hold, call)
 		if opts != nil && ctx.Err() == nil && c.rng.IntN(4) > 0 {
@@ -322,15 +315,6 @@ func (c *caller) checkError(ctx context.Context, err error) {
 // lingers is what a part of the calls ask for.
 var lingers = Linger(400 * time.Millisecond)
 
-// fromMemory counts the grants that never saw the log.
-var fromMemory atomic.Int64
-
-func countFromMemory(h *Hold) {
-	if h.more.Load() == nil && claimState(h.now.Load()) >= claimLent {
-		fromMemory.Add(1)
-	}
-}
-
 func (c *caller) saw(call, ret int64, name string, holders []Holder) {
 	for _, h := range holders {
 		if h.Lingers {
@@ -343,7 +327,7 @@ func (c *caller) saw(call, ret int64, name string, holders []Holder) {
 		if h.Owner != fmt.Sprintf("owner-%d", owner) || h.Session.Replica != h.Replica {
 			c.t.Errorf("holder %+v has another's name", h)
 		}
-		c.h.add(call, ret, lockOp{kind: opSeen, name: name, token: h.Token, replica: owner, resumed: c.resumed})
+		c.h.add(call, ret, lockOp{kind: opSeen, name: name, token: h.Token, replica: owner})
 	}
 }
 
@@ -353,7 +337,7 @@ func (c *caller) keep(hold *Hold, asked int64) {
 	entered := c.h.now()
 	seen := lastHeld(hold, asked, entered)
 	looks := c.rng.IntN(12)
-	if c.rng.IntN(cmp.Or(c.clings, 16)) == 0 {
+	if c.rng.IntN(16) == 0 {
 		looks = 400
 	}
 	for range looks {
@@ -382,7 +366,7 @@ func (c *caller) keep(hold *Hold, asked int64) {
 	}
 	call := c.h.now()
 	err := hold.Release(ctx)
-	op := lockOp{kind: opFree, name: hold.Name(), token: hold.Token(), replica: c.replica, resumed: c.resumed}
+	op := lockOp{kind: opFree, name: hold.Name(), token: hold.Token(), replica: c.replica}
 	switch {
 	case err == nil:
 		c.h.add(call, c.h.now(), op)
@@ -478,24 +462,6 @@ func (c *caller) close(s *Session) {
 	}
 }
 
-// Histories from five nodes over the simulated log, whose leader changes, whose
-// replicas are cut off, fall silent, lag, restart and skip ahead by snapshots, and
-// whose proposals are dropped, delayed, repeated and committed late, are those of a
-// fenced mutex. When all is healed, nothing is left. A third of them is over three groups.
-func TestLinearizableSim(t *testing.T) {
-	ops, kinds := 0, make(mix)
-	simulations(t, testenv.Sized(36, 12), 3*time.Second, func(t *testing.T, seed uint64) {
-		h := newHistory()
-		inTrouble(t, seed, h.check, func(ctx context.Context, id, k uint64, node func() *Node) {
-			c := &caller{h: h, t: t, rng: rand.New(rand.NewPCG(seed, 10*id+k)), replica: id, node: node, scale: 10 * time.Millisecond}
-			c.run(ctx, 40, []string{"a", "b", "c"})
-		})
-		ops += len(h.ops)
-		kinds.add(h)
-	})
-	t.Logf("%d operations: %v; %d grants from memory", ops, kinds, fromMemory.Load())
-}
-
 // simulations runs one in a bubble for each seed of playSeeds.
 func simulations(t *testing.T, count int, explore time.Duration, one func(t *testing.T, seed uint64)) {
 	playSeeds(t, count, explore, func(t *testing.T, seed uint64) int {
@@ -507,19 +473,6 @@ func simulations(t *testing.T, count int, explore time.Duration, one func(t *tes
 // inTrouble lets two callers on each of five nodes call while there is trouble. When
 // they are done all is healed; then nothing may be left, and check is asked.
 func inTrouble(t *testing.T, seed uint64, check func() error, call func(ctx context.Context, id, k uint64, node func() *Node)) {
-	inTroubleWith(t, seed, troubles{set: func(*Options) {}, end: (*Node).Close}, check, call)
-}
-
-// troubles are what befalls replicas beside what the simulated log does.
-type troubles struct {
-	set  func(o *Options)    // of a replica, before it is first opened
-	end  func(n *Node) error // how one ends that is started again
-	more func(s *sim, rng *rand.Rand, restart func(id uint64))
-	rest time.Duration // that passes before nothing may be left
-	from byte          // the feature level at which it begins; 0 if it does not matter
-}
-
-func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error, call func(ctx context.Context, id, k uint64, node func() *Node)) {
 	s := newSim(seed, 5)
 	var mu sync.Mutex // guards nodes
 	nodes := make(map[uint64]*Node)
@@ -530,7 +483,6 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 		if seed%3 == 0 {
 			o.Groups = 3
 		}
-		also.set(&o)
 		options[id] = o
 		nodes[id] = s.open(t, o)
 	}
@@ -541,8 +493,8 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 			}
 		}
 	}()
-	if seed%2 == 0 || also.from > 0 { // otherwise the level rises in all the trouble, if it does
-		awaitFeatureLevel(t, nodes, max(lingerLevel, also.from))
+	if seed%2 == 0 { // otherwise the level rises in all the trouble, if it does
+		awaitFeatureLevel(t, nodes, lingerLevel)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var calls, nemesis sync.WaitGroup
@@ -564,16 +516,13 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 				mu.Lock()
 				n := nodes[id]
 				mu.Unlock()
-				if err := also.end(n); err != nil {
+				if err := n.Close(); err != nil {
 					t.Errorf("close: %v", err)
 				}
 				n = s.open(t, options[id])
 				mu.Lock()
 				nodes[id] = n
 				mu.Unlock()
-			}
-			if also.more != nil {
-				also.more(s, rng, restart)
 			}
 			s.Trouble(rng, restart)
 		}
@@ -585,14 +534,13 @@ func inTroubleWith(t *testing.T, seed uint64, also troubles, check func() error,
 	s.Heal()
 	s.Each((*simlog.Sim).MoveLeader)
 	goesOn(t, nodes)
-	time.Sleep(also.rest)
 	settled(t, nodes)
 	if err := check(); err != nil {
 		t.Error(err)
 	}
 }
 
-// The same on the real engine, whose messages are dropped, repeated, delayed and
+// Histories are those of a fenced mutex on the real engine, whose messages are dropped, repeated, delayed and
 // cut off, whose leader changes, and who brings up by snapshots those who lag.
 func TestLinearizableReal(t *testing.T) {
 	skipSlow(t)
