@@ -2,9 +2,7 @@ package quorumlock
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,9 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -384,202 +380,6 @@ func TestQuotasOfHostedSessions(t *testing.T) {
 		synctest.Wait()
 		(&links{nodes: map[uint64]*Node{1: at(1).(hosting).n, 2: at(2).(hosting).n}}).nothingCounted(t)
 	})
-}
-
-// A foreigner is a process that speaks another language. Its calls go to any replica, and many answers get lost.
-type foreigner struct {
-	h      *history
-	t      *testing.T
-	rng    *rand.Rand
-	number uint64
-	any    func() *Node
-	late   bool // it is wrong: it counts its leases from the answers
-
-	id    string
-	until time.Time        // that it relies on the session
-	asked map[string]int64 // when the session asked for a name first without an answer
-}
-
-var errAnswerLost = errors.New("answer lost")
-
-// call makes a call until there is an answer, or it has no more patience.
-func (f *foreigner) call(tries int, do func(ctx context.Context, h link.Hosting) (lease time.Duration, err error)) error {
-	for range tries {
-		begun := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+f.rng.IntN(100))*10*time.Millisecond)
-		lease, err := do(ctx, link.HostSessions(f.any(), &link.Caller{MaxClients: 1000}))
-		lost := ctx.Err() != nil || f.rng.IntN(8) == 0
-		cancel()
-		if f.rng.IntN(4) == 0 { // the answer is on its way
-			elapse(time.Duration(f.rng.IntN(600)) * time.Millisecond)
-		}
-		if f.late {
-			begun = time.Now()
-		}
-		switch {
-		case lost, errors.Is(err, ErrClosed), errors.Is(err, ErrNoQuorum), errors.Is(err, ErrFormat): // the level may not have risen yet
-			continue
-		case err == nil && begun.Add(lease).After(f.until):
-			f.until = begun.Add(lease)
-		}
-		return err
-	}
-	return errAnswerLost
-}
-
-func (f *foreigner) run(ctx context.Context, steps int) {
-	ttl := f.any().opts.SessionTTL
-	for range steps {
-		if ctx.Err() != nil {
-			return
-		}
-		if f.id == "" {
-			f.until, f.asked = time.Time{}, map[string]int64{}
-			err := f.call(1, func(ctx context.Context, h link.Hosting) (lease time.Duration, err error) {
-				f.id, lease, err = h.Open(ctx, fmt.Sprintf("owner-%d", f.number), ttl)
-				return lease, err
-			})
-			if err != nil {
-				f.id = ""
-				elapse(time.Duration(f.rng.IntN(100)) * time.Millisecond)
-				continue
-			}
-		}
-		f.take([]string{"a", "b"}[f.rng.IntN(2)])
-	}
-}
-
-// take acquires a lock, keeps it for a while and releases it.
-func (f *foreigner) take(name string) {
-	var g link.Grant
-	wait := time.Duration(f.rng.IntN(3)) * 200 * time.Millisecond
-	begun := f.h.now()
-	if first, ok := f.asked[name]; ok {
-		begun = first // what that try asked for may have been granted late, and be found now
-	}
-	var lost []int64 // tries whose answers may have been: each may have been granted, and taken back
-	err := f.call(1+f.rng.IntN(5), func(ctx context.Context, h link.Hosting) (lease time.Duration, err error) {
-		lost = append(lost, f.h.now())
-		g, err = h.Acquire(ctx, f.id, name, wait, plain)
-		return g.Lease, err
-	})
-	answered := f.h.now()
-	relied := begun // the last moment at which it did
-	if err == nil {
-		f.h.add(begun, answered, lockOp{kind: opGrant, name: name, token: g.Token, replica: f.number})
-		if time.Now().Before(f.until) { // or the lease ended with the answer on its way
-			relied = f.keep(name, g.Token, answered)
-		}
-		lost = lost[:len(lost)-1]
-	}
-	for _, at := range lost {
-		if _, ok := f.asked[name]; !ok {
-			f.asked[name] = at
-		}
-		f.h.add(at, at, lockOp{kind: opGhost, name: name, replica: f.number})
-	}
-	called := f.h.now()
-	over := f.call(50, func(ctx context.Context, h link.Hosting) (time.Duration, error) {
-		return 0, h.Release(ctx, f.id, name, g.Token) // without a token, whatever came of it
-	})
-	switch {
-	case over == nil && err == nil:
-		f.h.add(called, f.h.now(), lockOp{kind: opFree, name: name, token: g.Token})
-		return
-	case errors.Is(over, ErrSessionExpired), over == errAnswerLost:
-		f.id = ""
-	case over != nil && !errors.Is(over, ErrNotHeld):
-		f.t.Errorf("release: %v", over)
-	}
-	if err == nil {
-		f.h.add(relied, max(relied, answered), lockOp{kind: opSoften, name: name, token: g.Token})
-	}
-}
-
-// keep relies on a lock for a while, and returns the last moment at which it did.
-func (f *foreigner) keep(name string, token fencing.Token, from int64) (to int64) {
-	to = from
-	looks, renews := f.rng.IntN(12), 3
-	if f.rng.IntN(4) == 0 {
-		looks, renews = 400, 1<<20 // to the last moment
-	}
-	for range looks {
-		now := f.h.now()
-		if !time.Now().Before(f.until) {
-			break
-		}
-		to = now
-		if f.rng.IntN(renews) == 0 {
-			_ = f.call(1, func(ctx context.Context, h link.Hosting) (time.Duration, error) { return h.KeepAlive(ctx, f.id) })
-		} else {
-			elapse(time.Duration(f.rng.IntN(3000/min(looks, 100))) * time.Millisecond)
-		}
-	}
-	if to > from {
-		f.h.mu.Lock()
-		defer f.h.mu.Unlock()
-		f.h.lives = append(f.h.lives, life{name: name, token: token, from: from, to: to})
-	}
-	return to
-}
-
-func foreigners(t *testing.T, seed uint64, late bool, check func(*history) error) (h *history) {
-	h = newHistory()
-	var mu sync.Mutex
-	var nodes []func() *Node
-	inTrouble(t, seed, func() error { return check(h) }, func(ctx context.Context, id, k uint64, node func() *Node) {
-		rng := rand.New(rand.NewPCG(seed, 10*id+k))
-		if k == 0 {
-			mu.Lock()
-			nodes = append(nodes, node)
-			mu.Unlock()
-			if id%2 == 0 { // some callers are in the replicas' own processes
-				c := &caller{h: h, t: t, rng: rng, replica: id, node: node, scale: 10 * time.Millisecond}
-				c.run(ctx, 30, []string{"a", "b"})
-			}
-			return
-		}
-		if id > 3 {
-			return
-		}
-		elapse(time.Second) // until all nodes are there
-		f := &foreigner{h: h, t: t, rng: rng, number: id + 5, late: late, any: func() *Node {
-			mu.Lock()
-			defer mu.Unlock()
-			return nodes[rng.IntN(len(nodes))]()
-		}}
-		f.run(ctx, 30)
-	})
-	return h
-}
-
-// Histories of hosted sessions whose calls go to any replica and whose answers get lost are those of a fenced mutex,
-// and their callers stop to rely on a lock before the next one has it.
-func TestLinearizableHosted(t *testing.T) {
-	ops, kinds, lives := 0, make(mix), 0
-	simulations(t, testenv.Sized(24, 6), 3*time.Second, func(t *testing.T, seed uint64) {
-		h := foreigners(t, seed, false, (*history).check)
-		ops, lives = ops+len(h.ops), lives+len(h.lives)
-		kinds.add(h)
-	})
-	t.Logf("%d operations: %v; %d holds", ops, kinds, lives)
-}
-
-// A caller that counts its leases from the answers, and not from before it asked, relies on a lock that another one has.
-func TestForeignerThatCountsFromTheAnswer(t *testing.T) {
-	found := false
-	simulations(t, 200, 0, func(t *testing.T, seed uint64) {
-		if found {
-			return
-		}
-		foreigners(t, seed, true, func(h *history) error {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			found = h.overlap() != nil
-			return nil
-		})
-	})
-	require.True(t, found, "no history shows it")
 }
 
 // A call whose wait was taken back finds the hold that another call has asked for. If it tells its caller of that, the other

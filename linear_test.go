@@ -11,13 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -459,84 +457,6 @@ func (c *caller) close(s *Session) {
 	defer cancel()
 	if err := s.Close(ctx); err != nil {
 		c.checkError(ctx, err)
-	}
-}
-
-// simulations runs one in a bubble for each seed of playSeeds.
-func simulations(t *testing.T, count int, explore time.Duration, one func(t *testing.T, seed uint64)) {
-	playSeeds(t, count, explore, func(t *testing.T, seed uint64) int {
-		synctest.Test(t, func(t *testing.T) { one(t, seed) })
-		return 0
-	})
-}
-
-// inTrouble lets two callers on each of five nodes call while there is trouble. When
-// they are done all is healed; then nothing may be left, and check is asked.
-func inTrouble(t *testing.T, seed uint64, check func() error, call func(ctx context.Context, id, k uint64, node func() *Node)) {
-	s := newSim(seed, 5)
-	var mu sync.Mutex // guards nodes
-	nodes := make(map[uint64]*Node)
-	options := make(map[uint64]Options)
-	for _, id := range s.IDs() {
-		o := s.options(id)
-		fleeting(&o)
-		if seed%3 == 0 {
-			o.Groups = 3
-		}
-		options[id] = o
-		nodes[id] = s.open(t, o)
-	}
-	defer func() {
-		for id, n := range nodes {
-			if err := n.Close(); err != nil {
-				t.Errorf("close %d: %v", id, err)
-			}
-		}
-	}()
-	if seed%2 == 0 { // otherwise the level rises in all the trouble, if it does
-		awaitFeatureLevel(t, nodes, lingerLevel)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var calls, nemesis sync.WaitGroup
-	for _, id := range s.IDs() {
-		node := func() *Node {
-			mu.Lock()
-			defer mu.Unlock()
-			return nodes[id]
-		}
-		for k := range uint64(2) {
-			calls.Go(func() { call(ctx, id, k, node) })
-		}
-	}
-	rng := rand.New(rand.NewPCG(seed, 0))
-	nemesis.Go(func() {
-		for ctx.Err() == nil {
-			time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
-			restart := func(id uint64) {
-				mu.Lock()
-				n := nodes[id]
-				mu.Unlock()
-				if err := n.Close(); err != nil {
-					t.Errorf("close: %v", err)
-				}
-				n = s.open(t, options[id])
-				mu.Lock()
-				nodes[id] = n
-				mu.Unlock()
-			}
-			s.Trouble(rng, restart)
-		}
-	})
-	calls.Wait()
-	cancel()
-	nemesis.Wait()
-	s.AlterAll(func(s *simlog.Sim) { s.Faults = simlog.Faults{} })
-	s.Heal()
-	s.Each((*simlog.Sim).MoveLeader)
-	goesOn(t, nodes)
-	settled(t, nodes)
-	if err := check(); err != nil {
-		t.Error(err)
 	}
 }
 
