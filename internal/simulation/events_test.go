@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lab"
@@ -29,6 +30,8 @@ func (w *world) happen(e Event) {
 		pick(d, read(w, &w.cluster).log.All(1)...).MoveLeader()
 	case cut, mute, lag, apart, badLog:
 		w.withOne(d, func(p *process) { w.disturbLog(e, d, p) }, kindReplica)
+	case lagThenMute:
+		w.withOne(d, func(p *process) { w.lagThenMute(d, p) }, kindReplica)
 	case freeze, suspend, wallJump:
 		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
 	case stopReplica:
@@ -66,6 +69,13 @@ func (w *world) happen(e Event) {
 	case stopHosted:
 		w.withOne(d, func(p *process) {
 			w.awaitHold(p, d)
+			var split sync.WaitGroup
+			defer split.Wait()
+			if w.has(apart) && d.chance(.7) { // the end of a session has to reach the owners of slots
+				e := Event{Kind: apart, For: d.upTo(3 * w.Election), Seed: d.Uint64()}
+				split.Go(func() { w.happen(e) })
+				pause(w.ctx, d.upTo(w.Election/2))
+			}
 			w.stopHosted(p, d)
 			pause(w.ctx, e.For)
 			w.startHosted(p)
@@ -153,6 +163,20 @@ func (w *world) disturbLog(e Event, d dice, p *process) {
 	w.finish(f, strayTime+2*w.Election)
 	log.Each(func(s *simlog.Sim) { s.Strays.Wait() })
 	p.take()
+}
+
+// lagThenMute has a replica learn late that its last renewal was applied, when it can send no more.
+func (w *world) lagThenMute(d dice, p *process) {
+	w.awaitHold(p, d)
+	log, f := read(w, &w.cluster).log, w.begin(lagThenMute, "", p.name)
+	for _, step := range []struct {
+		paused, mute bool
+		most         time.Duration
+	}{{true, false, w.TTL / 2}, {true, true, w.TTL / 2}, {false, true, 2 * w.TTL}, {false, false, 1}} {
+		log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[p.id]; r.Paused, r.Mute = step.paused, step.mute })
+		pause(w.ctx, d.upTo(step.most))
+	}
+	w.finish(f, 2*w.Election)
 }
 
 func (w *world) disturbMachine(e Event, d dice, p *process) {
