@@ -91,9 +91,13 @@ func (k *checker) hitByLateRelease(c *Claim) bool {
 // lateAcquire returns when the last copy of a claim's Acquire arrived, if that was after the caller had ended the claim, and else 0.
 // Without numbers, such a copy takes the lock again. With them it can take a fast lock for one lease.
 func (k *checker) lateAcquire(c *Claim) (last moment) {
+	ended := c.Until
+	if c.Granted != 0 && k.hitByLateRelease(c) { // which ended it without the caller's knowledge
+		ended = c.Granted
+	}
 	for _, r := range k.requests[c.Life] {
 		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
-			if at := k.arrival(c, r); at >= c.Until {
+			if at := k.arrival(c, r); at >= ended {
 				last = max(last, at)
 			}
 		}
