@@ -30,8 +30,8 @@ func (w *world) happen(e Event) {
 		pick(d, read(w, &w.cluster).log.All(1)...).MoveLeader()
 	case cut, mute, lag, apart, badLog:
 		w.withOne(d, func(p *process) { w.disturbLog(e, d, p) }, kindReplica)
-	case lagThenMute:
-		w.withOne(d, func(p *process) { w.lagThenMute(d, p) }, kindReplica)
+	case lagThenCut:
+		w.withOne(d, func(p *process) { w.lagThenCut(d, p) }, kindReplica)
 	case freeze, suspend, wallJump:
 		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
 	case stopReplica:
@@ -165,15 +165,15 @@ func (w *world) disturbLog(e Event, d dice, p *process) {
 	p.take()
 }
 
-// lagThenMute has a replica learn late that its last renewal was applied, when it can send no more.
-func (w *world) lagThenMute(d dice, p *process) {
+// lagThenCut has a replica learn late that its last renewal was applied, and then hear nothing of its expiry.
+func (w *world) lagThenCut(d dice, p *process) {
 	w.awaitHold(p, d)
-	log, f := read(w, &w.cluster).log, w.begin(lagThenMute, "", p.name)
+	log, f := read(w, &w.cluster).log, w.begin(lagThenCut, "", p.name)
 	for _, step := range []struct {
-		paused, mute bool
-		most         time.Duration
-	}{{true, false, w.TTL / 2}, {true, true, w.TTL / 2}, {false, true, 2 * w.TTL}, {false, false, 1}} {
-		log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[p.id]; r.Paused, r.Mute = step.paused, step.mute })
+		paused, mute, cut bool
+		most              time.Duration
+	}{{true, false, false, w.TTL / 2}, {true, true, false, w.TTL / 2}, {false, true, false, w.Election / 8}, {false, false, true, 2 * w.TTL}, {most: 1}} {
+		log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[p.id]; r.Paused, r.Mute, r.Cut = step.paused, step.mute, step.cut })
 		pause(w.ctx, d.upTo(step.most))
 	}
 	w.finish(f, 2*w.Election)
