@@ -332,6 +332,9 @@ func (c *claim) releasePartsLocked() {
 		case p.state() != claimGranted:
 		case p.session.state == sessionOver:
 			p.overLocked(claimLost, ErrNotHeld)
+		case c.state() == claimLost && p.moreLocked().delay > 0: // a release would skip the lock delay, and a hand-over to nobody does not
+			p.overLocked(claimReleasing, ErrNotHeld)
+			p.session.g.proposer.say(p.about(wire.Command{Op: wire.HandOver, More: new(wire.More)}))
 		default:
 			p.overLocked(claimReleasing, ErrNotHeld)
 			p.sayLocked(wire.Release)

@@ -326,6 +326,9 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 		}
 	case wire.HandOver:
 		d.More = &wire.More{Call: c.rnd.Uint64N(100), Who: c.heir(asked.name)}
+		if c.chance(8) {
+			d.More.Who = sessions.ID{}
+		}
 	}
 	return d
 }

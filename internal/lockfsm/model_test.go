@@ -364,7 +364,7 @@ func (n *naiveFSM) handOver(x *naiveClaim, to sessions.ID) string {
 		return ": gone"
 	}
 	why := ": mode"
-	if x.mode == 1 && len(x.names) == 1 {
+	if x.mode == 1 && len(x.names) == 1 || n.level >= 10 && to.IsZero() {
 		why = ": no waiter"
 		for i, y := range n.claims {
 			if y.session == to && !y.holds() && len(y.names) == 1 && y.names[0] == x.names[0] {

@@ -228,6 +228,8 @@ func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 	why := CauseMode
 	if own.Mode == queue.Exclusive && !own.Joint() {
 		why = f.prefer(own.Queue(), c.More.Who)
+	} else if f.level >= 10 && c.More.Who.IsZero() { // the rest of a set over groups that was lost
+		why = CauseNoWaiter
 	}
 	if why == CauseNoWaiter && f.level >= 8 && own.Terms != nil && own.Terms.Delay > 0 {
 		f.lose(own, why, "", at)
