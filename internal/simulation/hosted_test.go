@@ -79,10 +79,23 @@ func (s *hosted) close(d dice) {
 	if !s.endLife(s.life, byShutdown) {
 		return
 	}
+	var names []string
+	s.note(func() {
+		for _, c := range s.claims {
+			names = append(names, c.Name)
+		}
+	})
 	s.life.stop()
 	closer := &hosted{world: s.world, life: &life{Life: s.life.Life, ctx: s.ctx, hosted: s}}
-	a := closer.repeat(d, call{method: "CloseSession", body: map[string]any{"session_id": s.id}})
+	a := closer.repeat(d, call{method: "CloseSession", body: map[string]any{"session_id": s.id}, patience: 3 * s.Election})
 	s.note(func() { s.life.Gone, s.life.Clean = s.now(), a.Code == "" })
+	for _, name := range names { // what is left would end with its lease before the observer comes by
+		if pause(s.ctx, d.upTo(s.Election/2)) {
+			if l := s.anyLiving(d, kindReplica); l != nil {
+				s.look(l, name)
+			}
+		}
+	}
 }
 
 // expire ends a session that the service does not know, and opens the next.

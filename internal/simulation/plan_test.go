@@ -90,7 +90,7 @@ var odds = []featureOdds{
 	{moveLeader, .2, 4}, {cut, .2, 3}, {mute, .1, 2}, {lag, .15, 3}, {freeze, .12, 2}, {suspend, .08, 2}, {wallJump, .08, 2},
 	{badLog, .2, 2}, {stopReplica, .35, 3}, {changeMembers, .08, 2}, {stopClient, .5, 4}, {breakLink, .4, 6}, {badLink, .25, 3},
 	{strayAddress, .25, 0}, {stopHosted, .5, 4}, {badRequests, .65, 4}, {force, .25, 8}, {operate, .15, 8}, {hotLoop, .08, 1},
-	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .2, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
+	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .35, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
