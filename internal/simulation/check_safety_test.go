@@ -139,6 +139,17 @@ func (k *checker) arrivalOrder() {
 	}
 }
 
+// waitsLast: the lock service ends no wait before its time, whatever becomes of the other copies of its request.
+func (k *checker) waitsLast() {
+	for _, c := range k.Claims {
+		if !c.TimedOut || c.Until >= c.Asked+k.Plan.atLeast(c.Wait)-2*time.Millisecond || // wait_ms is rounded down
+			k.disturbed(c, c.Asked-c.TTL, c.Until, badRequests) || k.meetsEarlierCalls(c) {
+			continue
+		}
+		k.report("%v was to wait for %v", c, c.Wait)
+	}
+}
+
 // waiting returns the claims that a look shows to wait, by their tags. What a late copy of a request has left is not among them.
 func (k *checker) waiting(look *Look) (claims []*Claim) {
 	for _, s := range look.Waiters {

@@ -23,6 +23,7 @@ var checks = []struct {
 	{"token order", (*checker).tokenOrder},
 	{"tokens follow the clock", (*checker).tokensFollowTheClock},
 	{"arrival order", (*checker).arrivalOrder},
+	{"waits last", (*checker).waitsLast},
 	{"bounds in time", (*checker).boundsInTime},
 	{"quotas", (*checker).quotasKept},
 	{"ticks", (*checker).ticksOnce},

@@ -131,6 +131,11 @@ var badHistories = []struct {
 		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
 	}},
+	{"waits last", "a wait ends early", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 0, 1, 3)
+		a.Granted, a.Wait, a.Outcome, a.TimedOut = 0, at(5), refused, true
+		return func() { a.Wait = at(2) }
+	}},
 	{"bounds in time", "LockDelay after Close", func(s sketch) func() {
 		a, _ := s.hold(kindReplica, "fast/a", 1, 1, 2), s.hold(kindClient, "fast/a", 2, 4, 5)
 		a.LockDelay = at(3)

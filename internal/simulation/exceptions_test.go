@@ -105,6 +105,13 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 	return last
 }
 
+// meetsEarlierCalls reports whether a call about an earlier claim on the name was served during a claim without a number. It can end that wait.
+func (k *checker) meetsEarlierCalls(c *Claim) bool {
+	return k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
+		return r.Claim != 0 && r.Claim < c.ID && k.Claims[r.Claim-1].Name == c.Name && r.Done >= c.Asked && r.Delivered <= c.Until
+	})
+}
+
 // mayInherit reports whether a claim of a session without numbers can have found what an earlier claim on the name left, with its
 // place, token and terms.
 func (k *checker) mayInherit(c *Claim) bool {

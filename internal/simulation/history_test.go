@@ -99,6 +99,7 @@ type Claim struct {
 	Prolonged             moment `json:",omitempty"` // when the last request was sent whose answer gave it a lease
 	Freed                 moment `json:",omitempty"` // when its end was confirmed
 	Busy                  bool   `json:",omitempty"` // it only tried, and was told that the lock is held
+	TimedOut              bool   `json:",omitempty"` // the lock service answered that its wait is over
 	Outcome               outcome
 	Err                   string `json:",omitempty"`
 }

@@ -185,6 +185,7 @@ func (s *hosted) lock(d dice, name string, t Terms, keep time.Duration) {
 	a, certain := s.acquire(d, c)
 	if !a.Granted {
 		s.conclude([]*Claim{c.Claim}, refused, fmt.Errorf("%s %s", a.Code, a.Message))
+		s.note(func() { c.TimedOut = a.Code == "" })
 		if certain {
 			s.note(func() { c.Freed, c.Busy = s.now(), c.Wait == 0 })
 		} else {
