@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // A worker is a goroutine that takes locks through the Go API, of a replica or a client.
@@ -263,7 +264,7 @@ const hotGrants = 80_000
 // hotLoop takes one lingering lock as often as it can. A fast one is in a slot that others use.
 func (w *world) hotLoop(d dice, number int) {
 	l := w.anyLiving(d, kindReplica, kindClient)
-	if l == nil {
+	if l == nil || l.node.Status().Level < wire.Version { // before an upgrade nothing may linger, and so many entries take minutes
 		return
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, 2*w.TTL)
