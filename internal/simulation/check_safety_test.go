@@ -162,6 +162,9 @@ func (k *checker) waiting(look *Look) (claims []*Claim) {
 	return claims
 }
 
+// greetTime is for how long after a fault a replica may still wait for a former owner of a slot, while calls wait for it.
+const greetTime = 2 * time.Second
+
 // keepsPlace reports whether a waiter is promised its place from its first request until its grant.
 func (k *checker) keepsPlace(c *Claim) bool {
 	handed := slices.ContainsFunc(k.byName[c.Name], func(h *Claim) bool {
@@ -173,7 +176,7 @@ func (k *checker) keepsPlace(c *Claim) bool {
 	case k.kind(c) == kindUnnumbered:
 		return !k.disturbed(c, c.Asked, c.Granted, badRequests) && !k.hitByLateRelease(c) && !k.mayInherit(c) && k.attended(c)
 	case k.kind(c) == kindNumbered && c.fast(): // a slot forgets an idle session
-		return !k.disturbed(c, c.Asked, c.Granted)
+		return !k.disturbed(c, c.Asked-greetTime, c.Granted)
 	}
 	return true
 }

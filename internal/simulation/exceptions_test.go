@@ -92,7 +92,7 @@ func (k *checker) hitByLateRelease(c *Claim) bool {
 // Without numbers, such a copy takes the lock again. With them it can take a fast lock for one lease.
 func (k *checker) lateAcquire(c *Claim) (last moment) {
 	ended := c.Until
-	if c.Granted != 0 && k.hitByLateRelease(c) { // which ended it without the caller's knowledge
+	if c.Granted != 0 && (k.hitByLateRelease(c) || c.fast() && k.forcedBy(c, c.Until)) { // it ended without the caller's knowledge
 		ended = c.Granted
 	}
 	for _, r := range k.requests[c.Life] {
