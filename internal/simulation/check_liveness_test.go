@@ -155,7 +155,11 @@ func (k *checker) noLossWithoutFault() {
 		doubted := k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.Forces, func(f *Force) bool {
 			return f.From <= c.Until && slices.ContainsFunc(k.Claims, func(other *Claim) bool { return other.Life == c.Life && (f.Owner == c.Owner || f.hits(other)) })
 		})
-		if !doubted && !k.waitAteLease(c) && !k.disturbed(c, c.Until-k.Plan.atMost(c.TTL), c.Until, harmless...) {
+		since := c.Until - k.Plan.atMost(c.TTL)
+		if c.fast() && k.kind(c).hosted() { // its next call may go to a replica that has no link to the slot yet
+			since -= greetTime
+		}
+		if !doubted && !k.waitAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
 			k.report("%v", c)
 		}
 	}

@@ -78,7 +78,7 @@ func (k *checker) forcedHolderIsTold() {
 	for _, f := range k.Forces {
 		for _, c := range k.byName[f.Name] {
 			// A lingering lock may have been settled under another token, and a snapshot reports such a force as done.
-			if !f.Confirmed || f.Token == 0 || c.Token != f.Token || c.Linger > 0 || c.Granted > f.From {
+			if !f.Confirmed || f.Token == 0 || c.Token != f.Token || c.Linger > 0 || c.Granted > f.From || k.hitByLateRelease(c) {
 				continue
 			}
 			if c.Prolonged > f.To || c.Until > f.To+k.Plan.atMost(c.TTL) {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -97,7 +98,11 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 	}
 	for _, r := range k.requests[c.Life] {
 		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
-			if at := k.arrival(c, r); at >= ended {
+			at := k.arrival(c, r)
+			if c.fast() && c.Granted == 0 && r.Done > c.Until && strings.Contains(r.Answer, `"granted":true`) { // its replica was waiting for the slot
+				at = max(at, r.Done)
+			}
+			if at >= ended {
 				last = max(last, at)
 			}
 		}

@@ -199,7 +199,7 @@ func (k *worker) release(h *quorumlock.Hold, claims []*Claim) {
 	confirmed := false
 	switch {
 	case k.has(holdCalls) && k.dice.chance(.1) && k.handOver(ctx, h, claims):
-	case k.session != nil && k.dice.chance(.1):
+	case k.session != nil && k.dice.chance(.1) && !(k.has(maxHolds) && k.has(lockDelays)): // it would end an overdue hold without its delay
 		confirmed = k.session.Close(ctx) == nil && !claims[0].fast() // its part in a slot ends a moment later
 	default:
 		confirmed = h.Release(ctx) == nil && claims[0].Linger == 0
