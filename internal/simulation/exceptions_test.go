@@ -99,7 +99,8 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 	for _, r := range k.requests[c.Life] {
 		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
 			at := k.arrival(c, r)
-			if c.fast() && c.Granted == 0 && r.Done > c.Until && strings.Contains(r.Answer, `"granted":true`) { // its replica was waiting for the slot
+			if c.fast() && c.Granted == 0 && r.Done > c.Until && // its replica may have been waiting for the slot
+				(strings.Contains(r.Answer, `"granted":true`) || k.disturbed(c, r.Delivered, r.Done, badRequests)) {
 				at = max(at, r.Done)
 			}
 			if at >= ended {
