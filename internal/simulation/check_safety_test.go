@@ -143,7 +143,8 @@ func (k *checker) arrivalOrder() {
 func (k *checker) waitsLast() {
 	for _, c := range k.Claims {
 		if !c.TimedOut || c.Until >= c.Asked+k.Plan.atLeast(c.Wait)-2*time.Millisecond || // wait_ms is rounded down
-			k.disturbed(c, c.Asked-c.TTL, c.Until, badRequests) || k.meetsEarlierCalls(c) {
+			k.disturbed(c, c.Asked-c.TTL, c.Until, badRequests) || k.meetsEarlierCalls(c) ||
+			c.Permits > 1 && k.Plan.has(operate) { // Resize refuses those who wait for more permits than are left
 			continue
 		}
 		k.report("%v was to wait for %v", c, c.Wait)
