@@ -38,12 +38,13 @@ var mayImport = map[string][]string{
 	"internal/ports":               {},                                                                       // for tests and examples only
 	"internal/testenv":             {"internal/raft", "internal/ports"},                                      // for tests only
 	"internal/testcluster":         {".", "locktest", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
-	"internal/peer":                {},
+	"internal/peer":                {"internal/typed"},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
 	"internal/replica":             {"internal/raft", "internal/peer", "internal/raftlog", "internal/lab", "internal/logqueue"},
 	"internal/logqueue":            {},
 	"internal/boottime":            {},
+	"internal/typed":               {},
 	"internal/topk":                {},
 	"internal/lint":                {},
 	"internal/apicheck":            {},
@@ -56,11 +57,11 @@ var mayImport = map[string][]string{
 	"internal/memlog":              {"internal/raft", "internal/link"},
 	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"}, // for tests only
 	"internal/simtest":             {".", "internal/testenv", "internal/lab", "internal/simlog"},               // for tests only
-	".":                            {"internal/boottime", "internal/topk", "internal/lockfsm", "internal/raft", "internal/replica", "internal/lab", "internal/wire", "internal/peer", "internal/logqueue", "internal/link", "internal/memlog", "queue", "sessions", "fencing"},
+	".":                            {"internal/boottime", "internal/topk", "internal/lockfsm", "internal/raft", "internal/replica", "internal/lab", "internal/wire", "internal/peer", "internal/logqueue", "internal/link", "internal/memlog", "queue", "sessions", "fencing", "internal/typed"},
 	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
-	"app":                          {".", "fencing"},                                  // only what any user has
+	"app":                          {".", "fencing", "internal/typed"},                // only what any user has
 	"locktest":                     {".", "internal/lab", "internal/link", "sessions", "fencing"},
-	"dashboard":                    {".", "dashboard/api", "sessions", "fencing"},
+	"dashboard":                    {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/api":                {}, // what the pages say as JSON: for programs that link no Raft
 	"dashboard/...":                {}, // a browser, which looks from outside
 	"examples/...":                 {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/ports"},
@@ -70,9 +71,9 @@ var mayImport = map[string][]string{
 	"adapters/redistier":           {".", "fencing", "internal/boottime"}, // its own locks, and a holder's clock as ours
 	"metrics":                      {"."},                                 // only what any user has
 	"metrics/...":                  {".", "metrics", "locktest", "fencing"},
-	"cmd/...":                      {".", "dashboard/api"},
+	"cmd/...":                      {".", "dashboard/api", "internal/typed"},
 	"tracing":                      {"."}, // only what any user has
-	"remote":                       {".", "internal/link", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/..."},
+	"remote":                       {".", "internal/link", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/typed"},
 	"remote/...":                   {"remote/..."},             // generated, and tests on a client of what is made for replicas
 	"remote/regions":               {".", "remote", "fencing"}, // only what any user has
 }

@@ -1,0 +1,72 @@
+// Package typed reads input as people type, paste or save it: with quotes that no shell removed, the line ends and
+// byte-order marks of Windows, or without a scheme.
+//
+// Package remote imports it, so it must stay backward compatible.
+package typed
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+)
+
+const byteOrderMark = "\uFEFF"
+
+// quotes are the pairs that may enclose a value. Word processors and chat programs put in the curly ones.
+var quotes = [][2]string{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}
+
+// Value returns s without a byte-order mark, the white space around it, and the quotes that enclose all of it.
+func Value(s string) string {
+	s = strings.TrimSpace(strings.TrimPrefix(s, byteOrderMark))
+	for _, pair := range quotes {
+		rest, opened := strings.CutPrefix(s, pair[0])
+		// In `"a","b"` the first and the last quote are no pair.
+		if inner, after, closed := strings.Cut(rest, pair[1]); opened && closed && after == "" {
+			return Value(inner)
+		}
+	}
+	return s
+}
+
+// List returns the values that commas or white space separate in s. It leaves out empty ones.
+func List(s string) (values []string) {
+	for field := range strings.FieldsFuncSeq(Value(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+		if v := Value(field); v != "" {
+			values = append(values, v)
+		}
+	}
+	return values
+}
+
+// Bool reads what strconv.ParseBool does, and yes, no, on and off, in any case.
+func Bool(s string) (bool, error) {
+	switch strings.ToLower(Value(s)) {
+	case "1", "t", "true", "y", "yes", "on":
+		return true, nil
+	case "0", "f", "false", "n", "no", "off":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q must be 1, true, yes or on, or 0, false, no or off", s)
+}
+
+// Text returns the content of a text file as UTF-8 without a byte-order mark. It decodes UTF-16 that has one, as Windows
+// PowerShell writes it.
+func Text(b []byte) []byte {
+	var order binary.ByteOrder
+	switch {
+	case len(b)%2 == 0 && bytes.HasPrefix(b, []byte{0xFF, 0xFE}):
+		order = binary.LittleEndian
+	case len(b)%2 == 0 && bytes.HasPrefix(b, []byte{0xFE, 0xFF}):
+		order = binary.BigEndian
+	default:
+		return bytes.TrimPrefix(b, []byte(byteOrderMark))
+	}
+	units := make([]uint16, 0, len(b)/2)
+	for i := 2; i < len(b); i += 2 {
+		units = append(units, order.Uint16(b[i:]))
+	}
+	return []byte(string(utf16.Decode(units)))
+}
