@@ -73,7 +73,7 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, h.serveLink)
 	h.mount(mux)
-	return mux
+	return guardWaits(mux)
 }
 
 type handler struct {

@@ -34,13 +34,13 @@ func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	t := &failover{urls: urls, to: transportTo(conf)}
 	t.next.Store(rand.Uint32())
 	proxy := &httputil.ReverseProxy{Transport: t, Rewrite: func(r *httputil.ProxyRequest) { r.SetXForwarded() }}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return guardWaits(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !procedure.MatchString(r.URL.Path) {
 			http.NotFound(w, r)
 			return
 		}
 		proxy.ServeHTTP(w, r)
-	}), nil
+	})), nil
 }
 
 // procedure matches the paths of what mount serves. The server of a replica may have more, such as a dashboard.

@@ -19,7 +19,12 @@ require (
 )
 
 require (
-	connectrpc.com/connect v1.21.1 // indirect
+	golang.org/x/text v0.43.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260729162451-8efbd57d26e0 // indirect
+)
+
+require (
+	connectrpc.com/connect v1.21.1
 	connectrpc.com/grpchealth v1.5.0 // indirect
 	connectrpc.com/grpcreflect v1.3.1 // indirect
 	github.com/DataDog/zstd v1.4.5 // indirect
@@ -79,11 +84,12 @@ require (
 	golang.org/x/exp v0.0.0-20260218203240-3dfff04db8fa // indirect
 	golang.org/x/mod v0.42.0 // indirect
 	golang.org/x/net v0.61.0 // indirect
-	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	golang.org/x/tools v0.52.0 // indirect
-	google.golang.org/protobuf v1.36.12 // indirect
+	google.golang.org/grpc v1.83.2
+	google.golang.org/protobuf v1.36.12
 )
 
 replace (
@@ -95,3 +101,7 @@ replace (
 	github.com/quorumlock/quorumlock/remote => ..
 	github.com/quorumlock/quorumlock/tracing => ../../tracing
 )
+
+// In a workspace, old requirements that nothing here uses bring in this module as it
+// was before it was divided, and two modules then have the same packages.
+replace google.golang.org/genproto => google.golang.org/genproto v0.0.0-20260803160001-6ac0973c030d

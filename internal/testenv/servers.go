@@ -1,0 +1,59 @@
+package testenv
+
+import (
+	"bytes"
+	"net"
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Program returns the path of a server program. If it is not installed, the test is skipped, or fails if
+// QUORUMLOCK_TEST_SERVERS is set.
+func Program(t testing.TB, name string) string {
+	t.Helper()
+	for _, candidate := range []string{name, "/usr/sbin/" + name} { // Debian keeps servers out of a user's PATH
+		if path, err := exec.LookPath(candidate); err == nil {
+			return path
+		}
+	}
+	if os.Getenv("QUORUMLOCK_TEST_SERVERS") != "" {
+		t.Fatalf("%s is not installed", name)
+	}
+	t.Skipf("%s is not installed", name)
+	return ""
+}
+
+// StartServer starts cmd, waits until it accepts connections at address, and kills it when t ends.
+func StartServer(t testing.TB, cmd *exec.Cmd, address string) {
+	t.Helper()
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	require.NoError(t, cmd.Start())
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		_ = cmd.Wait()
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		<-exited
+		if t.Failed() {
+			t.Logf("%s said:\n%s", cmd.Path, &output)
+		}
+	})
+	Eventually(t, cmd.Path+" listens", func() bool {
+		select {
+		case <-exited:
+			t.Fatalf("%s has exited", cmd.Path)
+		default:
+		}
+		conn, err := net.Dial("tcp", address)
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err == nil
+	})
+}
