@@ -13,9 +13,6 @@ import (
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
 	"connectrpc.com/grpcreflect"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
@@ -28,10 +25,23 @@ import (
 
 // mount serves quorumlock.v1.LockService, and the health and reflection services of gRPC.
 func (h *handler) mount(mux *http.ServeMux) {
-	options := connect.WithHandlerOptions(connect.WithCodec(jsonCodec{}), connect.WithReadMaxBytes(maxRequest),
-		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline)))
-	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node}, options)
-	mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+	handle := func(path string, next http.Handler) { mux.Handle(path, checkHTTP(next)) }
+	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
+		readLimit(maxRequest),
+		connect.WithCodec(jsonCodec("json")),
+		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // or connect would use its own, with other keys
+		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline)),
+	)
+	handle(path, h.withCaller(service))
+	handle(grpchealth.NewHandler(health{h.node}, readLimit(maxProbe)))
+	reflector := grpcreflect.NewStaticReflector(quorumlockv1connect.LockServiceName, grpchealth.HealthV1ServiceName)
+	handle(grpcreflect.NewHandlerV1(reflector, readLimit(maxProbe)))
+	handle(grpcreflect.NewHandlerV1Alpha(reflector, readLimit(maxProbe)))
+}
+
+// withCaller puts the caller into the context of a call.
+func (h *handler) withCaller(service http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := h.caller(w, r)
 		if caller == nil {
 			return
@@ -42,10 +52,6 @@ func (h *handler) mount(mux *http.ServeMux) {
 		_ = c.SetWriteDeadline(time.Time{})
 		service.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
 	})
-	mux.Handle(grpchealth.NewHandler(health{h.node}))
-	reflector := grpcreflect.NewStaticReflector(quorumlockv1connect.LockServiceName, grpchealth.HealthV1ServiceName)
-	mux.Handle(grpcreflect.NewHandlerV1(reflector))
-	mux.Handle(grpcreflect.NewHandlerV1Alpha(reflector))
 }
 
 type callerKey struct{}
@@ -64,19 +70,6 @@ func withDeadline(next connect.UnaryFunc) connect.UnaryFunc {
 		defer cancel()
 		return next(ctx, r)
 	}
-}
-
-// jsonCodec writes fields under the names that the contract gives them, and those that are zero too.
-type jsonCodec struct{}
-
-func (jsonCodec) Name() string { return "json" }
-
-func (jsonCodec) Marshal(m any) ([]byte, error) {
-	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m.(proto.Message))
-}
-
-func (jsonCodec) Unmarshal(b []byte, m any) error {
-	return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, m.(proto.Message))
 }
 
 // health says whether the replica can serve.
@@ -171,11 +164,13 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(g.Token), LeaseMs: millis(g.Lease), Slots: unsigned(g.Slots)}, failure(err)
 }
 
-// checkMode returns an error if the permits of a request do not fit its mode. Callers without numbers may leave the mode
-// of a counted lock out, as they always could.
+// checkMode returns an error if the mode of a request is unknown, or its permits do not fit it. Callers without numbers may
+// leave the mode of a counted lock out, as they always could.
 func checkMode(r *quorumlockv1.AcquireRequest) error {
 	counted := r.Mode == quorumlockv1.Mode_MODE_COUNTED
 	switch {
+	case quorumlockv1.Mode_name[int32(r.Mode)] == "":
+		return unknownEnum("mode", r.Mode.String(), r.Mode.Descriptor())
 	case counted && r.Limit == 0:
 		return &quorumlock.InvalidError{What: "limit", Value: "0", Rule: "must be 1 or more with MODE_COUNTED"}
 	case counted, r.Limit == 0 && r.Permits == 0, r.Mode == quorumlockv1.Mode_MODE_UNSPECIFIED && r.Number == 0:
@@ -194,7 +189,7 @@ func checkTier(tier, name string) error {
 	if strings.HasPrefix(name, quorumlock.FastPrefix) {
 		is = "fast"
 	}
-	if tier == "" || tier == is {
+	if tier == "" || strings.EqualFold(tier, is) {
 		return nil
 	}
 	return &quorumlock.InvalidError{What: "tier", Value: strconv.Quote(tier),
@@ -226,7 +221,8 @@ func (s *service) List(ctx context.Context, r *quorumlockv1.ListRequest) (*quoru
 	if err != nil {
 		return nil, failure(err)
 	}
-	return &quorumlockv1.ListResponse{Locks: locksOf(page.([]quorumlock.LockInfo))}, nil
+	locks, _ := locksOf(page.([]quorumlock.LockInfo)) // the rest begins the next page
+	return &quorumlockv1.ListResponse{Locks: locks}, nil
 }
 
 func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *connect.ServerStream[quorumlockv1.WatchResponse]) error {
@@ -237,8 +233,12 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 		if err != nil {
 			return failure(err)
 		}
-		if err := out.Send(eventOf(&e)); err != nil {
-			return err
+		for more := true; more; more = len(e.Locks) > 0 { // a snapshot may need several messages
+			message := eventOf(&e)
+			message.Locks, e.Locks = locksOf(e.Locks)
+			if err := out.Send(message); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -250,10 +250,13 @@ func (s *service) ClaimTick(ctx context.Context, r *quorumlockv1.ClaimTickReques
 	}
 	var claimed bool
 	var err error
-	if planned := r.GetPlanned(); planned != nil {
-		claimed, err = s.node.ClaimTime(ctx, r.Job, planned.AsTime())
-	} else {
-		claimed, err = s.node.ClaimTick(ctx, r.Job, r.GetTick())
+	switch run := r.Run.(type) {
+	case *quorumlockv1.ClaimTickRequest_Planned:
+		claimed, err = s.node.ClaimTime(ctx, r.Job, run.Planned.AsTime())
+	case *quorumlockv1.ClaimTickRequest_Tick:
+		claimed, err = s.node.ClaimTick(ctx, r.Job, run.Tick)
+	default: // as tick 0, the job would run once and never again
+		err = &quorumlock.InvalidError{What: "planned", Value: "none", Rule: `set "planned" to the scheduled time of the run, or "tick" to its number`}
 	}
 	return &quorumlockv1.ClaimTickResponse{Claimed: claimed}, failure(err)
 }
@@ -268,40 +271,6 @@ func unsigned(slots []int) (all []uint32) {
 		all = append(all, uint32(slot))
 	}
 	return all
-}
-
-func locksOf(infos []quorumlock.LockInfo) (locks []*quorumlockv1.Lock) {
-	for i := range infos {
-		locks = append(locks, lockOf(&infos[i]))
-	}
-	return locks
-}
-
-func lockOf(info *quorumlock.LockInfo) *quorumlockv1.Lock {
-	l := &quorumlockv1.Lock{Name: info.Name, Mode: quorumlockv1.Mode(info.Mode), Limit: uint32(info.Limit)}
-	for i := range info.Holders {
-		h := &info.Holders[i]
-		l.Holders = append(l.Holders, &quorumlockv1.Claim{Client: h.Owner, Session: h.Session.String(), Token: uint64(h.Token),
-			Mode: quorumlockv1.Mode(h.Mode), Slots: unsigned(h.Slots), Value: h.Value, Since: timestamppb.New(h.AcquiredAt)})
-	}
-	for i := range info.Waiters {
-		w := &info.Waiters[i]
-		l.Waiters = append(l.Waiters, &quorumlockv1.Claim{Client: w.Owner, Session: w.Session.String(),
-			Mode: quorumlockv1.Mode(w.Mode), Value: w.Value, Since: timestamppb.New(w.Since)})
-	}
-	return l
-}
-
-func eventOf(e *quorumlock.Event) *quorumlockv1.WatchResponse {
-	r := &quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_Kind(e.Kind), Locks: locksOf(e.Locks), Name: e.Name, Limit: uint32(e.Limit)}
-	if !e.Session.IsZero() {
-		r.Claim = &quorumlockv1.Claim{Client: e.Owner, Session: e.Session.String(), Token: uint64(e.Token),
-			Mode: quorumlockv1.Mode(e.Mode), Slots: unsigned(e.Slots), Value: e.Value}
-	}
-	if e.Cause != nil {
-		r.Cause = e.Cause.Error()
-	}
-	return r
 }
 
 // failures are the errors of the library as the service tells them. The first that matches counts.

@@ -136,6 +136,9 @@ func shape(name string, v any) any {
 		if name == "lease_ms" {
 			return v >= 7000
 		}
+		if name == "held_for_ms" {
+			return v >= 0
+		}
 	}
 	return v
 }

@@ -28,7 +28,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// A Mode says how a lock is held.
+// A Mode says how a lock is held. Requests in JSON may leave out MODE_, and use any letter case.
 type Mode int32
 
 const (
@@ -1113,7 +1113,7 @@ func (x *ListRequest) GetAfter() string {
 
 type ListResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000. The list ends with an empty page.
+	// At most 1,000, and fewer if they would exceed 4 MiB. Only an empty page ends the list.
 	Locks         []*Lock `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1157,6 +1157,7 @@ func (x *ListResponse) GetLocks() []*Lock {
 }
 
 // A Lock is held, waited for, or kept from being granted by a lock delay. One with neither holders nor waiters is free.
+// If its claims exceed 4 MiB, it has the first holders and the first waiters, and counts the rest.
 type Lock struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1165,9 +1166,13 @@ type Lock struct {
 	// The next one first.
 	Waiters []*Claim `protobuf:"bytes,4,rep,name=waiters,proto3" json:"waiters,omitempty"`
 	// MODE_COUNTED: how many permits there are.
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// How many more holders there are than in holders.
+	OmittedHolders uint32 `protobuf:"varint,6,opt,name=omitted_holders,json=omittedHolders,proto3" json:"omitted_holders,omitempty"`
+	// How many more waiters there are than in waiters.
+	OmittedWaiters uint32 `protobuf:"varint,7,opt,name=omitted_waiters,json=omittedWaiters,proto3" json:"omitted_waiters,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Lock) Reset() {
@@ -1235,6 +1240,20 @@ func (x *Lock) GetLimit() uint32 {
 	return 0
 }
 
+func (x *Lock) GetOmittedHolders() uint32 {
+	if x != nil {
+		return x.OmittedHolders
+	}
+	return 0
+}
+
+func (x *Lock) GetOmittedWaiters() uint32 {
+	if x != nil {
+		return x.OmittedWaiters
+	}
+	return 0
+}
+
 // A Claim is a hold or a wait.
 type Claim struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1248,7 +1267,10 @@ type Claim struct {
 	Slots []uint32 `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	Value string   `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
 	// When the hold or the wait began, by the clock of some replica or client.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	// Among the holders of a Lock: the whole milliseconds from since until the answer, for display. Otherwise 0.
+	// It is a double because 32 bits end after 49 days, and JSON has 64-bit integers as strings.
+	HeldForMs     float64 `protobuf:"fixed64,8,opt,name=held_for_ms,json=heldForMs,proto3" json:"held_for_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1330,6 +1352,13 @@ func (x *Claim) GetSince() *timestamppb.Timestamp {
 		return x.Since
 	}
 	return nil
+}
+
+func (x *Claim) GetHeldForMs() float64 {
+	if x != nil {
+		return x.HeldForMs
+	}
+	return 0
 }
 
 type WatchRequest struct {
@@ -1468,7 +1497,7 @@ func (x *WatchResponse) GetCause() string {
 type ClaimTickRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	// Which run is claimed.
+	// Which run is claimed. One of the two is required.
 	//
 	// Types that are valid to be assigned to Run:
 	//
@@ -1604,7 +1633,7 @@ func (x *ClaimTickResponse) GetClaimed() bool {
 	return false
 }
 
-// A Failure is among the details of every error.
+// A Failure is among the details of the error of every call whose request could be decoded.
 type Failure struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason Failure_Reason         `protobuf:"varint,1,opt,name=reason,proto3,enum=quorumlock.v1.Failure_Reason" json:"reason,omitempty"`
@@ -1721,13 +1750,15 @@ const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\"9\n" +
 	"\fListResponse\x12)\n" +
-	"\x05locks\x18\x01 \x03(\v2\x13.quorumlock.v1.LockR\x05locks\"\xb9\x01\n" +
+	"\x05locks\x18\x01 \x03(\v2\x13.quorumlock.v1.LockR\x05locks\"\x8b\x02\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.quorumlock.v1.ModeR\x04mode\x12.\n" +
 	"\aholders\x18\x03 \x03(\v2\x14.quorumlock.v1.ClaimR\aholders\x12.\n" +
 	"\awaiters\x18\x04 \x03(\v2\x14.quorumlock.v1.ClaimR\awaiters\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\xd6\x01\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12'\n" +
+	"\x0fomitted_holders\x18\x06 \x01(\rR\x0eomittedHolders\x12'\n" +
+	"\x0fomitted_waiters\x18\a \x01(\rR\x0eomittedWaiters\"\xf6\x01\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x12\x14\n" +
@@ -1735,7 +1766,8 @@ const file_quorumlock_v1_lock_proto_rawDesc = "" +
 	"\x04mode\x18\x04 \x01(\x0e2\x13.quorumlock.v1.ModeR\x04mode\x12\x14\n" +
 	"\x05slots\x18\x05 \x03(\rR\x05slots\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\tR\x05value\x120\n" +
-	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"&\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1e\n" +
+	"\vheld_for_ms\x18\b \x01(\x01R\theldForMs\"&\n" +
 	"\fWatchRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\"\xdd\x03\n" +
 	"\rWatchResponse\x125\n" +
