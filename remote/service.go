@@ -233,9 +233,7 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 		if err != nil {
 			return failure(err)
 		}
-		for more := true; more; more = len(e.Locks) > 0 { // a snapshot may need several messages
-			message := eventOf(&e)
-			message.Locks, e.Locks = locksOf(e.Locks)
+		for _, message := range messagesOf(&e) {
 			if err := out.Send(message); err != nil {
 				return err
 			}

@@ -68,6 +68,16 @@ func waiterOf(w *quorumlock.Waiter) *quorumlockv1.Claim {
 	return &quorumlockv1.Claim{Client: w.Owner, Session: w.Session.String(), Mode: quorumlockv1.Mode(w.Mode), Value: w.Value, Since: timestamppb.New(w.Since)}
 }
 
+// messagesOf converts an event. A snapshot may need several messages.
+func messagesOf(e *quorumlock.Event) (messages []*quorumlockv1.WatchResponse) {
+	for rest := e.Locks; len(messages) == 0 || len(rest) > 0; {
+		m := eventOf(e)
+		m.Locks, rest = locksOf(rest)
+		messages = append(messages, m)
+	}
+	return messages
+}
+
 // eventOf converts an event without its locks.
 func eventOf(e *quorumlock.Event) *quorumlockv1.WatchResponse {
 	r := &quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_Kind(e.Kind), Name: e.Name, Limit: uint32(e.Limit)}

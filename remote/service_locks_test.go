@@ -18,15 +18,14 @@ func TestLocksFitOneMessage(t *testing.T) {
 		{1, 1, 5000, 1024}, {2, 5000, 1, 1024}, {1, 5000, 5000, 1024}, {1, 100_000, 0, 0}, {1000, 4, 1, 1024}, {3, 1500, 0, 1024},
 	} {
 		value := strings.Repeat("v", c.value)
-		rest := slices.Repeat([]quorumlock.LockInfo{{
+		locks := slices.Repeat([]quorumlock.LockInfo{{
 			Name: strings.Repeat("n", quorumlock.MaxNameLen), Mode: quorumlock.ModeCounted, Limit: 1 << 16,
 			Holders: slices.Repeat([]quorumlock.Holder{{Token: math.MaxInt64, Value: value}}, c.holders),
 			Waiters: slices.Repeat([]quorumlock.Waiter{{Value: value}}, c.waiters),
 		}}, c.locks)
 		seen := 0
-		for len(rest) > 0 {
-			message := &quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_KIND_SNAPSHOT}
-			message.Locks, rest = locksOf(rest)
+		for _, message := range messagesOf(&quorumlock.Event{Kind: quorumlock.EventSnapshot, Locks: locks}) {
+			require.Equal(t, quorumlockv1.WatchResponse_KIND_SNAPSHOT, message.Kind)
 			require.NotEmpty(t, message.Locks)
 			require.LessOrEqual(t, proto.Size(message), 4<<20, "%+v", c)
 			for _, l := range message.Locks {
