@@ -101,7 +101,3 @@ replace (
 	github.com/quorumlock/quorumlock/remote => ..
 	github.com/quorumlock/quorumlock/tracing => ../../tracing
 )
-
-// In a workspace, old requirements that nothing here uses bring in this module as it
-// was before it was divided, and two modules then have the same packages.
-replace google.golang.org/genproto => google.golang.org/genproto v0.0.0-20260803160001-6ac0973c030d
