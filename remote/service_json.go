@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -27,6 +28,9 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 // Unmarshal ignores unknown fields, unless one stands in place of a real field.
 func (jsonCodec) Unmarshal(b []byte, m any) error {
 	b, request := typed.Text(b), m.(proto.Message)
+	if len(bytes.TrimSpace(b)) == 0 {
+		return errors.New("the body is empty: send a JSON object, {} if it has no fields")
+	}
 	if protojson.Unmarshal(b, request) == nil {
 		return nil
 	}

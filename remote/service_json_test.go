@@ -80,6 +80,7 @@ var refusedJSON = []struct {
 	{"Release", `{"fencing_token":"8"}`, `"token"`},
 	{"Release", `{"fencingToken":8}`, `"token"`},
 	{"ClaimTick", `{"job":"j","planned_at":"2026-12-21T00:00:00Z"}`, `"planned"`},
+	{"List", "\n", `the body is empty`},
 	{"Watch", `{"name":"a"}`, `"prefix"`},
 	{"List", `{"page_token":"a"}`, `"after"`},
 	{"Describe", "{\"name\":\"\xE4\"}", `UTF-8`},

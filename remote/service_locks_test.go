@@ -15,7 +15,7 @@ import (
 
 func TestLocksFitOneMessage(t *testing.T) {
 	for _, c := range []struct{ locks, holders, waiters, value int }{
-		{1, 1, 5000, 1024}, {2, 5000, 1, 1024}, {1, 5000, 5000, 1024}, {1, 100_000, 0, 0}, {1000, 4, 1, 1024}, {3, 1500, 0, 1024},
+		{1, 1, 5000, 1024}, {2, 5000, 1, 1024}, {1, 5000, 5000, 1024}, {1, 100_000, 0, 16}, {1000, 4, 1, 1024}, {3, 1500, 0, 1024},
 	} {
 		value := strings.Repeat("v", c.value)
 		locks := slices.Repeat([]quorumlock.LockInfo{{
