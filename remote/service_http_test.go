@@ -139,7 +139,7 @@ func (c rawCaller) testTicks(t *testing.T) {
 }
 
 func (c rawCaller) testGet(t *testing.T) {
-	for _, name := range []string{"invoice/INV-55102", "fast/a+b &ä"} {
+	for _, name := range []string{"invoice/INV-55102", "a+b &ä"} {
 		begun := time.Now().UnixMilli()
 		_, err := c.node.Acquire(t.Context(), name)
 		require.NoError(t, err)
