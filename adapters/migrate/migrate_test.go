@@ -127,3 +127,22 @@ func TestAnEndedCtx(t *testing.T) {
 	require.NoError(t, migratelock.Do(t.Context(), nodes.Node(1), lock, driver, up))
 	require.Equal(t, 102, balance(t, db))
 }
+
+// Force records a clean version without a migration before it.
+func TestForceNeedsTheLock(t *testing.T) {
+	nodes := openNodes(t)
+	driver, _ := open(t, filepath.Join(t.TempDir(), "billing.db"))
+	files, err := iofs.New(migrations, "testdata")
+	require.NoError(t, err)
+	err = migratelock.Do(t.Context(), nodes.Node(1), lock, driver, func(driver database.Driver) error {
+		m, err := migrate.NewWithInstance("iofs", files, "billing", driver)
+		require.NoError(t, err)
+		require.NoError(t, m.Force(1))
+		require.NoError(t, nodes.Crash(1))
+		return m.Force(2)
+	})
+	require.ErrorIs(t, err, quorumlock.ErrLost)
+	version, _, err := driver.Version()
+	require.NoError(t, err)
+	require.Equal(t, 1, version)
+}
