@@ -23,6 +23,12 @@
 // rolled back. If the lock is lost meanwhile, it runs to its end without being recorded. For long ones, call
 // Up of a plain goose.Provider within quorumlock.Node.Do, whose context cancels the statement under way.
 //
+// With goose.WithDisableVersioning, goose offers no hook before a commit, so the migration under way at a
+// loss is not rolled back. The provider's connection is closed as soon as the loss is noticed, after which no
+// transaction or SQL statement begins on it, and the error matches quorumlock.ErrLost. Go migrations without a
+// transaction do not use that connection, and still run. For a rollback, use a plain goose.Provider within
+// quorumlock.Node.Do.
+//
 // The lock is checked just before a migration is committed, and the database does not check a token. A
 // process that is stopped between the two, for longer than its lease, may commit a migration that another
 // replica has run meanwhile.

@@ -26,35 +26,66 @@ func NewProvider(node *quorumlock.Node, name string, store database.Store, db *s
 		return nil, errors.New("gooselock: store must not be nil")
 	}
 	l := &locker{node: node, name: name}
-	return goose.NewProvider(goose.DialectCustom, db, files, append([]goose.ProviderOption{goose.WithLocker(l), goose.WithStore(guarded{store, l})}, opts...)...)
+	p, err := goose.NewProvider(goose.DialectCustom, db, files, append([]goose.ProviderOption{goose.WithSessionLocker(l), goose.WithStore(guarded{store, l})}, opts...)...)
+	if err != nil {
+		return nil, err
+	}
+	l.unversioned = isUnversioned(p)
+	return p, nil
 }
 
-var _ lock.Locker = (*locker)(nil)
+// isUnversioned reports whether p has goose.WithDisableVersioning. Options are opaque, but such a provider refuses
+// GetDBVersion before it looks at ctx. Any other stops at the canceled ctx, before it connects.
+func isUnversioned(p *goose.Provider) bool {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_, err := p.GetDBVersion(ctx)
+	return !errors.Is(err, context.Canceled)
+}
+
+var _ lock.SessionLocker = (*locker)(nil)
 
 // A locker is the lock of one provider.
 type locker struct {
 	node *quorumlock.Node
 	name string
-	// turn is held from Lock to Unlock: a provider begins its next call before it has unlocked after the last.
+	// unversioned says that goose never calls the store, which therefore cannot check the lock.
+	unversioned bool
+	// turn is held from SessionLock to SessionUnlock: a provider begins its next call before it has unlocked after the last.
 	turn sync.Mutex
 	hold *quorumlock.Hold // guarded by turn
 }
 
-func (l *locker) Lock(ctx context.Context, _ *sql.DB) (err error) {
+// SessionLock is given the connection on which goose migrates, and takes no lock in the database.
+func (l *locker) SessionLock(ctx context.Context, conn *sql.Conn) (err error) {
 	l.turn.Lock()
 	if l.hold, err = l.node.Acquire(ctx, l.name); err != nil {
 		l.turn.Unlock()
+		return err
 	}
-	return err
+	if l.unversioned {
+		go closeAtLoss(l.hold, conn)
+	}
+	return nil
 }
 
-// Unlock returns no error: a release that is not confirmed continues in the background, and no migration was
-// committed after a loss.
-func (l *locker) Unlock(ctx context.Context, _ *sql.DB) error {
+// closeAtLoss makes all later transactions and statements on conn fail. Close cannot end the one under way.
+func closeAtLoss(hold *quorumlock.Hold, conn *sql.Conn) {
+	<-hold.Done()
+	if errors.Is(hold.Err(), quorumlock.ErrLost) {
+		_ = conn.Close()
+	}
+}
+
+// SessionUnlock reports a loss only without versioning: with it, the store has refused every later migration. A
+// release that is not confirmed continues in the background.
+func (l *locker) SessionUnlock(ctx context.Context, _ *sql.Conn) error {
 	defer l.turn.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, unlockWait)
 	defer cancel()
-	_ = l.hold.Release(ctx)
+	if err := l.hold.Release(ctx); l.unversioned && errors.Is(err, quorumlock.ErrLost) {
+		return err
+	}
 	return nil
 }
 
