@@ -18,4 +18,18 @@
 //   - The lock is lost, because this replica was cut off: certmagic has no way to be told, and finishes what it
 //     does. Another replica may obtain the same certificate meanwhile. Both are valid, and the one that is stored
 //     last remains. It costs one more of the orders that the certificate authority allows.
+//
+// # Keys and certificates match
+//
+// certmagic stores a private key and its certificate as two files, and likewise an ACME account and its key. After
+// a loss, the writes of two replicas may interleave. So each replica reads its first file back after the second,
+// and writes both again if it was replaced. Once both replicas have finished, the files match. That needs no quorum,
+// only a storage whose Load returns the latest Store, as certmagic requires.
+//
+// # What is not promised
+//
+// A certmagic.Storage cannot write two files at once. Whoever loads them between the writes gets an error, as during
+// any renewal. If a replica dies or loses the storage between them, they may stay mismatched: delete the site's
+// directory, and certmagic obtains a new certificate. An account may also stay mismatched if the former holder and
+// the next one register it through the same Storage value.
 package certmagiclock

@@ -32,11 +32,13 @@ type Storage struct {
 	// holds are the locks by the name that certmagic gives, the oldest first. A name has several only if all but
 	// the last were lost, and each has its Unlock still to come.
 	holds map[string][]*quorumlock.Hold
+	// firsts are the pairs that are half stored, by directory.
+	firsts map[string][]file
 }
 
 // NewStorage returns a Storage that keeps the certificates in another one, which all replicas must share.
 func NewStorage(node *quorumlock.Node, certificates certmagic.Storage) *Storage {
-	return &Storage{Storage: certificates, node: node, holds: make(map[string][]*quorumlock.Hold)}
+	return &Storage{Storage: certificates, node: node, holds: make(map[string][]*quorumlock.Hold), firsts: make(map[string][]file)}
 }
 
 // Lock takes the lock of a name, and waits in arrival order until it is free or ctx ends.

@@ -50,7 +50,7 @@ func openAuthority(t *testing.T) *authority {
 	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
 	profiles := map[string]ca.Profile{"default": {ValidityPeriod: 90 * 24 * 3600}}
 	frontend := wfe.New(quiet, store, va.New(quiet, 0, 0, false, "", store), ca.New(quiet, store, "", "ecdsa", 0, 1, profiles),
-		nil, false, false, 1, 1)
+		nil, false, false, 0, 0)
 	handler := frontend.Handler()
 	a := &authority{}
 	a.Server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
