@@ -37,11 +37,22 @@
 // failover too, unless a clock is set back or the new primary's is behind. If a store has seen tokens of Redis, it
 // refuses those of a quorumlock cluster that was bootstrapped before.
 //
+// # Permissions
+//
+// With the default Prefix, the user needs the keys ~quorumlock:*, the channels &quorumlock:*, and the commands
+// of scripts, Pub/Sub, strings, sorted sets and expiry, and TIME. A new user of Redis 7 has no channels. While
+// Redis refuses SUBSCRIBE, Acquire and Do fail with its answer and ErrNoQuorum, and TryAcquire works. If
+// it refuses PUBLISH, the next waiter learns of a release up to a TTL late.
+//
 // # Shards
 //
 // Each name has its home on one of the primaries, by a hash of the name and the shard's name
-// (rendezvous hashing). Each is a single primary, with or without replicas and Sentinel; a Redis
-// Cluster is refused by its own rules. If one does not answer, only its names cannot be locked.
+// (rendezvous hashing). Each is a single primary, with or without replicas and Sentinel. If one
+// does not answer, only its names cannot be locked.
+//
+// New refuses a Redis Cluster, unless Options.Prefix has a hash tag such as "{quorumlock}:", which puts all
+// locks on one of its nodes. Even then, a waiter that is subscribed at another node loses its place at a
+// release, and asks again only when the former lease would have ended.
 //
 // All processes must have the same shards. When you add or remove one of n, one name in n moves, and
 // the others stay. While processes disagree, and for as long as locks that were taken before are held,

@@ -33,7 +33,7 @@ func (h *hold) Done() <-chan struct{} { return h.ctx.Done() }
 
 func (h *hold) Err() error {
 	if h.ctx.Err() == nil && h.left() <= 0 {
-		h.lose(fmt.Errorf("%w: Redis did not renew it in time", quorumlock.ErrSessionExpired))
+		h.lose(h.shard.expired())
 	}
 	return context.Cause(h.ctx)
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -44,7 +45,8 @@ type Locker struct {
 
 // New returns a Locker over the primaries in shards, by name. Their names decide which lock is
 // where, so they must be the same in all processes, and stay when an address changes. The clients
-// remain the caller's: close them after Shutdown.
+// remain the caller's: close them after Shutdown. A client of a Redis Cluster is refused with
+// quorumlock.ErrInvalid, unless Prefix has a hash tag.
 func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 	host, _ := os.Hostname()
 	o.TTL = cmp.Or(o.TTL, quorumlock.DefaultSessionTTL)
@@ -55,6 +57,11 @@ func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 	}
 	if o.TTL < minTTL {
 		return nil, &quorumlock.InvalidError{What: "TTL", Value: o.TTL.String(), Rule: "must be at least " + minTTL.String()}
+	}
+	for name, client := range shards {
+		if err := checkClient(name, client, o.Prefix); err != nil {
+			return nil, err
+		}
 	}
 	l := &Locker{process: rand.Text(), owner: o.Owner}
 	l.ctx, l.end = context.WithCancel(context.Background())
@@ -67,6 +74,20 @@ func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 		go s.renewUntil(l.ctx)
 	}
 	return l, nil
+}
+
+// checkClient refuses a Redis Cluster unless all keys have one slot: rueidis panics on a script with keys of several.
+func checkClient(shard string, client rueidis.Client, prefix string) error {
+	_, rest, _ := strings.Cut(prefix, "{")
+	hashTag := strings.Index(rest, "}") > 0
+	switch {
+	case client == nil:
+		return &quorumlock.InvalidError{What: "shard", Value: strconv.Quote(shard), Rule: "must have a client"}
+	case client.Mode() == rueidis.ClientModeCluster && !hashTag:
+		return &quorumlock.InvalidError{What: "shard", Value: strconv.Quote(shard),
+			Rule: `must not be a Redis Cluster, unless Prefix has a hash tag such as "{quorumlock}:"`}
+	}
+	return nil
 }
 
 // Shutdown releases all locks and ends all waits. Later calls fail with quorumlock.ErrClosed.

@@ -55,7 +55,8 @@ end
 return held`)
 )
 
-// serve gives the lock to the first waiter whose process hears of it. now is in microseconds.
+// serve gives the lock to the first waiter whose process hears of it. If this user may not publish, the first waiter
+// gets it unannounced, and finds it when the former lease would have ended. now is in microseconds.
 const serve = `
 local function serve()
 	while true do
@@ -63,7 +64,7 @@ local function serve()
 		if not first then
 			return false
 		end
-		if redis.call('PUBLISH', ARGV[3] .. string.sub(first, 1, 26), first) > 0 then
+		if redis.pcall('PUBLISH', ARGV[3] .. string.sub(first, 1, 26), first) ~= 0 then
 			redis.call('SET', KEYS[1], first, 'PX', ARGV[2])
 			return first
 		end
@@ -88,15 +89,22 @@ type shard struct {
 	ttl     string // in milliseconds
 	channel string // on which this process hears what it was granted
 
-	mu      sync.Mutex
-	holds   map[*hold]struct{}
-	waiting map[string]*hold // by id
-	closed  bool
+	settled chan struct{} // closed by settle, after the first attempt to subscribe
+	settle  func()
+
+	mu        sync.Mutex
+	holds     map[*hold]struct{}
+	waiting   map[string]*hold // by id
+	closed    bool
+	refusal   error // of the latest attempt to subscribe
+	unrenewed error // why the latest renewal failed
 }
 
 func newShard(name string, client rueidis.Client, process string, o Options) *shard {
+	settled := make(chan struct{})
 	return &shard{Options: o, name: name, seed: xxhash.Sum64String(name), client: client,
 		ttl: strconv.FormatInt(o.TTL.Milliseconds(), 10), channel: o.Prefix + process,
+		settled: settled, settle: sync.OnceFunc(func() { close(settled) }),
 		holds: make(map[*hold]struct{}), waiting: make(map[string]*hold)}
 }
 
@@ -117,11 +125,24 @@ func (s *shard) failed(err error) error {
 	return &failure{fmt.Sprintf("redistier: %s: %v", s.name, err), []error{quorumlock.ErrNoQuorum, err}}
 }
 
+// expired is why a lock is lost whose lease has run out.
+func (s *shard) expired() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unrenewed != nil {
+		return fmt.Errorf("%w: Redis did not renew it in time: %v", quorumlock.ErrSessionExpired, s.unrenewed)
+	}
+	return fmt.Errorf("%w: Redis did not renew it in time", quorumlock.ErrSessionExpired)
+}
+
 // ask asks for the lock, or whether it was given to this claim. A claim that waits keeps its place.
 func (h *hold) ask(ctx context.Context, wait bool) (a answer, err error) {
 	s := h.shard
 	args := h.args()
 	if wait {
+		if err := s.canWait(ctx); err != nil {
+			return a, err
+		}
 		args = append(args, "wait")
 	}
 	a.sent = boottime.Now()
@@ -184,23 +205,22 @@ func (s *shard) forget(h *hold) {
 // listen hears which claims were granted. Each new connection has missed what was said
 // before, so all who wait ask again.
 func (s *shard) listen(ctx context.Context) {
-	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, h := range s.waiting {
-			h.wakeUp()
-		}
-	})
+	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.subscribed(nil) })
 	pause := time.NewTicker(s.TTL / renewals)
 	defer pause.Stop()
+	defer s.settle()
 	for ctx.Err() == nil {
-		_ = s.client.Receive(hooked, s.client.B().Subscribe().Channel(s.channel).Build(), func(m rueidis.PubSubMessage) {
+		err := s.client.Receive(hooked, s.client.B().Subscribe().Channel(s.channel).Build(), func(m rueidis.PubSubMessage) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if h := s.waiting[m.Message]; h != nil {
 				h.wakeUp()
 			}
 		})
+		if isRefusal(err) {
+			s.subscribed(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (its user needs &%s* and +@pubsub): %w", s.Prefix, err))
+		}
+		s.settle()
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
@@ -249,6 +269,9 @@ func (s *shard) renewAll(ctx context.Context) {
 	sent := boottime.Now()
 	for i, reply := range renew.ExecMulti(ctx, s.client, calls...) {
 		held, err := reply.AsIntSlice()
+		s.mu.Lock()
+		s.unrenewed = err
+		s.mu.Unlock()
 		if err != nil || len(held) != len(parts[i]) {
 			continue
 		}
@@ -273,7 +296,10 @@ func (s *shard) close(ctx context.Context) error {
 		h.lose(quorumlock.ErrClosed)
 		calls[i] = rueidis.LuaExec{Keys: s.keys(h.name), Args: h.args()}
 	}
-	errs := []error{s.client.Do(ctx, s.client.B().Unsubscribe().Channel(s.channel).Build()).Error()}
+	var errs []error
+	if err := s.client.Do(ctx, s.client.B().Unsubscribe().Channel(s.channel).Build()).Error(); !isRefusal(err) {
+		errs = append(errs, err)
+	}
 	if len(calls) > 0 {
 		for _, reply := range release.ExecMulti(ctx, s.client, calls...) {
 			errs = append(errs, reply.Error())

@@ -5,6 +5,7 @@ import (
 	"bufio"
 	"io"
 	"net"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -20,12 +21,16 @@ type Server struct {
 }
 
 // Start starts a server on a free port of the loopback and kills it when the test ends. It skips the test
-// if redis-server is not installed.
+// if redis-server is not installed, or fails it if QUORUMLOCK_TEST_SERVERS=1 is set.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		t.Skip("there is no redis-server in PATH: apt-get install redis-server")
+		missing := t.Skip
+		if os.Getenv("QUORUMLOCK_TEST_SERVERS") == "1" {
+			missing = t.Fatal
+		}
+		missing("there is no redis-server in PATH: apt-get install redis-server")
 	}
 	said := ""
 	for range 5 { // somebody else may take the port first
