@@ -3,6 +3,23 @@
 groups:
   - name: quorumlock
     rules:
+      # A replica that is down exports nothing, so this compares with the last day. `up` would miss removed targets.
+      - alert: QuorumlockDown
+        expr: count by (job) (last_over_time(quorumlock_voters[1d])) unless count by (job) (quorumlock_voters)
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: No replica of {{ $labels.job }} reports
+          description: All replicas are down, or Prometheus reaches none. The alert ends after a day even so. Silence it for a cluster that you removed.
+      - alert: QuorumlockNoMetrics
+        expr: absent_over_time(quorumlock_ready[1d])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus has no metrics of quorumlock from the last day
+          description: No other alert can fire. Check that the replicas run, and that they are scraped.
       - alert: QuorumlockNoMajority
         expr: sum by (job) (quorumlock_ready and on (job, instance) quorumlock_voters) == 0
         for: 30s
@@ -45,20 +62,27 @@ groups:
           summary: "{{ $labels.instance }} lost locks because its session was not renewed in time"
           description: Its process was stalled or cut off for longer than the TTL allows.
       - alert: QuorumlockElections
-        expr: max by (job) (increase(quorumlock_leader_changes_total[1h])) > 10
+        # The counter adds up all Raft groups, and has_leader has a series for each.
+        expr: |
+          max by (job) (increase(quorumlock_leader_changes_total[1h]))
+            > 10 * max by (job) (count by (job, instance) (quorumlock_has_leader))
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} changes its leader again and again"
           description: Stalled processes, slow disks and lossy networks do that. Nothing is granted during an election.
       - alert: QuorumlockSlowDisk
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quorumlock_log_sync_seconds_bucket[10m]))) > 0.2
+        # A quantile is interpolated within its bucket, so only a comparison with a bucket's bound is exact. To change the
+        # threshold, multiply or divide it by four. The mean is exact at any value.
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(quorumlock_log_sync_seconds_bucket[10m]))) > 0.262144
+            or sum by (job, instance) (rate(quorumlock_log_sync_seconds_sum[10m])) / sum by (job, instance) (rate(quorumlock_log_sync_seconds_count[10m])) > 0.2
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: The disk of {{ $labels.instance }} is slow
-          description: One write to the log in a hundred takes {{ $value | humanizeDuration }} or more. Each grant waits for the disks of a majority.
+          description: More than 1% of the writes to the log take over 262 ms, or their mean is over 200 ms. Each grant waits for the disks of a majority.
       - alert: QuorumlockNoSnapshots
         expr: quorumlock_entries_since_snapshot > 500000
         for: 10m

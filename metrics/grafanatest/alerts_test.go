@@ -69,6 +69,7 @@ func TestAlertsOfMissingReplicas(t *testing.T) {
 		}
 		levels(quorumlock.HealthOK)
 		require.Empty(t, s.alerts(t, all))
+		require.Contains(t, s.labelValues(t, "quorumlock_log_sync_seconds_bucket", "le"), "0.262144", "the threshold of QuorumlockSlowDisk")
 		for _, step := range []struct {
 			level  quorumlock.HealthLevel
 			alerts []string
@@ -93,7 +94,7 @@ func TestAlertsOfOneReplica(t *testing.T) {
 	for alert, samples := range map[string]map[string][]float64{ // by series: the first and the last value
 		"QuorumlockReplicaNotReady":    {`quorumlock_failed`: {0, 1}},
 		"QuorumlockSessionsLost":       {`quorumlock_holds_lost_total{cause="session_expired"}`: {0, 1}},
-		"QuorumlockElections":          {`quorumlock_leader_changes_total`: {0, 60}},
+		"QuorumlockElections":          {`quorumlock_leader_changes_total`: {0, 60}, `quorumlock_has_leader`: {1, 1}},
 		"QuorumlockSlowDisk":           {`quorumlock_log_sync_seconds_bucket{le="0.1"}`: {0, 10}, `quorumlock_log_sync_seconds_bucket{le="1"}`: {0, 20}, `quorumlock_log_sync_seconds_bucket{le="+Inf"}`: {0, 20}},
 		"QuorumlockNoSnapshots":        {`quorumlock_entries_since_snapshot`: {99_000, 600_000}},
 		"QuorumlockCertificateExpires": {`quorumlock_certificate_expiry_timestamp_seconds`: {float64(1_700_000_000 + 8*24*hour), float64(1_700_000_000 + 6*24*hour)}},
@@ -104,6 +105,7 @@ func TestAlertsOfOneReplica(t *testing.T) {
 			all := rules(t, s)
 			for i := range 10 {
 				s.now = s.now.Add(scrapeInterval)
+				s.sample("quorumlock_ready", job, "app-1:9090", 1)
 				for name, values := range samples {
 					metric, err := s.parser.ParseMetric(name)
 					require.NoError(t, err)
