@@ -37,6 +37,8 @@ const (
 // server or a job fails, or the node can never become ready, and Serve returns that error. A job that returns nil has
 // done its work. server may be nil, and a server of another kind is a job.
 //
+// A server with a TLSConfig serves TLS only, and the configuration must provide its certificate. Serve fails if it does not.
+//
 // Do not pass a server of remote.NewHandler: close it after Serve has returned, so that its clients can say where their
 // locks are to go.
 func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs ...func(context.Context) error) error {
@@ -75,7 +77,7 @@ func serve(ctx context.Context, server *http.Server) error {
 		}
 		ended <- nil
 	})()
-	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+	if err := listenAndServe(server); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return <-ended

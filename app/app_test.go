@@ -74,7 +74,7 @@ func TestFromEnv(t *testing.T) {
 		{map[string]string{"QUORUMLOCK_MEMBERS": "app-1:7000,app-2:7000"}, "no id and address"},
 		{map[string]string{"QUORUMLOCK_MEMBERS": "1=app-1:7000,1=app-2:7000"}, "there twice"},
 		{map[string]string{"QUORUMLOCK_JOIN": "6="}, "QUORUMLOCK_JOIN"},
-		{map[string]string{"QUORUMLOCK_DEV": "yes"}, "1 or 0"},
+		{map[string]string{"QUORUMLOCK_DEV": "maybe"}, `QUORUMLOCK_DEV: "maybe" must be 1`},
 		{map[string]string{"QUORUMLOCK_DEV": "1"}, "both set"},
 	} {
 		_, err := with(c.changes)

@@ -1,13 +1,15 @@
 package app
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
-	"strconv"
+	"os"
 	"strings"
-	"unicode"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // FromEnv returns the options of the replica that environment variables describe. getenv is os.Getenv, as a rule. All
@@ -17,85 +19,147 @@ import (
 //	QUORUMLOCK_ADDRESS   where the others dial this replica: app-2:7000. The lists say which id it has
 //	QUORUMLOCK_DIR       Options.Dir
 //	QUORUMLOCK_JOIN      replicas that were added later, also in the place of a lost one: 6=app-2:7000
+//	QUORUMLOCK_TLS_CERT, QUORUMLOCK_TLS_KEY, QUORUMLOCK_TLS_CA   the files of Options.TLS: all three, or none
 //	QUORUMLOCK_LISTEN, QUORUMLOCK_ZONE, QUORUMLOCK_HOST, QUORUMLOCK_CLUSTER, QUORUMLOCK_OWNER   the options of these names
+//
+// White space and quotes around a value are dropped, addresses match in any case, and a path may begin with ~/. There are
+// two exceptions, so that an existing replica always finds its data: QUORUMLOCK_HOST and QUORUMLOCK_CLUSTER keep their
+// quotes, and QUORUMLOCK_DIR is taken literally if a directory of that very name is not empty. Both cause a warning on
+// slog.Default, as does an unknown QUORUMLOCK_ variable in the process's environment. Warnings contain no values.
 //
 // Once all have been ready, QUORUMLOCK_JOIN may name the initial members too. Then none of them bootstraps a second cluster,
 // whatever becomes of its directory: see docs/OPERATIONS.md, "the initial members".
 //
-// On a developer's machine, QUORUMLOCK_DEV=1 in place of all these stands for [quorumlock.Dev]. If nothing is set, that is
-// an error: each process would otherwise lock for itself. Errors match quorumlock.ErrOptions.
+// On a developer's machine, QUORUMLOCK_DEV=1 (or true, yes, on) in place of all these stands for [quorumlock.Dev]. If
+// nothing is set, that is an error: each process would otherwise lock for itself. Errors match quorumlock.ErrOptions.
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
-	env := func(name string) string { return strings.TrimSpace(getenv("QUORUMLOCK_" + name)) }
-	fail := func(format string, args ...any) (quorumlock.Options, error) {
-		return quorumlock.Options{}, fmt.Errorf("%w: "+format, append([]any{quorumlock.ErrOptions}, args...)...)
+	warnOfUnknown(os.Environ(), getenv)
+	env := environment(getenv)
+	o, err := env.options()
+	if err == nil {
+		o.TLS, err = env.tlsFiles()
 	}
-	address := env("ADDRESS")
-	if dev := env("DEV"); dev != "" {
-		on, err := strconv.ParseBool(dev)
-		switch {
+	if err != nil {
+		return quorumlock.Options{}, fmt.Errorf("%w: %w", quorumlock.ErrOptions, err)
+	}
+	return o, nil
+}
+
+const prefix = "QUORUMLOCK_"
+
+// An environment looks up variables. Its methods take their names without the prefix.
+type environment func(string) string
+
+// literal returns a variable with its quotes.
+func (env environment) literal(name string) string { return strings.TrimSpace(env(prefix + name)) }
+
+func (env environment) value(name string) string { return typed.Value(env.literal(name)) }
+
+// identity returns a name that a replica's directory is bound to. Without its quotes it would be another name, and an
+// existing replica would no longer open, or be refused by its peers.
+func (env environment) identity(name string) string {
+	if env.literal(name) != env.value(name) {
+		slog.Warn("quorumlock: the quotes in " + prefix + name + " are part of the name: remove them, unless a replica has already run with them")
+	}
+	return env.literal(name)
+}
+
+// options returns all options but TLS.
+func (env environment) options() (o quorumlock.Options, err error) {
+	address := typed.Address(env.literal("ADDRESS"))
+	if dev := env.value("DEV"); dev != "" {
+		switch on, err := typed.Bool(dev); {
 		case err != nil:
-			return fail("QUORUMLOCK_DEV is %q: must be 1 or 0", dev)
+			return o, fmt.Errorf("QUORUMLOCK_DEV: %w", err)
 		case on && address != "":
-			return fail("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica of a cluster is not one by itself")
+			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica of a cluster is not one by itself")
 		case on:
 			return quorumlock.Dev(), nil
 		}
 	}
 	if address == "" {
-		return fail("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_MEMBERS and QUORUMLOCK_DIR, or QUORUMLOCK_DEV=1 to try " +
+		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_MEMBERS and QUORUMLOCK_DIR, or QUORUMLOCK_DEV=1 to try " +
 			"a single replica on this machine. See docs/FIRST-HOUR.md")
 	}
-	members, err := replicas(env("MEMBERS"))
+	members, err := replicas(env.literal("MEMBERS"))
 	if err != nil {
-		return fail("QUORUMLOCK_MEMBERS: %w", err)
+		return o, fmt.Errorf("QUORUMLOCK_MEMBERS: %w", err)
 	}
-	joined, err := replicas(env("JOIN"))
+	joined, err := replicas(env.literal("JOIN"))
 	if err != nil {
-		return fail("QUORUMLOCK_JOIN: %w", err)
+		return o, fmt.Errorf("QUORUMLOCK_JOIN: %w", err)
 	}
-	if env("DIR") == "" {
-		return fail("QUORUMLOCK_DIR is not set: a replica keeps its log there, and needs it again after a restart")
+	dir, err := env.directory()
+	if err != nil {
+		return o, err
 	}
-	o := quorumlock.Options{
-		Address: address, Dir: env("DIR"), Listen: env("LISTEN"),
-		Zone: env("ZONE"), Host: env("HOST"), Cluster: env("CLUSTER"), Owner: env("OWNER"),
+	o = quorumlock.Options{
+		Dir: dir, Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
+		Host: env.identity("HOST"), Cluster: env.identity("CLUSTER"),
 	}
-	if o.ReplicaID = at(joined, address); o.ReplicaID != 0 {
-		o.Join, o.Contacts = true, members // whom it tells that it waits to be added
-		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place) != 0 })
-		return o, nil
+	switch o.ReplicaID, o.Join = identify(members, joined, address, dir); {
+	case o.ReplicaID == 0:
+		return o, fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
+			"later needs its id there", address, env.literal("MEMBERS"), env.literal("JOIN"))
+	case o.Join:
+		o.Address, o.Contacts = joined[o.ReplicaID], members // whom it tells that it waits to be added
+		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, strings.EqualFold) != 0 })
+	default:
+		o.Address, o.Members = members[o.ReplicaID], members
 	}
-	if o.ReplicaID = at(members, address); o.ReplicaID == 0 {
-		return fail("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
-			"later needs its id there", address, env("MEMBERS"), env("JOIN"))
-	}
-	o.Members = members
 	return o, nil
 }
 
-// replicas reads a list of ids and addresses.
-func replicas(list string) (map[uint64]string, error) {
-	all := make(map[uint64]string)
-	for _, entry := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
-		id, address, _ := strings.Cut(entry, "=")
-		n, err := strconv.ParseUint(id, 10, 64)
-		switch {
-		case err != nil || address == "":
-			return nil, fmt.Errorf("%q is no id and address, such as 1=app-1:7000", entry)
-		case all[n] != "":
-			return nil, fmt.Errorf("replica %d is there twice", n)
+// directory returns Options.Dir. Earlier releases took quotes and ~ literally, so a replica may live under such a name.
+// In another directory it would start empty, and could bootstrap a second cluster.
+func (env environment) directory() (string, error) {
+	literal := env.literal("DIR")
+	meant, err := env.path("DIR")
+	if meant != literal && occupied(literal) {
+		if err == nil && replicaIn(meant) != 0 {
+			return "", fmt.Errorf("QUORUMLOCK_DIR is ambiguous: both %q, its literal reading, and %q hold data: "+
+				"set it to the absolute path of the one that the replica last ran in", literal, meant)
 		}
-		all[n] = address
+		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, with its quotes, ~ or variable, because data lies under that name: " +
+			"set it to the absolute path of that directory")
+		return literal, nil
 	}
-	return all, nil
+	if err == nil && meant == "" {
+		err = errors.New("QUORUMLOCK_DIR is not set: a replica keeps its log there, and needs it again after a restart")
+	}
+	return meant, err
 }
 
-// at returns who is at an address: the last to come there, or 0.
-func at(replicas map[uint64]string, address string) (id uint64) {
-	for n, a := range replicas {
-		if a == address {
-			id = max(id, n)
+// path returns a variable that names a file, or "" if it is not set.
+func (env environment) path(name string) (string, error) {
+	path, err := expand(env.value(name))
+	if err != nil {
+		return "", fmt.Errorf("%s%s is %q: %w", prefix, name, env.literal(name), err)
+	}
+	return path, nil
+}
+
+// tlsFiles returns Options.TLS.
+func (env environment) tlsFiles() (*quorumlock.TLSFiles, error) {
+	var paths, missing []string
+	for _, name := range []string{"TLS_CERT", "TLS_KEY", "TLS_CA"} {
+		if strings.Contains(env.literal(name), "-----BEGIN") { // an error about the path would show the key
+			return nil, fmt.Errorf("%s%s contains PEM: it must be the path of a file", prefix, name)
+		}
+		path, err := env.path(name)
+		if err != nil {
+			return nil, err
+		}
+		if paths = append(paths, path); path == "" {
+			missing = append(missing, prefix+name)
 		}
 	}
-	return id
+	switch len(missing) {
+	case 0:
+		return &quorumlock.TLSFiles{Cert: paths[0], Key: paths[1], CA: paths[2]}, nil
+	case len(paths):
+		return nil, nil
+	}
+	return nil, fmt.Errorf("TLS needs a certificate, its key and the authorities: set %s too, or no QUORUMLOCK_TLS_ variable at all",
+		strings.Join(missing, " and "))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock"
 )
@@ -39,8 +40,15 @@ func Ready(node *quorumlock.Node) http.Handler {
 	})
 }
 
+// bodyTime is how long the body of a request to a probe may take to arrive.
+const bodyTime = time.Second
+
 func probe(check func() error) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 {
+			// No probe reads a body, but net/http waits for up to 256 KiB of one before it answers.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTime))
+		}
 		if err := check(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // TLSFiles are files in PEM.
@@ -83,11 +85,11 @@ func (f TLSFiles) read() (c contents, err error) {
 // parse accepts only what the other replicas will accept too, if they have the
 // same authorities: better an error here than a replica that nobody talks to.
 func (c *Certificates) parse(from contents) (*credentials, error) {
-	own, ownErr := tls.X509KeyPair([]byte(from.cert), []byte(from.key))
+	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(from.cert)), typed.PEM([]byte(from.key)))
 	if ownErr != nil {
 		ownErr = fmt.Errorf("TLS.Cert %q with TLS.Key %q: %w", c.files.Cert, c.files.Key, ownErr)
 	}
-	roots, err := authorities([]byte(from.ca))
+	roots, err := authorities(typed.PEM([]byte(from.ca)))
 	if err != nil {
 		err = fmt.Errorf("TLS.CA %q: %w", c.files.CA, err)
 	}

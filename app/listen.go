@@ -1,0 +1,33 @@
+package app
+
+import (
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net/http"
+	"reflect"
+)
+
+// listenAndServe serves TLS if the server is configured for it. http.Server.ListenAndServe ignores TLSConfig.
+func listenAndServe(server *http.Server) error {
+	switch c := server.TLSConfig; {
+	case c == nil:
+		return server.ListenAndServe()
+	case len(c.Certificates) > 0 || c.GetCertificate != nil || c.GetConfigForClient != nil:
+		return server.ListenAndServeTLS("", "")
+	case configuredForHTTP2Only(server):
+		slog.Warn("quorumlock: the server speaks plain text: its TLSConfig has only the defaults of http2.ConfigureServer")
+		return server.ListenAndServe()
+	}
+	return errors.New("app: the server's TLSConfig has no certificate: set Certificates, GetCertificate or GetConfigForClient, " +
+		"or leave TLSConfig nil to serve plain text")
+}
+
+// configuredForHTTP2Only reports whether TLSConfig is what http2.ConfigureServer makes up for a server without one, as
+// servers of unencrypted HTTP/2 have it.
+func configuredForHTTP2Only(server *http.Server) bool {
+	c := server.TLSConfig.Clone()
+	//lint:ignore SA1019 http2.ConfigureServer sets it
+	c.NextProtos, c.PreferServerCipherSuites = nil, false
+	return server.TLSNextProto["h2"] != nil && reflect.DeepEqual(c, new(tls.Config))
+}

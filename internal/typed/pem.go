@@ -1,0 +1,7 @@
+package typed
+
+import "bytes"
+
+// PEM is Text for a PEM file. It also drops the byte-order marks inside a bundle that was concatenated from several
+// files: encoding/pem would silently skip the block after each.
+func PEM(b []byte) []byte { return bytes.ReplaceAll(Text(b), []byte(byteOrderMark), nil) }
