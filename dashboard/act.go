@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -17,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/typed"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -185,7 +187,7 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 		a.Session, err = sessionID(fields["session"])
 	case Transfer, AddReplica, RemoveReplica, ReplaceReplica:
 		a.Replica, err = positive(fields, "replica")
-		a.Address = fields["address"]
+		a.Address = typed.Address(fields["address"])
 		if err == nil && kind == ReplaceReplica {
 			a.Dead, err = positive(fields, "dead")
 		}
@@ -232,7 +234,11 @@ func (h *handler) group(text string) ([]int, error) {
 }
 
 func decode(body io.Reader, fields *map[string]string) error {
-	d := json.NewDecoder(body)
+	raw, err := io.ReadAll(body)
+	if err != nil {
+		return badRequest("The body cannot be read: %v.", err)
+	}
+	d := json.NewDecoder(bytes.NewReader(typed.Text(raw)))
 	if err := d.Decode(fields); err != nil {
 		return badRequest("The body is no JSON object of strings: %v.", err)
 	}

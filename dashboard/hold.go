@@ -5,17 +5,20 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 const (
 	minLease       = time.Second
 	maxLease       = 10 * time.Minute
+	maxWait        = time.Duration(math.MaxInt64)
 	requestTimeout = 10 * time.Second // for a body, or its first line
 )
 
@@ -64,7 +67,7 @@ func (h *handler) mayHold(p *reply, c *client) error {
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %v.", c.lines.Err())
 	}
-	if err := json.Unmarshal(c.lines.Bytes(), &c.ask); err != nil {
+	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.ask); err != nil {
 		return badRequest("The first line is no request: %v.", err)
 	}
 	a := Action{Kind: TakeLock, Name: c.ask.Name, Audit: quorumlock.Audit{By: c.ask.By}}
@@ -79,10 +82,12 @@ func (h *handler) mayHold(p *reply, c *client) error {
 		return badRequest("Which lock? name is missing.")
 	case strings.TrimSpace(a.By) == "":
 		return badRequest("Say who you are: others see it as the lock's owner.")
-	case c.lease < minLease || c.lease > maxLease:
+	case c.ask.Lease < minLease.Milliseconds() || c.ask.Lease > maxLease.Milliseconds(): // c.lease may have overflowed
 		return badRequest("leaseMs must be %d to %d, not %d.", minLease.Milliseconds(), maxLease.Milliseconds(), c.ask.Lease)
 	case c.ask.Wait < 0:
 		return badRequest("waitMs is %d: must be positive, or 0 for any time.", c.ask.Wait)
+	case c.ask.Wait > maxWait.Milliseconds():
+		return badRequest("waitMs is %d: must be at most %d, or 0 for any time.", c.ask.Wait, maxWait.Milliseconds())
 	case c.ask.Shared && c.ask.Limit != 0:
 		return badRequest("shared is set and limit is %d: a lock is shared or counted, not both.", c.ask.Limit)
 	case (c.ask.Permits != 0) != (c.ask.Limit != 0):

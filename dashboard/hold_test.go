@@ -299,6 +299,10 @@ func TestHoldNeedsLeave(t *testing.T) {
 		{"two modes", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"shared":true,"limit":2,"permits":1}` + "\n", nil, 400, "limit is 2: a lock is shared or counted"},
 		{"no limit", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"permits":1}` + "\n", nil, 400, "permits is 1 and limit is 0"},
 		{"no time", Options{MaxHolds: 1, Authorize: allowAll}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":-5}` + "\n", nil, 400, "waitMs is -5"},
+		{"a lease that wraps to 1 s", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":4611686018427388904}` + "\n", nil, 400, "leaseMs must be"},
+		{"a negative one that does", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":-9223372036854774808}` + "\n", nil, 400, "leaseMs must be"},
+		{"a wait that wraps", Options{MaxHolds: 1, Authorize: deny}, `{"name":"n","by":"anna","leaseMs":1000,"waitMs":9223372036855}` + "\n", nil, 400, "must be at most 9223372036854"},
+		{"a byte-order mark", Options{MaxHolds: 1, Authorize: deny}, "\uFEFF" + good, nil, 403, "no take-lock of n by anna"},
 	} {
 		server := httptest.NewServer(New(nodes[0], c.opts))
 		r, err := http.NewRequest(http.MethodPost, server.URL+"/hold", strings.NewReader(c.body))
