@@ -88,12 +88,12 @@ func TestMembersReplaced(t *testing.T) {
 	require.Equal(t, []uint64{1, 2, 3}, ids(members()))
 	for answer, agrees := range map[string]bool{"y\n": true, "Yes": true, "\n": false, "no\n": false} {
 		own, _ := prepared(commands[find("members")], io.Discard, io.Discard)
-		own.in, own.pages.urls = strings.NewReader(answer), first.URL
+		own.in, own.pages.urls = strings.NewReader(answer), repeated{first.URL}
 		require.Equal(t, agrees, own.spareLiving(soon(t), "2") == nil, "%q", answer)
 	}
 
 	other, _ := prepared(commands[find("members")], io.Discard, io.Discard)
-	other.in, other.pages.urls = strings.NewReader(""), first.URL
+	other.in, other.pages.urls = strings.NewReader(""), repeated{first.URL}
 	require.Error(t, other.spareLiving(soon(t), "3"), "it is alive, though it has no sessions")
 
 	at := options[2].Address

@@ -66,7 +66,7 @@ func TestCompletion(t *testing.T) {
 	h, err := c.Node(1).Acquire(soon(t), "invoice/1 a")
 	require.NoError(t, err)
 	own, _ := prepared(commands[find("lock")], io.Discard, io.Discard)
-	own.pages.urls = s.URL
+	own.pages.urls = repeated{s.URL}
 	for before, want := range map[string]string{
 		"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget", "sessions": "",
 	} {

@@ -94,14 +94,20 @@ func find(name string) int {
 // commandFirst puts the command before the flags that stand before it, of those that most
 // commands have.
 func commandFirst(args []string) []string {
+	moved, _ := moveCommand(args)
+	return moved
+}
+
+// moveCommand is commandFirst, and says which value of those flags is bad, if one is.
+func moveCommand(args []string) ([]string, error) {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
-	t.flags.SetOutput(io.Discard)
 	t.changes()
-	if t.flags.Parse(args) != nil || t.flags.NArg() == 0 {
-		return args
+	p := newFlagParser(t.flags, io.Discard)
+	if p.Parse(args) != nil || p.NArg() == 0 {
+		return args, p.badValue
 	}
-	at := len(args) - t.flags.NArg()
-	return slices.Concat(args[at:at+1], args[:at], args[at+1:])
+	at := len(args) - p.NArg()
+	return slices.Concat(args[at:at+1], args[:at], args[at+1:]), nil
 }
 
 func main() {
@@ -123,7 +129,12 @@ func start(ctx context.Context, args []string, out, errs io.Writer) int {
 		usage(errs)
 		return exitUsage
 	}
-	switch args = commandFirst(args); args[0] {
+	args, err := moveCommand(args)
+	if err != nil {
+		fmt.Fprintf(errs, "quorumlock: %s: %s\n", errUsage, api.Printable(err.Error()))
+		return exitUsage
+	}
+	switch args[0] {
 	case "help", "-h", "-help", "--help":
 		if len(args) == 1 {
 			usage(out)
@@ -151,7 +162,6 @@ func start(ctx context.Context, args []string, out, errs io.Writer) int {
 // prepared returns the tool with the flags of a command, and what that does.
 func prepared(c command, out, errs io.Writer) (*tool, func(context.Context, []string) error) {
 	t := &tool{in: os.Stdin, out: out, err: errs, flags: flag.NewFlagSet(c.name, flag.ContinueOnError)}
-	t.flags.SetOutput(io.Discard) // perform says what is wrong
 	return t, c.prepare(t)
 }
 
@@ -191,8 +201,9 @@ func perform(ctx context.Context, c command, args []string, out, errs io.Writer)
 // arguments. What run has to run has flags of its own, so there its name ends ours.
 func (t *tool) parse(args []string) (others []string, err error) {
 	runs := t.flags.Name() == "run"
+	p := newFlagParser(t.flags, t.err)
 	for {
-		switch err := t.flags.Parse(args); {
+		switch err := p.Parse(args); {
 		case errors.Is(err, flag.ErrHelp):
 			return nil, err
 		case err != nil && runs:
@@ -200,7 +211,7 @@ func (t *tool) parse(args []string) (others []string, err error) {
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", errUsage, err)
 		}
-		left := t.flags.Args()
+		left := p.Args()
 		flags := args[:len(args)-len(left)]
 		if len(left) == 0 || runs && len(others) == 1 || len(flags) > 0 && flags[len(flags)-1] == "--" {
 			return append(others, left...), nil

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -17,6 +15,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 const (
@@ -27,9 +27,9 @@ const (
 
 // pages are those of one or several replicas, which are asked in turn.
 type pages struct {
-	urls    string
-	headers []string
-	ca      string
+	urls    repeated
+	headers repeated
+	cas     repeated
 	cert    string
 	key     string
 	timeout time.Duration
@@ -37,48 +37,34 @@ type pages struct {
 	client *http.Client // once they are opened
 	list   []*url.URL
 	header http.Header
+	latest int         // which of list get had its last answer from
 	stale  atomic.Bool // an answer is what its replica knew before it lost the majority
 }
 
 // register adds the flags of whatever looks at pages.
 func (p *pages) register(flags *flag.FlagSet) {
-	flags.StringVar(&p.urls, "url", "", "the `address` of the dashboard, or several separated by commas, to try in turn\n(default: $"+urlVar+")")
-	flags.Func("header", "send this header, such as `\"Authorization: Bearer ...\"`; may be repeated\n(default: $"+headerVar+", one header, hidden from process lists)", func(s string) error {
-		p.headers = append(p.headers, s)
-		return nil
-	})
-	flags.StringVar(&p.ca, "cacert", "", "trust the certificates in this `file` instead of the system's")
+	flags.Var(&p.urls, "url", "the `address` of the dashboard; repeat it, or separate several by commas, to try them in turn\n(default: $"+urlVar+")")
+	flags.Var(&p.headers, "header", "send this header, such as `\"Authorization: Bearer ...\"`; may be repeated\n(default: $"+headerVar+", one header, hidden from process lists)")
+	flags.Var(&p.cas, "cacert", "trust the certificates in this `file` instead of the system's; may be repeated")
 	flags.StringVar(&p.cert, "cert", "", "present the client certificate in this `file`")
 	flags.StringVar(&p.key, "key", "", "the `file` with the key of -cert")
 	flags.DurationVar(&p.timeout, "timeout", 15*time.Second, "wait at most this long for an answer")
 }
 
 // open reads what the flags say, once.
-func (p *pages) open() error {
+func (p *pages) open() (err error) {
 	if p.client != nil {
 		return nil
 	}
-	if p.urls == "" {
-		p.urls = os.Getenv(urlVar)
+	if p.list, err = p.addresses(); err != nil {
+		return err
 	}
-	if p.urls == "" {
-		return fmt.Errorf("%w: no address of the dashboard: use -url, or set %s", errUsage, urlVar)
-	}
-	for s := range strings.SplitSeq(p.urls, ",") {
-		u, err := url.Parse(strings.TrimSpace(s))
-		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return fmt.Errorf("%w: %q is not a URL like http://host:8080/quorumlock/", errUsage, s)
-		}
-		u.Path = strings.TrimSuffix(u.Path, "/") + "/"
-		u.RawQuery, u.Fragment = "", ""
-		p.list = append(p.list, u)
-	}
-	if env := os.Getenv(headerVar); len(p.headers) == 0 && env != "" {
+	if env := typed.Value(os.Getenv(headerVar)); len(p.headers) == 0 && env != "" {
 		p.headers = []string{env}
 	}
 	p.header = make(http.Header)
 	for _, line := range p.headers {
-		key, value, ok := strings.Cut(line, ":")
+		key, value, ok := strings.Cut(typed.Value(line), ":")
 		if !ok {
 			return fmt.Errorf("%w: a header has a name, a colon and a value", errUsage) // not shown: it may be a secret
 		}
@@ -93,28 +79,6 @@ func (p *pages) open() error {
 	transport.TLSClientConfig = conf
 	p.client = &http.Client{Transport: transport}
 	return nil
-}
-
-func (p *pages) tls() (*tls.Config, error) {
-	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if p.ca != "" {
-		pem, err := os.ReadFile(p.ca)
-		if err != nil {
-			return nil, err
-		}
-		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s holds no certificate", p.ca)
-		}
-	}
-	if p.cert != "" || p.key != "" {
-		pair, err := tls.LoadX509KeyPair(p.cert, p.key)
-		if err != nil {
-			return nil, err
-		}
-		conf.Certificates = []tls.Certificate{pair}
-	}
-	return conf, nil
 }
 
 // A refusal is an answer of a page that says no: the others would say the same.
@@ -186,7 +150,7 @@ func (p *pages) decode(base *url.URL, answer *http.Response, into any) error {
 	defer func() { _ = answer.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
 	if err == nil {
-		err = json.Unmarshal(body, into)
+		err = json.Unmarshal(typed.Text(body), into)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: not a page of quorumlock: %w", base.Redacted(), err)
@@ -222,11 +186,13 @@ func (p *pages) first(ctx context.Context, ask func(*url.URL) error) error {
 const hesitation = time.Second
 
 // get reads the JSON of the first page whose replica has a majority. If none has, it is what one of them knew before. The page
-// of a process that is stopped keeps nobody waiting for the others.
+// of a process that is stopped keeps nobody waiting for the others. It begins with the one that answered last, or each
+// request of a long list would hesitate again.
 func (p *pages) get(ctx context.Context, path string, q url.Values, into any) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
+		from int
 		body json.RawMessage
 		err  error
 	}
@@ -235,6 +201,7 @@ func (p *pages) get(ctx context.Context, path string, q url.Values, into any) er
 		known  json.RawMessage
 		enough <-chan time.Time // if there is something to show
 		failed error
+		latest int // whose answer known is
 	)
 	for asked, heard := 0, 0; heard < len(p.list); {
 		select {
@@ -242,20 +209,20 @@ func (p *pages) get(ctx context.Context, path string, q url.Values, into any) er
 			if asked == len(p.list) {
 				continue
 			}
-			u := p.list[asked]
+			a := answer{from: (p.latest + asked) % len(p.list)}
 			go func() {
-				var a answer
-				a.err = p.read(ctx, u, path, q, &a.body)
+				a.err = p.read(ctx, p.list[a.from], path, q, &a.body)
 				answers <- a
 			}()
 			asked, next = asked+1, time.After(hesitation)
 		case a := <-answers:
 			heard, next = heard+1, time.After(0)
 			switch {
-			case a.err == nil && !outdated(a.body):
+			case a.err == nil && (p.stale.Load() || !outdated(a.body)): // one stale page makes the whole list stale
+				p.latest = a.from
 				return json.Unmarshal(a.body, into)
 			case a.err == nil:
-				known, enough = a.body, time.After(3*hesitation)
+				known, enough, latest = a.body, time.After(3*hesitation), a.from
 			case errors.As(a.err, new(refusal)):
 				return a.err
 			default:
@@ -268,6 +235,7 @@ func (p *pages) get(ctx context.Context, path string, q url.Values, into any) er
 	if known == nil {
 		return failed
 	}
+	p.latest = latest
 	p.stale.Store(true)
 	return json.Unmarshal(known, into)
 }

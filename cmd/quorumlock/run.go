@@ -142,7 +142,7 @@ func (r *runner) main(ctx context.Context, args []string) (code int, err error) 
 	r.tick = time.NewTicker(max(min(r.lease.length/100, 100*time.Millisecond), 10*time.Millisecond))
 	defer r.tick.Stop()
 	r.until = math.MaxInt64
-	if r.wait > 0 {
+	if r.wait > 0 && r.wait < math.MaxInt64/2 { // a longer one might overflow, and no process sees its end
 		r.until = now() + r.wait
 	}
 	if err := r.acquire(ctx); err != nil {

@@ -42,28 +42,23 @@ func list[P, T any](t *tool, path, search, head string, split func(P) ([]T, stri
 		if err := firstError(err, t.pages.open); err != nil {
 			return err
 		}
-		all, more := []T{}, true
-		for q := (url.Values{search: {match}, "limit": {perPage}}); more && (*most == 0 || len(all) < *most); {
+		out, more := &listing[T]{t: t, cells: cells, rows: []string{head}}, true
+		for q := (url.Values{search: {match}, "limit": {perPage}}); more && (*most == 0 || out.count < *most); {
 			var page P
 			if err := t.pages.get(ctx, path, q, &page); err != nil {
-				return err
+				return out.abandon(err)
 			}
 			items, next := split(page)
-			all, more = append(all, items...), next != ""
+			more = next != ""
+			if left := *most - out.count; *most > 0 && len(items) > left {
+				items, more = items[:left], true
+			}
+			if err := out.add(items); err != nil {
+				return err
+			}
 			q.Set("after", next)
 		}
-		if *most > 0 && len(all) > *most {
-			all, more = all[:*most], true
-		}
-		if t.json {
-			err = t.encode(all)
-		} else {
-			var rows []string
-			for _, item := range all {
-				rows = append(rows, cells(item))
-			}
-			err = t.table(head, rows...)
-		}
+		err = out.end()
 		if more && err == nil {
 			_, err = fmt.Fprintf(t.err, "There are more than %d: raise -limit, or narrow the search.\n", *most)
 		}

@@ -25,13 +25,22 @@ const wide = 64
 
 // table prints rows in columns. The cells are separated by tabs.
 func (t *tool) table(head string, rows ...string) error {
-	var b strings.Builder
 	head, apart := strings.CutPrefix(head, "\n")
+	text := new(columns).format(append([]string{head}, rows...))
 	if apart {
-		b.WriteByte('\n')
+		text = "\n" + text
 	}
-	var widths []int
-	rows = append([]string{head}, rows...)
+	_, err := io.WriteString(t.out, text)
+	return err
+}
+
+// columns are the widths of a table's columns. They only grow, so a table can be printed in parts.
+type columns []int
+
+// format returns the lines of some rows.
+func (cs *columns) format(rows []string) string {
+	var b strings.Builder
+	widths := *cs
 	for _, row := range rows {
 		cells := strings.Split(row, "\t")
 		for i, c := range cells[:len(cells)-1] { // the last one has nothing to move
@@ -58,8 +67,8 @@ func (t *tool) table(head string, rows ...string) error {
 		}
 		b.WriteByte('\n')
 	}
-	_, err := io.WriteString(t.out, b.String())
-	return err
+	*cs = widths
+	return b.String()
 }
 
 // row makes a row of a table. What comes from the cluster may hold anything.

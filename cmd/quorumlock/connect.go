@@ -1,0 +1,86 @@
+package main
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/typed"
+)
+
+// addresses returns those of the dashboards, from the flags or else from the environment.
+func (p *pages) addresses() (list []*url.URL, err error) {
+	given := p.urls
+	if strings.Join(given, "") == "" {
+		given = []string{os.Getenv(urlVar)}
+	}
+	scheme := "http"
+	if strings.Join(p.cas, "") != "" || p.cert != "" { // whoever names certificates expects TLS
+		scheme = "https"
+	}
+	for _, s := range splitAddresses(given) {
+		u, err := typed.URL(s, scheme)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w, like http://host:8080/quorumlock/", errUsage, err)
+		}
+		u.Path = strings.TrimSuffix(u.Path, "/") + "/"
+		u.RawQuery, u.Fragment = "", ""
+		list = append(list, u)
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%w: no address of the dashboard: use -url, or set %s", errUsage, urlVar)
+	}
+	return list, nil
+}
+
+// splitAddresses is typed.List for URLs whose path may contain spaces. The rest of such a path must not become a host,
+// which would get the credentials.
+func splitAddresses(lists []string) (all []string) {
+	for _, list := range lists {
+		for entry := range strings.FieldsFuncSeq(typed.Value(list), func(r rune) bool { return r == ',' || r == '\n' }) {
+			words := typed.List(entry)
+			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {
+				words = []string{entry}
+			}
+			all = append(all, words...)
+		}
+	}
+	return all
+}
+
+func (p *pages) tls() (*tls.Config, error) {
+	conf := &tls.Config{MinVersion: tls.VersionTLS12}
+	for _, name := range p.cas {
+		if name == "" {
+			continue
+		}
+		pem, err := os.ReadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		conf.RootCAs = cmp.Or(conf.RootCAs, x509.NewCertPool())
+		if !conf.RootCAs.AppendCertsFromPEM(typed.PEM(pem)) {
+			return nil, fmt.Errorf("%s holds no certificate", name)
+		}
+	}
+	if p.cert == "" && p.key == "" {
+		return conf, nil
+	}
+	if p.cert == "" || p.key == "" {
+		return nil, errors.New("a client certificate needs both -cert and -key")
+	}
+	cert, certErr := os.ReadFile(p.cert)
+	key, keyErr := os.ReadFile(p.key)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(typed.PEM(cert), typed.PEM(key))
+	conf.Certificates = []tls.Certificate{pair}
+	return conf, err
+}
