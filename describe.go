@@ -175,9 +175,13 @@ const listChunk = 100
 //
 // Each lock is shown as it was at some moment after List began, if it was still in use
 // then. Different locks may be shown at different moments, since List never holds up the
-// log. At its begin List reads the names of all locks, and keeps those with the prefix in
-// memory; it reads each lock when it yields it. The sequence can be used again, which
-// begins a new list, and by several goroutines at once.
+// log. A lock that is in use all the while is always shown; one that is taken or freed
+// meanwhile may be missing. The sequence can be used again, which begins a new list, and by
+// several goroutines at once.
+//
+// The first list of a prefix reads the names of all locks, and sorts those that match. The
+// replica keeps them for about 30 seconds after their last use, and later lists cost only
+// as much as they yield.
 //
 // A list that may contain fast names waits for the owners of their slots: after the death of
 // one, for up to eight election timeouts.
@@ -186,6 +190,13 @@ const listChunk = 100
 // Describe.
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
 	return n.listAfter(ctx, prefix, "")
+}
+
+// ListAfter is List for the names that sort after a name, which need not be in use. To read
+// a list in pages, stop after each page and pass its last name to the next call. Each call
+// is a list of its own, and skips the earlier names at no cost.
+func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+	return n.listAfter(ctx, prefix, after)
 }
 
 // listAfter is List from the name after one on.
@@ -197,6 +208,25 @@ func (n *Node) listAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 		return n.up.list(ctx, prefix, after)
 	}
 	return n.listHere(ctx, prefix, after)
+}
+
+// listSlot is listAfter for one slot. If the slot's client is retired for idleness just then, the next one goes on.
+func (t *fastTier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[LockInfo, error] {
+	return func(yield func(LockInfo, error) bool) {
+		last := after
+		err := t.ask(ctx, slot, func(c *Node) error {
+			for l, err := range c.listAfter(ctx, prefix, last) {
+				if err != nil || !yield(l, nil) {
+					return err
+				}
+				last = l.Name
+			}
+			return nil
+		})
+		if err != nil {
+			yield(LockInfo{}, err)
+		}
+	}
 }
 
 // merge yields the locks of several lists in the order of their names.
@@ -245,16 +275,12 @@ func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[Loc
 			yield(LockInfo{}, err)
 			return
 		}
-		names, err := n.names(ctx, prefix)
-		if err != nil {
-			yield(LockInfo{}, err)
+		if len(prefix) > MaxNameLen { // no name has it, and an index would keep it
 			return
 		}
-		first, found := slices.BinarySearch(names, after)
-		if found {
-			first++
-		}
-		for chunk := range slices.Chunk(names[first:], listChunk) {
+		// The trackers of an index identify it without keeping its names in memory.
+		var refreshed *lockfsm.Tracker
+		for start := max(prefix, successor(after)); start != ""; {
 			if n.ctx.Err() != nil {
 				yield(LockInfo{}, n.err())
 				return
@@ -263,11 +289,18 @@ func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[Loc
 				yield(LockInfo{}, ctx.Err())
 				return
 			}
-			var infos []LockInfo
-			for _, g := range n.groups {
-				infos = append(infos, g.describeAll(chunk)...)
+			// One refresh for each index is enough. With more, a list might chase new names for ever.
+			x := n.indexes.acquire(n, prefix)
+			infos, next, err := x.read(ctx, prefix, start, x.trackers[0] != refreshed)
+			n.indexes.release(x, prefix, err == errIndexOutdated)
+			if err == errIndexOutdated {
+				continue
 			}
-			slices.SortFunc(infos, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
+			if err != nil {
+				yield(LockInfo{}, err)
+				return
+			}
+			refreshed, start = x.trackers[0], next
 			for _, info := range infos {
 				if !yield(info, nil) {
 					return
@@ -275,6 +308,16 @@ func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[Loc
 			}
 		}
 	}
+}
+
+// describeChunk describes those of some names that are in use, in order.
+func (n *Node) describeChunk(names []string) []LockInfo {
+	infos := make([]LockInfo, 0, len(names))
+	for _, g := range n.groups {
+		infos = append(infos, g.describeAll(names)...)
+	}
+	slices.SortFunc(infos, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
+	return infos
 }
 
 // describeAll describes those of some names that are the group's and in use.

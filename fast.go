@@ -353,11 +353,7 @@ func (t *fastTier) list(ctx context.Context, prefix, after string) iter.Seq2[Loc
 			if s.Owner == 0 { // then nothing is held in it
 				continue
 			}
-			c, failed := t.client(ctx, s.Slot)
-			if err = failed; err != nil {
-				break
-			}
-			sources = append(sources, c.listAfter(ctx, prefix, after))
+			sources = append(sources, t.listSlot(ctx, s.Slot, prefix, after))
 		}
 		if err != nil {
 			yield(LockInfo{}, err)

@@ -56,6 +56,7 @@ type Node struct {
 	led     chan struct{} // has a token when this replica came to lead
 	moved   chan struct{} // has a token when the members may have changed
 	left    chan struct{} // has a token when another replica has said goodbye
+	indexes listIndexes   // of names, while somebody lists
 
 	// mu guards all below. The table in docs/ARCHITECTURE.md has the order of all locks: a
 	// state machine's is taken before it, never after, and the engine is never called with it held.

@@ -21,9 +21,10 @@ import (
 
 const (
 	// streamAhead is how many answers to one question may be on their way to a client, and streamAtOnce how many locks
-	// and events are in one.
-	streamAhead  = 4
-	streamAtOnce = 256
+	// and events are in one. The first answers of a list have streamAtFirst.
+	streamAhead   = 4
+	streamAtOnce  = 256
+	streamAtFirst = 16
 )
 
 // A sentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
@@ -310,19 +311,29 @@ func (w *answering) tellLocks() {
 	}
 	turn.Lock()
 	defer turn.Unlock()
-	some := []LockInfo{}
+	tellParts := func(some []LockInfo) bool {
+		for part := range inParts(some) {
+			if !tell(part) {
+				return false
+			}
+		}
+		return true
+	}
+	// The answers start small and grow with the list: what is sent ahead is wasted on a client that wants one page.
+	var some []LockInfo
+	sent := 0
 	for l, err := range w.s.n.listHere(w.ctx, w.question.Prefix, w.question.After) {
 		if err != nil {
 			return // the link ends, or the client has gone
 		}
-		if some = append(some, l); len(some) == streamAtOnce {
-			if !tell(some) {
+		if some = append(some, l); len(some) == min(max(sent/8, streamAtFirst), streamAtOnce) {
+			if !tellParts(some) {
 				return
 			}
-			some = some[:0]
+			some, sent = some[:0], sent+len(some)
 		}
 	}
-	if len(some) == 0 || tell(some) {
+	if tellParts(some) {
 		tell([]LockInfo{})
 	}
 }
@@ -330,12 +341,12 @@ func (w *answering) tellLocks() {
 // tellEvents sends what a watch tells. While the client reads nothing, the watch falls behind like any other.
 func (w *answering) tellEvents() {
 	var some []sentEvent
-	size := 0
+	size, length := 0, 0
 	flush := func() bool {
 		if size == 0 {
 			return true
 		}
-		defer func() { some, size = some[:0], 0 }()
+		defer func() { some, size, length = some[:0], 0, 0 }()
 		return w.tellSome(some)
 	}
 	w.s.n.watchHere(w.ctx, w.question.Prefix, func(e Event, err error) bool {
@@ -345,8 +356,8 @@ func (w *answering) tellEvents() {
 		x := sentEvent{Event: e}
 		x.Cause, x.Note = causeOf(e.Cause)
 		some = append(some, x)
-		size += 1 + len(e.Locks)
-		return size < streamAtOnce || flush()
+		size, length = size+1+len(e.Locks), length+e.size()
+		return size < streamAtOnce && length < partSize || flush()
 	}, flush)
 }
 

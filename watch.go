@@ -209,9 +209,9 @@ func (w *watcher) show(r *logReader) bool {
 	if r.page++; r.page == lockfsm.Pages {
 		w.shown++
 	}
-	if len(locks) > 0 {
-		slices.SortFunc(locks, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
-		if !w.yield(Event{Kind: EventSnapshot, Locks: locks}, nil) {
+	slices.SortFunc(locks, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
+	for part := range inParts(locks) {
+		if !w.yield(Event{Kind: EventSnapshot, Locks: part}, nil) {
 			return false
 		}
 	}

@@ -24,6 +24,8 @@ type table struct {
 	n    int
 
 	captures []*Capture
+	trackers []*Tracker
+	tracked  int // how many names they hold
 
 	members []member // of sessions; the first is nobody
 	queued  int      // how many claims they have in queues
@@ -165,6 +167,9 @@ func (t *table) leave(c *queue.Claim) {
 // the record, the rest is filled in.
 func (t *table) hold(s spot, x record) {
 	t.touch(s.page, s.name)
+	if len(t.trackers) > 0 {
+		t.track(s.name)
+	}
 	p, own := t.begun(s.page), &t.members[x.member]
 	x.next = own.first
 	slot := p.add(x, s.hash, s.name)
@@ -291,6 +296,9 @@ func (t *table) open(s spot) *queue.Queue {
 
 // addQueue adds a queue whose name is not among the queues.
 func (t *table) addQueue(i int, l *queue.Queue) {
+	if len(t.trackers) > 0 {
+		t.track(l.Name)
+	}
 	p := t.begun(i)
 	if p.queues == nil {
 		p.queues = make(map[string]*queue.Queue)

@@ -47,6 +47,12 @@ func (v View) Waiting() (n int) {
 // Queue returns the queue of a name, or nil if nobody holds or waits for it.
 func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
+// InUse reports whether Queue would return a queue.
+func (v View) InUse(name string) bool {
+	s := v.f.table.seek(Hash(name), name)
+	return !s.free()
+}
+
 // Names returns the names in use of one page of the table, in no order.
 func (v View) Names(page int) []string { return v.f.table.names(page) }
 

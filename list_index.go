@@ -1,0 +1,191 @@
+package quorumlock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+)
+
+// The table of locks is ordered by hash. This file has the sorted indexes that lists share, so
+// that a page costs no scan of the table. The argument is in docs/design/observation.md.
+
+const (
+	// indexLife is how long an index is kept after the last list of its prefix.
+	indexLife = 30 * time.Second
+	// maxIndexes is how many prefixes have an index of their own. Beyond that, one of all names replaces them.
+	maxIndexes = 32
+	// indexSlack is by how many names an index may exceed twice its proper size before it is rebuilt.
+	indexSlack = 4096
+)
+
+// errIndexOutdated says that an index cannot be brought up to date, and a new one is needed.
+var errIndexOutdated = errors.New("quorumlock: index of names is outdated")
+
+// A listIndex has the names with a prefix, of all groups, in order. Every such name that is in
+// use is in names or in a tracker. Names that are free again stay until a list passes them.
+type listIndex struct {
+	n        *Node
+	prefix   string
+	trackers []*lockfsm.Tracker // by group
+
+	// guarded by listIndexes.mu
+	readers int
+	used    time.Duration // when its own prefix was last listed, as Node.age counts
+
+	turn  chan struct{} // a mutex whose wait ctx can end; guards all below
+	built bool
+	base  int // how many names it was built with
+	names nameSet
+}
+
+// read describes those of the next listChunk names from start on that are in use. It returns
+// the start of the next chunk, or "" at the end. With refresh, the index first catches up with
+// the state.
+func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool) (infos []LockInfo, next string, err error) {
+	select {
+	case x.turn <- struct{}{}:
+		defer func() { <-x.turn }()
+	case <-ctx.Done():
+		return nil, "", ctx.Err()
+	}
+	switch {
+	case !x.built:
+		err = x.build(ctx)
+	case refresh:
+		err = x.refresh()
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	names := x.names.from(start, listChunk)
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	if len(names) == listChunk {
+		next = successor(names[listChunk-1])
+	}
+	infos = x.n.describeChunk(names)
+	rest := infos
+	for _, name := range names {
+		if len(rest) > 0 && rest[0].Name == name {
+			rest = rest[1:]
+		} else {
+			x.names.remove(name) // a tracker has it if it is taken again
+		}
+	}
+	return infos, next, nil
+}
+
+// successor returns the least string that is greater than name.
+func successor(name string) string { return name + "\x00" }
+
+// build scans the table. The trackers run already, so no name slips between the two.
+func (x *listIndex) build(ctx context.Context) error {
+	names, err := x.n.names(ctx, x.prefix)
+	if err == nil {
+		x.built, x.base, x.names = true, len(names), newNameSet(names)
+	}
+	return err
+}
+
+// refresh adds the names that came into use since the last time, and still are.
+func (x *listIndex) refresh() error {
+	locks := 0
+	for i, g := range x.n.groups {
+		var names []string
+		var ok bool
+		g.fsm.change(func() {
+			names, ok = g.fsm.rules.Drain(x.trackers[i])
+			locks += g.fsm.viewLocked().Locks()
+		})
+		if !ok {
+			return errIndexOutdated
+		}
+		for chunk := range slices.Chunk(names, listChunk) {
+			g.fsm.view(func(state lockfsm.View) {
+				chunk = slices.DeleteFunc(chunk, func(name string) bool { return !state.InUse(name) })
+			})
+			for _, name := range chunk {
+				x.names.add(name)
+			}
+		}
+	}
+	if x.names.len > 2*min(x.base, locks)+indexSlack { // free names that no list passes must not pile up
+		return errIndexOutdated
+	}
+	return nil
+}
+
+// listIndexes are the indexes of a node. No prefix begins with another, so no name is in two
+// of them. The zero value has none.
+type listIndexes struct {
+	mu       sync.Mutex // taken before the state machine's lock
+	all      []*listIndex
+	expiring bool // expireLoop runs
+}
+
+// acquire returns an index that covers a prefix. It does not expire before release is called.
+func (s *listIndexes) acquire(n *Node, prefix string) *listIndex {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.all, func(x *listIndex) bool { return strings.HasPrefix(prefix, x.prefix) })
+	if i >= 0 {
+		s.all[i].readers++
+		return s.all[i]
+	}
+	if len(s.all) == maxIndexes {
+		prefix = ""
+	}
+	s.dropLocked(func(x *listIndex) bool { return strings.HasPrefix(x.prefix, prefix) })
+	x := &listIndex{n: n, prefix: strings.Clone(prefix), readers: 1, used: n.age(), turn: make(chan struct{}, 1)}
+	for _, g := range n.groups {
+		g.fsm.change(func() { x.trackers = append(x.trackers, g.fsm.rules.Track(x.prefix)) })
+	}
+	s.all = append(s.all, x)
+	if !s.expiring {
+		s.expiring = n.begin(func() { s.expireLoop(n) })
+	}
+	return x
+}
+
+// release ends a read of a prefix. A longer prefix than the index's own does not keep it: a
+// program that polls a few locks would hold on to the names of all.
+func (s *listIndexes) release(x *listIndex, prefix string, outdated bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x.readers--
+	if prefix == x.prefix {
+		x.used = x.n.age()
+	}
+	if outdated {
+		s.dropLocked(func(other *listIndex) bool { return other == x })
+	}
+}
+
+// dropLocked forgets some indexes. Reads that are under way in them finish undisturbed.
+func (s *listIndexes) dropLocked(which func(*listIndex) bool) {
+	s.all = slices.DeleteFunc(s.all, func(x *listIndex) bool {
+		if !which(x) {
+			return false
+		}
+		for i, g := range x.n.groups {
+			g.fsm.change(func() { g.fsm.rules.Untrack(x.trackers[i]) })
+		}
+		return true
+	})
+}
+
+// expireLoop drops the indexes that nobody uses, until there is none.
+func (s *listIndexes) expireLoop(n *Node) {
+	for more := true; more; {
+		closed := !n.later(indexLife / 3)
+		s.mu.Lock()
+		s.dropLocked(func(x *listIndex) bool { return closed || x.readers == 0 && n.age()-x.used >= indexLife })
+		more = len(s.all) > 0
+		s.expiring = more
+		s.mu.Unlock()
+	}
+}

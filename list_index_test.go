@@ -1,0 +1,322 @@
+package quorumlock
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+)
+
+// namesAfter returns the names of one page. It may be called on any goroutine.
+func namesAfter(t *testing.T, n *Node, prefix, after string, limit int) []string {
+	names := []string{}
+	for l, err := range n.ListAfter(t.Context(), prefix, after) {
+		assert.NoError(t, err)
+		if names = append(names, l.Name); len(names) == limit {
+			break
+		}
+	}
+	return names
+}
+
+// holdNumbered takes the locks with the numbers from first up to end.
+func holdNumbered(t *testing.T, n *Node, prefix string, first, end int, opts ...AcquireOption) []*Hold {
+	holds := make([]*Hold, end-first)
+	var callers sync.WaitGroup
+	for i := range holds {
+		callers.Go(func() {
+			var err error
+			holds[i], err = n.Acquire(t.Context(), fmt.Sprintf("%s%06d", prefix, first+i), opts...)
+			assert.NoError(t, err)
+		})
+	}
+	callers.Wait()
+	return holds
+}
+
+// indexed returns how many names a node has in the index of each prefix.
+func indexed(n *Node) map[string]int {
+	n.indexes.mu.Lock()
+	defer n.indexes.mu.Unlock()
+	sizes := make(map[string]int)
+	for _, x := range n.indexes.all {
+		sizes[x.prefix] = x.names.len
+	}
+	return sizes
+}
+
+func TestNameSetAgainstModel(t *testing.T) {
+	for _, seed := range simlog.Seeds(t, 2) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var set nameSet
+		var model []string
+		for step := range 20_000 {
+			name := fmt.Sprint(rng.IntN(4000))
+			i, found := slices.BinarySearch(model, name)
+			switch growing := step/5000%2 == 0; {
+			case growing && found:
+				set.add(name)
+			case growing:
+				set.add(name)
+				model = slices.Insert(model, i, name)
+			case len(model) > 0:
+				i = min(i, len(model)-1)
+				set.remove(model[i])
+				model = slices.Delete(model, i, i+1)
+			}
+			i, _ = slices.BinarySearch(model, name)
+			n := 1 + rng.IntN(2*nameBlock)
+			if want := model[i:min(i+n, len(model))]; set.len != len(model) || !slices.Equal(want, set.from(name, n)) {
+				t.Fatalf("step %d: %d names from %q differ from the model", step, n, name)
+			}
+		}
+	}
+}
+
+// Each page shows what a naive model has, whatever was taken or released since the page before.
+func TestPagesAgainstModel(t *testing.T) {
+	prefixes := []string{"", "a", "a/", "a/1", "b/", "fast/", "fast/1", "none"}
+	for _, seed := range simlog.Seeds(t, 2) {
+		inSimWithClientsOf(t, 1+int(seed%2)*2, func(t *testing.T, _ *sim, l *links, client func() *Node) {
+			rng, n := rand.New(rand.NewPCG(seed, 0)), l.nodes[1]
+			listers := []*Node{n, l.nodes[2], client()}
+			model := make(map[string]*Hold)
+			draw := func() string { return fmt.Sprint([]string{"a/", "b/", "fast/"}[rng.IntN(3)], rng.IntN(150)) }
+			for step := range 150 {
+				for range rng.IntN(16) {
+					name, err := draw(), error(nil)
+					if h := model[name]; h != nil {
+						delete(model, name)
+						err = h.Release(t.Context())
+					} else { // a shared lock is a queue in the table, and an exclusive one a record
+						model[name], err = n.Acquire(t.Context(), name, [][]AcquireOption{nil, {Shared()}}[rng.IntN(2)]...)
+					}
+					require.NoError(t, err)
+				}
+				if step%50 == 49 {
+					elapse(2 * indexLife)
+				}
+				prefix, after := prefixes[rng.IntN(len(prefixes))], []string{"", draw()}[rng.IntN(2)]
+				want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(name string) bool {
+					return !strings.HasPrefix(name, prefix) || name <= after
+				})
+				got := slices.DeleteFunc(namesAfter(t, listers[rng.IntN(len(listers))], prefix, after, -1), func(name string) bool {
+					return strings.HasPrefix(name, slotPrefix)
+				})
+				require.Equal(t, want, got, "step %d, prefix %q, after %q", step, prefix, after)
+			}
+		})
+	}
+}
+
+// Concurrent pagers see each lock that stays exactly once while others come and go, and share their indexes.
+func TestConcurrentPagers(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		n := nodes[1]
+		var pagers sync.WaitGroup
+		for p := range maxIndexes + 8 {
+			prefix := fmt.Sprint(p, "/")
+			pagers.Go(func() {
+				holdNumbered(t, n, prefix, 0, 20)
+				var seen []string
+				for page := namesAfter(t, n, prefix, "", 6); len(page) > 0; page = namesAfter(t, n, prefix, page[len(page)-1], 6) {
+					seen = append(seen, page...)
+					for _, h := range holdNumbered(t, n, prefix, 20, 25) {
+						assert.NoError(t, h.Release(t.Context()))
+					}
+				}
+				assert.Len(t, seen, 20)
+				assert.True(t, slices.IsSorted(seen))
+			})
+		}
+		pagers.Wait()
+		require.Equal(t, []string{""}, slices.Collect(maps.Keys(indexed(n))))
+	})
+}
+
+// A page allocates as much with ten times the locks, also if locks change between the pages.
+func TestPagingCostIsLinear(t *testing.T) {
+	for _, prefix := range []string{"strict/", FastPrefix} {
+		inSimWithClientsOf(t, 2, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
+			n, held := l.nodes[1], 0
+			cost := func(locks int) (bytes uint64) {
+				for ; held < locks; held += 2000 {
+					holdNumbered(t, n, prefix, held, held+2000)
+				}
+				after := namesAfter(t, n, prefix, "", 10)[9]
+				for range 10 {
+					churn := holdNumbered(t, n, prefix+"churn/", 0, 5)
+					var before, now runtime.MemStats
+					synctest.Wait()
+					runtime.ReadMemStats(&before)
+					after = namesAfter(t, n, prefix, after, 10)[9]
+					synctest.Wait()
+					runtime.ReadMemStats(&now)
+					bytes += now.TotalAlloc - before.TotalAlloc
+					for _, h := range churn {
+						require.NoError(t, h.Release(t.Context()))
+					}
+				}
+				return bytes
+			}
+			few, many := cost(2000), cost(20_000)
+			t.Log(prefix, few, many)
+			require.Less(t, many, few*5/4, prefix)
+		})
+	}
+}
+
+func TestIndexExpires(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		n := nodes[1]
+		holdNumbered(t, n, "a/", 0, 3)
+		holdNumbered(t, n, "b/", 0, 2)
+		require.Empty(t, indexed(n))
+		poll := func(prefix string) {
+			for range 4 {
+				namesAfter(t, n, prefix, "", 1)
+				elapse(indexLife / 2)
+			}
+		}
+		namesAfter(t, n, "a", "", 1)
+		x := n.indexes.all[0]
+		poll("a")
+		require.Equal(t, []*listIndex{x}, n.indexes.all, "it stays while it is used")
+		poll("a/000001")
+		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
+		elapse(indexLife)
+		require.Empty(t, indexed(n))
+		n.groups[0].fsm.change(func() {
+			_, tracked := n.groups[0].fsm.rules.Drain(x.trackers[0])
+			assert.False(t, tracked)
+		})
+	})
+}
+
+func TestIndexForgetsFreeNames(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		n := nodes[1]
+		holdNumbered(t, n, "a/", 0, 2*listChunk)
+		churn := func(round int) {
+			holds := holdNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
+			namesAfter(t, n, "a/", "", 1)
+			var callers sync.WaitGroup
+			for _, h := range holds {
+				callers.Go(func() { assert.NoError(t, h.Release(t.Context())) })
+			}
+			callers.Wait()
+		}
+		for round := range 6 {
+			churn(round)
+			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*listChunk)+indexSlack, "those that no list passes")
+		}
+		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*listChunk)
+		require.Equal(t, 2*listChunk, indexed(n)["a/"], "those that a list has passed")
+	})
+}
+
+// The names of a snapshot come through no tracker.
+func TestListAfterSnapshot(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		n := nodes[2]
+		require.Empty(t, namesAfter(t, n, "a", "", -1))
+		var before bytes.Buffer
+		fsm := n.groups[0].fsm
+		require.NoError(t, fsm.Snapshot()(&before, nil))
+		require.NoError(t, fsm.Restore(fsm.applied, &before, nil))
+		holdNumbered(t, nodes[1], "a", 0, 1)
+		require.Equal(t, []string{"a000000"}, namesAfter(t, n, "a", "", -1))
+	})
+}
+
+func TestListDoesNotChaseNewNames(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		n, seen := nodes[1], 0
+		holdNumbered(t, n, "a/", 0, listChunk+1)
+		for l, err := range n.List(t.Context(), "a/") {
+			require.NoError(t, err)
+			seen++
+			require.LessOrEqual(t, seen, listChunk+1)
+			holdNumbered(t, n, "a/z"+l.Name, 0, 1)
+		}
+	})
+}
+
+// measured notes the longest frame that it receives.
+type measured struct {
+	link.Stream
+	longest chan int
+}
+
+func (m measured) Receive() ([]byte, error) {
+	frame, err := m.Stream.Receive()
+	m.longest <- max(<-m.longest, len(frame))
+	return frame, err
+}
+
+// Large locks come in small parts, even if all are on one page of the table.
+func TestLargeLocksComeInParts(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
+		const locks, readers = 40, 40
+		var callers sync.WaitGroup
+		for i, found := 0, 0; found < locks; i++ {
+			if name := fmt.Sprint("a/", i); lockfsm.PageOf(lockfsm.Hash(name)) == 0 {
+				found++
+				for range readers {
+					callers.Go(func() {
+						_, err := l.nodes[1].Acquire(t.Context(), name, Shared(), Value(strings.Repeat("v", MaxValueLen)))
+						assert.NoError(t, err)
+					})
+				}
+			}
+		}
+		callers.Wait()
+		longest := make(chan int, 1)
+		longest <- 0
+		c, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+			stream, err := l.dial(ctx)
+			return measured{stream, longest}, err
+		})
+		require.NoError(t, err)
+		defer c.Close()
+		require.Len(t, namesAfter(t, c, "a/", "", -1), locks)
+		shown := 0
+		for e, err := range c.Watch(soon(t), "a/") {
+			require.NoError(t, err)
+			if shown += len(e.Locks); e.Kind == EventSynced {
+				break
+			}
+		}
+		require.Equal(t, locks, shown)
+		frame := <-longest
+		longest <- frame
+		require.Less(t, frame, 2*partSize)
+	})
+}
+
+func TestListOutlivesIdleSlotClient(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
+		n := l.nodes[2]
+		holdNumbered(t, l.nodes[1], FastPrefix, 0, 1)
+		want := namesAfter(t, n, FastPrefix, "", -1)
+		require.Len(t, want, 1)
+		c := n.fast.using[slotOf(want[0])].Load()
+		require.True(t, c.retire())
+		require.NoError(t, c.Close())
+		require.Equal(t, want, namesAfter(t, n, FastPrefix, "", -1))
+	})
+}

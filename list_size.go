@@ -1,0 +1,60 @@
+package quorumlock
+
+import "iter"
+
+// partSize bounds the approximate size of the locks in one answer to a client, and in one EventSnapshot. A
+// lock that is larger goes alone. JSON may take six bytes for one, and streamAhead such answers still stay
+// well below maxWaiting.
+const partSize = 512 << 10
+
+// claimSize is about what the fixed fields of a Holder, a Waiter or an Event take in JSON.
+const claimSize = 400
+
+// size returns about how many bytes a lock takes in a message.
+func (l *LockInfo) size() int {
+	size := claimSize/2 + len(l.Name)
+	add := func(owner, value string, names []string) {
+		size += claimSize + len(owner) + len(value)
+		for _, name := range names {
+			size += len(name)
+		}
+	}
+	for i := range l.Holders {
+		h := &l.Holders[i]
+		add(h.Owner, h.Value, h.Names)
+		size += len(h.Slots)
+	}
+	for i := range l.Waiters {
+		w := &l.Waiters[i]
+		add(w.Owner, w.Value, w.Names)
+	}
+	return size
+}
+
+// size is LockInfo.size for an event.
+func (e *Event) size() int {
+	size := claimSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(e.Slots)
+	for i := range e.Locks {
+		size += e.Locks[i].size()
+	}
+	return size
+}
+
+// inParts splits locks into parts of at most partSize.
+func inParts(locks []LockInfo) iter.Seq[[]LockInfo] {
+	return func(yield func([]LockInfo) bool) {
+		first, size := 0, 0
+		for i := range locks {
+			own := locks[i].size()
+			if size += own; size > partSize && i > first {
+				if !yield(locks[first:i:i]) {
+					return
+				}
+				first, size = i, own
+			}
+		}
+		if first < len(locks) {
+			yield(locks[first:])
+		}
+	}
+}
