@@ -64,6 +64,7 @@ type handler struct {
 	walks       chan struct{} // one place for each walk under way
 	past        *past
 	contention  contention
+	trail       trail
 	watchers    places
 	servers     sync.Map      // by each *http.Server, the context that ends with it
 	clients     places        // that hold a lock through this page

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
@@ -102,7 +103,7 @@ func (h *handler) locks(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	if key == nil {
-		v.Locks, v.Previous, v.Next, err = h.byName(ctx, prefix, after, limit, finder(find))
+		v.Locks, v.Previous, v.Next, err = h.byName(ctx, position{prefix, "find " + find, after, limit}, finder(find))
 		return v, err
 	}
 	matches, first := finder(find), ranking{limit: limit, key: key}
@@ -123,38 +124,46 @@ func (h *handler) elections(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	v := api.Elections{Stale: stale(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
-	v.Elections, v.Previous, v.Next, err = h.byName(ctx, prefix, after, limit, func(info *quorumlock.LockInfo) bool {
+	at := position{prefix, "elections " + strconv.FormatBool(v.All), after, limit}
+	v.Elections, v.Previous, v.Next, err = h.byName(ctx, at, func(info *quorumlock.LockInfo) bool {
 		return v.All || isElection(info)
 	})
 	return v, err
 }
 
 // byName returns a page of the locks that match, and the after of the pages before and behind it.
-func (h *handler) byName(ctx context.Context, prefix, after string, limit int, matches func(*quorumlock.LockInfo) bool,
+func (h *handler) byName(ctx context.Context, at position, matches func(*quorumlock.LockInfo) bool,
 ) (page []api.Lock, previous, next string, err error) {
 	done, err := h.walk(ctx)
 	if err != nil {
 		return nil, "", "", err
 	}
 	defer done()
+	from := "" // only the earlier names tell where the page before begins
+	previous, known := h.trail.previous(at)
+	if known {
+		from = at.after
+	}
 	page = []api.Lock{}
 	var passed []string // the last names before the page, one more than a page has
-	for info, err := range h.node.List(ctx, prefix) {
+	for info, err := range h.node.ListAfter(ctx, at.prefix, from) {
 		switch {
 		case err != nil:
 			return nil, "", "", err
 		case !matches(&info):
-		case info.Name <= after:
-			if passed = append(passed, info.Name); len(passed) > limit+1 {
+		case info.Name <= at.after:
+			if passed = append(passed, info.Name); len(passed) > at.limit+1 {
 				passed = passed[1:]
 			}
-		case len(page) == limit:
-			return page, beforeLast(passed, limit), page[limit-1].Name, nil
+		case len(page) == at.limit:
+			next = page[at.limit-1].Name
+			h.trail.add(at, next)
+			return page, cmp.Or(previous, beforeLast(passed, at.limit)), next, nil
 		default:
 			page = append(page, viewLock(info, 0, lineLimit))
 		}
 	}
-	return page, beforeLast(passed, limit), "", nil
+	return page, cmp.Or(previous, beforeLast(passed, at.limit)), "", nil
 }
 
 // beforeLast returns the name before the last ones, or "".
