@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // Frames are between the two ends, which may be of different versions of the library. Each stands behind its
@@ -46,9 +47,22 @@ func (s *stream) Receive() ([]byte, error) {
 	if n > s.max {
 		return nil, fmt.Errorf("frame of %d bytes, more than %d", n, s.max)
 	}
-	frame := make([]byte, n)
-	_, err := io.ReadFull(s.r, frame)
-	return frame, err
+	return appendFull(nil, s.r, int(n))
+}
+
+// appendFull appends the next n bytes of r to b. It allocates as they arrive, so a length alone takes little memory.
+func appendFull(b []byte, r io.Reader, n int) ([]byte, error) {
+	for n > 0 {
+		have, step := len(b), min(n, max(3*len(b), 64<<10))
+		b = slices.Grow(b, step)[:have+step]
+		if _, err := io.ReadFull(r, b[have:]); err == io.EOF {
+			return nil, io.ErrUnexpectedEOF
+		} else if err != nil {
+			return nil, err
+		}
+		n -= step
+	}
+	return b, nil
 }
 
 func (s *stream) Close() { _ = s.conn.Close() }
