@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/remote"
 )
 
-// connectTime bounds one attempt to connect to a region. Callers who wait for longer make the next one.
+// connectTime bounds one attempt to reach a region. Callers who wait for longer make the next one.
 const connectTime = 3 * time.Second
 
 // A Cluster returns a node of one region's cluster. It is called when the region is first needed, and again after an error.
@@ -29,7 +29,8 @@ func Node(node *quorumlock.Node) Cluster {
 	return func(context.Context) (*quorumlock.Node, error) { return node, nil }
 }
 
-// Connect is for a region to which this process is a client. See remote.Connect.
+// Connect is for a region to which this process is a client. See remote.Connect. With an identity, the first calls wait until
+// the former process cannot rely on its locks, which are then in quorumlock.Node.Resumed of the region's node.
 func Connect(o remote.Options) Cluster {
 	return func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) }
 }
@@ -100,7 +101,7 @@ func (r *Regions) node(ctx context.Context, region string) (*quorumlock.Node, er
 	if err := checkCtx(ctx); err != nil {
 		return nil, err
 	}
-	why := "no answer yet"
+	why := "no answer yet, or the client still waits to take over the locks of its former process"
 	for {
 		if n, ok := r.nodes.Load(region); ok {
 			return n.(*quorumlock.Node), nil
@@ -128,6 +129,11 @@ func (r *Regions) connect(region string) (any, error) {
 	ctx, cancel := context.WithTimeout(r.open, connectTime)
 	defer cancel()
 	n, err := r.clusters[region](ctx)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
+		// The region answers, and the client waits out the lease of its former process. That may take hours, and each
+		// attempt renews the former locks and waits anew. So this one has no deadline.
+		n, err = r.clusters[region](r.open)
+	}
 	switch {
 	case err == nil:
 		r.nodes.Store(region, n)

@@ -1,0 +1,64 @@
+package regions
+
+import (
+	"context"
+	"crypto/sha256"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+// The successor of a crashed process waits for a lease, which is longer than an attempt to reach a region. Its callers need not.
+func TestResumeAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 30 * time.Second
+		install, boot := lab.Install, time.Now().Add(-time.Hour)
+		t.Cleanup(func() { lab.Install = install })
+		lab.Install = func(options any, h *lab.Hardware) { // leases count by the bubble's clock, and not by the kernel's
+			h.Clock = func(time.Duration) time.Duration { return time.Since(boot) }
+			install(options, h)
+		}
+		replica := locktest.New(t, locktest.Config{Replicas: 1, Seed: 1}).Node(1)
+		secret := sha256.Sum256([]byte("an identity"))
+		connect := func(ctx context.Context) (*quorumlock.Node, error) { // remote.Connect without sockets
+			o := quorumlock.Options{SessionTTL: ttl}
+			lab.Install(&o, new(lab.Hardware))
+			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
+				client, server := link.Pipe()
+				go link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server)
+				return client, nil
+			})
+			node, _ := n.(*quorumlock.Node)
+			return node, err
+		}
+		crashed, err := connect(t.Context())
+		require.NoError(t, err)
+		_, err = crashed.Acquire(t.Context(), "us/job")
+		require.NoError(t, err)
+		require.NoError(t, crashed.Close())
+
+		locks := New(map[string]Cluster{"us": connect}, nil)
+		defer locks.Shutdown(t.Context())
+		node := func() (*quorumlock.Node, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*connectTime)
+			defer cancel()
+			return locks.Node(ctx, "us/job")
+		}
+		_, err = node()
+		require.ErrorContains(t, err, "former process")
+		time.Sleep(ttl - 2*connectTime)
+		successor, err := node()
+		require.NoError(t, err)
+		require.Len(t, successor.Resumed(), 1)
+		require.NoError(t, successor.Resumed()[0].Release(t.Context()))
+		_, err = replica.TryAcquire(t.Context(), "us/job")
+		require.NoError(t, err)
+	})
+}
