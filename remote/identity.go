@@ -1,23 +1,34 @@
 package remote
 
 import (
+	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // minIdentity is the length of the shortest identity that nobody can guess.
 const minIdentity = 16
 
+// An identity is by what a client is known again.
+type identity struct {
+	link.Identity
+	// verbatim is the Secret that earlier versions make of the same bytes, line end included. It is nil if that is no other one.
+	verbatim []byte
+}
+
 // identity returns by what the client is to be known again, or nil.
-func (o *Options) identity() (*link.Identity, error) {
-	id, secret := new(link.Identity), o.Identity
+func (o *Options) identity() (*identity, error) {
+	id, secret := new(identity), o.Identity
 	switch {
 	case o.IdentityFile != "" && secret != nil:
 		return nil, fmt.Errorf("%w: Identity and IdentityFile are both set", quorumlock.ErrOptions)
@@ -41,6 +52,7 @@ func (o *Options) identity() (*link.Identity, error) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
+		id.Cluster = typed.Text(id.Cluster)
 		id.Remember = func(text []byte) error { return writeWhole(cluster, text) }
 	case secret == nil:
 		return nil, nil
@@ -51,9 +63,55 @@ func (o *Options) identity() (*link.Identity, error) {
 		}
 		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d, which nobody can guess", quorumlock.ErrOptions, len(secret), minIdentity)
 	}
-	sum := sha256.Sum256(secret)
-	id.Secret = sum[:]
+	sum, verbatim := sha256.Sum256(bareSecret(secret)), sha256.Sum256(secret)
+	if id.Secret = sum[:]; verbatim != sum {
+		id.verbatim = verbatim[:]
+	}
 	return id, nil
+}
+
+// bareSecret returns a secret without what an editor or a shell adds: line ends, and to text also white space and a byte-order
+// mark. It leaves at least minIdentity bytes, since random ones may look like a line end.
+func bareSecret(secret []byte) []byte {
+	trimmed := bytes.TrimRight(secret, "\r\n")
+	text := bytes.Trim(typed.Text(trimmed), " \t\r\n")
+	if len(text) >= minIdentity && !bytes.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return text
+	}
+	return secret[:max(len(trimmed), min(len(secret), minIdentity))]
+}
+
+// connect opens the client of an identity, which may be nil. Only the cluster knows whether a line end is new, or is part of
+// an identity under which an earlier version holds locks. So that one is resumed first, and kept if it has any.
+func (id *identity) connect(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
+	if id == nil {
+		return open(nil)
+	}
+	release := func() {
+		if id.Release != nil {
+			id.Release()
+		}
+	}
+	defer func() {
+		if err != nil {
+			release()
+		}
+	}()
+	if id.verbatim != nil {
+		var discarded atomic.Bool
+		former := id.Identity
+		former.Secret, former.Release = id.verbatim, func() {
+			if !discarded.Load() { // else the file stays locked for the next client
+				release()
+			}
+		}
+		if node, err = open(&former); err != nil || len(node.Resumed()) > 0 {
+			return node, err
+		}
+		discarded.Store(true)
+		_ = node.Shutdown(ctx) // it holds nothing, so a failure only leaves it to expire
+	}
+	return open(&id.Identity)
 }
 
 // readIdentity reads a file, which is made if it is not there.

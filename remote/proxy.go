@@ -1,145 +1,125 @@
 package remote
 
 import (
-	"bufio"
-	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httputil"
-	"net/url"
 	"regexp"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"connectrpc.com/connect"
+
+	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
 
 // NewProxy returns a handler that passes calls of quorumlock.v1.LockService on to replicas, whose URLs are as in
-// Options. It keeps nothing, so any number of processes may serve it: a front door for callers that are to know one
-// address only. A call that can be repeated goes to the next replica if one fails. Replicas see the certificate of the
-// proxy, and not that of its caller.
+// Options. It keeps nothing of a session, so any number of processes may serve it: a front door for callers that are to know
+// one address only.
+//
+// A call moves to another replica if its own fails, falls silent or has no quorum, and later calls avoid that replica until it
+// serves again. Release and ClaimTick are sent only once. A Watch goes on with KIND_MISSED and a new snapshot. See
+// docs/design/proxy.md.
+//
+// Replicas see the certificate of the proxy, and not that of its caller. They get the caller's headers, but credentials in a URL
+// take the place of its Authorization. conf is not changed.
 //
 // Invalid URLs are an error matching quorumlock.ErrOptions.
 func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
-	urls, err := parse(replicas)
+	urls, err := parse(replicas, conf)
 	if err != nil {
 		return nil, err
 	}
-	t := &failover{urls: urls, to: transportTo(conf)}
-	t.next.Store(rand.Uint32())
-	proxy := &httputil.ReverseProxy{Transport: t, Rewrite: func(r *httputil.ProxyRequest) { r.SetXForwarded() }}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !procedure.MatchString(r.URL.Path) {
-			http.NotFound(w, r)
-			return
-		}
-		proxy.ServeHTTP(w, r)
-	}), nil
+	return &proxy{newReplicaPool(urls, conf)}, nil
 }
+
+type proxy struct{ pool *replicaPool }
 
 // procedure matches the paths of what mount serves. The server of a replica may have more, such as a dashboard.
 var procedure = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\.(health|reflection)\.[\w.]+)/\w+$`)
 
-// transportTo returns what speaks HTTP/2 to replicas. A connection that is dead is soon not used any more.
-func transportTo(conf *tls.Config) *http.Transport {
-	transport := &http.Transport{
-		TLSClientConfig: conf,
-		Protocols:       new(http.Protocols),
-		HTTP2:           &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
-	}
-	transport.Protocols.SetHTTP2(true)
-	transport.Protocols.SetUnencryptedHTTP2(true)
-	return transport
+// A policy says how the proxy treats the calls of a procedure. docs/design/proxy.md has the reason for each.
+type policy struct {
+	repeat bool // it may be sent again after it may have reached a replica
+	hedge  bool // also while an earlier copy is under way
+	vet    bool // it first waits for a replica that has just served a probe
+	long   bool // it may stay open for long
+	watch  bool // its answer is a stream that can go on at another replica
+	pipe   bool // its request and its answer are streams, which are passed on as they come
 }
 
-// A failover sends a request to one replica after the other until one answers.
-type failover struct {
-	urls []*url.URL
-	to   http.RoundTripper
-	next atomic.Uint32
+func policyOf(path string) policy {
+	switch path = "/" + strings.TrimPrefix(path, "/"); path {
+	case quorumlockv1connect.LockServiceKeepAliveProcedure:
+		return policy{repeat: true, hedge: true}
+	case quorumlockv1connect.LockServiceOpenSessionProcedure, quorumlockv1connect.LockServiceCloseSessionProcedure,
+		quorumlockv1connect.LockServiceDescribeProcedure, quorumlockv1connect.LockServiceListProcedure:
+		return policy{repeat: true}
+	case quorumlockv1connect.LockServiceAcquireProcedure:
+		return policy{repeat: true, long: true}
+	case quorumlockv1connect.LockServiceWatchProcedure:
+		return policy{repeat: true, long: true, watch: true}
+	case "/grpc.health.v1.Health/Check":
+		return policy{repeat: true, vet: true}
+	}
+	if strings.HasPrefix(path, "/grpc.") {
+		return policy{vet: true, long: true, pipe: true}
+	}
+	return policy{vet: true} // Release, ClaimTick, and whatever a newer replica serves
 }
 
-const (
-	rounds = 5
-	pause  = 200 * time.Millisecond
-)
+// lateAnswer is how long after the caller's deadline the proxy still waits. The replica's own error says more.
+const lateAnswer = 250 * time.Millisecond
 
-// once are the calls whose second answer differs from the first. The others may be repeated.
-var once = []string{quorumlockv1connect.LockServiceReleaseProcedure, quorumlockv1connect.LockServiceClaimTickProcedure}
-
-func (f *failover) RoundTrip(r *http.Request) (answer *http.Response, err error) {
-	var body []byte
-	if r.Body != nil { // a call has one message, also if its answer is a stream
-		defer r.Body.Close()
-		if body, err = io.ReadAll(io.LimitReader(r.Body, maxRequest)); err != nil {
-			return nil, err
+func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !procedure.MatchString(r.URL.Path) {
+		http.NotFound(w, r)
+		return
+	}
+	c := &proxyCall{pool: p.pool, policy: policyOf(r.URL.Path)}
+	ctx, cancel := context.WithCancel(r.Context()) // ends the attempt whose answer is passed on
+	defer cancel()
+	if timeout, ok := timeoutOf(r.Header); ok {
+		c.deadline = time.Now().Add(timeout)
+		ctx, cancel = context.WithDeadline(ctx, c.deadline.Add(lateAnswer))
+		defer cancel()
+	}
+	refuse := func(w http.ResponseWriter, _ *http.Request, err error) {
+		_ = connect.NewErrorWriter().Write(w, r, proxyError(err))
+	}
+	if !c.pipe && r.Body != nil {
+		var err error
+		if c.body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, envelopeLen+maxRequest)); err != nil {
+			refuse(w, r, err)
+			return
 		}
 	}
-	first := f.next.Add(1)
-	for i := range rounds * len(f.urls) { // a call that waits may outlive several replicas
-		try := r.Clone(r.Context())
-		try.URL, try.Host = f.urls[(int(first)+i)%len(f.urls)].JoinPath(r.URL.Path), ""
-		try.URL.RawQuery = r.URL.RawQuery
-		try.Body, try.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		if answer, err = f.to.RoundTrip(try); r.Context().Err() != nil || !again(r, answer, err) {
-			break
-		}
-		if i == rounds*len(f.urls)-1 {
-			break
-		}
-		if err == nil {
-			_ = answer.Body.Close()
-		}
-		if (i+1)%len(f.urls) == 0 { // none can serve: there may be a new leader soon
-			select {
-			case <-time.After(pause):
-			case <-r.Context().Done():
-			}
-		}
-	}
-	return answer, err
+	// The server's own deadlines are for requests that end soon.
+	control := http.NewResponseController(w)
+	_ = control.SetReadDeadline(time.Time{})
+	_ = control.SetWriteDeadline(time.Time{})
+	(&httputil.ReverseProxy{Transport: c, Rewrite: rewrite, ErrorHandler: refuse}).ServeHTTP(w, r.WithContext(ctx))
 }
 
-// again reports whether another replica is to be asked, since this one could not serve.
-func again(r *http.Request, answer *http.Response, err error) bool {
-	if slices.Contains(once, r.URL.Path) {
-		return dialFailed(err)
+func rewrite(r *httputil.ProxyRequest) {
+	r.SetXForwarded()
+	for _, name := range []string{"Connection", "Upgrade", "Expect"} { // these were meant for the proxy
+		r.Out.Header.Del(name)
 	}
-	return err != nil || unavailable(answer)
 }
 
-// unavailable reports whether an answer says that its replica cannot serve. gRPC says so behind the messages, of which
-// there are none then, and gRPC-Web in the first frame.
-func unavailable(answer *http.Response) bool {
-	if !strings.HasPrefix(answer.Header.Get("Content-Type"), "application/grpc") {
-		return answer.StatusCode == http.StatusServiceUnavailable
+// proxyError returns what a caller is told if there is no answer of a replica to pass on.
+func proxyError(err error) error {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return fail(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_INVALID, fmt.Errorf("the request is larger than %d bytes", maxRequest))
 	}
-	type body struct {
-		io.Reader
-		io.Closer
+	if err == context.DeadlineExceeded { // of the call, and not of a dial
+		return fail(connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED, errors.New("no replica answered the proxy before the deadline"))
 	}
-	frames := bufio.NewReader(answer.Body)
-	first, err := frames.Peek(1)
-	answer.Body = body{frames, answer.Body}
-	switch {
-	case err == io.EOF:
-		return answer.Header.Get("Grpc-Status")+answer.Trailer.Get("Grpc-Status") == "14"
-	case err == nil && first[0]&0x80 != 0:
-		frame, _ := io.ReadAll(frames)
-		answer.Body = body{bytes.NewReader(frame), answer.Body}
-		return bytes.Contains(bytes.ToLower(frame), []byte("grpc-status: 14"))
-	}
-	return err != nil
-}
-
-// dialFailed reports whether nothing of a request was sent.
-func dialFailed(err error) bool {
-	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "dial"
+	return fail(connect.CodeUnavailable, quorumlockv1.Failure_REASON_NO_QUORUM, fmt.Errorf("no replica answered the proxy: %w", err))
 }

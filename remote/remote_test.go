@@ -154,7 +154,7 @@ func TestRollingRestart(t *testing.T) {
 func TestConnectWithoutReplicas(t *testing.T) {
 	_, err := Connect(t.Context(), Options{})
 	require.ErrorIs(t, err, quorumlock.ErrOptions)
-	_, err = Connect(t.Context(), Options{Replicas: []string{"127.0.0.1:1"}})
+	_, err = Connect(t.Context(), Options{Replicas: []string{"ftp://127.0.0.1:1"}})
 	require.ErrorIs(t, err, quorumlock.ErrOptions)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
@@ -186,8 +186,7 @@ func TestEachAddressOfAName(t *testing.T) {
 	port := serve("127.0.0.1:0")
 	serve("127.0.0.2:" + port)
 	serve("127.0.0.3:" + port)
-	d := newDialer(nil)
-	d.urls = []*url.URL{{Scheme: "http", Host: "replicas.test:" + port, Path: path}}
+	d := newDialer([]*url.URL{{Scheme: "http", Host: "replicas.test:" + port, Path: "/"}}, nil, nil)
 	addresses := []string{"127.0.0.3", "127.0.0.1"}
 	d.lookup = func(_ context.Context, host string) ([]string, error) {
 		require.Equal(t, "replicas.test", host)
