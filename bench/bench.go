@@ -57,6 +57,7 @@ var jobs = []job{
 	{costJob, (*bench).cost, false},
 	{groupsJob, (*bench).groups, false},
 	{memoryJob, (*bench).memory, false},
+	{listingJob, (*bench).listing, false},
 	{processesJob, (*bench).processes, false},
 	{slotsJob, (*bench).slots, false},
 	{returnJob, (*bench).returns, false},

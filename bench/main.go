@@ -15,7 +15,7 @@
 //
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
-// cost.go, groups.go, memory.go, idle.go, slots.go, returns.go, service.go,
+// cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, returns.go, service.go,
 // deaths.go and pieces.go are the jobs.
 package main
 

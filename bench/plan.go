@@ -25,6 +25,7 @@ type plan struct {
 	costCallers int
 	costTurn    time.Duration
 	locks       []int         // held, in growing order
+	listed      []int         // the same, to be listed
 	share       int           // locks that one replica of five processes holds
 	fast        int           // the same, of the fast tier
 	leave       time.Duration // how long the others work while an owner of slots shuts down
@@ -56,7 +57,7 @@ func fullPlan() plan {
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 3 * time.Second, idle: 10 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 40 * time.Second, back: 10 * time.Second, deaths: 20,
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, rates: []float64{wantOperations, 9000, 4500, 2000, 1000, 500},
 		offer: 5 * time.Second, death: 30 * time.Second,
-		applies: "2s", watched: "1000000x", once: "3x",
+		applies: "2s", watched: "1000000x", once: "3x", listed: []int{20_000, 200_000, wantLocks},
 	}
 }
 
@@ -70,7 +71,7 @@ func shortPlan() plan {
 		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, rates: []float64{600},
 		offer: 400 * time.Millisecond, death: 1500 * time.Millisecond,
-		applies: "200000x", watched: "100000x", once: "1x",
+		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 	}
 }
 

@@ -43,6 +43,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.serviceFigures()...)
 	fs = append(fs, rs.costFigures()...)
 	fs = append(fs, rs.memoryFigures()...)
+	fs = append(fs, rs.listingFigures()...)
 	fs = append(fs, rs.pieceFigures()...)
 	return append(fs, rs.idleFigures()...)
 }

@@ -99,6 +99,7 @@ var systemOrders = map[string]func(ctx context.Context, s system, o order, value
 	"kind":      kindTurn,
 	"overload":  overloadTurn,
 	"fill":      fillTurn,
+	"list":      listTurn,
 	"heap":      heapTurn,
 	"cost":      costTurn,
 	"rest":      restTurn,
