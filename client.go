@@ -509,6 +509,8 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 		}
 	case w.Refused != "":
 		err = errors.New(strings.TrimPrefix(w.Refused, ErrNoQuorum.Error()+": "))
+	case w.Groups < 1 || w.Groups > MaxGroups:
+		err = fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", errLink, w.Groups, MaxGroups)
 	case u.resumable() && w.First == 0:
 		err = errNoIdentity
 	default:

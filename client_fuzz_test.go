@@ -1,0 +1,180 @@
+package quorumlock
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// scriptedClient is the client that scriptedWelcome welcomes.
+var scriptedClient = sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}
+
+func scriptedWelcome(change func(*welcome)) []byte {
+	w := welcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
+	change(&w)
+	return jsonFrame(frameWelcome, w)
+}
+
+func noticesFrame(effects ...lockfsm.Effect) []byte {
+	frame := wire.AppendNoticeCount([]byte{frameNotices}, len(effects))
+	for i := range effects {
+		notice := noticeOf(0, &effects[i])
+		frame = wire.AppendNotice(frame, &notice)
+	}
+	return frame
+}
+
+// hangUpAfter sends frames, each once everything else is at rest, and ignores what comes back.
+func hangUpAfter(s link.Stream, frames ...[]byte) {
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for err := error(nil); err == nil; {
+			_, err = s.Receive()
+		}
+	})
+	for _, frame := range frames {
+		_ = s.Send(frame) // the other end may have hung up
+		elapse(10 * time.Millisecond)
+	}
+	s.Close()
+	reading.Wait()
+}
+
+// withScriptedReplica opens a client of a replica that says these frames and is gone then. If the client opens, it
+// is used meanwhile, and must close without leaving a goroutine.
+func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Context, c *Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		mine, theirs := link.Pipe()
+		var replica sync.WaitGroup
+		defer replica.Wait()
+		replica.Go(func() { hangUpAfter(theirs, frames...) })
+		streams := make(chan link.Stream, 1)
+		streams <- mine
+		start := time.Now()
+		o := Options{Logger: slog.New(slog.DiscardHandler), trust: func() time.Duration { return time.Since(start) + time.Hour }}
+		c, err := openClient(ctx, o, func(context.Context) (link.Stream, error) {
+			select {
+			case s := <-streams:
+				return s, nil
+			default:
+				return nil, errors.New("gone")
+			}
+		})
+		if err == nil {
+			use(ctx, c)
+			require.NoError(t, c.Close())
+		}
+	})
+}
+
+// A client opens only with a welcome that it can work with.
+func FuzzWelcome(f *testing.F) {
+	for _, change := range []func(*welcome){
+		func(*welcome) {},
+		func(w *welcome) { w.Groups, w.ID, w.Parent, w.First, w.TTL = 3, "a", "b", 1<<32, time.Minute },
+		func(w *welcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
+		func(w *welcome) { w.TakenOver = true },
+		func(w *welcome) { w.Groups = 0 },
+		func(w *welcome) { w.Groups = -1 },
+		func(w *welcome) { w.Groups = 1 << 30 },
+		func(w *welcome) { w.ElectionTimeout = 0 },
+		func(w *welcome) { w.ElectionTimeout = -1 },
+		func(w *welcome) { w.TTL = 1 },
+		func(w *welcome) { w.Client = sessions.ID{} },
+	} {
+		f.Add(scriptedWelcome(change))
+	}
+	f.Add([]byte{})
+	f.Add([]byte{frameConfirm})
+	f.Add([]byte("wnull"))
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		withScriptedReplica(t, [][]byte{frame}, func(ctx context.Context, c *Node) {
+			_, err := c.TryAcquire(ctx, "a")
+			require.Error(t, err, "nobody has granted it")
+		})
+	})
+}
+
+// Whatever a replica says to a client with an acquire, a list and a watch under way, the calls end with their context.
+func FuzzReplicaFrames(f *testing.F) {
+	own := scriptedClient
+	own.Seq = 1
+	state := groupFrame(frameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
+	booted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Booted, Session: scriptedClient})
+	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
+		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
+	leader := jsonFrame(frameLeader, leaderNotice{Replica: 1, Term: 1})
+	body := func(v any) json.RawMessage { return jsonFrame(0, v)[1:] }
+	for _, frame := range [][]byte{
+		{}, {frameState}, {frameNotices}, {'?'}, state, booted, opened, leader,
+		jsonFrame(frameLeader, leaderNotice{Group: 1}),
+		jsonFrame(frameCluster, clusterRef{"fuzz", "a"}),
+		jsonFrame(frameVerdict, verdict{omitted: omitted{Session: 1, Hold: 1}, refusal: refusal{Busy: "no"}}),
+		jsonFrame(frameAnswer, answer{Number: 1, Body: body([]LockInfo{{Name: "a", Holders: []Holder{{Session: own}}}})}),
+		jsonFrame(frameAnswer, answer{Number: 2, Body: body([]sentEvent{{Event: Event{Kind: EventLost}, Cause: lockfsm.CauseExpired}})}),
+		jsonFrame(frameAnswer, answer{Number: 1, Unknown: true}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
+		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),
+	} {
+		f.Add(frame, frame)
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		frames := [][]byte{scriptedWelcome(func(*welcome) {}), leader, state, booted, opened, first, second}
+		withScriptedReplica(t, frames, func(ctx context.Context, c *Node) {
+			var calls sync.WaitGroup
+			calls.Go(func() { _, _ = listOf(c, ctx, "a") })
+			elapse(time.Millisecond) // so that the questions have these numbers
+			calls.Go(func() {
+				for range c.Watch(ctx, "a") {
+				}
+			})
+			h, err := c.Acquire(ctx, "a")
+			require.NotEqual(t, h == nil, err == nil, "either a hold or an error: %v", err)
+			calls.Wait()
+		})
+	})
+}
+
+// A link to a slot passes a welcome only from the client's own cluster.
+func FuzzSlotLink(f *testing.F) {
+	for _, cluster := range []string{"fuzz, slot 1", "other, slot 1"} {
+		w := scriptedWelcome(func(w *welcome) { w.Cluster = cluster })
+		f.Add(w, []byte{}, "")
+		f.Add(w, []byte{}, "id")
+		f.Add(jsonFrame(frameCluster, clusterRef{"fuzz", "id"}), w, "id")
+	}
+	f.Add([]byte{}, []byte{}, "")
+	f.Fuzz(func(t *testing.T, first, second []byte, id string) {
+		synctest.Test(t, func(t *testing.T) {
+			mine, theirs := link.Pipe()
+			var replica sync.WaitGroup
+			defer replica.Wait()
+			replica.Go(func() { hangUpAfter(theirs, first, second) })
+			l := &slotLink{Stream: mine, of: &residence{cluster: clusterRef{"fuzz", id}, left: t.Context()}}
+			frame, err := l.Receive()
+			if err != nil || len(first) > 0 && first[0] == frameCluster {
+				return
+			}
+			var w welcome
+			require.NoError(t, readJSON(frame, &w))
+			require.True(t, w.Refused != "" || id == "" && strings.HasPrefix(w.Cluster, "fuzz, "), "%q", frame)
+		})
+	})
+}
