@@ -314,14 +314,14 @@ func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[Loc
 func (n *Node) describeChunk(names []string) []LockInfo {
 	infos := make([]LockInfo, 0, len(names))
 	for _, g := range n.groups {
-		infos = append(infos, g.describeAll(names)...)
+		infos = g.describeAll(infos, names)
 	}
 	slices.SortFunc(infos, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
 	return infos
 }
 
-// describeAll describes those of some names that are the group's and in use.
-func (g *group) describeAll(names []string) (infos []LockInfo) {
+// describeAll appends those of some names that are the group's and in use.
+func (g *group) describeAll(infos []LockInfo, names []string) []LockInfo {
 	g.fsm.view(func(state lockfsm.View) {
 		for _, name := range names {
 			if g.n.groupOf(name) != g {
@@ -335,26 +335,33 @@ func (g *group) describeAll(names []string) (infos []LockInfo) {
 	return infos
 }
 
-// names returns the names in use that begin with prefix, in order. It takes the lock once
-// for each page of the table.
+// names returns the names in use that begin with prefix, in order.
 func (n *Node) names(ctx context.Context, prefix string) ([]string, error) {
-	var names []string
-	for _, g := range n.groups {
-		for i := range lockfsm.Pages {
-			if err := ctx.Err(); err != nil {
-				return nil, err
-			}
-			g.fsm.view(func(state lockfsm.View) {
-				for _, name := range state.Names(i) {
-					if strings.HasPrefix(name, prefix) {
-						names = append(names, strings.Clone(name))
-					}
-				}
-			})
+	return new(nameScan).finish(ctx, n, prefix)
+}
+
+// A nameScan is a scan of the tables of all groups, which can be interrupted and resumed.
+type nameScan struct {
+	pages int // that were read
+	names []string
+}
+
+// finish reads the remaining pages, taking the lock once for each, and returns the names with the prefix in order.
+func (s *nameScan) finish(ctx context.Context, n *Node, prefix string) ([]string, error) {
+	for ; s.pages < len(n.groups)*lockfsm.Pages; s.pages++ {
+		if err := ctx.Err(); err != nil {
+			return nil, err
 		}
+		n.groups[s.pages/lockfsm.Pages].fsm.view(func(state lockfsm.View) {
+			for _, name := range state.Names(s.pages % lockfsm.Pages) {
+				if strings.HasPrefix(name, prefix) {
+					s.names = append(s.names, strings.Clone(name))
+				}
+			}
+		})
 	}
-	slices.Sort(names)
-	return names, nil
+	slices.Sort(s.names)
+	return s.names, nil
 }
 
 // A SessionInfo describes a session.

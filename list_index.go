@@ -38,8 +38,8 @@ type listIndex struct {
 	used    time.Duration // when its own prefix was last listed, as Node.age counts
 
 	turn  chan struct{} // a mutex whose wait ctx can end; guards all below
-	built bool
-	base  int // how many names it was built with
+	scan  *nameScan     // nil once it is built
+	base  int           // how many names it was built with
 	names nameSet
 }
 
@@ -53,10 +53,11 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 	case <-ctx.Done():
 		return nil, "", ctx.Err()
 	}
-	switch {
-	case !x.built:
+	if x.scan != nil {
+		refresh = x.scan.pages > 0 // a scan that is all this list's own is recent enough
 		err = x.build(ctx)
-	case refresh:
+	}
+	if err == nil && refresh {
 		err = x.refresh()
 	}
 	if err != nil {
@@ -82,11 +83,12 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 // successor returns the least string that is greater than name.
 func successor(name string) string { return name + "\x00" }
 
-// build scans the table. The trackers run already, so no name slips between the two.
+// build scans the table. The trackers run already, so no name slips between the two. If ctx ends, the
+// next list resumes the scan: callers with a short deadline would otherwise never get a page.
 func (x *listIndex) build(ctx context.Context) error {
-	names, err := x.n.names(ctx, x.prefix)
+	names, err := x.scan.finish(ctx, x.n, x.prefix)
 	if err == nil {
-		x.built, x.base, x.names = true, len(names), newNameSet(names)
+		x.scan, x.base, x.names = nil, len(names), newNameSet(names)
 	}
 	return err
 }
@@ -140,7 +142,7 @@ func (s *listIndexes) acquire(n *Node, prefix string) *listIndex {
 		prefix = ""
 	}
 	s.dropLocked(func(x *listIndex) bool { return strings.HasPrefix(x.prefix, prefix) })
-	x := &listIndex{n: n, prefix: strings.Clone(prefix), readers: 1, used: n.age(), turn: make(chan struct{}, 1)}
+	x := &listIndex{n: n, prefix: strings.Clone(prefix), readers: 1, used: n.age(), turn: make(chan struct{}, 1), scan: new(nameScan)}
 	for _, g := range n.groups {
 		g.fsm.change(func() { x.trackers = append(x.trackers, g.fsm.rules.Track(x.prefix)) })
 	}

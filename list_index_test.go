@@ -320,3 +320,32 @@ func TestListOutlivesIdleSlotClient(t *testing.T) {
 		require.Equal(t, want, namesAfter(t, n, FastPrefix, "", -1))
 	})
 }
+
+// endsSoon is a context that ends after Err was called so many times.
+type endsSoon struct {
+	context.Context
+	left *int
+}
+
+func (c endsSoon) Err() error {
+	if *c.left--; *c.left < 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// Lists that have too little time for a scan finish it together, and miss nothing that was taken in between.
+func TestInterruptedScanIsResumed(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		for round := range 3 {
+			holdNumbered(t, nodes[1], "a/", 20*round, 20*(round+1))
+			locks, err := listOf(nodes[1], endsSoon{AllowStale(t.Context()), new(lockfsm.Pages * 2 / 5)}, "a/")
+			if round < 2 {
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				continue
+			}
+			require.NoError(t, err)
+			require.Len(t, locks, 60)
+		}
+	})
+}
