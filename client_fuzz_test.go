@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -119,16 +120,16 @@ func FuzzReplicaFrames(f *testing.F) {
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
 		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
 	leader := jsonFrame(frameLeader, leaderNotice{Replica: 1, Term: 1})
+	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7})
 	body := func(v any) json.RawMessage { return jsonFrame(0, v)[1:] }
 	for _, frame := range [][]byte{
-		{}, {frameState}, {frameNotices}, {'?'}, state, booted, opened, leader,
+		{}, {frameState}, {frameNotices}, {'?'}, state, booted, opened, leader, granted,
 		jsonFrame(frameLeader, leaderNotice{Group: 1}),
 		jsonFrame(frameCluster, clusterRef{"fuzz", "a"}),
 		jsonFrame(frameVerdict, verdict{omitted: omitted{Session: 1, Hold: 1}, refusal: refusal{Busy: "no"}}),
 		jsonFrame(frameAnswer, answer{Number: 1, Body: body([]LockInfo{{Name: "a", Holders: []Holder{{Session: own}}}})}),
 		jsonFrame(frameAnswer, answer{Number: 2, Body: body([]sentEvent{{Event: Event{Kind: EventLost}, Cause: lockfsm.CauseExpired}})}),
 		jsonFrame(frameAnswer, answer{Number: 1, Unknown: true}),
-		noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),
@@ -148,6 +149,9 @@ func FuzzReplicaFrames(f *testing.F) {
 			h, err := c.Acquire(ctx, "a")
 			require.NotEqual(t, h == nil, err == nil, "either a hold or an error: %v", err)
 			calls.Wait()
+			if bytes.Equal(first, granted) && bytes.Equal(second, granted) {
+				require.NoError(t, err, "the script does not reach the acquire")
+			}
 		})
 	})
 }
