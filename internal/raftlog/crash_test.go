@@ -122,6 +122,11 @@ func walk(r *rand.Rand, m model, size int) step {
 				m[shard] = &group{bootstrap: true, state: st, saved: st, snapshot: ss.Index, last: ss.Index}
 			}}
 		}
+	case 5:
+		return step{"compact", func(s *Store) error {
+			_, err := s.CompactEntriesTo(shard, 1, 0)
+			return err
+		}, func(model) {}}
 	}
 	var updates []raftpb.Update
 	for other := uint64(1); other <= 3; other++ {

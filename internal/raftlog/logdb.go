@@ -58,6 +58,7 @@ func (s *Store) changing(id raftio.NodeInfo) *change {
 // prepare puts into c what u brings.
 func (s *Store) prepare(c *change, u *raftpb.Update) error {
 	n := s.node(c.id)
+	n.applied.Store(u.LastApplied)
 	last, length := n.log.last, n.log.length()
 	if u.Snapshot.Index > n.snapshot.index {
 		if err := c.putSnapshot(&u.Snapshot); err != nil {
@@ -261,11 +262,11 @@ func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 }
 
 // CompactEntriesTo implements raftio.ILogDB. Space is given back a segment at a time,
-// when the next one begins: there is nothing to wait for.
+// when the next one begins, which is now if there is much: there is nothing to wait for.
 func (s *Store) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error) {
 	done := make(chan struct{})
 	close(done)
-	return done, nil
+	return done, s.reclaim()
 }
 
 // RemoveNodeData implements raftio.ILogDB.
@@ -301,6 +302,14 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 // its only loop, where commits and heartbeats wait meanwhile, and asks for up to 64 MB.
 const MaxRead = 256 << 10
 
+// In a replay the engine queues up to 64 reads for each group, and applies as many again. So the
+// groups share replayRead. Each read costs the engine a slice for all entries that it has yet to
+// apply, so shares below minReplayRead would slow a restart down.
+const (
+	replayRead    = 128 << 10
+	minReplayRead = 32 << 10
+)
+
 // IterateEntries implements raftio.ILogDB: it appends entries from low on to ents, until
 // there is none, or high is reached, or their size has passed maxSize. If it stops earlier, at
 // MaxRead, it returns a size above maxSize: the engine takes fewer entries than it asked
@@ -315,11 +324,12 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 	if maxSize > 0 && s.passes.Take(shard, low) { // the engine asks for a term with 0
 		return ents, maxSize + 1, nil
 	}
+	of := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
 	limit := maxSize
 	if maxSize < math.MaxUint64 {
-		limit = min(maxSize, size+MaxRead)
+		limit = min(maxSize, size+s.readLimit(of, low))
 	}
-	where := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}).between(low, high)
+	where := of.between(low, high)
 	for len(where) > 0 {
 		n, length := together(where, min(MaxRead, limit))
 		b := make([]byte, length)
@@ -334,12 +344,22 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 			ents = append(ents, e)
 			low++
 			if size += uint64(e.SizeUpperLimit()); size > limit {
-				return ents, max(size, maxSize+1), nil
+				// ents has room for all that was asked for, up to 4 MB, and the engine queues what it gets.
+				return slices.Clone(ents), max(size, maxSize+1), nil
 			}
 		}
 		where = where[n:]
 	}
 	return ents, size, nil
+}
+
+// readLimit returns how many bytes of n's entries from low on one call reads. Entries that are
+// not applied yet are read for a replay.
+func (s *Store) readLimit(n *node, low uint64) uint64 {
+	if low <= n.applied.Load() {
+		return MaxRead
+	}
+	return uint64(max(replayRead/max(len(s.nodes), 1), minReplayRead))
 }
 
 // together returns how many of these entries, the first at least, lie close to each

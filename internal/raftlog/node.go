@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -11,12 +12,16 @@ import (
 // of yet, while the log is read, has segment 0.
 type location struct{ segment, at, length, sum uint32 }
 
+// size is what the entry takes in its segment.
+func (at location) size() int64 { return int64(at.length) + entryHeader }
+
 // A node is what is known of one replica of one group.
 type node struct {
 	bootstrap []byte
 	state     raftpb.State // the newest
 	saved     raftpb.State // as on the disk: the newest but for its commit index
 	snapshot  snapshot
+	applied   atomic.Uint64 // as the engine said last; never on the disk
 
 	// log says which entries there are; the one with index i is at where[i-log.first]. The
 	// log of a replica that never had one is the zero extent.

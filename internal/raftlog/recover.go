@@ -189,12 +189,14 @@ func (s *Store) openSegment(number uint32) (*segment, error) {
 
 // replay applies all records, and chooses the entries of the last one.
 func (s *Store) replay() (doubtful choice, err error) {
+	var buffer []byte // one for all segments: a long log must not cost more memory than a short one
 	for i, g := range s.segments {
+		buffer = slices.Grow(buffer[:0], int(g.size))[:g.size]
 		until := uint64(math.MaxUint64)
 		if i+1 < len(s.segments) {
 			until = s.segments[i+1].first // whatever lies behind was taken back
 		}
-		last, err := s.replaySegment(g, until)
+		last, err := s.replaySegment(g, buffer, until)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", nameOf(g.number), err)
 		}
@@ -204,9 +206,8 @@ func (s *Store) replay() (doubtful choice, err error) {
 }
 
 // replaySegment applies the records of g before the one with sequence number until, and
-// returns where the last one begins.
-func (s *Store) replaySegment(g *segment, until uint64) (last int64, err error) {
-	b := make([]byte, g.size)
+// returns where the last one begins. It reads g into b, which has its size.
+func (s *Store) replaySegment(g *segment, b []byte, until uint64) (last int64, err error) {
 	if err := readAt(g.file, b, 0); err != nil {
 		return 0, err
 	}

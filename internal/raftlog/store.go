@@ -221,7 +221,7 @@ func (s *Store) segment(number uint32) *segment {
 func (s *Store) count(at location, n int) {
 	if g := s.segment(at.segment); g != nil {
 		g.entries += n
-		g.bytes += int64(n) * int64(at.length+entryHeader)
+		g.bytes += int64(n) * at.size()
 	}
 }
 
