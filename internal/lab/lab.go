@@ -44,7 +44,7 @@ var InstallEngine func(options any, start StartEngine, clock func() time.Duratio
 type StartEngine func(replica uint64, zone string, level byte, machines []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity)
 
 // Tune has the replica that options describe speak no more than a feature level, and make a
-// snapshot after so many entries; 0 stands for what it does by itself. As Install.
+// snapshot after so many entries, or bytes in proportion; 0 stands for what it does by itself. As Install.
 var Tune func(options any, level byte, snapshotEntries uint64)
 
 // Seed has the node that options describe draw its random pauses from a seeded source. As Install.

@@ -25,7 +25,7 @@ type Config struct {
 	Logger          *slog.Logger // must not block
 	OnFatal         func(error)
 	Level           byte   // the highest feature level that this process speaks
-	SnapshotEntries uint64 // between two snapshots; 0 for the default
+	SnapshotEntries uint64 // between two snapshots, and so their bytes: see bytesPerEntry; 0 for the default
 
 	// Certificates are nil for connections without TLS.
 	Certificates *peer.Certificates

@@ -21,6 +21,8 @@ type fsm struct {
 
 	snapshotted func() uint64 // index of the newest snapshot, of which the engine does not say it
 
+	growth growth
+
 	mu      sync.Mutex // held while the machine is called, but for saves
 	closed  bool
 	mark    *mark
@@ -46,7 +48,9 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 		return entries, nil
 	}
 	f.entries, f.numbers = f.entries[:0], f.numbers[:0]
+	last, bytes := uint64(0), 0
 	for _, e := range entries {
+		last, bytes = e.Index, bytes+len(e.Cmd)
 		number, cmd := untag(e.Cmd)
 		f.entries = append(f.entries, raft.Entry{Index: e.Index, Cmd: cmd})
 		f.numbers = append(f.numbers, number)
@@ -57,6 +61,7 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 		panic(err) // as a log that cannot be written: what comes next may count the replica
 	}
 	f.seen(f.numbers)
+	f.growth.add(last, bytes)
 	clear(f.entries) // the engine reuses what they point to
 	return entries, nil
 }

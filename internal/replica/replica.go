@@ -44,6 +44,7 @@ type Replica struct {
 
 	shards []*shard // by group
 	host   *dragonboat.NodeHost
+	grown  chan struct{} // has a token when the log of a group is to be measured
 
 	atClose   func()        // tests: see lab.Hardware
 	closing   chan struct{} // closed when close begins
@@ -94,6 +95,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		meetTime:  cfg.Faults.MeetTime(),
 		dir:       dir,
 		closing:   make(chan struct{}),
+		grown:     make(chan struct{}, 1),
 		gone:      make(chan struct{}),
 		goodbyes:  make(map[uint64]uint64),
 		bootstrap: newBootstrap(),
@@ -108,7 +110,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		s.leads.Store(&leadership{})
 		s.gatherer.propose = s.give
 		s.fsm = &fsm{machine: m[i], reporter: r.reporter, committed: s.gatherer.committed, seen: r.forwarder.seen, pair: r.pair,
-			snapshotted: s.Snapshotted}
+			snapshotted: s.Snapshotted, growth: growth{share: logShare(cfg, s.id), wake: r.grown}}
 		r.shards = append(r.shards, s)
 	}
 	return r

@@ -32,6 +32,9 @@ const enough = testenv.Patience
 
 const electionTimeout = 500 * time.Millisecond
 
+// padding at the end of a command takes space in the log, and none in a listMachine.
+const padding = "~"
+
 // listMachine is a raft.StateMachine that remembers the commands it was given.
 type listMachine struct {
 	mu       sync.Mutex
@@ -60,7 +63,7 @@ func (m *listMachine) Apply(entries []raft.Entry) {
 			m.apply1(e.Cmd)
 		}
 		m.index = e.Index
-		m.list = append(m.list, string(e.Cmd))
+		m.list = append(m.list, strings.TrimRight(string(e.Cmd), padding))
 		m.pairIn(string(e.Cmd))
 	}
 	m.tell()

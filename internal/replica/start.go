@@ -34,8 +34,8 @@ const (
 	probeTime = 500 * time.Millisecond
 )
 
-// defaultSnapshotEntries lie between two snapshots. A fifth of them is kept behind one, for
-// replicas that lag.
+// defaultSnapshotEntries lie between two snapshots, unless one is due by bytes earlier. A fifth of
+// them is kept behind one, for replicas that lag.
 const defaultSnapshotEntries = 100_000
 
 // start opens one thing after the other, the port before anything is written.
@@ -90,6 +90,7 @@ func (r *Replica) start(cfg Config) error {
 	if !r.closed {
 		r.following.Go(r.follow)
 		r.following.Go(r.keepAccount)
+		r.following.Go(r.compact)
 		if waits {
 			r.following.Go(r.awaitBootstrap)
 		}
@@ -148,6 +149,9 @@ func (r *Replica) startHost(cfg Config) error {
 	files, log, err := r.files(cfg)
 	if err != nil {
 		return err
+	}
+	if r.atClose != nil {
+		files = &keptFiles{FS: files, closing: r.closing}
 	}
 	conf := config.NodeHostConfig{
 		DeploymentID:        deploymentID(cfg.Cluster),
@@ -226,10 +230,9 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		CheckQuorum:         true,
 		PreVote:             true,
 		OrderedConfigChange: true,
-		// Staggered, so that not all replicas write theirs at the same entry.
-		SnapshotEntries:    snapshots + (r.id+5*(s.id-1))%16*(snapshots/100),
-		CompactionOverhead: snapshots / 5,
-		MaxInMemLogSize:    128 << 20,
+		SnapshotEntries:     staggered(snapshots, r.id, s.id),
+		CompactionOverhead:  snapshots / 5,
+		MaxInMemLogSize:     128 << 20,
 		// Who joins has no vote at first. The engine wants to hear of that for good,
 		// whatever became of it: the log says when it was given one.
 		IsNonVoting: r.dir.marker.Joined,
@@ -245,9 +248,13 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	}
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return s.fsm }
 	s.session = r.host.GetNoOPSession(s.id)
+	snapshot := s.Snapshotted() // before the engine can make another
 	err := guarded("start the replica", func() error {
 		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.marker.Joined, create, conf)
 	})
+	if err == nil {
+		err = s.dropTail(snapshot)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.file(engineName), err)
 	}

@@ -14,6 +14,7 @@ import (
 type echo struct {
 	mu        sync.Mutex
 	confirmed map[raftio.NodeInfo]uint64 // the last entry, by follower and group
+	offered   map[raftio.NodeInfo]uint64 // the index of the last snapshot that was sent, likewise
 	answered  map[uint64]time.Time       // when followers answered last; nil while this replica does not lead
 }
 
@@ -38,6 +39,31 @@ func (e *echo) heard(batch raftpb.MessageBatch) {
 		e.confirmed[raftio.GetNodeInfo(m.ShardID, m.From)] = m.LogIndex
 		e.mu.Unlock()
 	}
+}
+
+// offer notes that a follower is being sent the snapshot with this index.
+func (e *echo) offer(shard, follower, index uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.offered == nil {
+		e.offered = make(map[raftio.NodeInfo]uint64)
+	}
+	e.offered[raftio.GetNodeInfo(shard, follower)] = index
+}
+
+// positions returns, by follower, the entry behind which it will need a group's log.
+func (e *echo) positions(shard uint64) map[uint64]uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	positions := make(map[uint64]uint64)
+	for _, known := range []map[raftio.NodeInfo]uint64{e.confirmed, e.offered} {
+		for of, index := range known {
+			if of.ShardID == shard {
+				positions[of.ReplicaID] = max(positions[of.ReplicaID], index)
+			}
+		}
+	}
+	return positions
 }
 
 // expect begins to count for how long followers have not answered, and forget ends it.

@@ -283,6 +283,7 @@ func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
 	if l.carrier.isolated.Load() {
 		return errIsolated
 	}
+	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
 	payload, err := marshal(&l.buf, chunk.Size(), chunk.MarshalTo)
 	if err != nil {
 		return err

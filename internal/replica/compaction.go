@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/lni/dragonboat/v4"
+)
+
+// The engine counts entries between two snapshots, and an entry is a batch of any size. So the
+// replica also requests snapshots by bytes: see docs/design/snapshots.md.
+const (
+	// bytesPerEntry turns Config.SnapshotEntries into the bytes between two snapshots: 64 MB by default.
+	bytesPerEntry = 640
+	// maxShares is into how many shares at most the groups divide these bytes.
+	maxShares = 16
+	// expansion is how many times the size of the last snapshot the log grows before the next is due.
+	expansion = 4
+	// checksPerShare is how often the log is measured while it grows by a group's share.
+	checksPerShare = 64
+	// laggardPatience is for how many election timeouts a silent follower keeps entries in the log.
+	laggardPatience = 10
+
+	snapshotTimeout = time.Minute // of the request; the snapshot goes on
+)
+
+// A growth follows what a group applies, and wakes Replica.compact now and then.
+type growth struct {
+	share int64 // bytes between two snapshots of a small state
+	wake  chan struct{}
+
+	unchecked int64 // guarded by fsm.mu
+	applied   atomic.Uint64
+	check     atomic.Bool
+}
+
+// logShare returns the bytes between two snapshots of one group. Like the entries, they are
+// staggered over replicas and groups.
+func logShare(cfg Config, shard uint64) int64 {
+	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxShares))
+	return int64(staggered(bytes, cfg.ReplicaID, shard))
+}
+
+// staggered adds up to 15 % to an interval, so that not all replicas write their snapshots at once.
+func staggered(interval, replica, shard uint64) uint64 {
+	return interval + (replica+5*(shard-1))%16*(interval/100)
+}
+
+// add notes that the entries up to index were applied.
+func (g *growth) add(index uint64, bytes int) {
+	g.applied.Store(index)
+	if g.unchecked += int64(bytes); g.unchecked >= g.share/checksPerShare {
+		g.unchecked = 0
+		g.check.Store(true)
+		nudge(g.wake)
+	}
+}
+
+// compact requests the snapshots that are due by bytes, one at a time.
+func (r *Replica) compact() {
+	for {
+		select {
+		case <-r.grown:
+		case <-r.closing:
+			return
+		}
+		for _, s := range r.shards {
+			if s.fsm.growth.check.Swap(false) {
+				s.snapshotIfDue()
+			}
+		}
+	}
+}
+
+// snapshotIfDue ignores errors. A request that the engine declines, as it does during another
+// snapshot, is repeated when the log has grown further; a failing disk stops the engine itself.
+func (s *shard) snapshotIfDue() {
+	r, log := s.r, s.r.carrier.log
+	newest, _ := log.GetSnapshot(s.id, r.id)
+	applied := s.fsm.growth.applied.Load()
+	limit := max(s.fsm.growth.share, expansion*int64(newest.FileSize))
+	if log.Size(s.id, r.id, newest.Index, applied) < limit {
+		return
+	}
+	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, limit), snapshotTimeout); err == nil {
+		_ = r.outcome(context.Background(), state)
+	}
+}
+
+// retention says which entries stay behind a snapshot: a quarter of limit, for followers that lag.
+// A leader keeps up to three times limit for one that is catching up, which would otherwise need
+// the next snapshot as soon as it has received this one.
+func (s *shard) retention(applied uint64, limit int64) dragonboat.SnapshotOption {
+	r, log := s.r, s.r.carrier.log
+	tail := log.Tail(s.id, r.id, applied, limit/4)
+	needed := tail
+	if leader, _ := s.Leader(); leader == r.id {
+		oldest := log.Tail(s.id, r.id, applied, 3*limit)
+		for follower, has := range r.carrier.echo.positions(s.id) {
+			if ago := r.peers.Heard(follower); has >= oldest && ago >= 0 && ago < laggardPatience*r.try {
+				needed = min(needed, has)
+			}
+		}
+	}
+	if needed < tail {
+		return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: max(needed, 1)} // 0 would keep nothing
+	}
+	// A count, since the snapshot also covers what is queued to be applied: in a replay that is much.
+	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - tail}
+}
+
+// dropTail removes the entries that the snapshot of the last life covers. The engine never reads
+// them after a start, and an earlier release may have kept hundreds of megabytes of them.
+func (s *shard) dropTail(snapshot uint64) error {
+	log := s.r.carrier.log
+	if err := log.RemoveEntriesTo(s.id, s.r.id, snapshot); err != nil {
+		return err
+	}
+	_, err := log.CompactEntriesTo(s.id, s.r.id, snapshot)
+	return err
+}
