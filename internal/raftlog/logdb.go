@@ -325,13 +325,13 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 		return ents, maxSize + 1, nil
 	}
 	of := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	limit := maxSize
+	limit, room := maxSize, int64(math.MaxInt64)
 	if maxSize < math.MaxUint64 {
-		limit = min(maxSize, size+s.readLimit(of, low))
+		limit, room = min(maxSize, size+MaxRead), s.readLimit(of, low)
 	}
 	where := of.between(low, high)
 	for len(where) > 0 {
-		n, length := together(where, min(MaxRead, limit))
+		n, length := together(where, min(MaxRead, limit, uint64(room)))
 		b := make([]byte, length)
 		if err := s.read(b, where[0].segment, where[0].at); err != nil {
 			return nil, 0, err
@@ -343,7 +343,8 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 			}
 			ents = append(ents, e)
 			low++
-			if size += uint64(e.SizeUpperLimit()); size > limit {
+			room -= at.size()
+			if size += uint64(e.SizeUpperLimit()); size > limit || room < 0 {
 				// ents has room for all that was asked for, up to 4 MB, and the engine queues what it gets.
 				return slices.Clone(ents), max(size, maxSize+1), nil
 			}
@@ -353,13 +354,13 @@ func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, h
 	return ents, size, nil
 }
 
-// readLimit returns how many bytes of n's entries from low on one call reads. Entries that are
-// not applied yet are read for a replay.
-func (s *Store) readLimit(n *node, low uint64) uint64 {
+// readLimit returns how many stored bytes of n's entries from low on one call reads. Entries that
+// are not applied yet are read for a replay.
+func (s *Store) readLimit(n *node, low uint64) int64 {
 	if low <= n.applied.Load() {
 		return MaxRead
 	}
-	return uint64(max(replayRead/max(len(s.nodes), 1), minReplayRead))
+	return int64(max(replayRead/max(len(s.nodes), 1), minReplayRead))
 }
 
 // together returns how many of these entries, the first at least, lie close to each

@@ -96,7 +96,7 @@ func TestReplayReadsAreSmall(t *testing.T) {
 			require.Less(t, cap(e), 2*len(e))
 			return e
 		}
-		require.InDelta(t, limit, raftpb.GetEntrySliceSize(read()), 1200, "%d groups", groups)
+		require.InDelta(t, limit, s.Size(1, 1, 0, uint64(len(read()))), 1200, "%d groups", groups)
 		save(t, s, raftpb.Update{ShardID: 1, ReplicaID: 1, LastApplied: last})
 		require.InDelta(t, MaxRead, raftpb.GetEntrySliceSize(read()), 1200, "a portion for a follower")
 		require.NoError(t, s.Close())
