@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	mathrand "math/rand/v2"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -151,7 +150,7 @@ func (u *uplink) use(stream link.Stream) {
 func (u *uplink) watch(stream link.Stream, over <-chan struct{}) {
 	n := u.n
 	often := n.opts.ElectionTimeout // a session that is opened meanwhile lives for five of them at least
-	for wait := often; n.later(wait, over) && !isClosed(over); {
+	for wait := time.Duration(0); n.later(wait, over) && !isClosed(over); {
 		wait = often
 		for _, g := range n.groups {
 			wait = min(wait, g.patience())
@@ -415,22 +414,35 @@ func (u *uplink) host() raft.Host {
 // connect tries one replica after the other until one welcomes the client.
 func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 	var why error
+	keepUntil := 0 // that a quorum is missing says more than the failures of the next attempts, at the replicas that are missing
+	timeouts := 0
 	for backoff, tries := minBackoff, 0; ; backoff, tries = min(2*backoff, 4*maxBackoff), tries+1 {
-		stream, w, err := u.greet(ctx, tries)
+		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts))
 		if err == nil || u.n == nil && (errors.Is(err, ErrDenied) || err == ErrTakenOver) {
 			return stream, w, err
 		}
-		if why == nil || ctx.Err() == nil { // else ctx ended the attempt, which is no reason
-			why = err
+		if errors.Is(err, context.DeadlineExceeded) {
+			timeouts++
 		}
-		if u.n != nil && tries > 0 {
-			u.n.miss(fmt.Sprintf("no replica answers this client: %v", why))
+		wait := backoff
+		if missing, ok := errors.AsType[outageRefusal](err); ok {
+			why, keepUntil, wait = err, tries+assumedAddresses, max(wait, u.outagePause(tries))
+			if u.n != nil {
+				u.n.miss(string(missing))
+			}
+		} else if tries >= keepUntil {
+			if why == nil || ctx.Err() == nil { // else ctx ended the attempt, which is no reason
+				why = err
+			}
+			if u.n != nil && tries > 0 {
+				u.n.miss(fmt.Sprintf("no replica answers this client: %v", why))
+			}
 		}
 		if backoff < 4*maxBackoff && 2*backoff >= 4*maxBackoff { // once: the first attempts may meet a restart
 			u.log.Warn("no replica accepts this client yet: trying again", "err", why)
 		}
 		// Jitter, since all clients of a replica that ends come at once.
-		pause := time.NewTimer(u.jitter.around(backoff))
+		pause := time.NewTimer(u.jitter.around(wait))
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
@@ -440,15 +452,9 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 	}
 }
 
-// greetTime is how long one replica has to welcome a client, at most.
-const greetTime = 2 * time.Second
-
-func (u *uplink) greet(ctx context.Context, tries int) (link.Stream, welcome, error) {
-	patience := greetTime
-	if u.n != nil { // there are sessions to be lost: the next replica may be quicker, unless all are far away
-		patience = min(max(u.n.shortestTTL()/10, greetTime/8)<<min(tries/2, 3), greetTime)
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (u *uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream, welcome, error) {
+	begun := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if u.home != nil {
 		u.home.attempt(u.renewed())
@@ -457,6 +463,9 @@ func (u *uplink) greet(ctx context.Context, tries int) (link.Stream, welcome, er
 	u.hello.Link++
 	stream, err := u.dial(ctx)
 	if err != nil {
+		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+			err = errors.Join(err, ctx.Err())
+		}
 		return nil, welcome{}, err
 	}
 	stop := context.AfterFunc(ctx, stream.Close)
@@ -467,6 +476,9 @@ func (u *uplink) greet(ctx context.Context, tries int) (link.Stream, welcome, er
 	if err != nil {
 		stream.Close()
 	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.greeted = time.Since(begun)
 	return stream, w, err
 }
 
@@ -508,7 +520,7 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 			u.n.fail(err)
 		}
 	case w.Refused != "":
-		err = errors.New(strings.TrimPrefix(w.Refused, ErrNoQuorum.Error()+": "))
+		err = welcomeError(w.Refused)
 	case u.resumable() && w.First == 0:
 		err = errNoIdentity
 	default:

@@ -335,13 +335,3 @@ func (g *group) nextRenewalLocked() (k uint64) {
 	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.n.trust()}
 	return k
 }
-
-// patience is for how much longer a client waits for a renewal to be acknowledged.
-func (g *group) patience() time.Duration {
-	n := g.n
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.up.mu.Lock()
-	defer n.up.mu.Unlock()
-	return max(g.heartbeat.since, n.up.since) + g.shortestTTLLocked()/2 - n.trust()
-}

@@ -278,13 +278,31 @@ func (t *fastTier) dial(h slotHello) link.Dial {
 			}
 			return mine, nil
 		}
-		s, err := n.host.Connect(ctx, to)
+		s, err := t.connect(ctx, h.Slot, to)
 		if err != nil {
 			tries.Add(2) // the next one is asked at once: there is nothing to wait for here
 			return nil, err
 		}
 		return s, s.Send(jsonFrame(frameSlot, h))
 	}
+}
+
+// connect connects to a replica for a slot. One that does not answer is given up as soon as it is known not to be the one to ask:
+// another replica owns the slot, or none does and this one is lost.
+func (t *fastTier) connect(ctx context.Context, slot int, to uint64) (link.Stream, error) {
+	n := t.n
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	lost := func(r ReplicaHealth) bool { return r.ID == to && !r.Reachable }
+	n.begin(func() {
+		defer cancel()
+		for n.later(n.opts.ElectionTimeout/8, ctx.Done()) && ctx.Err() == nil {
+			if owner := t.ownerOf(slot); owner != to && (owner != 0 || slices.ContainsFunc(n.voters(), lost)) {
+				return
+			}
+		}
+	})
+	return n.host.Connect(ctx, to)
 }
 
 // ownerOf returns the replica that owns a slot as far as this one knows, or 0.

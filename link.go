@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
@@ -11,6 +12,8 @@ import (
 	"sync"
 	"time"
 	"unsafe"
+
+	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -136,6 +139,7 @@ type outgoing struct {
 	told    []wire.Notice // the same for a client in this process, not encoded
 	notice  *wire.Notice
 	held    *HeldError // in the notice's detail
+	last    error      // why the link ends after the frame, or nil
 }
 
 // maxSpare is the longest room that a link keeps for what it says next.
@@ -204,9 +208,14 @@ type linkedTo struct {
 // A relay is what a replica has to say for clients in one group. n.mu guards it.
 type relay struct {
 	renewals map[uint64]wire.Command // for the next entry; nil if none is due
+	round    *clock.Timer            // ends the gathering for that entry
+	roundEnd time.Duration           // when, as Node.age counts
 	waiting  []relayed               // entries that are not proposed yet
 	senders  int                     // that propose them
 }
+
+// A passedRenewal is the last renewal of a client that a replica passed on, and the last that it saw applied.
+type passedRenewal struct{ passed, applied uint64 }
 
 // errLink ends a link over which something came that neither end says.
 var errLink = errors.New("quorumlock: malformed frame of a client")
@@ -437,7 +446,7 @@ func (s *served) send(out []outgoing) error {
 			if err := flush(); err != nil {
 				return err
 			}
-			if err := s.stream.Send(o.frame); err != nil {
+			if err := cmp.Or(s.stream.Send(o.frame), o.last); err != nil {
 				return err
 			}
 		case near != nil && count == 0:

@@ -282,6 +282,9 @@ func (g *group) onLeader(replica, term uint64) {
 	if g.leader, g.term = replica, term; replica != 0 && g.n.up == nil {
 		g.n.outage.Store(nil)
 	}
+	if replica == 0 && g.n.quorum != nil {
+		nudge(g.n.quorum.leaderless)
+	}
 	g.tellLeaderLocked()
 	if g.leadsLocked() {
 		g.monitor.Lead(g.n.clk.Now())

@@ -42,6 +42,7 @@ type Node struct {
 	starved  sync.Map                      // the tick that was warned of, by the name of its job
 	heard    atomic.Int64                  // see silence
 	outage   atomic.Pointer[NoQuorumError] // who is missing, as noteOutage saw it last or the replica behind the link said
+	quorum   *quorumMonitor                // nil but for a replica
 
 	ctx     context.Context // ends when the node closes
 	stop    context.CancelFunc
@@ -101,6 +102,7 @@ type uplink struct {
 	mu        sync.Mutex
 	stream    atomic.Pointer[link.Stream] // nil while there is none; read without mu
 	replica   uint64                      // at the other end
+	greeted   time.Duration               // how long it took to make the link
 	since     time.Duration
 	asked     uint64
 	questions map[uint64]chan answer
@@ -129,14 +131,15 @@ type served struct {
 	near      bool   // it is in this process
 
 	// guarded by n.mu
-	out     []outgoing
-	sent    []outgoing // room for the next ones
-	spare   outgoing   // room for the next notices
-	writing bool       // somebody sends them
-	size    int        // about how many bytes wait in out
-	shown   []bool     // by group: it was shown the state, and is told what follows
-	batch   []uint64   // by group: the last one that was applied, as it was told
-	idle    int        // how many of its batches had no effect since the last one that had
+	out      []outgoing
+	sent     []outgoing      // room for the next ones
+	spare    outgoing        // room for the next notices
+	writing  bool            // somebody sends them
+	size     int             // about how many bytes wait in out
+	shown    []bool          // by group: it was shown the state, and is told what follows
+	batch    []uint64        // by group: the last one that was applied, as it was told
+	renewals []passedRenewal // by group
+	idle     int             // how many of its batches had no effect since the last one that had
 	tally
 }
 

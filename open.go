@@ -152,6 +152,7 @@ func openNode(opts Options, start opener) (*Node, error) {
 		complaints: rate.Sometimes{First: 10, Interval: time.Second},
 		start:      opts.clock.Now().Add(-1),
 		up:         opts.up,
+		quorum:     newQuorumMonitor(&opts),
 	}
 	if n.up != nil {
 		n.up.n = n
@@ -215,6 +216,7 @@ func (n *Node) startLoops(id raft.Identity, backup *restoration) {
 		return
 	}
 	n.loops.Go(n.memberLoop)
+	n.loops.Go(n.quorumLoop)
 	n.loops.Go(n.healthLoop)
 	n.loops.Go(n.levelLoop)
 	n.loops.Go(n.resignLoop)

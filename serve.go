@@ -67,6 +67,9 @@ func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Strea
 	late := n.clk.AfterFunc(greetTime, func() { s.end(errSlow) })
 	err := s.welcome(late)
 	late.Stop()
+	if err == nil {
+		defer s.endWithQuorum()()
+	}
 	if caller.Replica {
 		link.Direct(stream, s.hearEntry, s)
 	}
@@ -89,7 +92,7 @@ func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Strea
 }
 
 func (n *Node) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
-	s := &served{n: n, caller: caller, stream: stream, shown: make([]bool, len(n.groups)),
+	s := &served{n: n, caller: caller, stream: stream, shown: make([]bool, len(n.groups)), renewals: make([]passedRenewal, len(n.groups)),
 		under: make(chan struct{}, 2*window*len(n.groups)), questions: make(chan struct{}, maxQuestions),
 		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream), streams: make(map[uint64]*answering), batch: make([]uint64, len(n.groups))}
 	s.ctx, s.end = context.WithCancelCause(ctx)
@@ -109,7 +112,7 @@ func (s *served) welcome(late *clock.Timer) error {
 		late.Stop()
 		h, err := readSlotHello(frame)
 		if err == nil {
-			err = s.relay(h)
+			err = s.relayWithQuorum(h)
 		}
 		return err
 	}
@@ -349,14 +352,25 @@ func (s *served) check(g *group, entry []byte, e *wire.Entry) error {
 // maxClientEntry is the longest entry of a client: a batch is cut once it has maxBatchBytes.
 const maxClientEntry = maxBatchBytes + maxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 
-// passOn puts the renewals of clients into one entry a round.
+// passOn puts the renewals of clients into one entry a round. The first renewal of a link, and one that follows a lost one,
+// shorten the round: their client may have little trust left.
 func (g *group) passOn(s *served, renewal uint64) {
 	n := g.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	round := roundOf(s.hello.TTL, n.opts.ElectionTimeout)
+	if last := &s.renewals[g.index]; renewal > 0 {
+		if last.passed == 0 || last.applied < last.passed {
+			round = n.opts.ElectionTimeout / 20
+		}
+		last.passed = renewal
+	}
+	end := n.age() + round
 	if g.clients.renewals == nil {
 		g.clients.renewals = make(map[uint64]wire.Command)
-		n.clk.AfterFunc(roundOf(s.hello.TTL, n.opts.ElectionTimeout), g.passAll)
+		g.clients.round, g.clients.roundEnd = n.clk.AfterFunc(round, g.passAll), end
+	} else if end < g.clients.roundEnd && g.clients.round.Stop() {
+		g.clients.round, g.clients.roundEnd = n.clk.AfterFunc(round, g.passAll), end
 	}
 	renewal = max(renewal, g.clients.renewals[s.id.Replica].Renewal)
 	g.clients.renewals[s.id.Replica] = wire.Command{Op: wire.Renew, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: renewal}
@@ -395,6 +409,8 @@ func (g *group) tellLocked(e *lockfsm.Effect) {
 			s.end(ErrTakenOver)
 		}
 		return
+	case lockfsm.Renewed:
+		s.renewals[g.index].applied = e.N
 	case lockfsm.Batch:
 		if e.Cause != 0 {
 			s.idleLocked()

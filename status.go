@@ -303,7 +303,7 @@ func (n *Node) voters() (all []ReplicaHealth) {
 // health is what Status says. n.mu is not held.
 func (n *Node) health() Health {
 	silence, now := n.silence(), n.clk.Now().Round(0)
-	h := assess(n.voters(), n.ready(), silence >= n.patience(), now.Add(-silence), now)
+	h := assess(n.voters(), n.ready(), silence >= n.patience() || n.quorumContext().Err() != nil, now.Add(-silence), now)
 	switch err := n.err(); {
 	case err != nil:
 		h.Level, h.Summary = HealthFailed, err.Error()
@@ -429,7 +429,7 @@ func (r *ReplicaHealth) describe(now time.Time) string {
 // silence is for how long a group has had no leader, or none that hears a majority, as far as anyone has looked.
 func (n *Node) silence() time.Duration {
 	now := n.age()
-	if !slices.ContainsFunc(n.groups, func(g *group) bool { return !g.engine.Hears() }) {
+	if n.hearsLeaders() {
 		n.heard.Store(int64(now))
 	}
 	return now - time.Duration(n.heard.Load())

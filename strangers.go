@@ -112,6 +112,9 @@ func (s *served) screen(w *welcome, full error) (err error) {
 		err = errEarly
 	}
 	if err == nil {
+		err = n.checkQuorum()
+	}
+	if err == nil {
 		err = n.identify(s.ctx)
 	}
 	id := n.identity()

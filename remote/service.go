@@ -30,6 +30,7 @@ import (
 func (h *handler) mount(mux *http.ServeMux) {
 	options := connect.WithHandlerOptions(connect.WithCodec(jsonCodec{}), connect.WithReadMaxBytes(maxRequest),
 		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline)))
+	options = connect.WithHandlerOptions(options, connect.WithInterceptors(needQuorum{h.node}))
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node}, options)
 	mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 		caller := h.caller(w, r)

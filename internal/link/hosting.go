@@ -58,3 +58,7 @@ var ErrClaimEnded = errors.New("quorumlock: its claim has ended or is on another
 
 // HostNumbered is HostSessions with numbered sessions.
 var HostNumbered func(node any, caller *Caller) NumberedHosting
+
+// WithQuorum returns a context that also ends once the replica of node knows that it has no quorum, with a cause that matches
+// quorumlock.ErrNoQuorum. It has ended already if the replica knows that now. An election does not end it. As Open.
+var WithQuorum func(ctx context.Context, node any) (context.Context, context.CancelFunc)
