@@ -141,7 +141,7 @@ func (k *checker) noRefusalWithoutHolder() {
 }
 
 // noLossWithoutFault: a hold is lost, or arrives with its lease over, only after a fault. A new leader and a broken connection are
-// none, nor is the end of another replica for a replica's strict holds.
+// none, nor is the end of another replica for a replica's strict holds, nor are one or two ill replicas for those of anybody else.
 func (k *checker) noLossWithoutFault() {
 	for _, c := range k.Claims {
 		if c.Outcome != lost && c.Outcome != lapsed || k.forcedBy(c, c.Until) || k.hitByLateRelease(c) {
@@ -150,6 +150,8 @@ func (k *checker) noLossWithoutFault() {
 		harmless := []feature{newLeader, breakLink, slotMoved, moveSlots, wallJump}
 		if k.kind(c) == kindReplica && !c.fast() {
 			harmless = append(harmless, stopReplica)
+		} else if !c.fast() {
+			harmless = append(harmless, illReplicas)
 		}
 		// Without numbers, one forced hold stops the renewals of the whole session.
 		doubted := k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.Forces, func(f *Force) bool {
@@ -161,6 +163,20 @@ func (k *checker) noLossWithoutFault() {
 		}
 		if !doubted && !k.waitAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
 			k.report("%v", c)
+		}
+	}
+}
+
+// cutOffReplicaSaysSo: from two election timeouts after it was cut off, a replica lets no call of the lock service wait.
+func (k *checker) cutOffReplicaSaysSo() {
+	for _, f := range k.Faults {
+		for _, r := range k.Requests {
+			if f.Kind != illReplicas || f.Note != r.Replica+": "+string(cut) {
+				continue
+			}
+			if due := max(r.Delivered, f.From+2*k.Plan.Election); r.Done > due && due < f.To-2*k.Plan.Election {
+				k.report("%s, cut off at %v, had %s of %s from %v until %v", r.Replica, f.From, r.Method, r.Life, r.Delivered, r.Done)
+			}
 		}
 	}
 }

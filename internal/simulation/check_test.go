@@ -30,6 +30,7 @@ var checks = []struct {
 	{"freed in time", (*checker).freedInTime},
 	{"no refusal without a holder", (*checker).noRefusalWithoutHolder},
 	{"no loss without a fault", (*checker).noLossWithoutFault},
+	{"a replica without a quorum says so", (*checker).cutOffReplicaSaysSo},
 	{"progress", (*checker).progress},
 	{"surprise", (*checker).noSurprises},
 }

@@ -136,6 +136,18 @@ var badHistories = []struct {
 		a.Granted, a.Wait, a.Outcome, a.TimedOut = 0, at(5), refused, true
 		return func() { a.Wait = at(2) }
 	}},
+	{"no loss without a fault", "a client loses a lock to ill replicas", func(s sketch) func() {
+		s.hold(kindClient, "a", 1, 1, 9).Outcome = lost
+		s.fault(illReplicas, 2, 12)
+		return func() { s.fault(outage, 3, 9) }
+	}},
+	{"a replica without a quorum says so", "a call waits", func(s sketch) func() {
+		r := s.request(s.hold(kindNumbered, "a", 1, 1, 9), "KeepAlive", 3)
+		r.Replica, r.Done = "replica", at(5)
+		s.fault(illReplicas, 2, 12)
+		s.Faults[0].Note = "replica: cut"
+		return func() { r.Done = at(4) }
+	}},
 	{"bounds in time", "LockDelay after Close", func(s sketch) func() {
 		a, _ := s.hold(kindReplica, "fast/a", 1, 1, 2), s.hold(kindClient, "fast/a", 2, 4, 5)
 		a.LockDelay = at(3)

@@ -46,6 +46,9 @@ func (w *world) drawKeep(d dice) time.Duration {
 	if w.has(longHolds) && d.chance(.15) {
 		keep = d.upTo(6 * w.TTL)
 	}
+	if w.has(illReplicas) && d.chance(.3) { // long enough for a lease to end
+		keep = w.TTL + d.upTo(w.TTL)
+	}
 	return min(keep, max(w.Span-w.now(), 0)+d.upTo(w.Election/8))
 }
 

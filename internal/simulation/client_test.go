@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -138,6 +139,10 @@ func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.turns[turn]++
+	if w.has(illReplicas) { // each round has an order of its own, so an ill replica can come twice in a row
+		round := newDice(w.Seed, fmt.Sprint(l.Name, turn, c.turns[turn]/len(addresses)))
+		round.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	}
 	c.way.Reach(addresses[c.turns[turn]%len(addresses)])
 	return c.way.Dial(ctx)
 }

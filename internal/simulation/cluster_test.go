@@ -140,7 +140,13 @@ func (w *world) stopReplica(p *process, how exit) {
 	if l == nil {
 		return
 	}
-	f, log := w.begin(stopReplica, "", p.name+": "+string(how)), l.replica.cluster.log
+	f := w.begin(stopReplica, "", p.name+": "+string(how))
+	w.endReplica(l, how)
+	w.finish(f, 0)
+}
+
+func (w *world) endReplica(l *life, how exit) {
+	p, log := l.process, l.replica.cluster.log
 	w.endLife(l, how)
 	if how == byCrash {
 		w.links.Hold(l.replica.address, true)
@@ -148,7 +154,6 @@ func (w *world) stopReplica(p *process, how exit) {
 	}
 	w.closeNode(l, how)
 	log.AlterAll(func(s *simlog.Sim) { s.Replicas[p.id].Cut = false })
-	w.finish(f, 0)
 }
 
 // closeNode ends the node of a replica or a client.

@@ -43,6 +43,11 @@ func (w *world) happen(e Event) {
 			w.startReplica(p)
 			w.countReplicas()
 		}, kindReplica)
+	case illReplicas:
+		for !w.over() {
+			w.makeIll(d)
+			pause(w.ctx, w.TTL/2+d.upTo(w.TTL/2)) // callers that met the last two are not to meet two others at once
+		}
 	case moveSlots:
 		if from, to := w.anyLiving(d, kindReplica), w.anyLiving(d, kindReplica); from != to && from != nil && to != nil {
 			ctx, cancel := context.WithTimeout(w.ctx, d.upTo(w.Election))

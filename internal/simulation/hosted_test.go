@@ -22,6 +22,9 @@ type hosted struct {
 	silent   bool // it has crashed, and its connections stay open
 	last     uint64
 	claims   []*hostedClaim // that are not settled
+
+	renewNow chan struct{} // has a token when a grant has come with a short lease
+	renewsAt int           // at which replica; of keepAlive alone
 }
 
 // A hostedClaim is what a caller knows of a claim.
@@ -36,7 +39,7 @@ type hostedClaim struct {
 
 func (w *world) startHosted(p *process) {
 	l := w.newLife(p)
-	s := &hosted{world: w, life: l, ttl: pick(l.dice, w.TTL, w.longestTTL())}
+	s := &hosted{world: w, life: l, ttl: pick(l.dice, w.TTL, w.longestTTL()), renewNow: make(chan struct{}, 1)}
 	l.hosted = s
 	open := map[string]any{"client": l.Name, "ttl_ms": s.ttl.Milliseconds(), "numbered": p.kind == kindNumbered}
 	a := s.repeat(l.dice, call{method: "OpenSession", body: open})
@@ -143,7 +146,7 @@ func (s *hosted) call(d dice, c call) answer {
 // repeat makes a call until it is answered, or the life or its time is over.
 func (s *hosted) repeat(d dice, c call) answer {
 	for end := s.now() + time.Minute; ; {
-		a := s.call(d, c)
+		a := s.callInTurn(d, c)
 		if !a.unknown() || s.now() > end || !pause(s.life.ctx, d.upTo(s.Election/8)) {
 			return a
 		}
@@ -156,7 +159,7 @@ func (s *hosted) leaseOf(a answer) moment {
 
 // keepAlive renews the session, and with it the strict holds that the caller had when it sent the request.
 func (s *hosted) keepAlive(d dice) {
-	for next := s.ttl / 4; pause(s.life.ctx, next-d.upTo(time.Millisecond)); {
+	for next := s.ttl / 4; s.awaitRenewal(next - d.upTo(time.Millisecond)); {
 		a := s.repeat(d, call{method: "KeepAlive", body: map[string]any{"session_id": s.id}})
 		next = a.sent + s.ttl/4 - s.now()
 		s.note(func() {
@@ -198,6 +201,7 @@ func (s *hosted) lock(d dice, name string, t Terms, keep time.Duration) {
 		c.Granted, c.Token, c.LastToken, c.Slots = s.now(), fencing.Token(token), fencing.Token(token), a.Slots
 		c.lease, c.Prolonged = s.leaseOf(a), a.sent
 	})
+	s.renewIfShort(s.leaseOf(a))
 	switch how := s.use(d, c, keep); {
 	case how == withLife:
 	case how == dropped:

@@ -71,6 +71,7 @@ const (
 	hotLoop       feature = "hot loop"
 	recreate      feature = "re-create"
 	restore       feature = "restore"
+	illReplicas   feature = "ill replicas" // one or two of five are dead, frozen or cut off
 )
 
 // featureOdds say how likely a feature is on, and for an event how often it happens at most.
@@ -91,6 +92,7 @@ var odds = []featureOdds{
 	{badLog, .2, 2}, {stopReplica, .35, 3}, {changeMembers, .08, 2}, {stopClient, .5, 4}, {breakLink, .4, 6}, {badLink, .25, 3},
 	{strayAddress, .25, 0}, {stopHosted, .5, 4}, {badRequests, .65, 4}, {force, .25, 8}, {operate, .15, 8}, {hotLoop, .08, 1},
 	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .35, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
+	{illReplicas, 0, 0}, // see addIllness
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -121,7 +123,7 @@ func newPlan(seed uint64) *Plan {
 	p := &Plan{Seed: seed, Replicas: pick(d, 3, 3, 5), Groups: 1, Election: pick(d, 200*time.Millisecond, 300*time.Millisecond)}
 	p.TTL = p.Election * pick[time.Duration](d, 5, 7, 10)
 	for _, o := range odds {
-		if d.chance(o.chance) {
+		if o.chance > 0 && d.chance(o.chance) {
 			p.Features = append(p.Features, o.feature)
 		}
 	}
@@ -132,6 +134,7 @@ func newPlan(seed uint64) *Plan {
 	}
 	p.needOne(d, replicaCallers, clients, identities, numbered, unnumbered)
 	p.needOne(d, strictTier, fastTier)
+	p.addIllness(newDice(seed, "illness"))
 	if p.has(recreate) || p.has(restore) {
 		// A new cluster takes its first token from the wall clock. Nor can it know which of two running processes had an identity last.
 		p.without(wallJump, changeMembers, takeOver)
@@ -140,6 +143,9 @@ func newPlan(seed uint64) *Plan {
 		p.WarmUp = time.Second
 	}
 	p.Span = p.WarmUp + 7*p.TTL
+	if p.has(illReplicas) {
+		p.Events = append(p.Events, Event{illReplicas, p.WarmUp + p.TTL/2, p.Span - p.WarmUp, d.Uint64()})
+	}
 	if p.has(groups) {
 		p.Groups = 3
 	}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -18,6 +19,7 @@ type call struct {
 	body     map[string]any
 	claim    int
 	patience time.Duration // after which the caller hangs up
+	to       *process      // nil for any replica
 }
 
 // An answer has the fields of all responses and errors. Code is "silence" if there was none.
@@ -98,7 +100,7 @@ func (w *world) send(d dice, l *life, c call) answer {
 	sent, routes := w.now(), w.drawRoutes(d, l, &c)
 	answers, gone := make(chan answer, len(routes)), make(chan struct{})
 	for _, r := range routes {
-		to := pick(d, w.ofKind(kindReplica)...)
+		to := cmp.Or(c.to, pick(d, w.ofKind(kindReplica)...))
 		w.background.Go(func() { w.deliver(l, c, r, to, gone, answers) })
 	}
 	t := time.NewTimer(c.patience)
