@@ -35,7 +35,12 @@ type links struct {
 
 func newLinks(nodes map[uint64]*Node) *links {
 	l := &links{nodes: nodes}
-	l.Links = lab.NewLinks(func(id uint64) any { return l.node(id) }, func(err error) {
+	l.Links = lab.NewLinks(func(id uint64) any {
+		if n := l.node(id); n != nil {
+			return n
+		}
+		return nil
+	}, func(err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.ends = append(l.ends, err)
