@@ -135,16 +135,22 @@ func (w *world) addressesOf(l *life) (addresses []uint64) {
 
 // dial tries the client's addresses in turn.
 func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error) {
-	c, addresses := l.client, w.addressesOf(l)
+	c := l.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.way.Reach(w.nextAddress(l, turn))
 	c.turns[turn]++
+	return c.way.Dial(ctx)
+}
+
+// nextAddress returns where the next link of a client goes. The client's mutex is held.
+func (w *world) nextAddress(l *life, turn int) uint64 {
+	addresses, next := w.addressesOf(l), l.client.turns[turn]+1
 	if w.has(illReplicas) { // each round has an order of its own, so an ill replica can come twice in a row
-		round := newDice(w.Seed, fmt.Sprint(l.Name, turn, c.turns[turn]/len(addresses)))
+		round := newDice(w.Seed, fmt.Sprint(l.Name, turn, next/len(addresses)))
 		round.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	}
-	c.way.Reach(addresses[c.turns[turn]%len(addresses)])
-	return c.way.Dial(ctx)
+	return addresses[next%len(addresses)]
 }
 
 // meetsAlien reports whether some of a client's addresses lead to another cluster now. They do only while its own is well: a

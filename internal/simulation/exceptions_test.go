@@ -144,3 +144,11 @@ func (k *checker) origin(c *Claim) moment {
 func (k *checker) waitAteLease(c *Claim) bool {
 	return k.kind(c) == kindUnnumbered && k.Plan.has(clockRates) && c.Outcome == lapsed && c.Prolonged < c.Granted-c.TTL
 }
+
+// delayAteLease reports whether the only lease of a hold counts from an Acquire that lay at a frozen replica for so long that no
+// KeepAlive could follow in time. A caller that waits for a lock cannot tell that from the wait.
+func (k *checker) delayAteLease(c *Claim) bool {
+	return c.Outcome == lapsed && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
+		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && r.Delivered-r.Sent > c.TTL/4
+	})
+}

@@ -29,7 +29,8 @@ func (w *world) makeIll(d dice) {
 	ill := []*process{pick(d, all...), pick(d, all...)}
 	if l := w.anyLiving(d, kindClient, kindIdentity); l != nil {
 		status := l.node.Status()
-		for i, id := range []uint64{status.Link, pick(d, 0, status.Groups[0].Leader)} {
+		next := w.nextReplica(l)
+		for i, id := range []uint64{status.Link, pick(d, 0, status.Groups[0].Leader, next, next)} {
 			if at := slices.IndexFunc(all, func(p *process) bool { return p.id == id }); at >= 0 {
 				ill[i] = all[at]
 			}
@@ -51,6 +52,19 @@ func (w *world) makeIll(d dice) {
 		})
 	}
 	both.Wait()
+}
+
+// nextReplica returns the replica that a client tries next, or 0.
+func (w *world) nextReplica(l *life) (id uint64) {
+	l.client.mu.Lock()
+	defer l.client.mu.Unlock()
+	address := w.nextAddress(l, 0)
+	w.note(func() {
+		if r := w.addresses[address]; r != nil {
+			id = r.process.id
+		}
+	})
+	return id
 }
 
 // beIll has a replica dead, frozen, or cut off from the other replicas but not from callers.
