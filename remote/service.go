@@ -30,7 +30,7 @@ func (h *handler) mount(mux *http.ServeMux) {
 		readLimit(maxRequest),
 		connect.WithCodec(jsonCodec("json")),
 		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // or connect would use its own, with other keys
-		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline)),
+		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline), needQuorum{h.node}),
 	)
 	handle(path, h.withCaller(service))
 	handle(grpchealth.NewHandler(health{h.node}, readLimit(maxProbe)))
