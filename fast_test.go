@@ -202,3 +202,18 @@ func TestFastOwnerGoesOn(t *testing.T) {
 		require.NoError(t, x.hold.Validate(x.ctx))
 	})
 }
+
+// A batch need not renew, so the first one to a slot may be sent before any renewal has read the wall clock.
+func TestFirstFastHoldsAreDated(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		ctx, begun := soon(t), time.Now().Add(-time.Second)
+		for i := range 64 {
+			name := fmt.Sprint("fast/", i)
+			_, err := nodes[uint64(1+i%len(nodes))].Acquire(ctx, name)
+			require.NoError(t, err)
+			info, err := nodes[1].Describe(ctx, name)
+			require.NoError(t, err)
+			require.WithinRange(t, info.Holders[0].AcquiredAt, begun, time.Now().Add(time.Second))
+		}
+	})
+}

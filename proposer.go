@@ -331,7 +331,7 @@ func (g *group) pushAgain() {
 func (g *group) entryLocked(b *batch, commands []wire.Command) wire.Entry {
 	h := &g.heartbeat
 	e := wire.Entry{Replica: b.speaker.Replica, Epoch: b.speaker.Epoch, Batch: b.number, Commands: commands}
-	if b.made-h.pushed >= h.span/8 {
+	if b.made-h.pushed >= h.span/8 || h.wall == 0 {
 		h.pushed, h.wall, e.Renewal = b.made, g.n.clk.Now().UnixMilli(), g.nextRenewalLocked()
 	}
 	e.At = h.wall + int64((b.made-h.pushed)/time.Millisecond)
