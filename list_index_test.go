@@ -186,6 +186,10 @@ func TestIndexExpires(t *testing.T) {
 		holdNumbered(t, n, "a/", 0, 3)
 		holdNumbered(t, n, "b/", 0, 2)
 		require.Empty(t, indexed(n))
+		tracked := func(x *listIndex) (ok bool) {
+			n.groups[0].fsm.change(func() { _, ok = n.groups[0].fsm.rules.Drain(x.trackers[0]) })
+			return ok
+		}
 		poll := func(prefix string) {
 			for range 4 {
 				namesAfter(t, n, prefix, "", 1)
@@ -193,17 +197,15 @@ func TestIndexExpires(t *testing.T) {
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
-		x := n.indexes.all[0]
+		x := n.indexes.acquire(n, "a")
+		n.indexes.release(x, "a", false)
 		poll("a")
-		require.Equal(t, []*listIndex{x}, n.indexes.all, "it stays while it is used")
+		require.True(t, tracked(x), "it stays while it is used")
 		poll("a/000001")
 		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
 		elapse(indexLife)
 		require.Empty(t, indexed(n))
-		n.groups[0].fsm.change(func() {
-			_, tracked := n.groups[0].fsm.rules.Drain(x.trackers[0])
-			assert.False(t, tracked)
-		})
+		require.False(t, tracked(x))
 	})
 }
 
