@@ -12,7 +12,7 @@ import (
 
 // A record of peers is refused with ErrBook, or it is read the same after it was written again.
 func FuzzOpenBook(f *testing.F) {
-	for _, digits := range [][2]int{{32, 32}, {31, 32}, {32, 31}} {
+	for _, digits := range [][2]int{{32, 32}, {31, 32}, {32, 31}, {34, 32}, {32, 34}} {
 		f.Add(fmt.Appendf(nil, `{"format":1,"removed":[3],"peers":[{"replica":2,"storage":%q,"epoch":1,"life":5,"address":"a:1","told":[{}]}],`+
 			`"pairs":[{"replica":2,"storage":%q}]}`, strings.Repeat("a", digits[0]), strings.Repeat("a", digits[1])))
 	}

@@ -235,11 +235,11 @@ func (b *Book) pairRecords() (list []pairRecord) {
 func (b *Book) readPairs(list []pairRecord) error {
 	pairs := make(map[uint64]Storage)
 	for _, p := range list {
-		var s Storage
-		if n, err := hex.Decode(s[:], []byte(p.Storage)); err != nil || n != len(s) || len(p.Storage) != 2*n || p.Replica == 0 {
+		s, err := hex.DecodeString(p.Storage)
+		if err != nil || len(s) != len(Storage{}) || p.Replica == 0 {
 			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrBook, b.path, p.Replica, p.Storage)
 		}
-		pairs[p.Replica] = s
+		pairs[p.Replica] = Storage(s)
 	}
 	b.pairs.Store(&pairs)
 	return nil

@@ -12,7 +12,7 @@ import (
 
 // A marker is refused, or it is read the same after it was written again. Each input is also tried with a correct checksum.
 func FuzzMarker(f *testing.F) {
-	for _, digits := range []int{32, 0, 31} {
+	for _, digits := range []int{32, 0, 31, 34} {
 		raw, err := encodeMarker(marker{Format: markerFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
 			Storage: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
 		require.NoError(f, err)

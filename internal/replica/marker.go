@@ -257,8 +257,9 @@ func (m marker) storage() peer.Storage {
 }
 
 func parseStorage(s string) (storage peer.Storage, ok bool) {
-	n, err := hex.Decode(storage[:], []byte(s))
-	return storage, err == nil && n == len(storage) && len(s) == 2*n && storage != peer.Storage{}
+	raw, err := hex.DecodeString(s)
+	copy(storage[:], raw)
+	return storage, err == nil && len(raw) == len(storage) && storage != peer.Storage{}
 }
 
 func encodeMarker(m marker) ([]byte, error) {
