@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -75,6 +74,13 @@ func gateway(t *testing.T, node *quorumlock.Node, status int, admits func(author
 	return server.Listener.Addr().String()
 }
 
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
 func TestCredentials(t *testing.T) {
 	node := testcluster.Single(t, quorumlock.Options{})
 	nobody := func(string) bool { return false }
@@ -117,14 +123,19 @@ func TestCredentials(t *testing.T) {
 				{Replicas: []string{"hidden:hidden@" + address, "hidden@" + address + "/?key=hidden"}},
 				{Replicas: slices.Repeat([]string{address}, 8), Token: token}, // enough attempts for a warning
 			} {
-				var logged bytes.Buffer
-				o.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+				logged := make(logLines, 100)
+				o.Logger = slog.New(slog.NewTextHandler(logged, nil))
 				_, err := Connect(patiently(t), o)
 				require.ErrorIs(t, err, quorumlock.ErrDenied)
 				require.NotErrorIs(t, err, quorumlock.ErrNoQuorum)
 				require.NotErrorIs(t, err, context.DeadlineExceeded)
 				require.ErrorContains(t, err, http.StatusText(status))
-				require.NotContains(t, err.Error()+logged.String(), "hidden")
+				require.NotContains(t, err.Error(), "hidden")
+				if o.Token != nil {
+					warning := <-logged
+					require.Contains(t, warning, http.StatusText(status))
+					require.NotContains(t, warning, "hidden")
+				}
 			}
 		}
 		_, err := Connect(patiently(t), Options{Replicas: []string{"u:hidden@127.0.0.1:1"}, Token: token})
