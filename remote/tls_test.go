@@ -39,8 +39,7 @@ func TestClientCertificates(t *testing.T) {
 	}}
 	l, err := net.Listen("tcp", address)
 	require.NoError(t, err)
-	callers := &door{Listener: l}
-	go server.ServeTLS(callers, "", "")
+	go server.ServeTLS(l, "", "")
 	t.Cleanup(func() { require.NoError(t, server.Close()) })
 
 	soon, cancel := context.WithTimeout(t.Context(), testenv.Patience)
@@ -78,8 +77,8 @@ func TestClientCertificates(t *testing.T) {
 		require.ErrorIs(t, err, quorumlock.ErrDenied, what)
 	}
 	require.NoError(t, payouts.Close())
-	_, err = connect(callers.untilTheNextButOne(soon), named("quorumlock://quorumlock/client/payouts", "quorumlock://quorumlock/client/billing"))
-	require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
+	_, err = connect(soon, named("quorumlock://quorumlock/client/payouts", "quorumlock://quorumlock/client/billing"))
+	require.ErrorIs(t, err, quorumlock.ErrDenied)
 	require.ErrorContains(t, err, "403")
 }
 
