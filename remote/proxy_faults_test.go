@@ -366,6 +366,8 @@ func TestProxyWaitsLeaveRoomForRenewals(t *testing.T) {
 			go g.client().Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", WaitMs: 60_000})
 			synctest.Wait()
 		}
+		time.Sleep(admissionTimeout) // for those that the guard of the proxy's own connection holds back
+		synctest.Wait()
 		_, err := g.client(connect.WithGRPC()).KeepAlive(g.within(2*time.Second), &quorumlockv1.KeepAliveRequest{SessionId: session})
 		require.NoError(t, err)
 		require.Len(t, g.reached("Acquire"), 300)

@@ -36,7 +36,7 @@ func matches(pattern, key string) bool {
 //
 // A check of the lock could not do that, since a write that passed it may arrive after the loss. Here the last of all
 // writes to a pair is a second half, and its writer has read its own first half after it.
-func (s *Storage) Store(ctx context.Context, key string, value []byte) error {
+func (s Storage) Store(ctx context.Context, key string, value []byte) error {
 	first, completes := s.takeFirst(key, value)
 	if err := s.Storage.Store(ctx, key, value); err != nil {
 		return err

@@ -28,7 +28,7 @@ type Storage struct {
 	certmagic.Storage // has the certificates
 	node              *quorumlock.Node
 
-	mu sync.Mutex
+	mu *sync.Mutex // a pointer: Store is in the method set of the value, as in earlier releases
 	// holds are the locks by the name that certmagic gives, the oldest first. A name has several only if all but
 	// the last were lost, and each has its Unlock still to come.
 	holds map[string][]*quorumlock.Hold
@@ -38,7 +38,7 @@ type Storage struct {
 
 // NewStorage returns a Storage that keeps the certificates in another one, which all replicas must share.
 func NewStorage(node *quorumlock.Node, certificates certmagic.Storage) *Storage {
-	return &Storage{Storage: certificates, node: node, holds: make(map[string][]*quorumlock.Hold), firsts: make(map[string][]file)}
+	return &Storage{Storage: certificates, node: node, mu: new(sync.Mutex), holds: make(map[string][]*quorumlock.Hold), firsts: make(map[string][]file)}
 }
 
 // Lock takes the lock of a name, and waits in arrival order until it is free or ctx ends.

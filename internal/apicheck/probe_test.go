@@ -144,7 +144,10 @@ func (p *probe) request(want int, line string) []byte {
 	if response.StatusCode == http.StatusNotFound && want != http.StatusNotFound {
 		return nil
 	}
-	p.record("%s: status %d %s", line, response.StatusCode, mediaType)
+	p.record("%s: status %d", line, response.StatusCode)
+	if mediaType != "" { // an empty response may gain an explanation
+		p.record("%s: type %s", line, mediaType)
+	}
 	p.recordJSON(line, text)
 	return text
 }
