@@ -427,6 +427,7 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 		wait := backoff
 		if missing, ok := errors.AsType[outageRefusal](err); ok {
 			why, keepUntil, wait = err, tries+assumedAddresses, max(wait, u.outagePause(tries))
+			timeouts = 0 // it has answered in time, so the silent ones are ill, and not far away
 			if u.n != nil {
 				u.n.miss(string(missing))
 			}
@@ -475,11 +476,12 @@ func (u *uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 	}
 	if err != nil {
 		stream.Close()
+		return stream, w, err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.greeted = time.Since(begun)
-	return stream, w, err
+	return stream, w, nil
 }
 
 // errNoIdentity is why a client that can be resumed turns away from a replica of an older version. That begins no incarnation, but shows what

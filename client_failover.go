@@ -42,7 +42,9 @@ func (u *uplink) greetTimeout(tries, timeouts int) time.Duration {
 	// There are sessions to be lost: the next replica may be quicker, unless all are far away.
 	timeout := min(max(n.shortestTTL()/10, greetTime/8)<<min(tries/2, 3), greetTime)
 	if left := n.trustLeft(); left > 0 && timeouts < illAttempts {
-		return min(timeout, max(left/5, n.opts.ElectionTimeout/8))
+		// The next replica may be as far away as the last one. But that link may also have been slow by chance.
+		distant := min(u.greeted*3/2, left/2) // only this goroutine changes greeted
+		return min(timeout, max(left/5, distant, n.opts.ElectionTimeout/8))
 	}
 	return timeout
 }

@@ -120,6 +120,69 @@ func TestClientLeavesALinkThatNeverRenews(t *testing.T) {
 	})
 }
 
+func TestClientAllowsForSlowDials(t *testing.T) {
+	for name, c := range map[string]struct {
+		slowDials int
+		addresses []uint64
+		least     time.Duration
+	}{
+		"all replicas are far away": {100, []uint64{4, 1, 2, 3}, 800 * time.Millisecond},
+		"only the first was slow":   {1, worstOrder(4, 4, 5), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inIllSim(t, 1, func(t *testing.T, s *sim, l *links, _ func(...uint64) (*Node, *atomic.Int32)) {
+				way, dials := l.NewWay(c.addresses...), 0
+				client, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+					if dials++; dials <= c.slowDials {
+						select {
+						case <-time.After(950 * time.Millisecond):
+						case <-ctx.Done():
+							return nil, ctx.Err()
+						}
+					}
+					return way.Dial(ctx)
+				})
+				require.NoError(t, err)
+				defer client.Close()
+				h, err := client.Acquire(soon(t), "job")
+				require.NoError(t, err)
+				illnesses["frozen"](s, l, 4)
+				illnesses["frozen"](s, l, 5)
+				require.Greater(t, leastTrust([]*Hold{h}, DefaultSessionTTL), c.least)
+			})
+		})
+	}
+}
+
+// The replicas that are left send a client away. It must not be stuck at a frozen one when the quorum is back.
+func TestHellosStayShortWithoutAQuorum(t *testing.T) {
+	inIllSim(t, 1, func(t *testing.T, s *sim, l *links, _ func(...uint64) (*Node, *atomic.Int32)) {
+		way := l.NewWay(1, 4, 5)
+		var hold atomic.Pointer[Hold]
+		var attempts, long atomic.Int32
+		c, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+			if h := hold.Load(); h != nil && h.Remaining() > DefaultElectionTimeout/2 {
+				attempts.Add(1)
+				if deadline, _ := ctx.Deadline(); time.Until(deadline) > h.Remaining()/3 {
+					long.Add(1)
+				}
+			}
+			return way.Dial(ctx)
+		})
+		require.NoError(t, err)
+		defer c.Close()
+		h, err := c.Acquire(soon(t), "job")
+		require.NoError(t, err)
+		hold.Store(h)
+		illnesses["frozen"](s, l, 4)
+		illnesses["frozen"](s, l, 5)
+		s.Cut(3)
+		elapse(DefaultSessionTTL)
+		require.Greater(t, attempts.Load(), int32(illAttempts+1))
+		require.Zero(t, long.Load(), "attempts that could take a third of the trust that was left")
+	})
+}
+
 // A fast lock has little trust, and its link to the owner goes through a replica that the client has chosen.
 func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 	for name, ill := range illnesses {
