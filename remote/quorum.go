@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
 // needQuorum is an interceptor that fails calls and streams with UNAVAILABLE as soon as the replica knows that it has no
@@ -16,7 +17,11 @@ type needQuorum struct{ node *quorumlock.Node }
 
 func (q needQuorum) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (answer connect.AnyResponse, err error) {
-		err = q.serve(ctx, func(ctx context.Context) (err error) {
+		err = q.serve(ctx, func(withQuorum context.Context) (err error) {
+			// A claim that is in the log may take effect whatever becomes of the call, and no repeat would be told to run the job.
+			if _, tick := r.Any().(*quorumlockv1.ClaimTickRequest); !tick {
+				ctx = withQuorum
+			}
 			answer, err = next(ctx, r)
 			return err
 		})

@@ -94,6 +94,22 @@ func TestOpenWatchEndsWithTheQuorum(t *testing.T) {
 	})
 }
 
+func TestClaimTickOutlastsAShortOutage(t *testing.T) {
+	inSimulatedService(t, func(t *testing.T, x *simtest.Sim, at func(uint64) quorumlockv1connect.LockServiceClient) {
+		x.Pause(1, true) // the claim reaches the log, and the replica learns that only after the outage
+		time.AfterFunc(100*time.Millisecond, func() { x.Cut(3, 4, 5) })
+		time.AfterFunc(4*time.Second, func() { x.Pause(1, false); x.Heal() })
+		claim := &quorumlockv1.ClaimTickRequest{Job: "report", Run: &quorumlockv1.ClaimTickRequest_Tick{Tick: 1}}
+		a, err := at(1).ClaimTick(simtest.Soon(t), claim)
+		if err != nil { // a caller would ask again
+			simtest.Elapse(5 * time.Second)
+			a, err = at(1).ClaimTick(simtest.Soon(t), claim)
+		}
+		require.NoError(t, err)
+		require.True(t, a.Claimed, "nobody runs the job")
+	})
+}
+
 func TestWaitKeepsItsPlaceWhenTheQuorumIsLost(t *testing.T) {
 	for number := range uint64(2) {
 		inSimulatedService(t, func(t *testing.T, x *simtest.Sim, at func(uint64) quorumlockv1connect.LockServiceClient) {
