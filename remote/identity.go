@@ -63,7 +63,11 @@ func (o *Options) identity() (*identity, error) {
 		}
 		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d, which nobody can guess", quorumlock.ErrOptions, len(secret), minIdentity)
 	}
-	sum, verbatim := sha256.Sum256(bareSecret(secret)), sha256.Sum256(secret)
+	bare := bareSecret
+	if o.IdentityFile == "" {
+		bare = withoutLineEnd
+	}
+	sum, verbatim := sha256.Sum256(bare(secret)), sha256.Sum256(secret)
 	if id.Secret = sum[:]; verbatim != sum {
 		id.verbatim = verbatim[:]
 	}
@@ -79,6 +83,17 @@ func bareSecret(secret []byte) []byte {
 		return text
 	}
 	return secret[:max(len(trimmed), min(len(secret), minIdentity))]
+}
+
+// withoutLineEnd is bareSecret for bytes that a program gives. It may have appended a number to a common secret, so two of
+// the same length must stay different.
+func withoutLineEnd(secret []byte) []byte {
+	if line, ok := bytes.CutSuffix(secret, []byte("\n")); ok {
+		if line = bytes.TrimSuffix(line, []byte("\r")); len(line) >= minIdentity {
+			return line
+		}
+	}
+	return secret
 }
 
 // connect opens the client of an identity, which may be nil. Only the cluster knows whether a line end is new, or is part of

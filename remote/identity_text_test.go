@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -56,6 +57,25 @@ func TestIdentityWithALineEnd(t *testing.T) {
 		leave(earlier.(*quorumlock.Node), name)
 		resume(content, name)
 		resume(content, name)
+	}
+}
+
+// Workers that append their number to one secret must not take each other over.
+func TestNumberedIdentitiesStayApart(t *testing.T) {
+	secretOf := func(identity []byte) string {
+		id, err := (&Options{Identity: identity}).identity()
+		require.NoError(t, err)
+		return string(id.Secret)
+	}
+	workers := map[string]int{}
+	for i := range 1 << 14 {
+		secret := secretOf(binary.BigEndian.AppendUint16([]byte(someIdentity), uint16(i)))
+		other, taken := workers[secret]
+		require.False(t, taken, "workers %d and %d", other, i)
+		workers[secret] = i
+	}
+	for _, end := range []string{"\n", "\r\n"} {
+		require.Equal(t, secretOf([]byte(someIdentity)), secretOf([]byte(someIdentity+end)))
 	}
 }
 
