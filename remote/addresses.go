@@ -26,8 +26,9 @@ func parse(replicas []string, conf *tls.Config) (urls []*url.URL, err error) {
 			if err != nil {
 				return nil, fmt.Errorf("%w: Replicas: %w", quorumlock.ErrOptions, err)
 			}
-			if strings.Contains(u.Host, ",") {
-				return nil, fmt.Errorf("%w: Replicas: %q is no host: give each URL with credentials an entry of its own", quorumlock.ErrOptions, u.Host)
+			// A list that was not split. Its later credentials would be sent, and logged, as a path.
+			if strings.Contains(u.Host, ",") || strings.Contains(u.Path, "@") && strings.ContainsAny(u.Path, ", \t\r\n") {
+				return nil, fmt.Errorf("%w: Replicas: the entry with %q is a list: give each URL with credentials an entry of its own", quorumlock.ErrOptions, u.Host)
 			}
 			u.Path = cmp.Or(u.Path, "/") // or a joined path would not begin with it
 			urls = append(urls, u)

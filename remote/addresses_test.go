@@ -34,7 +34,7 @@ func TestAddressesAsTyped(t *testing.T) {
 
 func TestInvalidAddresses(t *testing.T) {
 	for _, entry := range []string{"", " ,", "ftp://u:hidden@a", "http://u:hidden@", "u:hidden word@a", "http://u:hidden/x@a",
-		"http://u:hidden,x@a,http://u:hidden,x@b", "a:port"} {
+		"http://u:hidden,x@a,http://u:hidden,x@b", "a:port", "http://a:1/,http://u:hidden@b:1/", "http://a:1/x u:hidden@b:1"} {
 		_, err := NewProxy([]string{entry}, nil)
 		require.ErrorIs(t, err, quorumlock.ErrOptions, entry)
 		require.NotContains(t, err.Error(), "hidden")
