@@ -366,6 +366,7 @@ func TestProxyWaitsLeaveRoomForRenewals(t *testing.T) {
 			go g.client().Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", WaitMs: 60_000})
 			synctest.Wait()
 		}
+		time.Sleep(3 * admissionTimeout) // the guard holds back those that fill the caller's connection
 		_, err := g.client(connect.WithGRPC()).KeepAlive(g.within(2*time.Second), &quorumlockv1.KeepAliveRequest{SessionId: session})
 		require.NoError(t, err)
 		require.Len(t, g.reached("Acquire"), 300)
