@@ -35,7 +35,7 @@ func TestDocumentsShowWhatCompiles(t *testing.T) {
 	source, err := os.ReadFile("readme_test.go")
 	require.NoError(t, err)
 	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks)+string(scaling), -1)
-	require.Len(t, snippets, 14)
+	require.Len(t, snippets, 15)
 	for _, s := range snippets {
 		if strings.Contains(s[1], "remote.") {
 			continue // another module has it: see the examples there

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,7 +46,7 @@ func guardWaits(next http.Handler) http.Handler {
 }
 
 func (g *waitGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor != 2 || !mayLastLong(r) {
+	if r.ProtoMajor != 2 || !policyOf(r.URL.Path).long {
 		g.next.ServeHTTP(w, r)
 		return
 	}
@@ -60,11 +59,6 @@ func (g *waitGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	g.next.ServeHTTP(w, r)
-}
-
-func mayLastLong(r *http.Request) bool {
-	method := r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]
-	return method == "Acquire" || method == "Watch" || method == "ServerReflectionInfo"
 }
 
 // enter counts a call on its connection until leave is called.

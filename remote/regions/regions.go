@@ -32,8 +32,25 @@ func Node(node *quorumlock.Node) Cluster {
 // Connect is for a region to which this process is a client. See remote.Connect. With an identity, the first calls wait until
 // the former process cannot rely on its locks, which are then in quorumlock.Node.Resumed of the region's node.
 func Connect(o remote.Options) Cluster {
-	return func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) }
+	return resuming(func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) })
 }
+
+// resuming lets connect, whose errors are those of remote.Connect, outlast the deadline of an attempt.
+func resuming(connect Cluster) Cluster {
+	return func(ctx context.Context) (*quorumlock.Node, error) {
+		node, err := connect(ctx)
+		open, ok := ctx.Value(openKey{}).(context.Context)
+		if ok && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
+			// The region answers, and the client waits out the lease of its former process. That may take hours, and each
+			// attempt renews the former locks and waits anew. So this one has no deadline.
+			return connect(open)
+		}
+		return node, err
+	}
+}
+
+// openKey is the key of the context that ends with the Regions, in that of an attempt to connect.
+type openKey struct{}
 
 // Regions are the clusters of several regions, as one. They are safe for concurrent use.
 type Regions struct {
@@ -128,12 +145,7 @@ func (r *Regions) connect(region string) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.open, connectTime)
 	defer cancel()
-	n, err := r.clusters[region](ctx)
-	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
-		// The region answers, and the client waits out the lease of its former process. That may take hours, and each
-		// attempt renews the former locks and waits anew. So this one has no deadline.
-		n, err = r.clusters[region](r.open)
-	}
+	n, err := r.clusters[region](context.WithValue(ctx, openKey{}, r.open))
 	switch {
 	case err == nil:
 		r.nodes.Store(region, n)

@@ -3,6 +3,7 @@ package regions
 import (
 	"context"
 	"crypto/sha256"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,7 +45,7 @@ func TestResumeAfterACrash(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, crashed.Close())
 
-		locks := New(map[string]Cluster{"us": connect}, nil)
+		locks := New(map[string]Cluster{"us": resuming(connect)}, nil)
 		defer locks.Shutdown(t.Context())
 		node := func() (*quorumlock.Node, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*connectTime)
@@ -60,5 +61,23 @@ func TestResumeAfterACrash(t *testing.T) {
 		require.NoError(t, successor.Resumed()[0].Release(t.Context()))
 		_, err = replica.TryAcquire(t.Context(), "us/job")
 		require.NoError(t, err)
+	})
+}
+
+// A Cluster of the application says nothing by timing out, so each of its attempts keeps its deadline.
+func TestOwnClusterThatHangsIsTriedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts atomic.Int32
+		locks := New(map[string]Cluster{"us": func(ctx context.Context) (*quorumlock.Node, error) {
+			attempts.Add(1)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}, nil)
+		defer locks.Shutdown(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 10*connectTime)
+		defer cancel()
+		_, err := locks.Node(ctx, "us/job")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Greater(t, attempts.Load(), int32(2))
 	})
 }
