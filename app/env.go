@@ -100,7 +100,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	switch o.ReplicaID, o.Join = identify(members, joined, address, dir); {
 	case o.ReplicaID == 0:
 		return o, fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
-			"later needs its id there", address, env.literal("MEMBERS"), env.literal("JOIN"))
+			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = joined[o.ReplicaID], members // whom it tells that it waits to be added
 		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, strings.EqualFold) != 0 })

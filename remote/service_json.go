@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/typed"
@@ -35,7 +36,7 @@ func (jsonCodec) Unmarshal(b []byte, m any) error {
 		return nil
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, request); err != nil {
-		return err
+		return explainTime(b, request.ProtoReflect(), err)
 	}
 	return readDiscarded(b, request.ProtoReflect())
 }
@@ -63,13 +64,36 @@ func readDiscarded(object []byte, request protoreflect.Message) error {
 		return err
 	}
 	for i, key := range misnamed {
-		field := fields.Get(i)
-		oneof := field.ContainingOneof()
-		if key != "" && !sent[i] && (oneof == nil || request.WhichOneof(oneof) == nil) {
+		if field := fields.Get(i); key != "" && !isGiven(request, field, sent[i]) {
 			return misnamedField(key, field)
 		}
 	}
 	return nil
+}
+
+// isGiven reports whether a request has a field, so that a similar key beside it is no mistake. Some serializers write all zero
+// values, so a zero does not count where a misreading does harm: token 0 releases any hold, and tick 0 runs a job once ever.
+func isGiven(request protoreflect.Message, field protoreflect.FieldDescriptor, sent bool) bool {
+	switch field.Name() {
+	case "token":
+		return request.Has(field)
+	case "planned", "tick":
+		when := request.WhichOneof(field.ContainingOneof())
+		return when != nil && (when.Name() == "planned" || request.Get(when).Int() != 0)
+	}
+	return sent
+}
+
+// explainTime adds the form of a time to the error of a request that has an invalid one.
+func explainTime(object []byte, request protoreflect.Message, err error) error {
+	_ = eachMember(object, func(key string, value json.RawMessage) error {
+		field := request.Descriptor().Fields().ByJSONName(key)
+		if field != nil && field.Message() != nil && string(value) != "null" && protojson.Unmarshal(value, new(timestamppb.Timestamp)) != nil {
+			err = &quorumlock.InvalidError{What: key, Value: fmt.Sprintf("%.64s", value), Rule: `must be a time in RFC 3339, such as "2026-12-21T00:00:00Z"`}
+		}
+		return nil
+	})
+	return err
 }
 
 // eachMember visits the members of a JSON object. A map of them could take many times the size of the request.

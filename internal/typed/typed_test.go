@@ -45,6 +45,7 @@ func TestURL(t *testing.T) {
 	for input, want := range map[string]string{
 		"app-1:7100":                     "https://app-1:7100",
 		"app-1":                          "https://app-1",
+		"app-1:7100/@team":               "https://app-1:7100/@team",
 		"http:7100":                      "https://http:7100",
 		" \"HTTP://App-1:7100/Locks\"\r": "http://app-1:7100/Locks",
 		"worker:Secret@10.0.0.1:7100":    "https://worker:Secret@10.0.0.1:7100",
@@ -55,7 +56,8 @@ func TestURL(t *testing.T) {
 		require.Equal(t, want, u.String())
 	}
 	for _, input := range []string{"", "/locks", "http://", "http:/app-1", "http//app-1", "grpc://app-1", "app-1:port", "a b",
-		"http://worker:Secret@app-1:port", "worker:Secret@app-1:port", "ftp://worker:Secret@app-1"} {
+		"http://worker:Secret@app-1:port", "worker:Secret@app-1:port", "ftp://worker:Secret@app-1",
+		"http://worker:2024/Secret@app-1", "http://worker:/Secret@app-1", "worker:p@ss/Secret@app-1", "worker:1#Secret@app-1"} {
 		_, err := typed.URL(input, "https")
 		require.ErrorContains(t, err, "must be host:port, or a URL", "%q", input)
 		require.NotContains(t, err.Error(), "Secret")

@@ -28,7 +28,10 @@ import (
 )
 
 // A balancer is a running haproxy or nginx.
-type balancer struct{ url, grpcURL string }
+type balancer struct {
+	url, grpcURL string
+	clientURLs   []string
+}
 
 // startBalancer runs the configuration that docs/PROXIES.md gives for a program, in front of five URLs.
 func startBalancer(t *testing.T, program string, replicas []string) balancer {
@@ -42,14 +45,15 @@ func startBalancer(t *testing.T, program string, replicas []string) balancer {
 	}
 	fronts := testenv.FreeAddresses(t, 2)
 	conf = strings.NewReplacer("bind :7100", "bind "+fronts[0], "listen 7100", "listen "+fronts[0], "listen 7101", "listen "+fronts[1]).Replace(conf)
+	url := "http://" + fronts[0]
 	if program == "haproxy" {
 		file := filepath.Join(t.TempDir(), "haproxy.cfg")
 		require.NoError(t, os.WriteFile(file, []byte(conf), 0o600))
 		testenv.StartServer(t, exec.Command(testenv.Program(t, "haproxy"), "-db", "-f", file), fronts[0])
-		return balancer{"http://" + fronts[0], "http://" + fronts[0]}
+		return balancer{url, url, []string{url}}
 	}
 	startNginx(t, conf, fronts[1])
-	return balancer{"http://" + fronts[0], "http://" + fronts[1]}
+	return balancer{url, "http://" + fronts[1], []string{url + "/1", url + "/2", url + "/3", url + "/4", url + "/5"}}
 }
 
 // startNginx runs one process that writes only to a directory of the test.
@@ -117,7 +121,7 @@ func TestBehindBalancer(t *testing.T) {
 			front := startBalancer(t, program, urls)
 			json, grpc := jsonCaller(t, front.url), grpcCaller(t, front.grpcURL)
 
-			t.Run("Go client and Watch", func(t *testing.T) { requireWatchSeesClient(t, front.url, front.url) })
+			t.Run("Go client and Watch", func(t *testing.T) { requireWatchSeesClient(t, front.clientURLs, front.url) })
 			t.Run("gRPC waits", func(t *testing.T) { requireRenewalBesideWaits(t, cluster.Node(1), grpc, 300) })
 			t.Run("hang-up", func(t *testing.T) {
 				_, err := cluster.Node(1).Acquire(soon(t), "job")
@@ -156,9 +160,9 @@ func requireRoundOfRenewals(t *testing.T, call caller, session string) {
 	}
 }
 
-// requireWatchSeesClient takes a lock with a Go client of one URL, and waits for it to show in a Watch at another.
-func requireWatchSeesClient(t *testing.T, clientURL, watchURL string) {
-	client := (&service{urls: []string{clientURL}}).connect(t, "worker", nil)
+// requireWatchSeesClient takes a lock with a Go client, and waits for it to show in a Watch.
+func requireWatchSeesClient(t *testing.T, clientURLs []string, watchURL string) {
+	client := (&service{urls: clientURLs}).connect(t, "worker", nil)
 	ctx, cancel := context.WithCancel(soon(t))
 	defer cancel()
 	_, err := client.Acquire(ctx, "watched/report")
@@ -179,5 +183,5 @@ func TestWatchBehindPlainNginx(t *testing.T) {
 	replica := serveStreams(t, remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{}), 0).URL
 	front := testenv.FreeAddresses(t, 1)[0]
 	startNginx(t, fmt.Sprintf("events {} http { server { listen %s; location / { proxy_pass %s; } } }", front, replica), front)
-	requireWatchSeesClient(t, replica, "http://"+front)
+	requireWatchSeesClient(t, []string{replica}, "http://"+front)
 }
