@@ -385,7 +385,7 @@ func (n *Node) slotOwners(ctx context.Context) ([]SlotInfo, error) {
 	for slot := range all {
 		all[slot].Slot = slot
 	}
-	for l, err := range n.listAfter(ctx, slotPrefix, "") {
+	for l, err := range n.ListAfter(ctx, slotPrefix, "") {
 		if err != nil {
 			return nil, err
 		}

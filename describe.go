@@ -189,18 +189,13 @@ const listChunk = 100
 // An error ends the sequence, as its last pair, with a zero LockInfo. Errors are those of
 // Describe.
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return n.listAfter(ctx, prefix, "")
+	return n.ListAfter(ctx, prefix, "")
 }
 
 // ListAfter is List for the names that sort after a name, which need not be in use. To read
 // a list in pages, stop after each page and pass its last name to the next call. Each call
 // is a list of its own, and skips the earlier names at no cost.
 func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
-	return n.listAfter(ctx, prefix, after)
-}
-
-// listAfter is List from the name after one on.
-func (n *Node) listAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	switch {
 	case n.fast != nil && !stale(ctx) && (isFast(prefix) || strings.HasPrefix(FastPrefix, prefix)):
 		return n.fast.list(ctx, prefix, after)
@@ -210,12 +205,12 @@ func (n *Node) listAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 	return n.listHere(ctx, prefix, after)
 }
 
-// listSlot is listAfter for one slot. If the slot's client is retired for idleness just then, the next one goes on.
+// listSlot is ListAfter for one slot. If the slot's client is retired for idleness just then, the next one goes on.
 func (t *fastTier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		last := after
 		err := t.ask(ctx, slot, func(c *Node) error {
-			for l, err := range c.listAfter(ctx, prefix, last) {
+			for l, err := range c.ListAfter(ctx, prefix, last) {
 				if err != nil || !yield(l, nil) {
 					return err
 				}
@@ -268,7 +263,7 @@ func merge(sources []iter.Seq2[LockInfo, error], yield func(LockInfo, error) boo
 	}
 }
 
-// listHere is listAfter for the locks that this replica has.
+// listHere is ListAfter for the locks that this replica has.
 func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		if err := n.consultFor(ctx); err != nil {

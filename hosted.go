@@ -365,7 +365,7 @@ func (h hosting) Page(ctx context.Context, prefix, after string) (any, error) {
 		return nil, ErrNotReplica
 	}
 	page := make([]LockInfo, 0, hostedPage)
-	for l, err := range h.n.listAfter(ctx, prefix, after) {
+	for l, err := range h.n.ListAfter(ctx, prefix, after) {
 		if err != nil {
 			return nil, err
 		}
