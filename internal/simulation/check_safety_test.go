@@ -237,7 +237,7 @@ func (k *checker) boundsInTime() {
 func (k *checker) unreleased(c *Claim, by moment) bool {
 	life := k.lives[c.Life]
 	switch {
-	case life.Exit == byShutdown && life.Ended <= by, life.Exit == byDetach, k.hitByLateRelease(c), k.mayInherit(c):
+	case life.Exit == byShutdown && life.Ended <= by, life.Exit == byDetach, k.lateReleaseBy(c, max(c.Until, by)), k.mayInherit(c):
 		return false
 	case life.Kind == kindIdentity: // its next life may resume the hold and release it
 		return c.Outcome == withLife && !slices.ContainsFunc(k.Lives, func(l *Life) bool {

@@ -75,9 +75,12 @@ func (r *Request) begun() bool { return r.HungUp == 0 || r.HungUp >= r.Delivered
 
 // hitByLateRelease reports whether a session without numbers has a copy of an earlier Release, without a token or with that of a
 // shared hold, that arrived after the claim was asked for.
-func (k *checker) hitByLateRelease(c *Claim) bool {
+func (k *checker) hitByLateRelease(c *Claim) bool { return k.lateReleaseBy(c, c.Until) }
+
+// lateReleaseBy is hitByLateRelease up to some moment, since the hold of a caller that crashed outlives it.
+func (k *checker) lateReleaseBy(c *Claim, by moment) bool {
 	return k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
-		if r.Method != "Release" || r.Claim >= c.ID || !r.begun() || r.Delivered > c.Until {
+		if r.Method != "Release" || r.Claim >= c.ID || !r.begun() || r.Delivered > by {
 			return false
 		}
 		former := k.Claims[r.Claim-1]
