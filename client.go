@@ -415,6 +415,11 @@ func (u *uplink) host() raft.Host {
 func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 	var why error
 	keepUntil := 0 // that a quorum is missing says more than the failures of the next attempts, at the replicas that are missing
+	if u.n != nil {
+		if told := u.n.outage.Load(); told != nil { // over the link that has just ended
+			why, keepUntil = outageRefusal(told.Health.Summary), assumedAddresses
+		}
+	}
 	timeouts := 0
 	for backoff, tries := minBackoff, 0; ; backoff, tries = min(2*backoff, 4*maxBackoff), tries+1 {
 		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts))

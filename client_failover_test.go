@@ -271,3 +271,20 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+// The replica that sends a client away says who is missing. Failed attempts at those very replicas add nothing to that.
+func TestClientKeepsWhoIsMissing(t *testing.T) {
+	inIllSim(t, 1, func(t *testing.T, s *sim, l *links, client func(...uint64) (*Node, *atomic.Int32)) {
+		c, _ := client(1, 3, 4, 5, 2)
+		for id := uint64(3); id <= 5; id++ {
+			illnesses["frozen"](s, l, id)
+		}
+		for range 200 {
+			elapse(50 * time.Millisecond)
+			if health := c.Status().Health; health.Level != HealthOK {
+				require.Contains(t, health.Summary, "of 5 voters reachable") // the notice may come before the silent ones count as lost
+			}
+		}
+		require.Contains(t, c.Status().Health.Summary, "2 of 5 voters reachable")
+	})
+}
