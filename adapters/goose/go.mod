@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261225230258-db13cea1e190
+	github.com/quorumlock/quorumlock v0.0.0-20261225233130-963d76034654
 	github.com/stretchr/testify v1.12.1
 )
 
