@@ -126,8 +126,9 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	everybody := append(ids(r.shards[0].Members()), replica) // be it without a vote
-	answer, _ := r.greet(ctx, everybody)                     // and to hear what they know of it
+	members, _ := r.where.located()
+	everybody := append(members, replica)
+	answer, _ := r.greet(ctx, everybody) // and to hear what they know of it
 	at, heard := r.where.book.Address(replica), r.where.book.Heard(replica)
 	if replica == r.id {
 		at, heard = r.self.Address, true
@@ -149,8 +150,7 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	// Every greeting carries the address. Who is missed by this one hears of it in a
-	// later one, or from the new replica itself.
+	// Every greeting carries the address. A member that this one misses asks for it: see locateMembers.
 	r.greet(ctx, everybody)
 	return nil
 }

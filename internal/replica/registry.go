@@ -22,6 +22,7 @@ type registry struct {
 	initial    map[uint64]string // from the first start
 
 	moved chan struct{} // has a token when the membership may have changed
+	added chan struct{} // has a token when a member was added
 
 	mu    sync.RWMutex
 	left  map[uint64]bool            // shards from which this replica knows that it was removed
@@ -54,6 +55,7 @@ func (a *registry) Add(shard, replica uint64, _ string) {
 	defer a.mu.Unlock()
 	a.known[key] = strconv.FormatUint(replica, 10)
 	nudge(a.moved)
+	nudge(a.added)
 }
 
 // Remove is called when another's removal from a shard is applied.
@@ -92,6 +94,27 @@ func (a *registry) hasLeft(shard uint64) bool {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	return a.left[shard]
+}
+
+// located returns the members of any shard, voters or not, whose address is known, and whether that is all of them.
+func (a *registry) located() (members []uint64, complete bool) {
+	a.mu.RLock()
+	all := make(map[uint64]bool)
+	for key := range a.known {
+		all[key.ReplicaID] = true
+	}
+	a.mu.RUnlock()
+	complete = true
+	for id := range all {
+		switch {
+		case a.book.Removed(id): // a snapshot can skip its removal, so that Remove is never called
+		case len(a.candidates(id)) == 0:
+			complete = false
+		default:
+			members = append(members, id)
+		}
+	}
+	return members, complete
 }
 
 // Resolve returns the engine's name of the address and of the queue to it.

@@ -89,6 +89,7 @@ func (r *Replica) start(cfg Config) error {
 	defer r.mu.Unlock()
 	if !r.closed {
 		r.following.Go(r.follow)
+		r.following.Go(r.locateMembers)
 		r.following.Go(r.keepAccount)
 		r.following.Go(r.compact)
 		if waits {
@@ -103,7 +104,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
 	r.where = &registry{configured: configured, contacts: cfg.Contacts, book: book, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), turn: make(map[uint64]int),
-		left: make(map[uint64]bool), moved: make(chan struct{}, 1)}
+		left: make(map[uint64]bool), moved: make(chan struct{}, 1), added: make(chan struct{}, 1)}
 	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
 	r.carrier.feeder.deliver = r.deliver
 	r.self = peer.Identity{
