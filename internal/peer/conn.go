@@ -37,12 +37,33 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 }
 
 // Unreachable returns why replicas could not be reached of late: those to whom a
-// connection failed and of whom nothing was heard since, and those of whom two storages
+// connection failed and who have not recovered since, and those of whom two storages
 // are known.
 func (t *Transport) Unreachable() map[uint64]error {
-	all := t.trouble.recent()
+	all := make(map[uint64]error)
+	for replica, trouble := range t.trouble.recent() {
+		if !t.recovered(replica, trouble.at) {
+			all[replica] = trouble.err
+		}
+	}
 	maps.Copy(all, t.cfg.Book.Disputes())
 	return all
+}
+
+// recovered reports whether replica was heard after a dial failed, and a connection to it is open. To be heard is not
+// enough, since the network may work one way only.
+func (t *Transport) recovered(replica uint64, failed time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last := t.heard[replica]; last == nil || time.Duration(last.Load()) <= failed.Sub(t.start) {
+		return false
+	}
+	for c := range t.outbound {
+		if c.replica == replica {
+			return true
+		}
+	}
+	return false
 }
 
 // dial connects. If the connection carries messages one way only, its other direction is heeded.

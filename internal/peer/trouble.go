@@ -48,13 +48,13 @@ func (t *troubles) note(replica uint64, err error) {
 }
 
 // recent returns what was noted of late.
-func (t *troubles) recent() map[uint64]error {
+func (t *troubles) recent() map[uint64]trouble {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make(map[uint64]error)
+	all := make(map[uint64]trouble)
 	for replica, trouble := range t.with {
 		if time.Since(trouble.at) < troubleTime {
-			all[replica] = trouble.err
+			all[replica] = trouble
 		}
 	}
 	return all
