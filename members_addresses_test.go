@@ -35,6 +35,16 @@ func TestNonVoterLearnsTheAddressOfAnAddedReplica(t *testing.T) {
 	c.awaitMember(4, 5, "replica 4 knows the address", func(m *raft.Member) bool { return m != nil && m.Address == address })
 }
 
+// A non-voter of an older release never asks for an address, so it must be told.
+func TestIntroduceReachesNonVoters(t *testing.T) {
+	c, ctx := newClusterWithNonVoter(t)
+	address := c.joiner(5)
+	eventually(t, "replica 4 is told", func() bool { // a greeting can time out
+		require.NoError(t, c.node(1).host.Introduce(ctx, 5, address))
+		return c.node(4).host.Places()[5] == address
+	})
+}
+
 // A member that the caller of AddReplica cannot reach sees the addition in the log, which has no addresses.
 func TestMemberAsksForAnAddressThatItMissed(t *testing.T) {
 	c, ctx := newClusterWithNonVoter(t)

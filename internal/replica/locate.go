@@ -8,9 +8,9 @@ import (
 // maxLocatePause bounds the backoff while no member that answers knows a missing address.
 const maxLocatePause = 30 * time.Second
 
-// locateMembers greets the other members for as long as one member has no known address. Addresses travel in greetings
-// and not in the log, so a replica that Introduce missed would otherwise wait for its next connection, which a stable
-// cluster never makes. It returns when the replica is closed.
+// locateMembers greets the other members after an addition, until each member has a known address. Addresses travel in
+// greetings and not in the log, so a replica that Introduce missed would otherwise wait for its next connection, which a
+// stable cluster never makes. It returns when the replica is closed.
 func (r *Replica) locateMembers() {
 	for pause := r.try; ; {
 		var again <-chan time.Time

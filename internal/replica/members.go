@@ -127,8 +127,7 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	}
 	defer r.leave()
 	members, _ := r.where.located()
-	everybody := append(members, replica)
-	answer, _ := r.greet(ctx, everybody) // and to hear what they know of it
+	answer, _ := r.greet(ctx, append(members, replica)) // to hear what they know of it
 	at, heard := r.where.book.Address(replica), r.where.book.Heard(replica)
 	if replica == r.id {
 		at, heard = r.self.Address, true
@@ -150,8 +149,10 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	// Every greeting carries the address. A member that this one misses asks for it: see locateMembers.
-	r.greet(ctx, everybody)
+	// Every greeting carries the address. A member that this one misses asks for it if it has none (locateMembers), and
+	// otherwise hears of it in a later greeting, or from the replica itself.
+	members, _ = r.where.located() // the first round may have located more
+	r.greet(ctx, append(members, replica))
 	return nil
 }
 
