@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/quorumlock/quorumlock v0.0.0-20261225233130-963d76034654
+	github.com/quorumlock/quorumlock v0.0.0-20261226015743-961d949a8c5d
 	github.com/redis/rueidis v1.0.79
 	github.com/stretchr/testify v1.12.1
 )
