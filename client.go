@@ -448,7 +448,7 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 			u.log.Warn("no replica accepts this client yet: trying again", "err", why)
 		}
 		// Jitter, since all clients of a replica that ends come at once.
-		pause := time.NewTimer(u.jitter.around(wait))
+		pause := time.NewTimer(u.jitter.around(u.capPause(wait)))
 		select {
 		case <-pause.C:
 		case <-ctx.Done():

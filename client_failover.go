@@ -74,17 +74,23 @@ func (g *group) patience() time.Duration {
 	return u.since + wait - n.trust()
 }
 
-// outagePause is the least pause after a replica without a quorum has refused the client. Once that cannot be a matter of two ill
+// outagePause is the pause after a replica without a quorum has refused the client. Once that cannot be a matter of two ill
 // replicas, all clients of the cluster are trying, and each attempt costs the few replicas that are left a handshake.
 func (u *uplink) outagePause(tries int) time.Duration {
-	n := u.n
-	if n == nil || tries < illAttempts {
+	if u.n == nil || tries < illAttempts {
 		return 0
 	}
-	if left := n.trustLeft(); left > 0 {
-		return min(left/4, n.opts.ElectionTimeout)
+	return u.n.opts.ElectionTimeout
+}
+
+// capPause shortens a pause between attempts as the trust runs out, or the client could sleep through the return of the quorum.
+func (u *uplink) capPause(pause time.Duration) time.Duration {
+	if n := u.n; n != nil {
+		if left := n.trustLeft(); left > 0 {
+			return min(pause, max(left/4, n.opts.ElectionTimeout/20))
+		}
 	}
-	return n.opts.ElectionTimeout
+	return pause
 }
 
 // An outageRefusal is the answer of a replica that has no quorum. It says who is missing.

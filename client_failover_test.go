@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -247,6 +248,33 @@ func TestClientsArePatientWithoutAQuorum(t *testing.T) {
 		}
 		require.Less(t, dials.Load(), int32(120), "attempts in a minute")
 	})
+}
+
+// A client must not sleep through the return of the quorum, whether the replica refuses it meanwhile or cannot be dialed.
+func TestClientPausesShrinkWithItsTrust(t *testing.T) {
+	for name, reached := range map[string][]uint64{"refused": {1}, "unreachable": nil} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(20) {
+				inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
+					o := Options{trust: s.options(1).trust}
+					lab.Seed(&o, seed)
+					c, err := openClient(soon(t), o, l.dial)
+					require.NoError(t, err)
+					defer c.Close()
+					h, err := c.Acquire(soon(t), "job")
+					require.NoError(t, err)
+					s.Cut(3, 4, 5)
+					l.cut(reached...)
+					elapse(time.Second) // a renewal may be under way
+					elapse(h.Remaining() - 300*time.Millisecond)
+					s.Heal()
+					l.way.Reach(1)
+					elapse(DefaultSessionTTL)
+					require.NoError(t, h.Err(), "seed %d", seed)
+				})
+			}
+		})
+	}
 }
 
 // The first replica in the order of a slot does not answer. It is given up once another one owns the slot.
