@@ -21,6 +21,8 @@ type Conn struct {
 	replica uint64
 	storage Storage // with which it greeted
 
+	welcomed bool // the handshake of a dial is complete; guarded by t.mu
+
 	mu      sync.Mutex // one frame at a time
 	scratch []byte
 }
@@ -42,7 +44,7 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 func (t *Transport) Unreachable() map[uint64]error {
 	all := make(map[uint64]error)
 	for replica, trouble := range t.trouble.recent() {
-		if !t.recovered(replica, trouble.at) {
+		if !t.recovered(replica, trouble) {
 			all[replica] = trouble.err
 		}
 	}
@@ -50,16 +52,19 @@ func (t *Transport) Unreachable() map[uint64]error {
 	return all
 }
 
-// recovered reports whether replica was heard after a dial failed, and a connection to it is open. To be heard is not
-// enough, since the network may work one way only.
-func (t *Transport) recovered(replica uint64, failed time.Time) bool {
+// recovered reports whether replica was heard after a dial timed out, and a connection to it is established. To be heard is not
+// enough, since the network may work one way only. Other failures, such as an expired certificate, spare old connections and persist.
+func (t *Transport) recovered(replica uint64, failed trouble) bool {
+	if err, ok := errors.AsType[net.Error](failed.err); !ok || !err.Timeout() {
+		return false
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if last := t.heard[replica]; last == nil || time.Duration(last.Load()) <= failed.Sub(t.start) {
+	if last := t.heard[replica]; last == nil || time.Duration(last.Load()) <= failed.at.Sub(t.start) {
 		return false
 	}
 	for c := range t.outbound {
-		if c.replica == replica {
+		if c.replica == replica && c.welcomed {
 			return true
 		}
 	}
@@ -102,7 +107,7 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string, oneWa
 	if t.closed {
 		return nil, ErrClosed
 	}
-	t.welcomed[replica] = true
+	t.welcomed[replica], c.welcomed = true, true
 	if oneWay {
 		t.workers.Go(c.heed)
 	}

@@ -1,36 +1,51 @@
 package peer
 
 import (
+	"context"
+	"net"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
 // A replica that was frozen goes on over the connections that it had, so no greeting says that it is back.
-func TestMessageClearsAFailedDial(t *testing.T) {
-	for name, bothWays := range map[string]bool{"connected both ways": true, "only the other can connect": false} {
+func TestMessageClearsADialThatTimedOut(t *testing.T) {
+	for name, tt := range map[string]struct{ connected, timeout, cleared bool }{
+		"connected both ways":     {connected: true, timeout: true, cleared: true},
+		"a handshake hangs":       {timeout: true},
+		"a failure that persists": {connected: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			a := setup{id: Identity{Replica: 1}}.start(t)
 			b := setup{id: Identity{Replica: 2}}.start(t)
 			inbound, err := b.dial(t, 1, a)
 			require.NoError(t, err)
-			require.NoError(t, inbound.Send(kindTest, []byte("before")))
-			receive(t, a.got)
-			if bothWays {
+			hear := func() {
+				require.NoError(t, inbound.Send(kindTest, []byte("alive")))
+				receive(t, a.got)
+			}
+			hear()
+			if tt.connected {
 				_, err = a.dial(t, 2, b)
 				require.NoError(t, err)
+			} else {
+				raw, _ := net.Pipe()
+				require.True(t, a.adopt(&Conn{t: a.Transport, raw: raw, conn: raw, replica: 2}))
 			}
-			_, err = a.Dial(t.Context(), 2, "")
+
+			expired, cancel := context.WithDeadline(t.Context(), time.Unix(1, 0))
+			defer cancel()
+			if tt.timeout {
+				_, err = a.Dial(expired, 2, b.addr)
+			} else {
+				_, err = a.Dial(t.Context(), 2, "")
+			}
 			require.Error(t, err)
 			require.Equal(t, err, a.Unreachable()[2], "an open connection alone proves nothing")
 
-			require.NoError(t, inbound.Send(kindTest, []byte("back")))
-			receive(t, a.got)
-			if bothWays {
-				require.Empty(t, a.Unreachable())
-			} else {
-				require.Equal(t, err, a.Unreachable()[2])
-			}
+			hear()
+			require.Equal(t, tt.cleared, a.Unreachable()[2] == nil)
 		})
 	}
 }
