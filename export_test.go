@@ -3,7 +3,7 @@ package quorumlock
 import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/sessions"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // ListOf is all that List yields, or its error.
