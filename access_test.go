@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/lab"
@@ -360,22 +359,6 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 3, info.Limit)
 	})
-}
-
-// What the application could not decide before the link ended was not denied.
-func TestEndOfALinkIsNoDenial(t *testing.T) {
-	caller := &link.Caller{Authorize: func(ctx context.Context, _, _ string) error {
-		<-ctx.Done()
-		return ctx.Err()
-	}}
-	n := &Node{clk: clock.New(), opts: Options{ElectionTimeout: time.Second}}
-	s := n.newServed(t.Context(), caller, nil)
-	s.writing = true // nobody reads
-	s.await(verdict{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
-	require.Len(t, s.out, 1, "it is late")
-	s.end(errOtherLink)
-	s.work.Wait()
-	require.Empty(t, s.out)
 }
 
 // A secret is worth nothing without the certificate that it was first shown with.

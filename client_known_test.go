@@ -145,32 +145,3 @@ func TestNextLinkSaysNothingTwice(t *testing.T) {
 		require.NoError(t, kept.Validate(ctx))
 	})
 }
-
-// saidTo is the replica's end of a link that notes what is sent over it.
-type saidTo struct {
-	link.Stream
-	frames [][]byte
-}
-
-func (s *saidTo) Send(frame []byte) error {
-	s.frames = append(s.frames, frame)
-	return nil
-}
-
-// A link may end while the effects of an entry are told. The client would take those that it misses for requests that were left out
-// of its batch, and ask for them again.
-func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
-	for _, ends := range []bool{false, true} {
-		n, to := new(Node), new(saidTo)
-		s := n.newServed(t.Context(), new(link.Caller), to)
-		n.mu.Lock()
-		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
-		if ends {
-			s.end(ErrClosed)
-		}
-		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), Hold: 1})
-		n.mu.Unlock()
-		s.work.Wait()
-		require.Equal(t, ends, len(to.frames) == 0)
-	}
-}

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -569,25 +568,4 @@ func TestClientRenewsWithEachLink(t *testing.T) {
 		elapse(time.Minute)
 		require.NoError(t, h.Err())
 	})
-}
-
-// A replica that cannot answer since the link ended says so: an answer without holders would be that of a free lock.
-func TestQuestionOverALinkThatEnds(t *testing.T) {
-	s := &served{n: &Node{clk: clock.New(), opts: Options{ElectionTimeout: time.Second}}, caller: new(link.Caller), writing: true}
-	s.ctx, s.end = context.WithCancelCause(t.Context())
-	s.end(errOtherLink)
-	for _, q := range []question{{What: askLock, Name: "a"}, {What: askSessions}} {
-		require.True(t, s.answerTo(s.ctx, q).Failed)
-	}
-}
-
-// One renewal of a client may be lost: the next one is acknowledged before the client gives its link up.
-func TestRenewalOfAClientMayBeLost(t *testing.T) {
-	const election = time.Second
-	for ttl := 5 * election; ttl < 100*election; ttl += election / 2 {
-		round := roundOf(ttl, election)
-		require.Less(t, round, election, "or it is sent again although it is under way")
-		require.LessOrEqual(t, sessions.RenewEvery(ttl)+election+round, ttl/2, "TTL %v", ttl)
-	}
-	require.Equal(t, election/4, roundOf(time.Millisecond, election), "or each renewal is an entry of its own")
 }

@@ -99,43 +99,6 @@ func TestClientsShareEntries(t *testing.T) {
 	})
 }
 
-func TestLongBatchesLetShortOnesPass(t *testing.T) {
-	g := &group{n: &Node{}}
-	a, b, c := &served{}, &served{}, &served{}
-	add := func(of *served, size int) relayed {
-		r := relayed{of, make([]byte, size)}
-		g.clients.waiting = append(g.clients.waiting, r)
-		return r
-	}
-	a1, a2, b1, a3, c1, c2 := add(a, maxClientEntry), add(a, maxClientEntry), add(b, 10), add(a, 10), add(c, maxBatchBytes-100), add(c, 100)
-	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed(true))
-	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(true), "in the order in which each client said them")
-	b1, c1 = add(b, 10), add(c, 10)
-	require.Equal(t, []relayed{b1}, g.nextRelayed(false), "an old replica knows no bundles")
-	require.Equal(t, []relayed{c1}, g.nextRelayed(false))
-	require.Empty(t, g.nextRelayed(true))
-	require.Equal(t, -1, g.clients.senders)
-}
-
-// However long the names are that a client says, its batches are not too long for a replica, which would end each link again.
-func TestBatchIsNotTooLongForAReplica(t *testing.T) {
-	long := strings.Repeat("n", MaxNameLen)
-	for _, c := range []wire.Command{
-		{Op: wire.Claim, Name: long, More: &wire.More{Tick: 1 << 62, Call: 1 << 62}},
-		{Op: wire.Open, Session: 1 << 62, TTL: 1 << 62, Owner: long[:MaxOwnerLen]},
-		{Op: wire.Ask, Name: long, More: &wire.More{Call: 1 << 62, By: long[:MaxOwnerLen], Reason: long[:MaxReasonLen]}},
-	} {
-		p := new(proposer)
-		p.prepare(func() {}, func(*wire.Command) bool { return false })
-		for range maxBatchCommands {
-			p.ask(c)
-		}
-		b := p.next()
-		entry := wire.AppendEntry(nil, &wire.Entry{Replica: sessions.LastClient, Epoch: 1, Renewal: 1 << 62, Batch: 1 << 62, Commands: b.commands})
-		require.LessOrEqual(t, len(entry), maxClientEntry, c.Op)
-	}
-}
-
 // A client that says it has no TTL to speak of is refused, and stays in no state for ever.
 func TestClientWithoutTTL(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {

@@ -1,0 +1,74 @@
+package quorumlock
+
+import (
+	"context"
+	"errors"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/peer"
+)
+
+// Every type of error of this package shows names, owners and reasons of others quoted, invalid
+// UTF-8 and long ones too.
+func TestErrorsQuoteWhatOthersSay(t *testing.T) {
+	for _, s := range []string{hostile, "a\xff\xc3\x28\xed\xa0\x80", strings.Repeat(hostile, 1000)} {
+		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
+		revoked := &RevokedError{Audit{By: s, Reason: s}}
+		errs := map[string]error{
+			"HeldError":     &HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1, ctxErr: context.Canceled},
+			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
+			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
+			"RevokedError":  revoked,
+			"QuotaError":    &QuotaError{Quota: Quota{Prefix: s, Rate: 1}, Bound: QuotaRate, RetryAfter: time.Second},
+			"TickError":     &TickError{Job: s, Last: JobInfo{Name: s, Tick: 1}},
+			"InvalidError":  invalidValue(s),
+			"ctxError":      &ctxError{ErrNoQuorum, context.Canceled},
+			"NoQuorumError": &NoQuorumError{assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
+
+			"hostedRefusal": &hostedRefusal{lockfsm.CauseHeld},
+		}
+		for what, err := range errs {
+			t.Log(what)
+			harmless(t, err)
+		}
+		harmless(t, &TickError{Job: s})
+		harmless(t, &peer.Refusal{By: 1, Text: s})
+		require.NotContains(t, lockfsm.Effect{Kind: lockfsm.Lost, Name: s, Note: s + "\x00" + s}.String(), "\x1b")
+		for _, name := range errorTypes(t) {
+			require.Contains(t, errs, name, "add it here")
+		}
+	}
+}
+
+// errorTypes are the types of this package that are errors.
+func errorTypes(t *testing.T) (names []string) {
+	files, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
+		require.NoError(t, err)
+		for _, d := range parsed.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || f.Name.Name != "Error" || f.Recv == nil {
+				continue
+			}
+			if star, ok := f.Recv.List[0].Type.(*ast.StarExpr); ok {
+				names = append(names, star.X.(*ast.Ident).Name)
+			}
+		}
+	}
+	require.NotEmpty(t, names)
+	return names
+}

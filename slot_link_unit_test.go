@@ -1,0 +1,39 @@
+package quorumlock
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// A link to a slot passes a welcome only from the client's own cluster.
+func FuzzSlotLink(f *testing.F) {
+	for _, cluster := range []string{"fuzz, slot 1", "other, slot 1"} {
+		w := scriptedWelcome(func(w *welcome) { w.Cluster = cluster })
+		f.Add(w, []byte{}, "")
+		f.Add(w, []byte{}, "id")
+		f.Add(jsonFrame(frameCluster, clusterRef{"fuzz", "id"}), w, "id")
+	}
+	f.Add([]byte{}, []byte{}, "")
+	f.Fuzz(func(t *testing.T, first, second []byte, id string) {
+		synctest.Test(t, func(t *testing.T) {
+			mine, theirs := link.Pipe()
+			var replica sync.WaitGroup
+			defer replica.Wait()
+			replica.Go(func() { hangUpAfter(theirs, first, second) })
+			l := &slotLink{Stream: mine, of: &residence{cluster: clusterRef{"fuzz", id}, left: t.Context()}}
+			frame, err := l.Receive()
+			if err != nil || len(first) > 0 && first[0] == frameCluster {
+				return
+			}
+			var w welcome
+			require.NoError(t, readJSON(frame, &w))
+			require.True(t, w.Refused != "" || id == "" && strings.HasPrefix(w.Cluster, "fuzz, "), "%q", frame)
+		})
+	})
+}
