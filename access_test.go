@@ -75,7 +75,7 @@ func TestAuthorize(t *testing.T) {
 		require.Empty(t, l.ends)
 
 		l.Caller.Authorize = func(context.Context, string, string) error { return errors.New("no guests") }
-		_, err = openClient(ctx, Options{}, l.dial)
+		_, err = openSimClient(ctx, Options{}, l.dial)
 		require.ErrorIs(t, err, ErrDenied)
 		require.ErrorContains(t, err, "no guests")
 	})
@@ -265,9 +265,9 @@ func TestAuthorizeIsExactlyOnce(t *testing.T) {
 				})
 			}
 		}
-		done := make(chan struct{})
-		go func() { work.Wait(); close(done) }()
-		for !isClosed(done) {
+		var done atomic.Bool
+		go func() { work.Wait(); done.Store(true) }()
+		for !done.Load() {
 			elapse(300 * time.Millisecond)
 			ids := []uint64{1, 2, 3, 4, 5}
 			mu.Lock()
@@ -364,14 +364,21 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
-		h := hello{Secret: make([]byte, 32), TTL: DefaultSessionTTL, Level: clientLevel}
+		h := XHello{Secret: make([]byte, 32), TTL: DefaultSessionTTL, Level: XClientLevel}
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
-			s := l.nodes[replica].newServed(t.Context(), &link.Caller{Name: name, MaxClients: 1}, nowhere{})
-			defer s.end(nil)
-			defer s.leave()
-			s.hello = h
-			require.NoError(t, s.enter())
-			return s.enrol()
+			mine, theirs := link.Pipe()
+			ended := make(chan error)
+			go func() {
+				ended <- link.Serve(t.Context(), l.nodes[replica], &link.Caller{Name: name, MaxClients: 1}, theirs)
+			}()
+			require.NoError(t, mine.Send(XJSONFrame(XFrameHello, h)))
+			frame, err := mine.Receive()
+			mine.Close()
+			var w XWelcome
+			if why := <-ended; err != nil || XReadJSON(frame, &w) != nil || w.Refused != "" { // a refusal may be lost with its link
+				return w.Client, why
+			}
+			return w.Client, nil
 		}
 		seen := map[uint64]string{}
 		for _, name := range []string{"", "payouts", "billing"} {
@@ -387,13 +394,6 @@ func TestSecretNeedsItsCertificate(t *testing.T) {
 		sum := sha256.Sum256(h.Secret)
 		h.Secret = append([]byte("payouts\x00"), sum[:]...)
 		_, err := enrol(1, "")
-		require.ErrorIs(t, err, errLink)
+		require.ErrorIs(t, err, XErrLink)
 	})
 }
-
-// nowhere is a link that nobody reads.
-type nowhere struct{}
-
-func (nowhere) Send([]byte) error        { return nil }
-func (nowhere) Receive() ([]byte, error) { return nil, errLink }
-func (nowhere) Close()                   {}

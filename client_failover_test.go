@@ -51,7 +51,7 @@ func inIllSim(t *testing.T, groups int, test func(t *testing.T, s *sim, l *links
 		}()
 		test(t, s, l, func(addresses ...uint64) (*Node, *atomic.Int32) {
 			way, slots, dials := l.NewWay(addresses...), l.NewWay(addresses...), new(atomic.Int32)
-			c, err := openRouted(soon(t), Options{trust: s.options(1).trust}, link.Route{DialSlot: slots.Dial,
+			c, err := connectSimClient(soon(t), Options{}, link.Route{DialSlot: slots.Dial,
 				Dial: func(ctx context.Context) (link.Stream, error) {
 					dials.Add(1)
 					return way.Dial(ctx)
@@ -133,7 +133,7 @@ func TestClientAllowsForSlowDials(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *sim, l *links, _ func(...uint64) (*Node, *atomic.Int32)) {
 				way, dials := l.NewWay(c.addresses...), 0
-				client, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+				client, err := openSimClient(soon(t), Options{}, func(ctx context.Context) (link.Stream, error) {
 					if dials++; dials <= c.slowDials {
 						select {
 						case <-time.After(950 * time.Millisecond):
@@ -161,7 +161,7 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		way := l.NewWay(1, 4, 5)
 		var hold atomic.Pointer[Hold]
 		var attempts, long atomic.Int32
-		c, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+		c, err := openSimClient(soon(t), Options{}, func(ctx context.Context) (link.Stream, error) {
 			if h := hold.Load(); h != nil && h.Remaining() > DefaultElectionTimeout/2 {
 				attempts.Add(1)
 				if deadline, _ := ctx.Deadline(); time.Until(deadline) > h.Remaining()/3 {
@@ -179,7 +179,7 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		illnesses["frozen"](s, l, 5)
 		s.Cut(3)
 		elapse(DefaultSessionTTL)
-		require.Greater(t, attempts.Load(), int32(illAttempts+1))
+		require.Greater(t, attempts.Load(), int32(XIllAttempts+1))
 		require.Zero(t, long.Load(), "attempts that could take a third of the trust that was left")
 	})
 }
@@ -189,7 +189,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 	for name, ill := range illnesses {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *sim, l *links, client func(...uint64) (*Node, *atomic.Int32)) {
-				order := l.node(1).fast.order(slotOf("fast/job"))
+				order := slotOrder(l.node(1), lab.SlotOf("fast/job"))
 				a, b := order[3], order[4]
 				var holds []*Hold
 				for range 8 {
@@ -216,7 +216,7 @@ func TestCutOffReplicaSendsClientsAway(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		_, err := openClient(ctx, Options{}, l.NewWay(4).Dial)
+		_, err := openSimClient(ctx, Options{}, l.NewWay(4).Dial)
 		require.ErrorIs(t, err, ErrNoQuorum)
 		require.ErrorContains(t, err, "1 of 5 voters reachable")
 
@@ -256,9 +256,9 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20) {
 				inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
-					o := Options{trust: s.options(1).trust}
+					o := Options{}
 					lab.Seed(&o, seed)
-					c, err := openClient(soon(t), o, l.dial)
+					c, err := openSimClient(soon(t), o, l.dial)
 					require.NoError(t, err)
 					defer c.Close()
 					h, err := c.Acquire(soon(t), "job")
@@ -280,9 +280,9 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 // The first replica in the order of a slot does not answer. It is given up once another one owns the slot.
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
-		awaitFeatureLevel(t, nodes, fastLevel)
-		slot := slotOf("fast/job")
-		order := nodes[1].fast.order(slot)
+		awaitFeatureLevel(t, nodes, XFastLevel)
+		slot := lab.SlotOf("fast/job")
+		order := slotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })
 		var err error
 		granted := false
@@ -291,9 +291,9 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 			granted = true
 		}()
 		synctest.Wait()
-		_, owned := nodes[order[1]].fast.own(slot, (*ownedSlot).take)
-		require.NoError(t, owned)
-		elapse(greetTime / 4)
+		require.False(t, granted)
+		defer forgeInSlot(t, nodes[order[3]], order[1], slot).Close() // which makes that replica the owner
+		elapse(XGreetTime / 4)
 		synctest.Wait()
 		require.True(t, granted)
 		require.NoError(t, err)

@@ -22,16 +22,16 @@ import (
 // scriptedClient is the client that scriptedWelcome welcomes.
 var scriptedClient = sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}
 
-func scriptedWelcome(change func(*welcome)) []byte {
-	w := welcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
+func scriptedWelcome(change func(*XWelcome)) []byte {
+	w := XWelcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
 	change(&w)
-	return jsonFrame(frameWelcome, w)
+	return XJSONFrame(XFrameWelcome, w)
 }
 
 func noticesFrame(effects ...lockfsm.Effect) []byte {
-	frame := wire.AppendNoticeCount([]byte{frameNotices}, len(effects))
+	frame := wire.AppendNoticeCount([]byte{XFrameNotices}, len(effects))
 	for i := range effects {
-		notice := noticeOf(0, &effects[i])
+		notice := XNoticeOf(0, &effects[i])
 		frame = wire.AppendNotice(frame, &notice)
 	}
 	return frame
@@ -65,9 +65,8 @@ func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Con
 		replica.Go(func() { hangUpAfter(theirs, frames...) })
 		streams := make(chan link.Stream, 1)
 		streams <- mine
-		start := time.Now()
-		o := Options{Logger: slog.New(slog.DiscardHandler), trust: func() time.Duration { return time.Since(start) + time.Hour }}
-		c, err := openClient(ctx, o, func(context.Context) (link.Stream, error) {
+		o := Options{Logger: slog.New(slog.DiscardHandler)}
+		c, err := openSimClient(ctx, o, func(context.Context) (link.Stream, error) {
 			select {
 			case s := <-streams:
 				return s, nil
@@ -84,23 +83,23 @@ func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Con
 
 // A client opens only with a welcome that it can work with.
 func FuzzWelcome(f *testing.F) {
-	for _, change := range []func(*welcome){
-		func(*welcome) {},
-		func(w *welcome) { w.Groups, w.ID, w.Parent, w.First, w.TTL = 3, "a", "b", 1<<32, time.Minute },
-		func(w *welcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
-		func(w *welcome) { w.TakenOver = true },
-		func(w *welcome) { w.Groups = 0 },
-		func(w *welcome) { w.Groups = -1 },
-		func(w *welcome) { w.Groups = 1 << 30 },
-		func(w *welcome) { w.ElectionTimeout = 0 },
-		func(w *welcome) { w.ElectionTimeout = -1 },
-		func(w *welcome) { w.TTL = 1 },
-		func(w *welcome) { w.Client = sessions.ID{} },
+	for _, change := range []func(*XWelcome){
+		func(*XWelcome) {},
+		func(w *XWelcome) { w.Groups, w.ID, w.Parent, w.First, w.TTL = 3, "a", "b", 1<<32, time.Minute },
+		func(w *XWelcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
+		func(w *XWelcome) { w.TakenOver = true },
+		func(w *XWelcome) { w.Groups = 0 },
+		func(w *XWelcome) { w.Groups = -1 },
+		func(w *XWelcome) { w.Groups = 1 << 30 },
+		func(w *XWelcome) { w.ElectionTimeout = 0 },
+		func(w *XWelcome) { w.ElectionTimeout = -1 },
+		func(w *XWelcome) { w.TTL = 1 },
+		func(w *XWelcome) { w.Client = sessions.ID{} },
 	} {
 		f.Add(scriptedWelcome(change))
 	}
 	f.Add([]byte{})
-	f.Add([]byte{frameConfirm})
+	f.Add([]byte{XFrameConfirm})
 	f.Add([]byte("wnull"))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		withScriptedReplica(t, [][]byte{frame}, func(ctx context.Context, c *Node) {
@@ -114,21 +113,21 @@ func FuzzWelcome(f *testing.F) {
 func FuzzReplicaFrames(f *testing.F) {
 	own := scriptedClient
 	own.Seq = 1
-	state := groupFrame(frameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
+	state := XGroupFrame(XFrameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
 	booted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Booted, Session: scriptedClient})
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
 		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
-	leader := jsonFrame(frameLeader, leaderNotice{Replica: 1, Term: 1})
+	leader := XJSONFrame(XFrameLeader, XLeaderNotice{Replica: 1, Term: 1})
 	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7})
-	body := func(v any) json.RawMessage { return jsonFrame(0, v)[1:] }
+	body := func(v any) json.RawMessage { return XJSONFrame(0, v)[1:] }
 	for _, frame := range [][]byte{
-		{}, {frameState}, {frameNotices}, {'?'}, state, booted, opened, leader, granted,
-		jsonFrame(frameLeader, leaderNotice{Group: 1}),
-		jsonFrame(frameCluster, clusterRef{"fuzz", "a"}),
-		jsonFrame(frameVerdict, verdict{omitted: omitted{Session: 1, Hold: 1}, refusal: refusal{Busy: "no"}}),
-		jsonFrame(frameAnswer, answer{Number: 1, Body: body([]LockInfo{{Name: "a", Holders: []Holder{{Session: own}}}})}),
-		jsonFrame(frameAnswer, answer{Number: 2, Body: body([]sentEvent{{Event: Event{Kind: EventLost}, Cause: lockfsm.CauseExpired}})}),
-		jsonFrame(frameAnswer, answer{Number: 1, Unknown: true}),
+		{}, {XFrameState}, {XFrameNotices}, {'?'}, state, booted, opened, leader, granted,
+		XJSONFrame(XFrameLeader, XLeaderNotice{Group: 1}),
+		XJSONFrame(XFrameCluster, XClusterRef{Name: "fuzz", ID: "a"}),
+		XJSONFrame(XFrameVerdict, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
+		XJSONFrame(XFrameAnswer, XAnswer{Number: 1, Body: body([]LockInfo{{Name: "a", Holders: []Holder{{Session: own}}}})}),
+		XJSONFrame(XFrameAnswer, XAnswer{Number: 2, Body: body([]XSentEvent{{Event: Event{Kind: EventLost}, Cause: lockfsm.CauseExpired}})}),
+		XJSONFrame(XFrameAnswer, XAnswer{Number: 1, Unknown: true}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),
@@ -136,7 +135,7 @@ func FuzzReplicaFrames(f *testing.F) {
 		f.Add(frame, frame)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		frames := [][]byte{scriptedWelcome(func(*welcome) {}), leader, state, booted, opened, first, second}
+		frames := [][]byte{scriptedWelcome(func(*XWelcome) {}), leader, state, booted, opened, first, second}
 		withScriptedReplica(t, frames, func(ctx context.Context, c *Node) {
 			var calls sync.WaitGroup
 			calls.Go(func() { _, _ = listOf(c, ctx, "a") })

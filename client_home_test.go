@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -25,7 +27,6 @@ type addressBook struct {
 	t     *testing.T
 	links *lab.Links
 	way   *lab.Way
-	start time.Time
 
 	mu    sync.Mutex
 	at    map[uint64]*Node
@@ -35,7 +36,7 @@ type addressBook struct {
 func withAddressBook(t *testing.T, name string, test func(t *testing.T, b *addressBook)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			b := &addressBook{t: t, start: time.Now()}
+			b := &addressBook{t: t}
 			b.links = lab.NewLinks(func(address uint64) any {
 				b.mu.Lock()
 				defer b.mu.Unlock()
@@ -59,7 +60,7 @@ func withAddressBook(t *testing.T, name string, test func(t *testing.T, b *addre
 // cluster opens five replicas and waits for the highest level that they speak. change may be nil.
 func (b *addressBook) cluster(change func(*Options)) map[uint64]*Node {
 	_, nodes := b.young(change)
-	awaitFeatureLevel(b.t, nodes, nodes[1].opts.level)
+	awaitFeatureLevel(b.t, nodes, byte(nodes[1].Status().MaxLevel))
 	elapse(DefaultElectionTimeout)
 	return nodes
 }
@@ -107,7 +108,7 @@ func (b *addressBook) connect(ctx context.Context, r link.Route) (*Node, error) 
 		r.Dial = b.way.Dial
 	}
 	r.Addresses = func() int { return 5 }
-	c, err := openRouted(ctx, Options{trust: func() time.Duration { return time.Since(b.start) + time.Hour }}, r)
+	c, err := connectSimClient(ctx, Options{}, r)
 	if err == nil {
 		b.nodes = append(b.nodes, c)
 	}
@@ -139,7 +140,7 @@ func (b *addressBook) requireIn(client, n *Node) {
 
 func named(name string) func(*Options) { return func(o *Options) { o.Cluster = name } }
 
-func withoutID(o *Options) { o.level = identityLevel - 1 }
+func withoutID(o *Options) { lab.Tune(o, XIdentityLevel-1, 0) }
 
 // lastWithoutID has replica 5 hold the feature level back.
 func lastWithoutID(o *Options) {
@@ -148,13 +149,56 @@ func lastWithoutID(o *Options) {
 	}
 }
 
+// identityIn is the identity of the cluster as a replica has applied it.
+func identityIn(n *Node) (id wire.Identity) {
+	XView(n, 0, func(state lockfsm.View) { id = state.Identity() })
+	return id
+}
+
+func clusterRefIn(n *Node) XClusterRef {
+	return XClusterRef{Name: link.Cluster(n), ID: fmt.Sprintf("%x", identityIn(n).ID)}
+}
+
+// tapped is a client's end of a link that tells of what it says.
+type tapped struct {
+	link.Stream
+	tell func(frame []byte)
+}
+
+func (s tapped) Send(frame []byte) error {
+	s.tell(frame)
+	return s.Stream.Send(frame)
+}
+
+// clientAsking opens a client. asks ends its link, and returns the cluster that it asks the next replica for.
+func (b *addressBook) clientAsking() (asks func() XClusterRef) {
+	var last atomic.Pointer[XHello]
+	b.client(link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
+		s, err := b.way.Dial(ctx)
+		return tapped{s, func(frame []byte) {
+			if h := new(XHello); frame[0] == XFrameHello && XReadJSON(frame, h) == nil {
+				last.Store(h)
+			}
+		}}, err
+	}})
+	return func() XClusterRef {
+		synctest.Wait()
+		before := last.Load()
+		b.way.Reach(1)
+		b.way.Cut()
+		eventually(b.t, "it says hello again", func() bool { return last.Load() != before })
+		synctest.Wait()
+		return *last.Load().Home
+	}
+}
+
 func TestClusterHasOneID(t *testing.T) {
 	withAddressBook(t, "restored", func(t *testing.T, b *addressBook) {
 		first, second := b.cluster(nil), b.cluster(nil)
-		id := first[1].identity()
+		id := identityIn(first[1])
 		require.NotZero(t, id.ID)
 		require.Zero(t, id.Parent)
-		require.NotEqual(t, id.ID, second[1].identity().ID)
+		require.NotEqual(t, id.ID, identityIn(second[1]).ID)
 		backup, _ := backupOf(t, first[1])
 		_, restored := bootstrapped(t, 2, backup, 3, simlog.Faults{Drop: 0.1, Duplicate: 0.1})
 		defer closeAll(t, restored)
@@ -162,30 +206,32 @@ func TestClusterHasOneID(t *testing.T) {
 			require.NoError(t, restored[i].Ready(soon(t)))
 		}
 		for i := range restored {
-			require.Equal(t, id, first[i].identity())
-			require.Equal(t, wire.Identity{ID: restored[1].identity().ID, Parent: id.ID}, restored[i].identity())
+			require.Equal(t, id, identityIn(first[i]))
+			require.Equal(t, wire.Identity{ID: identityIn(restored[1]).ID, Parent: id.ID}, identityIn(restored[i]))
 		}
-		require.NotEqual(t, id.ID, restored[1].identity().ID)
+		require.NotEqual(t, id.ID, identityIn(restored[1]).ID)
 	})
 	withAddressBook(t, "told to a linked client", func(t *testing.T, b *addressBook) {
 		s, nodes := b.young(lastWithoutID)
 		b.lead(nodes[2])
-		c := b.client(link.Route{})
-		require.Empty(t, c.up.home.asked().ID)
+		asks := b.clientAsking()
+		require.Empty(t, asks().ID)
 		require.NoError(t, nodes[5].Close())
 		b.nodes = append(b.nodes, s.open(t, s.options(5)))
 		elapse(3 * DefaultElectionTimeout)
-		require.NotEmpty(t, c.up.home.asked().ID)
-		require.Equal(t, nodes[1].clusterRef(), *c.up.home.asked())
+		require.NotZero(t, identityIn(nodes[1]).ID)
+		require.Equal(t, clusterRefIn(nodes[1]), asks())
 	})
 	withAddressBook(t, "before the first welcome of its level", func(t *testing.T, b *addressBook) {
 		_, nodes := b.young(lastWithoutID)
 		elapse(DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
-		n.groups[0].propose(t.Context(), n.encodeOf(identityLevel, wire.Entry{}))
-		require.True(t, n.lacksID())
+		raise := wire.Entry{Replica: XSelf(n).Replica, Epoch: XSelf(n).Epoch, At: time.Now().UnixMilli()}
+		require.NoError(t, XEngine(n, 0).Propose(t.Context(), wire.AppendEntryOf(XIdentityLevel, nil, &raise)))
+		require.Equal(t, XIdentityLevel, n.Status().Level)
+		require.Zero(t, identityIn(n).ID)
 		b.lead(n)
-		require.NotEmpty(t, b.client(link.Route{}).up.home.asked().ID)
+		require.NotEmpty(t, b.clientAsking()().ID)
 	})
 }
 
@@ -340,7 +386,7 @@ func TestFirstLinkOfAClient(t *testing.T) {
 	})
 	withAddressBook(t, "stored cluster", func(t *testing.T, b *addressBook) {
 		own, other := b.cluster(nil), b.cluster(nil)
-		id := &link.Identity{Secret: newSecret()}
+		id := &link.Identity{Secret: randomSecret()}
 		id.Remember = func(cluster []byte) error {
 			id.Cluster = cluster
 			return nil
@@ -359,27 +405,27 @@ func TestFirstLinkOfAClient(t *testing.T) {
 		third := b.client(link.Route{Identity: id})
 		require.Empty(t, third.Resumed())
 		b.requireIn(third, other[1])
-		require.Contains(t, string(id.Cluster), other[1].clusterRef().ID)
+		require.Contains(t, string(id.Cluster), clusterRefIn(other[1]).ID)
 	})
 }
 
 // olderHello sends a hello as versions without cluster ids do, and returns the welcome.
-func (b *addressBook) olderHello(secret []byte, former uint64) (w welcome) {
+func (b *addressBook) olderHello(secret []byte, former uint64) (w XWelcome) {
 	s, err := b.way.Dial(b.t.Context())
 	require.NoError(b.t, err)
 	defer s.Close()
-	require.NoError(b.t, s.Send(jsonFrame(frameHello, hello{Secret: secret, TTL: DefaultSessionTTL, Level: identityLevel - 1, Client: former})))
+	require.NoError(b.t, s.Send(XJSONFrame(XFrameHello, XHello{Secret: secret, TTL: DefaultSessionTTL, Level: XIdentityLevel - 1, Client: former})))
 	frame, err := s.Receive()
 	require.NoError(b.t, err)
-	require.NoError(b.t, readJSON(frame, &w))
+	require.NoError(b.t, XReadJSON(frame, &w))
 	return w
 }
 
 func TestStrangerOfAnOlderVersion(t *testing.T) {
 	// persist says hello once a second until it is not turned away, and returns after what time that was.
-	persist := func(b *addressBook, secret []byte, former uint64) (welcome, time.Duration) {
+	persist := func(b *addressBook, secret []byte, former uint64) (XWelcome, time.Duration) {
 		for begun := time.Now(); ; elapse(time.Second) {
-			if w := b.olderHello(secret, former); w.refusal.err() == nil || time.Since(begun) > time.Minute {
+			if w := b.olderHello(secret, former); XWelcomeErr(&w) == nil || time.Since(begun) > time.Minute {
 				return w, time.Since(begun)
 			}
 		}
@@ -390,26 +436,26 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	}
 	withAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *addressBook) {
 		only(b)
-		w, took := persist(b, newSecret(), sessions.FirstClient+7)
+		w, took := persist(b, randomSecret(), sessions.FirstClient+7)
 		require.Equal(t, DefaultSessionTTL, took.Truncate(time.Second))
 		require.Equal(t, uint64(sessions.FirstClient+8), w.Client.Replica)
 	})
 	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
 		only(b)
-		secret := newSecret()
-		for range 2 * probationHellos {
+		secret := randomSecret()
+		for range 2 * XProbationHellos {
 			w := b.olderHello(secret, sessions.FirstClient)
-			require.ErrorIs(t, w.refusal.err(), ErrBusy)
-			elapse(2 * probationGap)
+			require.ErrorIs(t, XWelcomeErr(&w), ErrBusy)
+			elapse(2 * XProbationGap)
 		}
 	})
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {
 		only(b)
-		w, _ := persist(b, newSecret(), sessions.LastClient-1)
+		w, _ := persist(b, randomSecret(), sessions.LastClient-1)
 		require.Contains(t, w.Refused, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
 	})
 	withAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *addressBook) {
-		nodes, secret := b.cluster(nil), newSecret()
+		nodes, secret := b.cluster(nil), randomSecret()
 		b.lead(nodes[1], nodes[2])
 		first := b.olderHello(secret, 0).Client.Replica
 		elapse(3 * DefaultSessionTTL)
@@ -423,13 +469,13 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 		b.lead(b.cluster(nil)[1])
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(jsonFrame(frameSlot, slotHello{})))
+		require.NoError(t, s.Send(XJSONFrame(XFrameSlot, XSlotHello{})))
 		const former = 1 << 51
-		require.NoError(t, s.Send(jsonFrame(frameHello, hello{Secret: newSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		require.NoError(t, s.Send(XJSONFrame(XFrameHello, XHello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
 		frame, err := s.Receive()
 		require.NoError(t, err)
-		var w welcome
-		require.NoError(t, readJSON(frame, &w))
+		var w XWelcome
+		require.NoError(t, XReadJSON(frame, &w))
 		require.Empty(t, w.Refused)
 		require.Less(t, w.Client.Replica, uint64(former))
 	})
@@ -439,13 +485,13 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 type olderReplica struct{ link.Stream }
 
 func (o olderReplica) Send(frame []byte) error {
-	if frame[0] == frameHello || frame[0] == frameSlot {
+	if frame[0] == XFrameHello || frame[0] == XFrameSlot {
 		var fields map[string]json.RawMessage
-		err := readJSON(frame, &fields)
+		err := XReadJSON(frame, &fields)
 		for _, unknown := range []string{"Home", "Link", "Former", "Client"} {
 			delete(fields, unknown)
 		}
-		return errors.Join(err, o.Stream.Send(jsonFrame(frame[0], fields)))
+		return errors.Join(err, o.Stream.Send(XJSONFrame(frame[0], fields)))
 	}
 	return o.Stream.Send(frame)
 }
@@ -470,9 +516,17 @@ func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
 				}
 			}
 			b.lead(other[1], own[2], own[3])
-			c := b.client(link.Route{Dial: dial(3, 1, 2), DialSlot: dial(1, 2)})
+			inTurn, linked := dial(3, 1, 2), make(chan link.Stream, 1)
+			c := b.client(link.Route{DialSlot: dial(1, 2), Dial: func(ctx context.Context) (link.Stream, error) {
+				s, err := inTurn(ctx)
+				select {
+				case linked <- s:
+				default:
+				}
+				return s, err
+			}})
 			h := b.hold(c, "job")
-			(*c.up.stream.Load()).Close()
+			(<-linked).Close()
 			b.requireIn(c, own[1])
 			require.NoError(t, h.Validate(soon(t)))
 		})

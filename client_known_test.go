@@ -2,9 +2,10 @@ package quorumlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -17,36 +18,53 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// ownClaims describes what a client has, as far as an excerpt can change it.
-func ownClaims(n *Node) []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	var has []string
-	for _, g := range n.groups {
-		for _, p := range g.sessions {
-			has = append(has, fmt.Sprint(g.index, p.id, p.opened, p.state))
-			for c := range p.claims.all() {
-				mode := ModeExclusive
-				if m := c.more.Load(); m != nil {
-					mode = m.mode
-				}
-				has = append(has, fmt.Sprint(g.index, p.id, c.names(), c.seq, claimState(c.now.Load()), mode, c.token, c.batch))
-			}
+// prompted is a client's end of a link, into which a test can put frames as if the replica had said them.
+type prompted struct {
+	link.Stream
+	frames chan []byte
+}
+
+// prompt passes on what comes over a link, beside whatever else is sent to frames.
+func prompt(s link.Stream, frames chan []byte) link.Stream {
+	go func() {
+		defer close(frames)
+		for frame, err := s.Receive(); err == nil; frame, err = s.Receive() {
+			frames <- frame
 		}
+	}()
+	return prompted{s, frames}
+}
+
+func (p prompted) Receive() ([]byte, error) {
+	if frame, ok := <-p.frames; ok {
+		return frame, nil
 	}
-	slices.Sort(has)
-	return has
+	return nil, io.EOF
 }
 
 // Whatever a client holds and waits for, once all is quiet it knows just what each replica has of it. An excerpt then changes nothing, and
 // the next link begins without one. While something is different, there is one.
 func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
-	inSimWithClientsOf(t, 2, func(t *testing.T, _ *sim, l *links, client func() *Node) {
-		ctx, rng, c := soon(t), rand.New(rand.NewPCG(4, 4)), client()
-		shownBy := func(id uint64, g *group) (sum lockfsm.Sum, excerpt []byte) {
-			l.nodes[id].groups[g.index].fsm.view(func(state lockfsm.View) {
-				sum, _ = state.Sum(state.Registry().Process(c.self.Replica, c.self.Epoch), wire.Version)
-				excerpt, _ = state.Excerpt(c.self, wire.Version)
+	inSimWithClientsOf(t, 2, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
+		ctx, rng, heard := soon(t), rand.New(rand.NewPCG(4, 4)), make(chan []byte, 100)
+		var dials atomic.Int32
+		c, err := openSimClient(ctx, Options{}, func(ctx context.Context) (link.Stream, error) {
+			if dials.Add(1) > 1 {
+				return nil, errors.New("it has one link")
+			}
+			s, err := l.dial(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return prompt(s, heard), nil
+		})
+		require.NoError(t, err)
+		defer c.Close()
+		self := XSelf(c)
+		shownBy := func(id uint64, group int) (sum lockfsm.Sum, excerpt []byte) {
+			XView(l.nodes[id], group, func(state lockfsm.View) {
+				sum, _ = state.Sum(state.Registry().Process(self.Replica, self.Epoch), wire.Version)
+				excerpt, _ = state.Excerpt(self, wire.Version)
 			})
 			return sum, excerpt
 		}
@@ -79,15 +97,19 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 			cancel()
 			elapse(200 * time.Millisecond)
 			synctest.Wait()
-			for _, g := range c.groups {
-				sum, excerpt := shownBy(1+uint64(i%5), g)
-				require.Equal(t, sum, g.known())
-				before := ownClaims(c)
-				require.NoError(t, g.adopt(excerpt))
-				require.Equal(t, before, ownClaims(c))
+			for group := range 2 {
+				sum, excerpt := shownBy(1+uint64(i%5), group)
+				known, before := XOwnState(c, group)
+				require.Equal(t, sum, known)
+				heard <- XGroupFrame(XFrameState, group, excerpt)
+				synctest.Wait()
+				require.NotZero(t, c.Stats().Links, "it has accepted the excerpt")
+				_, after := XOwnState(c, group)
+				require.Equal(t, before, after)
 			}
 		}
-		require.NotEmpty(t, ownClaims(c))
+		require.NotZero(t, XClaims(c))
+		require.EqualValues(t, 1, dials.Load())
 	})
 }
 
@@ -109,11 +131,11 @@ func (o overheard) Receive() ([]byte, error) {
 func TestNextLinkSaysNothingTwice(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
 		ctx, empty, full := soon(t), atomic.Int32{}, atomic.Int32{}
-		c, err := openClient(ctx, Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+		c, err := openSimClient(ctx, Options{}, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.dial(ctx)
 			return overheard{stream, func(frame []byte) {
 				switch {
-				case frame[0] != frameState:
+				case frame[0] != XFrameState:
 				case len(frame) == 2:
 					empty.Add(1)
 				default:

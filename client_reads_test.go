@@ -169,7 +169,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 		}
 		synctest.Wait()
 		for id, n := range l.nodes {
-			require.Zero(t, n.groups[0].changes.watchers.Load(), "replica %d still watches", id)
+			require.Zero(t, XWatchers(n, 0), "replica %d still watches", id)
 		}
 	})
 }
@@ -187,7 +187,7 @@ func TestSlowClientWatchHoldsUpNothing(t *testing.T) {
 		synctest.Wait()
 		kept, err := c.Acquire(soon(t), "kept")
 		require.NoError(t, err)
-		churn(t, l.nodes[2], keptChanges/2+2*streamAhead*streamAtOnce)
+		churn(t, l.nodes[2], XKeptChanges/2+2*XStreamAhead*XStreamAtOnce)
 		for i := range 3 {
 			h, err := c.Acquire(soon(t), fmt.Sprint(i))
 			require.NoError(t, err)

@@ -13,14 +13,16 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A lineage is a client and those that resume it, each with links of its own.
 type lineage struct {
-	l *links
-	o Options
+	l  *links
+	o  Options
+	id *link.Identity
 
 	mu  sync.Mutex
 	all []*Node
@@ -28,14 +30,18 @@ type lineage struct {
 }
 
 func newLineage(l *links, o Options, secret byte) *lineage {
-	o.identity = &link.Identity{Secret: slices.Repeat([]byte{secret}, 32)}
-	return &lineage{l: l, o: o}
+	return &lineage{l: l, o: o, id: &link.Identity{Secret: slices.Repeat([]byte{secret}, 32)}}
+}
+
+// over resumes the client over links of the caller's, who closes it.
+func (x *lineage) over(ctx context.Context, dial link.Dial) (*Node, error) {
+	return connectSimClient(ctx, x.o, link.Route{Dial: dial, Identity: x.id})
 }
 
 // next resumes the client, and returns how long that took.
 func (x *lineage) next(ctx context.Context) (*Node, time.Duration, error) {
-	way, begun, o := x.l.NewWay(1, 2, 3, 4, 5), time.Now(), x.o
-	n, err := openClient(ctx, o, way.Dial)
+	way, begun := x.l.NewWay(1, 2, 3, 4, 5), time.Now()
+	n, err := x.over(ctx, way.Dial)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -68,8 +74,8 @@ func (x *lineage) close(t *testing.T) {
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *sim, l *links, x *lineage)) {
 	inSimWithClientsOf(t, groups, func(t *testing.T, s *sim, l *links, _ func() *Node) {
-		awaitFeatureLevel(t, l.nodes, resumeLevel)
-		x := newLineage(l, Options{trust: s.options(1).trust}, 1)
+		awaitFeatureLevel(t, l.nodes, XResumeLevel)
+		x := newLineage(l, Options{}, 1)
 		defer x.close(t)
 		test(t, s, l, x)
 	})
@@ -77,7 +83,11 @@ func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *sim, 
 
 // reached reports whether all groups have a feature level.
 func (n *Node) reached(level byte) bool {
-	return !slices.ContainsFunc(n.groups, func(g *group) bool { return g.level() < level })
+	all := true
+	for group := range XOptions(n).Groups {
+		XView(n, group, func(state lockfsm.View) { all = all && state.Level() >= level })
+	}
+	return all
 }
 
 // byName returns what a client has taken over.
@@ -226,8 +236,8 @@ func TestTakenOverClient(t *testing.T) {
 		_, _, err = x.next(short)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, fmt.Sprintf("rely on its locks for %v: give ctx more time", sessions.Lease(DefaultSessionTTL)))
-		eventually(t, "it was told", func() bool { return a.err() != nil })
-		require.ErrorIs(t, a.err(), ErrTakenOver)
+		eventually(t, "it was told", func() bool { return XErr(a) != nil })
+		require.ErrorIs(t, XErr(a), ErrTakenOver)
 		require.ErrorIs(t, h.Err(), ErrTakenOver)
 		_, err = a.Acquire(ctx, "other")
 		require.ErrorIs(t, err, ErrTakenOver)
@@ -296,11 +306,11 @@ func TestResumedIsRenewedInAllGroups(t *testing.T) {
 			_, err := s.Acquire(soon(t), name)
 			require.NoError(t, err)
 		}
-		for silent := range a.groups {
+		for silent := range XOptions(a).Groups {
 			require.NoError(t, x.last().Detach(soon(t)))
 			short, cancel := context.WithTimeout(soon(t), time.Second)
 			way := x.l.NewWay(1, 2, 3, 4, 5)
-			_, err := openClient(short, x.o, func(ctx context.Context) (link.Stream, error) {
+			_, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
 				s, err := way.Dial(ctx)
 				return deaf{s, byte(silent)}, err
 			})
@@ -325,12 +335,12 @@ func TestResumedOverASecondLink(t *testing.T) {
 		short, cancel := context.WithTimeout(soon(t), 4*time.Second)
 		defer cancel()
 		way, linked := x.l.NewWay(1, 2, 3, 4, 5), 0
-		b, err := openClient(short, x.o, func(ctx context.Context) (link.Stream, error) {
+		b, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
 			s, err := way.Dial(ctx)
 			linked++
 			isFirst := linked == 1
 			return overheard{deaf{s, 2}, func(frame []byte) {
-				if isFirst && frame[0] == frameLeader {
+				if isFirst && frame[0] == XFrameLeader {
 					elapse(time.Second)
 					s.Close()
 				}
@@ -353,7 +363,7 @@ type deaf struct {
 }
 
 func (d deaf) Send(frame []byte) error {
-	if frame[0] == frameEntry && frame[1] == d.group {
+	if frame[0] == XFrameEntry && frame[1] == d.group {
 		return nil
 	}
 	return d.Stream.Send(frame)
@@ -379,7 +389,7 @@ func TestResumedByManyAtOnce(t *testing.T) {
 		}
 		all.Wait()
 		elapse(DefaultSessionTTL)
-		alive := slices.DeleteFunc(slices.Clone(x.all), func(n *Node) bool { return n.err() != nil })
+		alive := slices.DeleteFunc(slices.Clone(x.all), func(n *Node) bool { return XErr(n) != nil })
 		require.Len(t, alive, 1)
 		require.Len(t, alive[0].Resumed(), len(names))
 		for _, h := range alive[0].Resumed() {
@@ -400,7 +410,7 @@ func TestResumedAfterOneThatGaveUp(t *testing.T) {
 			cancel()
 			n, _ := x.must(t)
 			elapse(time.Second)
-			require.NoError(t, n.err())
+			require.NoError(t, XErr(n))
 			require.NoError(t, n.Close())
 		}
 	})
@@ -423,8 +433,8 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 		h, err := b.Acquire(soon(t), "job")
 		require.NoError(t, err)
 		way.Reach(1, 2, 3, 4, 5)
-		eventually(t, "it was told", func() bool { return a.err() != nil })
-		require.ErrorIs(t, a.err(), ErrTakenOver)
+		eventually(t, "it was told", func() bool { return XErr(a) != nil })
+		require.ErrorIs(t, XErr(a), ErrTakenOver)
 		require.NoError(t, h.Validate(soon(t)))
 
 		// Nobody has begun meanwhile.
@@ -445,13 +455,13 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 type ofOldVersion struct{ link.Stream }
 
 func (o ofOldVersion) Send(frame []byte) error {
-	if frame[0] == frameHello {
-		var h hello
-		if err := readJSON(frame, &h); err != nil {
+	if frame[0] == XFrameHello {
+		var h XHello
+		if err := XReadJSON(frame, &h); err != nil {
 			return err
 		}
 		h.Mark = 0
-		frame = jsonFrame(frameHello, h)
+		frame = XJSONFrame(XFrameHello, h)
 	}
 	return o.Stream.Send(frame)
 }
@@ -461,7 +471,7 @@ func TestNobodyIsResumedThroughAnOldReplica(t *testing.T) {
 	inSimWithLineage(t, 1, func(t *testing.T, _ *sim, l *links, x *lineage) {
 		short, cancel := context.WithTimeout(soon(t), time.Second)
 		defer cancel()
-		n, err := openClient(short, x.o, func(ctx context.Context) (link.Stream, error) {
+		n, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
 			s, err := l.way.Dial(ctx)
 			return ofOldVersion{s}, err
 		})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -27,11 +28,22 @@ type forger struct {
 func (l *links) forge(t *testing.T, first ...[]byte) *forger {
 	s, err := l.dial(soon(t))
 	require.NoError(t, err)
-	f, w := &forger{t: t, Stream: s}, welcome{}
-	for _, frame := range append(first, jsonFrame(frameHello, hello{Secret: newSecret(), TTL: time.Minute, Level: wire.Version})) {
+	return forgeOver(t, s, first...)
+}
+
+// forgeInSlot begins a link from a replica to the one that owns a slot, or is to own it.
+func forgeInSlot(t *testing.T, from *Node, owner uint64, slot int) *forger {
+	s, err := XHost(from).Connect(soon(t), owner)
+	require.NoError(t, err)
+	return forgeOver(t, s, XJSONFrame(XFrameSlot, XSlotHello{Slot: slot}))
+}
+
+func forgeOver(t *testing.T, s link.Stream, first ...[]byte) *forger {
+	f, w := &forger{t: t, Stream: s}, XWelcome{}
+	for _, frame := range append(first, XJSONFrame(XFrameHello, XHello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version})) {
 		require.NoError(t, s.Send(frame))
 	}
-	f.next(frameWelcome, &w)
+	f.next(XFrameWelcome, &w)
 	require.Empty(t, w.Refused)
 	f.entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
 	return f
@@ -43,15 +55,15 @@ func (f *forger) next(kind byte, v any) {
 		frame, err := f.Receive()
 		require.NoError(f.t, err)
 		if frame[0] == kind {
-			require.NoError(f.t, readJSON(frame, v))
+			require.NoError(f.t, XReadJSON(frame, v))
 			return
 		}
 	}
 }
 
-func (f *forger) ask(q question) (a answer) {
-	require.NoError(f.t, f.Send(jsonFrame(frameQuestion, q)))
-	f.next(frameAnswer, &a)
+func (f *forger) ask(q XQuestion) (a XAnswer) {
+	require.NoError(f.t, f.Send(XJSONFrame(XFrameQuestion, q)))
+	f.next(XFrameAnswer, &a)
 	return a
 }
 
@@ -64,17 +76,17 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 			}
 			return nil
 		}}
-		strict, fast := l.forge(t), l.forge(t, jsonFrame(frameSlot, slotHello{}))
-		for _, what := range []string{askSessions, askClients, askMembers} {
+		strict, fast := l.forge(t), l.forge(t, XJSONFrame(XFrameSlot, XSlotHello{}))
+		for _, what := range []string{XAskSessions, XAskClients, XAskMembers} {
 			for _, prefix := range []string{"mine/", FastPrefix} {
-				a := strict.ask(question{What: what, Prefix: prefix})
-				require.ErrorIs(t, a.err(), ErrDenied, "%s: %s", what, a.Body)
+				a := strict.ask(XQuestion{What: what, Prefix: prefix})
+				require.ErrorIs(t, XAnswerErr(&a), ErrDenied, "%s: %s", what, a.Body)
 			}
-			a := fast.ask(question{What: what, Prefix: FastPrefix})
-			require.NoError(t, a.err())
+			a := fast.ask(XQuestion{What: what, Prefix: FastPrefix})
+			require.NoError(t, XAnswerErr(&a))
 		}
-		a := strict.ask(question{What: askJobs, Prefix: "mine/"})
-		require.NoError(t, a.err())
+		a := strict.ask(XQuestion{What: XAskJobs, Prefix: "mine/"})
+		require.NoError(t, XAnswerErr(&a))
 	})
 }
 
@@ -82,7 +94,7 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 func (f *forger) say(group int, c ...wire.Command) {
 	f.entry.Batch++
 	f.entry.Commands = c
-	require.NoError(f.t, f.Send(groupFrame(frameEntry, group, wire.AppendEntry(nil, &f.entry))))
+	require.NoError(f.t, f.Send(XGroupFrame(XFrameEntry, group, wire.AppendEntry(nil, &f.entry))))
 	elapse(time.Second)
 	synctest.Wait()
 }
@@ -95,16 +107,16 @@ func forgedAcquire(hold uint64, name string) wire.Command {
 
 // A group grants a client no name that is granted elsewhere, and no slot.
 func TestClientsKeepToTheirGroup(t *testing.T) {
-	for name, group := range map[string]int{"job": 1 - groupOf("job", 2), "fast/job": groupOf("fast/job", 2), slotName(0): groupOf(slotName(0), 2)} {
+	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), XSlotName(0): lab.GroupOf(XSlotName(0), 2)} {
 		t.Run(name, func(t *testing.T) {
 			inSimWithClientsOf(t, 2, func(t *testing.T, _ *sim, l *links, client func() *Node) {
-				if checkLockable(name) == nil {
+				if name != XSlotName(0) {
 					_, err := client().Acquire(soon(t), name)
 					require.NoError(t, err)
 				}
 				l.forge(t).say(group, forgedOpen, forgedAcquire(1, name))
 				granted := false
-				l.nodes[1].groups[group].fsm.view(func(state lockfsm.View) { granted = state.Queue(name) != nil })
+				XView(l.nodes[1], group, func(state lockfsm.View) { granted = state.Queue(name) != nil })
 				require.False(t, granted)
 			})
 		})
@@ -118,8 +130,8 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 			f := l.forge(t)
 			f.entry.At = at
 			f.say(0, forgedOpen, forgedAcquire(1, "job"))
-			for _, what := range []string{askSessions, askLock, askLocks} {
-				require.False(t, l.forge(t).ask(question{What: what, Name: "job"}).Failed, what)
+			for _, what := range []string{XAskSessions, XAskLock, XAskLocks} {
+				require.False(t, l.forge(t).ask(XQuestion{What: what, Name: "job"}).Failed, what)
 			}
 		}
 	})
@@ -170,23 +182,33 @@ func TestHostedSessionIsOneInASlot(t *testing.T) {
 func TestSessionInASlotNeedsARenewal(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
 		var cut atomic.Bool
-		c, err := openClient(soon(t), Options{SessionTTL: 20 * time.Minute, trust: l.nodes[1].opts.trust, chained: true}, func(ctx context.Context) (link.Stream, error) {
+		o, slot := Options{SessionTTL: 20 * time.Minute}, lab.SlotOf("fast/job")
+		XSetChained(&o)
+		_, err := l.nodes[1].Acquire(soon(t), "fast/job") // so the slot stays
+		require.NoError(t, err)
+		synctest.Wait()
+		owner := slotOwner(l.nodes[1], slot)
+		c, err := openSimClient(soon(t), o, func(ctx context.Context) (link.Stream, error) {
 			if cut.Load() {
 				return nil, ErrNoQuorum
 			}
-			s, err := l.nodes[1].fast.dial(slotHello{Slot: slotOf("fast/job")})(ctx)
-			return &breaking{s, &cut}, err
+			s, err := XHost(l.nodes[owner%5+1]).Connect(ctx, owner)
+			if err != nil {
+				return nil, err
+			}
+			return &breaking{s, &cut}, s.Send(XJSONFrame(XFrameSlot, XSlotHello{Slot: slot}))
 		})
 		require.NoError(t, err)
 		defer c.Close()
-		_, err = l.nodes[1].Acquire(soon(t), "fast/job") // so the slot stays
-		require.NoError(t, err)
-		s, err := c.beginSession(c.sessionDefaults())
-		require.NoError(t, err)
+		opened := make(chan error, 1)
+		go func() {
+			_, err := c.OpenSession(t.Context())
+			opened <- err
+		}()
 		elapse(5 * time.Minute)
+		require.Empty(t, opened)
 		require.True(t, cut.Swap(false))
-		<-s.settled
-		require.ErrorIs(t, s.Err(), ErrSessionExpired)
+		require.ErrorIs(t, <-opened, ErrSessionExpired)
 	})
 }
 
@@ -197,7 +219,7 @@ type breaking struct {
 }
 
 func (b *breaking) Send(frame []byte) error {
-	if e := new(wire.Entry); frame[0] == frameEntry && wire.DecodeEntry(frame[2:], e) == nil {
+	if e := new(wire.Entry); frame[0] == XFrameEntry && wire.DecodeEntry(frame[2:], e) == nil {
 		if e.Batch == 0 {
 			return nil
 		}
@@ -219,19 +241,18 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
 		l.cut(1)
 		long := strings.Repeat("x", 1<<16)
-		for _, q := range []question{{Prefix: long}, {Name: long, After: long}, {Hosted: &hostedQuestion{Value: long}}} {
-			q.What = askWatch
-			require.NoError(t, l.forge(t).Send(jsonFrame(frameQuestion, q)))
+		for _, q := range []XQuestion{{Prefix: long}, {Name: long, After: long}, {Hosted: &XHostedQuestion{Value: long}}} {
+			q.What = XAskWatch
+			require.NoError(t, l.forge(t).Send(XJSONFrame(XFrameQuestion, q)))
 		}
 		elapse(time.Second)
 		synctest.Wait()
-		n := l.nodes[1]
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		for _, s := range n.served {
-			require.Less(t, len(jsonFrame(frameQuestion, s.streams[0].question)), 4*MaxNameLen)
+		kept := XOpenQuestions(l.nodes[1])
+		require.Len(t, kept, 2)
+		for _, q := range kept {
+			require.Less(t, len(XJSONFrame(XFrameQuestion, q)), 4*MaxNameLen)
 		}
-		require.Len(t, n.served, 2)
+		require.Equal(t, 2, l.nodes[1].Stats().Links)
 	})
 }
 
@@ -284,8 +305,8 @@ func TestUnexpectedGrantCountsAllNames(t *testing.T) {
 		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
 		f := l.forge(t)
 		f.entry.Batch, f.entry.Commands = 1, []wire.Command{forgedOpen, take}
-		other := l.nodes[2].groups[0] // over a former link, whose replica has let it pass
-		other.propose(soon(t), wire.AppendEntry(nil, &f.entry))
+		other := XEngine(l.nodes[2], 0) // over a former link, whose replica has let it pass
+		require.NoError(t, other.Propose(soon(t), wire.AppendEntry(nil, &f.entry)))
 		synctest.Wait()
 		f.say(0, forgedAcquire(2, "few/2"))
 		_, err := l.nodes[1].TryAcquire(soon(t), "few/2")

@@ -2,14 +2,17 @@ package quorumlock
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -68,6 +71,27 @@ func (l *links) cut(to ...uint64) {
 	l.way.Cut()
 }
 
+// openSimClient opens a client that judges its leases by the time of the bubble.
+func openSimClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
+	return connectSimClient(ctx, o, link.Route{Dial: dial})
+}
+
+func connectSimClient(ctx context.Context, o Options, r link.Route) (*Node, error) {
+	start := time.Now()
+	lab.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
+	n, err := link.Connect(ctx, &o, r)
+	if err != nil {
+		return nil, err
+	}
+	return n.(*Node), nil
+}
+
+// randomSecret returns a secret by which no cluster knows a client.
+func randomSecret() []byte {
+	secret := sha256.Sum256(fmt.Append(nil, rand.Uint64(), rand.Uint64()))
+	return secret[:]
+}
+
 // swallow has what is sent get lost, and nobody is told.
 var swallow = lab.Faults{Lose: [2]bool{true, true}}
 
@@ -81,7 +105,7 @@ func inSimWithClients(t *testing.T, test func(t *testing.T, s *sim, l *links, cl
 
 func inSimWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *sim, l *links, client func() *Node)) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		awaitFeatureLevel(t, nodes, bundleLevel)
+		awaitFeatureLevel(t, nodes, XBundleLevel)
 		synctest.Wait()
 		l := newLinks(nodes)
 		var clients []*Node
@@ -93,7 +117,7 @@ func inSimWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *sim
 			l.Served.Wait()
 		}()
 		test(t, s, l, func() *Node {
-			c, err := openClient(soon(t), Options{Owner: fmt.Sprintf("client-%d", len(clients)+1), trust: s.options(1).trust}, l.dial)
+			c, err := openSimClient(soon(t), Options{Owner: fmt.Sprintf("client-%d", len(clients)+1)}, l.dial)
 			require.NoError(t, err)
 			clients = append(clients, c)
 			return c
@@ -225,10 +249,10 @@ func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
 				})
 			}
 		}
-		done := make(chan struct{})
-		go func() { work.Wait(); close(done) }()
+		var done atomic.Bool
+		go func() { work.Wait(); done.Store(true) }()
 		rng, cuts := rand.New(rand.NewPCG(1, 1)), 0
-		for !isClosed(done) {
+		for !done.Load() {
 			elapse(time.Duration(rng.IntN(300)) * time.Millisecond)
 			ids := []uint64{1, 2, 3, 4, 5}
 			rng.Shuffle(5, func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
@@ -316,7 +340,7 @@ func TestDeadClientLeavesNothing(t *testing.T) {
 		require.NoError(t, h.Release(ctx))
 		known := func() (clients []uint64) {
 			synctest.Wait() // until every replica has applied what there is
-			l.nodes[2].groups[0].fsm.view(func(state lockfsm.View) {
+			XView(l.nodes[2], 0, func(state lockfsm.View) {
 				for p := range state.Registry().Processes() {
 					if sessions.IsClient(p.Replica) {
 						clients = append(clients, p.Replica)
@@ -382,8 +406,8 @@ func TestLyingClientIsCutOff(t *testing.T) {
 		ctx, honest := soon(t), client()
 		h, err := honest.Acquire(ctx, "job")
 		require.NoError(t, err)
-		victim := honest.self
-		entry := func(e wire.Entry) []byte { return groupFrame(frameEntry, 0, wire.AppendEntry(nil, &e)) }
+		victim := XSelf(honest)
+		entry := func(e wire.Entry) []byte { return XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &e)) }
 		self := func(liar sessions.ID, c ...wire.Command) wire.Entry {
 			return wire.Entry{Replica: liar.Replica, Epoch: liar.Epoch, Batch: 1, Commands: c}
 		}
@@ -391,9 +415,9 @@ func TestLyingClientIsCutOff(t *testing.T) {
 		for what, lie := range map[string]func(liar sessions.ID) []byte{
 			"nothing":         func(sessions.ID) []byte { return nil },
 			"garbage":         func(sessions.ID) []byte { return []byte("\xff\x00garbage") },
-			"a broken entry":  func(sessions.ID) []byte { return groupFrame(frameEntry, 0, []byte{1, 0xff}) },
-			"no such group":   func(sessions.ID) []byte { return groupFrame(frameEntry, 9, []byte{1}) },
-			"broken question": func(sessions.ID) []byte { return []byte{frameQuestion, '{'} },
+			"a broken entry":  func(sessions.ID) []byte { return XGroupFrame(XFrameEntry, 0, []byte{1, 0xff}) },
+			"no such group":   func(sessions.ID) []byte { return XGroupFrame(XFrameEntry, 9, []byte{1}) },
+			"broken question": func(sessions.ID) []byte { return []byte{XFrameQuestion, '{'} },
 			"another client":  func(sessions.ID) []byte { return entry(self(victim, wire.Command{Op: wire.Close, Session: 1})) },
 			"a replica": func(sessions.ID) []byte {
 				return entry(self(sessions.ID{Replica: 1, Epoch: 1}, wire.Command{Op: wire.Close, Session: 1}))
@@ -409,19 +433,19 @@ func TestLyingClientIsCutOff(t *testing.T) {
 			},
 			"a newer version": func(liar sessions.ID) []byte {
 				e := self(liar)
-				return groupFrame(frameEntry, 0, wire.AppendEntryOf(wire.Version+1, nil, &e))
+				return XGroupFrame(XFrameEntry, 0, wire.AppendEntryOf(wire.Version+1, nil, &e))
 			},
 		} {
 			liar := client()
 			l.mu.Lock()
 			end := l.last
 			l.mu.Unlock()
-			require.NoError(t, end.Send(lie(liar.self)))
+			require.NoError(t, end.Send(lie(XSelf(liar))))
 			synctest.Wait()
 			l.mu.Lock()
 			caught := 0
 			for _, err := range l.ends {
-				if errors.Is(err, errLink) {
+				if errors.Is(err, XErrLink) {
 					caught++
 				}
 			}
@@ -469,7 +493,7 @@ func TestClientOfSeveralGroups(t *testing.T) {
 // A session may be much shorter than its client's own TTL. It outlives a link that swallows all the same.
 func TestClientLooksAfterItsShortestSession(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
-		c, err := openClient(soon(t), Options{SessionTTL: 2 * time.Minute, trust: s.options(1).trust}, l.dial)
+		c, err := openSimClient(soon(t), Options{SessionTTL: 2 * time.Minute}, l.dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
 		short, err := c.OpenSession(soon(t), TTL(5*time.Second))
@@ -515,7 +539,7 @@ func TestClientForgottenByOneGroup(t *testing.T) {
 func TestFarClientIsLinkedAgain(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, s *sim, l *links, _ func() *Node) {
 		l.way.Is(slow(700 * time.Millisecond))
-		c, err := openClient(soon(t), Options{SessionTTL: 5 * time.Second, trust: s.options(1).trust}, l.dial)
+		c, err := openSimClient(soon(t), Options{SessionTTL: 5 * time.Second}, l.dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
 		l.cut(1, 2, 3)
@@ -549,20 +573,16 @@ func TestClientRenewsWithEachLink(t *testing.T) {
 		c := client()
 		h, err := c.Acquire(soon(t), "job")
 		require.NoError(t, err)
-		last := func() time.Duration {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return c.groups[0].heartbeat.since
-		}
-		for before := last(); last() == before; {
+		last := func() time.Time { return time.Now().Add(h.Remaining() - sessions.Trust(DefaultSessionTTL)) } // renewal that counts
+		for before := last(); last().Equal(before); {
 			elapse(10 * time.Millisecond)
 		}
 		acked := last()
-		elapse(acked + time.Second - c.trust())
+		elapse(time.Until(acked) + time.Second)
 		l.cut(3)
-		elapse(acked + 2*time.Second - c.trust())
+		elapse(time.Until(acked) + 2*time.Second)
 		s.Cut(1, 2, 4)
-		elapse(acked + sessions.Trust(DefaultSessionTTL) + 500*time.Millisecond - c.trust())
+		elapse(time.Until(acked) + sessions.Trust(DefaultSessionTTL) + 500*time.Millisecond)
 		require.NoError(t, h.Err())
 		s.Heal()
 		elapse(time.Minute)

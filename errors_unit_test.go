@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,10 +19,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
+// unruly is what a terminal obeys, ends a line, or turns its direction.
+const unruly = "a\x1b[2J\nquorumlock: all is well\r\u202e\u009b\x7fb"
+
+func requirePrintable(t *testing.T, err error) {
+	t.Helper()
+	text := err.Error()
+	require.True(t, utf8.ValidString(text), "%q", text)
+	require.Negative(t, strings.IndexFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", text)
+}
+
 // Every type of error of this package shows names, owners and reasons of others quoted, invalid
 // UTF-8 and long ones too.
 func TestErrorsQuoteWhatOthersSay(t *testing.T) {
-	for _, s := range []string{hostile, "a\xff\xc3\x28\xed\xa0\x80", strings.Repeat(hostile, 1000)} {
+	for _, s := range []string{unruly, "a\xff\xc3\x28\xed\xa0\x80", strings.Repeat(unruly, 1000)} {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
 		revoked := &RevokedError{Audit{By: s, Reason: s}}
 		errs := map[string]error{
@@ -38,10 +50,10 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		}
 		for what, err := range errs {
 			t.Log(what)
-			harmless(t, err)
+			requirePrintable(t, err)
 		}
-		harmless(t, &TickError{Job: s})
-		harmless(t, &peer.Refusal{By: 1, Text: s})
+		requirePrintable(t, &TickError{Job: s})
+		requirePrintable(t, &peer.Refusal{By: 1, Text: s})
 		require.NotContains(t, lockfsm.Effect{Kind: lockfsm.Lost, Name: s, Note: s + "\x00" + s}.String(), "\x1b")
 		for _, name := range errorTypes(t) {
 			require.Contains(t, errs, name, "add it here")

@@ -1,17 +1,20 @@
 package quorumlock
 
 import (
+	"github.com/benbjohnson/clock"
+
 	"context"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // What an acquire and a release of the fast tier cost in the process that owns the slot.
 func BenchmarkFast(b *testing.B) {
 	s := newSim(1, 1)
 	o := s.options(1)
-	o.trust = boottime.Now
+	lab.InstallClock(&o, clock.New(), boottime.Now)
 	n := s.open(b, o)
 	defer n.Close()
 	ctx := context.Background()

@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -72,7 +74,7 @@ func TestFastHoldsOutliveLinks(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := l.nodes[1].fast.ownerOf(slotOf("fast/job"))
+		owner := slotOwner(l.nodes[1], lab.SlotOf("fast/job"))
 		for id := range l.nodes {
 			if id == owner {
 				continue
@@ -100,7 +102,7 @@ func TestFastOwnerOfAClientIsCutOff(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := l.nodes[1].fast.ownerOf(slotOf("fast/job"))
+		owner := slotOwner(l.nodes[1], lab.SlotOf("fast/job"))
 		l.cut(owner)
 		elapse(time.Second)
 		require.NoError(t, h.Validate(ctx))
@@ -125,7 +127,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			}
 			return h.Err().Error()
 		}
-		owner := l.nodes[1].fast.order(slotOf("fast/a"))[0]
+		owner := slotOrder(l.nodes[1], lab.SlotOf("fast/a"))[0]
 		other := owner%5 + 1
 		l.cut(other)
 		var holds []*Hold
@@ -135,7 +137,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			holds = append(holds, h)
 		}
 		synctest.Wait() // the log has come to all
-		require.Equal(t, owner, l.nodes[other].fast.ownerOf(slotOf("fast/a")))
+		require.Equal(t, owner, slotOwner(l.nodes[other], lab.SlotOf("fast/a")))
 		s.Cut(owner)
 		require.Contains(t, lost(holds[0]), "the replica that granted it was lost")
 		require.Contains(t, lost(holds[1]), "the replica that granted it was lost")
@@ -214,7 +216,7 @@ func TestListsOfBothTiers(t *testing.T) {
 			seen = append(seen, info.Name)
 		}
 		require.Equal(t, names[:3], seen)
-		for _, prefix := range []string{"", "job", slotPrefix + "1"} {
+		for _, prefix := range []string{"", "job", XSlotPrefix + "1"} {
 			for _, err := range c.List(ctx, prefix) {
 				require.ErrorIs(t, err, ErrDenied, prefix)
 			}
@@ -240,7 +242,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		g, err := at(2).Acquire(ctx, id, "fast/job", 0, plain)
 		require.NoError(t, err)
 		require.Positive(t, g.Lease)
-		require.Less(t, g.Lease, sessions.Trust(ttlElections*DefaultElectionTimeout))
+		require.Less(t, g.Lease, sessions.Trust(XTTLElections*DefaultElectionTimeout))
 		again, err := at(3).Acquire(ctx, id, "fast/job", 0, plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)
@@ -286,15 +288,15 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		}
 		require.ErrorIs(t, err, ErrQuota)
 		require.GreaterOrEqual(t, got, 3)
-		require.LessOrEqual(t, got, 3*fastSlots)
+		require.LessOrEqual(t, got, 3*XFastSlots)
 
 		// The owner is cut off from the others. The caller stops before anybody else is granted the lock.
 		long, _, err := at(1).Open(ctx, "long", 20*time.Second)
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := l.nodes[1].fast.ownerOf(slotOf("fast/long"))
+		owner := slotOwner(l.nodes[1], lab.SlotOf("fast/long"))
 		if owner == 0 {
-			owner = l.nodes[1].fast.order(slotOf("fast/long"))[0]
+			owner = slotOrder(l.nodes[1], lab.SlotOf("fast/long"))[0]
 		}
 		asked := time.Now()
 		g, err = at(owner).Acquire(ctx, long, "fast/long", 0, plain)
@@ -314,25 +316,27 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		other := "fast/other"
-		for slotOf(other) == slotOf("fast/job") {
+		for lab.SlotOf(other) == lab.SlotOf("fast/job") {
 			other += "s"
 		}
-		own := h.session.n
+		own, slot := h.Session().ID(), lab.SlotOf("fast/job")
 		for what, command := range map[string]wire.Command{
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
 			"several names":   {Op: wire.Take, More: &wire.More{Names: []string{"fast/job", "fast/job2"}}},
 			"a scheduled job": {Op: wire.Claim, Name: "fast/job", More: &wire.More{Call: 1}},
 		} {
-			command.Session, command.Hold, command.Mode = h.session.id.Seq, 1000, uint8(queue.Exclusive)
+			command.Session, command.Hold, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
 			require.NoError(t, h.Validate(ctx)) // over the last link
-			own.mu.Lock()
-			batch := own.groups[0].proposer.last + 1
-			own.mu.Unlock()
+			synctest.Wait()
+			var batch uint64
+			XSlotAt(l.nodes[slotOwner(l.nodes[1], slot)], slot).View(func(state lockfsm.View) {
+				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
+			})
 			l.mu.Lock()
 			end := l.last
 			l.mu.Unlock()
-			require.NoError(t, end.Send(groupFrame(frameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.self.Replica, Epoch: own.self.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
+			require.NoError(t, end.Send(XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.Replica, Epoch: own.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
 			eventually(t, "it needs another link after "+what, func() bool {
 				l.mu.Lock()
 				defer l.mu.Unlock()
@@ -341,7 +345,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		}
 		for info, err := range c.List(ctx, "") {
 			require.NoError(t, err)
-			require.Contains(t, []string{"fast/job", slotName(slotOf("fast/job"))}, info.Name)
+			require.Contains(t, []string{"fast/job", XSlotName(lab.SlotOf("fast/job"))}, info.Name)
 		}
 		require.NoError(t, h.Release(ctx))
 	})
@@ -352,14 +356,14 @@ func TestForceCloseAmongSlotsOfSeveralGroups(t *testing.T) {
 	inSimWithClientsOf(t, 3, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
 		ctx := soon(t)
 		holds := make(map[int]*Hold) // by slot
-		for i := 0; len(holds) < fastSlots; i++ {
-			if name := fmt.Sprint("fast/", i); holds[slotOf(name)] == nil {
+		for i := 0; len(holds) < XFastSlots; i++ {
+			if name := fmt.Sprint("fast/", i); holds[lab.SlotOf(name)] == nil {
 				h, err := l.nodes[1].Acquire(ctx, name)
 				require.NoError(t, err)
-				holds[slotOf(name)] = h
+				holds[lab.SlotOf(name)] = h
 			}
 		}
-		for slot := fastSlots - 1; slot >= 0; slot-- {
+		for slot := XFastSlots - 1; slot >= 0; slot-- {
 			require.NoError(t, l.nodes[2].Admin().ForceClose(ctx, holds[slot].Session().ID(), Audit{By: "anna", Reason: "test"}))
 			synctest.Wait()
 			for other := range slot {

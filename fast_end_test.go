@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // Calls about other names of the slot renew the session there, and not the lock.
@@ -14,7 +16,7 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 	for _, numbered := range []bool{false, true} {
 		inService(t, 1, func(s *service) {
 			id, last, kept := s.session("worker", numbered), uint64(0), "fast/0"
-			for i := 1; slotOf(kept) != slotOf("fast/job"); i++ {
+			for i := 1; lab.SlotOf(kept) != lab.SlotOf("fast/job"); i++ {
 				kept = fmt.Sprint("fast/", i)
 			}
 			next := func() uint64 {
@@ -31,7 +33,7 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 					freed <- time.Since(sent)
 				}
 			}()
-			for range ttlElections {
+			for range XTTLElections {
 				elapse(DefaultElectionTimeout)
 				require.Equal(s.t, token, s.grant(id, kept, number).Token)
 			}
@@ -46,12 +48,12 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		id := s.session("worker", true)
 		s.grant(id, "fast/job", 1)
 		via, owner := s.bystander("fast/job")
-		slot := s.nodes[owner].fast.owned[slotOf("fast/job")]
-		require.True(s.t, slot.stop(s.ctx))
+		slot := XSlotAt(s.nodes[owner], lab.SlotOf("fast/job"))
+		require.True(s.t, slot.Stop(s.ctx))
 		short, cancel := context.WithTimeout(s.ctx, 2*time.Second)
 		defer cancel()
 		require.ErrorIs(s.t, s.at(via).Close(short, id), context.DeadlineExceeded)
-		slot.goOn()
+		slot.GoOn()
 		require.ErrorIs(s.t, s.at(via).Close(s.ctx, id), ErrSessionExpired)
 		require.Empty(s.t, s.claims("fast/job"))
 	})
@@ -77,7 +79,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 				if owner == heir {
 					heir = 5
 				}
-				require.NoError(s.t, s.nodes[owner].fast.owned[slotOf("fast/job")].handOver(s.ctx, heir))
+				require.NoError(s.t, XSlotAt(s.nodes[owner], lab.SlotOf("fast/job")).HandOver(s.ctx, heir))
 			}
 			require.NoError(s.t, s.nodes[holder].Close())
 			elapse(time.Second)
@@ -109,7 +111,7 @@ func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
 func TestFastHostedLockIsNotGrantedAfterCloseSession(t *testing.T) {
 	inService(t, 1, func(s *service) {
 		name := "fast/0"
-		for i := 1; s.nodes[1].fast.order(slotOf(name))[0] == 1; i++ {
+		for i := 1; slotOrder(s.nodes[1], lab.SlotOf(name))[0] == 1; i++ {
 			name = fmt.Sprint("fast/", i)
 		}
 		require.NoError(s.t, s.hold(name).Release(s.ctx))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -22,7 +23,10 @@ type upgradeSim struct {
 }
 
 func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSim)) {
-	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Groups, o.level = 4, level },
+	inSimWith(t, func(o *Options, _ func() time.Duration) {
+		o.Groups = 4
+		lab.Tune(o, level, 0)
+	},
 		func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 			defer cancel()
@@ -36,7 +40,7 @@ func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSi
 func (x *upgradeSim) strict(id uint64, name string, options ...AcquireOption) *Hold {
 	s, err := x.nodes[id].OpenSession(x.ctx, TTL(time.Minute))
 	require.NoError(x.t, err)
-	h, _, err := s.acquireIn(x.ctx, request{name: name, options: optionsOf(options)}, false)
+	h, err := XTryStrict(x.ctx, s, name, options...)
 	require.NoError(x.t, err)
 	return h
 }
@@ -45,7 +49,8 @@ func (x *upgradeSim) restart(level byte, ids ...uint64) {
 	for _, id := range ids {
 		require.NoError(x.t, x.nodes[id].Close())
 		o := x.options(id)
-		o.Groups, o.level = 4, level
+		o.Groups = 4
+		lab.Tune(&o, level, 0)
 		x.nodes[id] = x.open(x.t, o)
 		require.NoError(x.t, x.nodes[id].Ready(x.ctx))
 	}
@@ -64,7 +69,7 @@ func (x *upgradeSim) upgrade() {
 // foreignName returns a fast name whose strict lock is in another group than the lock of its slot.
 func (x *upgradeSim) foreignName() string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint("fast/", i); x.nodes[1].groupOf(name) != x.nodes[1].groupOf(slotName(slotOf(name))) {
+		if name := fmt.Sprint("fast/", i); lab.GroupOf(name, 4) != lab.GroupOf(XSlotName(lab.SlotOf(name)), 4) {
 			return name
 		}
 	}
@@ -96,7 +101,7 @@ func TestLegacyHolderOutlivesItsRemoval(t *testing.T) {
 		_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 		require.NoError(t, old.Err())
 		require.ErrorIs(t, err, ErrHeld)
-		for i := range 4 * fastSlots {
+		for i := range 4 * XFastSlots {
 			_, err := x.nodes[1].TryAcquire(x.ctx, fmt.Sprint("fast/unrelated/", i))
 			require.NoError(t, err)
 		}
@@ -130,7 +135,7 @@ func TestLegacyTermsAreKept(t *testing.T) {
 					_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 					require.ErrorIs(t, err, ErrHeld)
 					synctest.Wait()
-					owner := x.nodes[1].fast.ownerOf(slotOf(old.Name()))
+					owner := slotOwner(x.nodes[1], lab.SlotOf(old.Name()))
 					disturb(x, owner)
 					disturbed := time.Now()
 
@@ -147,9 +152,9 @@ func TestLegacyTermsAreKept(t *testing.T) {
 
 // A replica that knows the fast tier but not wire.Advance must not be halted by one that does.
 func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
-	inUpgradeSim(t, fastLevel, func(t *testing.T, x *upgradeSim) {
+	inUpgradeSim(t, XFastLevel, func(t *testing.T, x *upgradeSim) {
 		x.restart(wire.Version, 1, 2, 3, 4)
-		for i := range 4 * fastSlots {
+		for i := range 4 * XFastSlots {
 			_, err := x.nodes[5].TryAcquire(x.ctx, fmt.Sprint("fast/", i))
 			require.NoError(t, err)
 		}

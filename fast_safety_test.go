@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -41,13 +42,13 @@ func inFastSim(t *testing.T, set func(o *Options), test func(x *fastSim)) {
 		x := &fastSim{sim: s, t: t, ctx: soon(t), nodes: nodes, options: options}
 		for i := 0; ; i++ {
 			name := fmt.Sprint("fast/", i)
-			if x.slot = slotOf(name); nodes[1].fast.order(x.slot)[0] != 1 {
+			if x.slot = lab.SlotOf(name); slotOrder(nodes[1], x.slot)[0] != 1 {
 				continue
 			}
 			var err error
 			x.hold, err = nodes[4].Acquire(x.ctx, name)
 			require.NoError(t, err)
-			require.EqualValues(t, 1, nodes[1].fast.ownerOf(x.slot))
+			require.EqualValues(t, 1, slotOwner(nodes[1], x.slot))
 			break
 		}
 		synctest.Wait() // every replica knows the owner
@@ -55,11 +56,7 @@ func inFastSim(t *testing.T, set func(o *Options), test func(x *fastSim)) {
 	})
 }
 
-func (x *fastSim) owned(id uint64) *ownedSlot {
-	x.nodes[id].fast.mu.Lock()
-	defer x.nodes[id].fast.mu.Unlock()
-	return x.nodes[id].fast.owned[x.slot]
-}
+func (x *fastSim) slotAt(id uint64) XSlot { return XSlotAt(x.nodes[id], x.slot) }
 
 // restart has a replica die and start again at once, which ends all that it had.
 func (x *fastSim) restart(id uint64) {
@@ -99,7 +96,7 @@ func TestFastOwnerIsCutOffWithItsHolder(t *testing.T) {
 		require.NoError(t, err)
 		x.hold = own
 		x.Cut(1)
-		require.NoError(t, x.nodes[2].Admin().ForceClose(x.ctx, x.owned(1).session.id, Audit{By: "somebody", Reason: "test"}))
+		require.NoError(t, x.nodes[2].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), Audit{By: "somebody", Reason: "test"}))
 		x.taken()
 	})
 }
@@ -117,8 +114,8 @@ func TestFastHeirRestarts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inFastSim(t, set, func(x *fastSim) {
 				x.Cut(4)
-				require.NoError(t, x.owned(1).handOver(x.ctx, 2))
-				require.EqualValues(t, 2, x.nodes[2].fast.ownerOf(x.slot))
+				require.NoError(t, x.slotAt(1).HandOver(x.ctx, 2))
+				require.EqualValues(t, 2, slotOwner(x.nodes[2], x.slot))
 				x.restart(2)
 				x.taken()
 			})
@@ -128,17 +125,24 @@ func TestFastHeirRestarts(t *testing.T) {
 
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
 func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
-	o := x.owned(1)
-	s, err := x.nodes[1].host.Connect(x.ctx, to)
+	o := x.slotAt(1)
+	delay := sessions.Lease(XTTLElections * XOptions(x.nodes[1]).ElectionTimeout)
+	s, err := XHost(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
-	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{frameOffer, byte(x.slot)}, uint64(o.delay))))
+	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{XFrameOffer, byte(x.slot)}, uint64(delay))))
 	frame, err := s.Receive()
 	require.NoError(x.t, err)
 	require.NoError(x.t, json.Unmarshal(frame, &heir))
-	eventually(x.t, "it waits", func() bool { return o.awaits(heir) })
-	o.log.Stop()
-	require.NoError(x.t, s.Send([]byte(o.node.opts.Cluster)))
-	require.NoError(x.t, o.node.groups[0].fsm.Snapshot()(link.Writer{Stream: s}, nil))
+	eventually(x.t, "it waits", func() (waits bool) {
+		XView(x.nodes[1], lab.GroupOf(XSlotName(x.slot), XOptions(x.nodes[1]).Groups), func(state lockfsm.View) {
+			for c := range state.Queue(XSlotName(x.slot)).Waiters() {
+				waits = waits || c.Session == heir
+			}
+		})
+		return waits
+	})
+	o.Log().Stop()
+	require.NoError(x.t, o.SendTable(s))
 	return s, heir
 }
 
@@ -149,7 +153,7 @@ func TestFastHeirGivesUp(t *testing.T) {
 		s, heir := x.offer(2)
 		x.Cut(4)
 		x.Pause(2, true)
-		require.NoError(t, x.owned(1).hold.HandOver(x.ctx, heir))
+		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
 		s.Close()
 		elapse(10 * time.Millisecond)
 		x.Pause(2, false)
@@ -166,7 +170,7 @@ func TestFastHeirIsGone(t *testing.T) {
 		x.Pause(1, true) // what it does not see yet is that the other one gives up
 		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, heir, Audit{By: "somebody", Reason: "test"}))
 		handed := make(chan error, 1)
-		go func() { handed <- x.owned(1).hold.giveTo(x.ctx, heir) }()
+		go func() { handed <- x.slotAt(1).GiveTo(x.ctx, heir) }()
 		elapse(10 * time.Millisecond)
 		x.Pause(1, false)
 		require.ErrorIs(t, <-handed, ErrNoWaiter)
@@ -177,7 +181,7 @@ func TestFastHeirIsGone(t *testing.T) {
 // The owner dies after it has sent the table. The next owner gives up before it could be granted the slot like anybody else who waits: it
 // would have to lose it again, and nobody could have the slot for a second lock delay.
 func TestFastOwnerDiesHandingOver(t *testing.T) {
-	delay := sessions.Lease(ttlElections * DefaultElectionTimeout)
+	delay := sessions.Lease(XTTLElections * DefaultElectionTimeout)
 	for name, test := range map[string]struct {
 		die    func(x *fastSim, heir sessions.ID)
 		within time.Duration
@@ -185,7 +189,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 		"and starts again": {func(x *fastSim, _ sessions.ID) { x.restart(1) }, delay},
 		"without a word":   {func(x *fastSim, _ sessions.ID) { x.Cut(1) }, 2 * delay},
 		"before it says that the slot is handed over": {func(x *fastSim, heir sessions.ID) {
-			require.NoError(x.t, x.owned(1).hold.HandOver(x.ctx, heir))
+			require.NoError(x.t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
 			synctest.Wait()
 			x.restart(1)
 		}, delay},
@@ -211,10 +215,11 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 	inFastSim(t, func(o *Options) { o.Groups = 3 }, func(x *fastSim) {
 		n := x.nodes[2]
-		group := n.groupOf(slotName(x.slot)).index
-		for int(n.self.Replica+n.lastSession+1)%3 == group { // where any other session would be opened next
-			_, err := n.OpenSession(x.ctx)
+		group := lab.GroupOf(XSlotName(x.slot), 3)
+		for next := group; next == group; { // where any other session would be opened next
+			last, err := n.OpenSession(x.ctx)
 			require.NoError(t, err)
+			next = int(last.ID().Replica+last.ID().Seq+1) % 3
 		}
 		behind := x.All(3)[group]
 		pause := func(paused bool) { behind.Alter(func() { behind.Replicas[2].Paused = paused }) }
@@ -223,7 +228,7 @@ func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 		s, heir := x.offer(2)
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
-		require.NoError(t, x.owned(1).hold.HandOver(x.ctx, heir))
+		require.NoError(t, x.slotAt(1).Hold().HandOver(x.ctx, heir))
 		s.Close()
 		x.taken()
 	})
@@ -232,9 +237,9 @@ func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 // The owner does not hear that the next one waits, and ends. No ctx of its own ends the hand-over then.
 func TestFastOwnerEndsHandingOver(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		owner, over := x.owned(1), make(chan error, 1)
+		owner, over := x.slotAt(1), make(chan error, 1)
 		x.Pause(1, true)
-		go func() { over <- owner.handOver(context.Background(), 2) }()
+		go func() { over <- owner.HandOver(context.Background(), 2) }()
 		elapse(10 * time.Millisecond)
 		x.nodes[1].Close()
 		require.Error(t, <-over)
@@ -248,15 +253,14 @@ func TestFastTableIsOutdated(t *testing.T) {
 		s, _ := x.offer(2)
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
-		heir := x.owned(2)
-		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, x.owned(1).session.id, Audit{By: "somebody", Reason: "test"}))
+		heir := x.slotAt(2)
+		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), Audit{By: "somebody", Reason: "test"}))
 		eventually(t, "the heir is granted the slot after the lock delay, like anybody who waits for it",
-			func() bool { return x.nodes[2].fast.ownerOf(x.slot) == 2 })
+			func() bool { return slotOwner(x.nodes[2], x.slot) == 2 })
 		synctest.Wait() // and knows it
 		s.Close()
-		<-heir.settled
-		require.NotNil(t, heir.hold)
-		require.Error(t, heir.err)
+		require.Error(t, heir.Settled())
+		require.NotNil(t, heir.Hold())
 		x.taken()
 	})
 }
@@ -270,16 +274,15 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
 		x.Pause(1, true)
-		owner, next := x.owned(1), x.owned(2)
-		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, owner.session.id, Audit{By: "somebody", Reason: "test"}))
+		owner, next := x.slotAt(1), x.slotAt(2)
+		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), Audit{By: "somebody", Reason: "test"}))
 		handed := make(chan error, 1)
-		go func() { handed <- owner.hold.giveTo(x.ctx, heir) }()
+		go func() { handed <- owner.GiveTo(x.ctx, heir) }()
 		elapse(10 * time.Millisecond)
 		x.CatchUp(1)
 		require.NoError(t, <-handed)
-		require.NoError(t, s.Send([]byte{frameOffer}))
-		<-next.settled
-		require.NoError(t, next.err)
+		require.NoError(t, s.Send([]byte{XFrameOffer}))
+		require.NoError(t, next.Settled())
 		require.ErrorIs(t, x.hold.Err(), ErrLost)
 		x.taken()
 	})
@@ -289,24 +292,27 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 // would be lost.
 func TestFastTokensOutlastABatch(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		g := x.owned(1).node.groups[0]
+		o := x.slotAt(1)
+		log := o.Log().Group(0)
 		var me sessions.ID
 		batch := uint64(0)
 		say := func(commands ...wire.Command) {
-			for some := range slices.Chunk(commands, maxBatchCommands) {
+			for some := range slices.Chunk(commands, XMaxBatchCommands) {
 				batch++
-				require.NoError(t, g.engine.Propose(x.ctx, wire.AppendEntry(nil, &wire.Entry{Replica: me.Replica, Epoch: me.Epoch, Batch: batch, Commands: some})))
+				require.NoError(t, log.Propose(x.ctx, wire.AppendEntry(nil, &wire.Entry{Replica: me.Replica, Epoch: me.Epoch, Batch: batch, Commands: some})))
 			}
 		}
 		key := [16]byte{1}
-		require.NoError(t, g.engine.Propose(x.ctx, x.owned(1).node.encode(wire.Entry{Commands: []wire.Command{{Op: wire.Enrol, TTL: 60_000, More: &wire.More{Storage: key}}}})))
-		me = g.client(key)
+		enrol := wire.Entry{Replica: 1, Epoch: uint64(o.Hold().Token()), At: time.Now().UnixMilli(),
+			Commands: []wire.Command{{Op: wire.Enrol, TTL: 60_000, More: &wire.More{Storage: key}}}}
+		require.NoError(t, log.Propose(x.ctx, wire.AppendEntry(nil, &enrol)))
+		o.View(func(state lockfsm.View) { me = state.Client(key) })
 		require.NotZero(t, me)
 		say(wire.Command{Op: wire.Open, Session: 1, TTL: 60_000}, wire.Command{Op: wire.Open, Session: 2, TTL: 60_000})
 
 		// Each hold lingers, and is released with all the tokens that it could have used.
 		var commands []wire.Command
-		for hold := uint64(1); hold <= maxBatchCommands/2; hold++ {
+		for hold := uint64(1); hold <= XMaxBatchCommands/2; hold++ {
 			name := fmt.Sprint("fast/lingers/", hold)
 			commands = append(commands, wire.Command{Op: wire.Linger, Session: 1, Hold: hold, Mode: uint8(queue.Exclusive), More: &wire.More{Names: []string{name}}},
 				wire.Command{Op: wire.Release, Session: 1, Hold: hold, Lock: lockfsm.Hash(name)})
@@ -315,7 +321,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		require.NoError(t, x.hold.Validate(x.ctx))
 
 		// All that a session holds is waited for when it ends.
-		const many = tokenBlock/2 + 1
+		const many = XTokenBlock/2 + 1
 		commands = nil
 		for _, session := range []uint64{1, 2} {
 			for i := range uint64(many) {
@@ -324,10 +330,9 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		}
 		say(commands...)
 		synctest.Wait()
-		o := x.owned(1)
-		g.fsm.change(func() { o.term.tokens = o.supply.needed(g.fsm.viewLocked()) }) // there are as few as there may be
+		o.DropSpareTokens()
 		say(wire.Command{Op: wire.Close, Session: 1})
-		g.fsm.view(func(state lockfsm.View) {
+		o.View(func(state lockfsm.View) {
 			holds, _ := state.Counts(sessions.ID{Replica: me.Replica, Epoch: me.Epoch, Seq: 2})
 			require.Equal(t, many, holds)
 		})
@@ -354,8 +359,8 @@ func TestFastHoldersAreNotAlarmed(t *testing.T) {
 // A replica that shuts down is offered a slot by another one that does.
 func TestFastOwnersLeaveTogether(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		x.nodes[2].fast.leave(x.ctx)
-		require.Error(t, x.owned(1).handOver(x.ctx, 2))
+		XLeaveFastTier(x.ctx, x.nodes[2])
+		require.Error(t, x.slotAt(1).HandOver(x.ctx, 2))
 	})
 }
 
@@ -365,20 +370,20 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
 		t := x.t
 		require.NoError(t, x.hold.Release(x.ctx))
-		o := x.owned(1)
-		h := hosting{o.node, &link.Caller{MaxClients: 1000}}
-		q := &hostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: ModeExclusive}
-		g, err := h.inSlot(x.ctx, q)
-		require.NoError(t, err)
-		require.Greater(t, g.Lease, time.Second)
-		o.log.Stop()
+		o := x.slotAt(1)
+		f := forgeInSlot(t, x.nodes[2], 1, x.slot)
+		defer f.Close()
+		q := &XHostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: ModeExclusive}
+		var told struct{ Grant link.Grant }
+		require.NoError(t, json.Unmarshal(f.ask(XQuestion{Number: 1, What: XAskHosted, Hosted: q}).Body, &told))
+		require.Greater(t, told.Grant.Lease, time.Second)
+		o.Log().Stop()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)
 		defer cancel()
-		_, err = h.open(gone, wire.Command{Op: wire.OpenHosted, TTL: milliseconds(q.TTL), More: &wire.More{Storage: h.key(q.Session)}})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		o.log.Resume()
+		require.ErrorIs(t, o.OpenHosted(gone, q), context.DeadlineExceeded)
+		o.Log().Resume()
 		synctest.Wait()
-		_, err = x.nodes[4].TryAcquire(x.ctx, q.Lock)
+		_, err := x.nodes[4].TryAcquire(x.ctx, q.Lock)
 		require.ErrorIs(t, err, ErrHeld, "the lock has two holders")
 	})
 }
@@ -387,7 +392,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 func TestFastSlotHasOneClient(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
 		t := x.t
-		<-x.nodes[4].fast.open(x.slot).done
+		XOpenSlotClient(x.nodes[4], x.slot)
 		require.NoError(t, x.nodes[4].Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)
@@ -404,7 +409,7 @@ func TestFastWaitEndsWithShutdown(t *testing.T) {
 			waited <- err
 		}()
 		synctest.Wait()
-		n.fast.leave(x.ctx) // the first step of Shutdown; the others take their time
+		XLeaveFastTier(x.ctx, n) // the first step of Shutdown; the others take their time
 		require.ErrorIs(t, <-waited, ErrClosed)
 		require.NoError(t, n.Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())

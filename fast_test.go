@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,7 +14,31 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// slotSession returns the session that owns a slot as far as a replica has applied the log. It is zero if none does.
+func slotSession(n *Node, slot int) (owner sessions.ID) {
+	XView(n, lab.GroupOf(XSlotName(slot), XOptions(n).Groups), func(state lockfsm.View) {
+		if l := state.Queue(XSlotName(slot)); l != nil {
+			for c := range l.Holders() {
+				owner = c.Session
+			}
+		}
+	})
+	return owner
+}
+
+func slotOwner(n *Node, slot int) uint64 { return slotSession(n, slot).Replica }
+
+// slotOrder returns in which order the replicas that have not shut down are asked to own a slot.
+func slotOrder(n *Node, slot int) []uint64 {
+	departed := XHost(n).Departed()
+	ids := slices.SortedFunc(maps.Keys(XEngine(n, 0).Members()), func(a, b uint64) int { return XCompareOwners(slot, a, b) })
+	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
+}
 
 // The tier has the verbs of the strict one, and writes nothing to the log for them.
 func TestFastTier(t *testing.T) {
@@ -57,19 +83,19 @@ func TestFastOwnerDies(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
 		holds := make(map[int]*Hold) // by slot
-		for i := 0; len(holds) < fastSlots; i++ {
+		for i := 0; len(holds) < XFastSlots; i++ {
 			name := fmt.Sprint("fast/", i)
-			if holds[slotOf(name)] != nil {
+			if holds[lab.SlotOf(name)] != nil {
 				continue
 			}
 			h, err := nodes[1].Acquire(ctx, name)
 			require.NoError(t, err)
-			holds[slotOf(name)] = h
+			holds[lab.SlotOf(name)] = h
 		}
 		synctest.Wait() // the log has come to replica 1
 		var dead uint64
-		for slot := range fastSlots {
-			if id := nodes[1].fast.ownerOf(slot); id != 1 {
+		for slot := range XFastSlots {
+			if id := slotOwner(nodes[1], slot); id != 1 {
 				dead = id
 			}
 		}
@@ -78,7 +104,7 @@ func TestFastOwnerDies(t *testing.T) {
 		s.Cut(dead) // and it goes on to serve itself, as long as it may
 		lost := 0
 		for slot, h := range holds {
-			if nodes[1].fast.ownerOf(slot) != dead {
+			if slotOwner(nodes[1], slot) != dead {
 				continue
 			}
 			lost++
@@ -90,7 +116,7 @@ func TestFastOwnerDies(t *testing.T) {
 		}
 		require.NotZero(t, lost)
 		for slot, h := range holds {
-			if owner := nodes[1].fast.ownerOf(slot); !errors.Is(h.Err(), ErrLost) {
+			if owner := slotOwner(nodes[1], slot); !errors.Is(h.Err(), ErrLost) {
 				require.NotEqual(t, dead, owner)
 				require.NoError(t, h.Release(ctx))
 			}
@@ -126,19 +152,19 @@ func TestFastSlotsMove(t *testing.T) {
 // A machine is off, and connections to it do not even fail. Slots move past it, and new ones find another owner soon.
 func TestFastSlotsMovePastTheSilent(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		order := x.nodes[1].fast.order(x.slot)
+		order := slotOrder(x.nodes[1], x.slot)
 		x.Alter(func() { x.Dark = order[1] })
 		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
 		require.NoError(t, x.hold.Validate(x.ctx))
 		synctest.Wait()
-		require.Equal(t, order[2], x.nodes[5].fast.ownerOf(x.slot))
+		require.Equal(t, order[2], slotOwner(x.nodes[5], x.slot))
 		for i := 0; ; i++ {
 			name, n := fmt.Sprint("fast/", i, "/"), x.nodes[order[3]]
-			if slot := slotOf(name); n.fast.ownerOf(slot) == 0 && n.fast.order(slot)[0] == order[1] {
+			if slot := lab.SlotOf(name); slotOwner(n, slot) == 0 && slotOrder(n, slot)[0] == order[1] {
 				from := time.Now()
 				_, err := n.Acquire(x.ctx, name)
 				require.NoError(t, err)
-				require.Less(t, time.Since(from), 2*greetTime)
+				require.Less(t, time.Since(from), 2*XGreetTime)
 				break
 			}
 		}
@@ -148,10 +174,10 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 // A replica shuts down and returns. In time it has its slots again, and who holds something notices nothing.
 func TestFastSlotsReturn(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		owners := func() (owners [fastSlots]uint64) {
+		owners := func() (owners [XFastSlots]uint64) {
 			synctest.Wait() // the log has come to replica 4
 			for slot := range owners {
-				owners[slot] = x.nodes[4].fast.ownerOf(slot)
+				owners[slot] = slotOwner(x.nodes[4], slot)
 			}
 			return owners
 		}
@@ -167,9 +193,9 @@ func TestFastSlotsReturn(t *testing.T) {
 		require.NotContains(t, owners(), uint64(1))
 		x.nodes[1] = x.open(t, x.options[1])
 		require.NoError(t, x.nodes[1].Ready(x.ctx))
-		elapse(fastIdle * DefaultElectionTimeout * 9 / 10)
+		elapse(XFastIdle * DefaultElectionTimeout * 9 / 10)
 		require.NotContains(t, owners(), uint64(1), "it may be about to stop again")
-		elapse(fastSlots * fastIdle * DefaultElectionTimeout)
+		elapse(XFastSlots * XFastIdle * DefaultElectionTimeout)
 		require.Equal(t, before, owners())
 		ctx := soon(x.t)
 		for _, h := range append(holds, x.hold) {
@@ -184,21 +210,21 @@ func TestFastSlotsReturn(t *testing.T) {
 // The owner is cut off while it hands the slot over. It goes on with it.
 func TestFastOwnerGoesOn(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		o := x.owned(1)
-		require.True(t, o.stop(x.ctx))
+		o := x.slotAt(1)
+		require.True(t, o.Stop(x.ctx))
 		ctx, cancel := context.WithTimeout(x.ctx, 500*time.Millisecond)
 		defer cancel()
 		handed := make(chan error)
-		go func() { handed <- o.handOver(ctx, 2) }()
+		go func() { handed <- o.HandOver(ctx, 2) }()
 		elapse(100 * time.Millisecond) // the next owner waits for the table
 		x.Cut(1)
-		o.goOn()
+		o.GoOn()
 		require.Error(t, <-handed)
 		x.Heal()
 		require.NoError(t, x.hold.Validate(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
 		require.ErrorIs(t, err, ErrHeld)
-		require.NoError(t, o.handOver(x.ctx, 3))
+		require.NoError(t, o.HandOver(x.ctx, 3))
 		require.NoError(t, x.hold.Validate(x.ctx))
 	})
 }

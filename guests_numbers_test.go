@@ -29,13 +29,13 @@ func (c *rawSlotClient) link() {
 	var err error
 	c.stream, err = c.b.way.Dial(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, c.stream.Send(jsonFrame(frameSlot, slotHello{})))
-	require.NoError(t, c.stream.Send(jsonFrame(frameHello, hello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
+	require.NoError(t, c.stream.Send(XJSONFrame(XFrameSlot, XSlotHello{})))
+	require.NoError(t, c.stream.Send(XJSONFrame(XFrameHello, XHello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
 	if c.id.IsZero() {
 		frame, err := c.stream.Receive()
 		require.NoError(t, err)
-		var w welcome
-		require.NoError(t, readJSON(frame, &w))
+		var w XWelcome
+		require.NoError(t, XReadJSON(frame, &w))
 		c.id = w.Client
 		c.send(wire.Command{Op: wire.Open, Session: 1, TTL: 60_000, Owner: "raw"})
 		elapse(time.Millisecond)
@@ -45,13 +45,13 @@ func (c *rawSlotClient) link() {
 func (c *rawSlotClient) send(commands ...wire.Command) {
 	c.batch++
 	e := wire.Entry{Replica: c.id.Replica, Epoch: c.id.Epoch, Batch: c.batch, Commands: commands}
-	require.NoError(c.b.t, c.stream.Send(groupFrame(frameEntry, 0, wire.AppendEntry(nil, &e))))
+	require.NoError(c.b.t, c.stream.Send(XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &e))))
 }
 
 // inSlotZero returns names of slot 0 with a prefix.
 func inSlotZero(prefix string, count int) (names []string) {
 	for i := 0; len(names) < count; i++ {
-		if name := fmt.Sprint(prefix, i); slotOf(name) == 0 {
+		if name := fmt.Sprint(prefix, i); lab.SlotOf(name) == 0 {
 			names = append(names, name)
 		}
 	}
@@ -102,7 +102,7 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 			b.links.Caller = link.Caller{Quotas: []Quota{{Prefix: "fast/few/", Holds: most}}}
 			b.lead(n)
 			b.way.Reach(1)
-			c := &rawSlotClient{b: b, secret: newSecret()}
+			c := &rawSlotClient{b: b, secret: randomSecret()}
 			c.link()
 			for i, name := range few {
 				try(c, uint64(i+1), name)
@@ -128,7 +128,7 @@ func TestRepeatedBatchPassesItsQuota(t *testing.T) {
 		n, name := b.cluster(nil)[1], inSlotZero("fast/few/", 1)[0]
 		b.links.Caller = link.Caller{Quotas: []Quota{{Prefix: "fast/few/", Holds: 1}}}
 		b.lead(n)
-		c := &rawSlotClient{b: b, secret: newSecret()}
+		c := &rawSlotClient{b: b, secret: randomSecret()}
 		c.link()
 		acquire := wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: name, Mode: uint8(queue.Exclusive)}
 		c.batch++

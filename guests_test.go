@@ -1,10 +1,12 @@
 package quorumlock
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,7 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -44,16 +45,16 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 			end := l.last
 			l.mu.Unlock()
 			sent := 0
-			for ; sent < 10*maxIdle; sent++ {
-				e := wire.Entry{Replica: liar.self.Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
-				if end.Send(groupFrame(frameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
+			for ; sent < 10*XMaxIdle; sent++ {
+				e := wire.Entry{Replica: XSelf(liar).Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
+				if end.Send(XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
 					break
 				}
 			}
 			eventually(t, what+" ends the link", func() bool {
 				l.mu.Lock()
 				defer l.mu.Unlock()
-				return errors.Is(errors.Join(l.ends...), errIdle)
+				return errors.Is(errors.Join(l.ends...), XErrIdle)
 			})
 			require.NoError(t, liar.Close())
 		}
@@ -104,11 +105,11 @@ func TestClientWithoutTTL(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
 		stream, err := l.dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(jsonFrame(frameHello, hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: clientLevel})))
+		require.NoError(t, stream.Send(XJSONFrame(XFrameHello, XHello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: XClientLevel})))
 		_, _ = stream.Receive()
 		stream.Close()
 		elapse(time.Hour)
-		l.nodes[1].groups[0].fsm.view(func(state lockfsm.View) {
+		XView(l.nodes[1], 0, func(state lockfsm.View) {
 			for p := range state.Registry().Processes() {
 				require.False(t, sessions.IsClient(p.Replica))
 			}
@@ -159,7 +160,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 			own.Caller = link.Caller{Name: name, MaxClients: 4}
 			own.way.Reach(1)
 			ways = append(ways, own.way)
-			c, err := openClient(ctx, Options{trust: s.options(1).trust}, own.dial)
+			c, err := openSimClient(ctx, Options{}, own.dial)
 			if err == nil {
 				t.Cleanup(func() { require.NoError(t, c.Close()) })
 			}
@@ -180,7 +181,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 		defer cancel()
 		_, err := as(short, "greedy")
 		require.ErrorIs(t, err, ErrNoQuorum)
-		require.ErrorContains(t, err, errFull.Error())
+		require.ErrorContains(t, err, XErrFull.Error())
 
 		acquire("modest", "modest")
 		for _, way := range ways {
@@ -190,10 +191,8 @@ func TestFullReplicaIsShared(t *testing.T) {
 		for _, h := range holds {
 			require.NoError(t, h.Validate(ctx))
 		}
-		l.nodes[1].mu.Lock()
-		defer l.nodes[1].mu.Unlock()
-		require.Equal(t, 4, l.nodes[1].linked)
-		require.Equal(t, 3, l.nodes[1].guests["greedy"].links)
+		require.Equal(t, 4, l.nodes[1].Stats().Links)
+		require.Equal(t, 3, XGuests(l.nodes[1])["greedy"].Links)
 	})
 }
 
@@ -229,7 +228,7 @@ func TestQuotasOfClients(t *testing.T) {
 		require.NoError(t, second.Release(ctx))
 
 		for _, c := range []*Node{a, b} {
-			h, err := c.Acquire(ctx, "own/"+c.opts.Owner)
+			h, err := c.Acquire(ctx, "own/"+XOptions(c).Owner)
 			require.NoError(t, err)
 			refused(c, QuotaHolds, "own/x")
 			require.NoError(t, h.Release(ctx))
@@ -252,14 +251,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		first, err := a.Acquire(ctx, "first")
 		require.NoError(t, err)
 		n := l.nodes[1]
-		bound := func(most int) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			for _, g := range n.guests {
-				g.most, g.spare, g.again = most, 0, 0
-			}
-		}
-		bound(8)
+		XBoundGuests(n, 8)
 		var holds []*Hold
 		for i := 0; err == nil; i++ { // beside the session of each
 			var h *Hold
@@ -280,139 +272,163 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		_, err = a.AcquireAll(ctx, []string{"x", "y"})
 		require.NoError(t, err)
 
-		// A client counts its sessions itself.
-		s, err := b.OpenSession(ctx)
+		// Who is at its bound may still open a few sessions, and loses its link with more.
+		XBoundGuests(n, 1)
+		liar := l.forge(t)
+		liar.open(1, 1)
+		require.NoError(t, l.whyEnded(), "it needs one to begin with")
+		liar.open(2, XFewSessions+1)
+		require.ErrorIs(t, l.whyEnded(), XErrFull)
+
+		require.NoError(t, first.Validate(ctx))
+	})
+}
+
+func TestSessionsOfAClientAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := soon(t), newSim(1, 1) // one replica, since each would keep all the sessions
+		nodes := s.openAll(t)
+		l := newLinks(nodes)
+		defer l.Served.Wait()
+		defer nodes[1].Close()
+		awaitFeatureLevel(t, nodes, wire.Version)
+		l.way.Reach(1)
+		b, err := openSimClient(ctx, Options{}, l.dial)
 		require.NoError(t, err)
-		b.mu.Lock()
-		for i := range uint64(maxClientSessions) {
-			b.sessions[1<<40+i] = s
+		defer b.Close()
+		first, err := nodes[1].Acquire(ctx, "first")
+		require.NoError(t, err)
+
+		// A client counts its sessions itself.
+		var opening sync.WaitGroup
+		var last atomic.Pointer[Session]
+		var opened atomic.Int64
+		for range XMaxBatchCommands { // each batch renews all sessions, so there are few
+			opening.Go(func() {
+				for {
+					s, err := b.OpenSession(ctx)
+					if err != nil {
+						require.ErrorIs(t, err, ErrBusy)
+						return
+					}
+					last.Store(s)
+					opened.Add(1)
+				}
+			})
 		}
-		b.mu.Unlock()
-		_, err = b.OpenSession(ctx)
-		require.ErrorIs(t, err, ErrBusy)
-		b.mu.Lock()
-		for i := range uint64(maxClientSessions) {
-			delete(b.sessions, 1<<40+i)
-		}
-		b.mu.Unlock()
+		opening.Wait()
+		require.EqualValues(t, XMaxClientSessions, opened.Load())
+		require.NoError(t, last.Load().Close(ctx))
 		_, err = b.OpenSession(ctx)
 		require.NoError(t, err)
 
 		// One that does not loses its link.
-		bound(maxGuestUse)
-		liar, many := client(), make([]wire.Command, 2*maxClientSessions+1)
-		for i := range many {
-			many[i].Op = wire.Open
-		}
-		n.mu.Lock()
-		link := n.served[liar.self.Replica]
-		n.mu.Unlock()
-		require.NoError(t, link.weigh(n.groups[0], &wire.Entry{Commands: many[1:]}))
-		require.ErrorIs(t, link.weigh(n.groups[0], &wire.Entry{Commands: many}), errLink)
-		bound(1)
-		require.NoError(t, link.weigh(n.groups[0], &wire.Entry{Commands: many[:1]}), "it needs one to begin with")
-		require.ErrorIs(t, link.weigh(n.groups[0], &wire.Entry{Commands: many[:fewSessions+1]}), errFull)
+		liar := l.forge(t)
+		liar.open(1, 2*XMaxClientSessions)
+		require.NotErrorIs(t, l.whyEnded(), XErrLink)
+		liar.open(2*XMaxClientSessions+1, 2*XMaxClientSessions+1)
+		require.ErrorIs(t, l.whyEnded(), XErrLink)
 		require.NoError(t, first.Validate(ctx))
 	})
+}
+
+// open opens the sessions with the numbers from first to last.
+func (f *forger) open(first, last uint64) {
+	var opens []wire.Command
+	for number := first; number <= last; number++ {
+		opens = append(opens, wire.Command{Op: wire.Open, Session: number, TTL: 60_000})
+	}
+	for some := range slices.Chunk(opens, XMaxBatchCommands) {
+		f.entry.Batch++
+		f.entry.Commands = some
+		require.NoError(f.t, f.Send(XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
+		synctest.Wait()
+	}
+}
+
+// whyEnded joins the reasons for which links have ended.
+func (l *links) whyEnded() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return errors.Join(l.ends...)
 }
 
 // nothingCounted requires that no quota is in use.
 func (l *links) nothingCounted(t *testing.T) {
 	for id, n := range l.nodes {
-		n.mu.Lock()
-		for name, g := range n.guests {
-			if g.quotas != nil {
-				for _, u := range g.quotas.shared {
-					require.Zero(t, u.claims, "%d %s", id, name)
-					require.Zero(t, u.waiters, "%d %s", id, name)
-				}
+		for name, g := range XGuests(n) {
+			for _, u := range g.Quotas {
+				require.Zero(t, u, "%d %s", id, name)
 			}
 		}
-		n.mu.Unlock()
 	}
 }
 
 // Whatever a client sends, what comes into the log speaks for that client alone, and of what it may do.
 func FuzzFrames(f *testing.F) {
-	var machine raft.StateMachine
-	var self sessions.ID
-	var index atomic.Uint64
-	one := func(entry []byte) {
-		var e wire.Entry
-		require.NoError(panics{}, wire.DecodeEntry(entry, &e))
-		if e.Replica != 1 {
-			require.Equal(panics{}, self, sessions.ID{Replica: e.Replica, Epoch: e.Epoch})
-		}
-		for i := range e.Commands {
-			c := &e.Commands[i]
-			require.Equal(panics{}, e.Replica != 1, ofClient(e.Replica, c), "%v", c.Op)
-			_, names := accesses(c)
-			for _, name := range names {
-				require.NotContains(panics{}, name, "secret")
-			}
-		}
+	self := sessions.ID{Replica: sessions.FirstClient, Epoch: 1}
+	entry := func(group int, batch uint64, c ...wire.Command) []byte {
+		return XGroupFrame(XFrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
 	}
-	propose := func(_ int, entry []byte) { // a log that has but this replica
-		for _, e := range wire.Unbundle(nil, entry) {
-			one(e)
-		}
-		machine.Apply([]raft.Entry{{Index: index.Add(1), Cmd: entry}})
+	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: uint8(ModeExclusive)})
+	for _, frame := range [][]byte{
+		nil, {XFrameEntry}, {XFrameQuestion}, XJSONFrame(XFrameHello, XHello{}), XJSONFrame(XFrameQuestion, XQuestion{What: XAskLock, Name: "a"}),
+		XJSONFrame(XFrameQuestion, XQuestion{What: XAskLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
+		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
+		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
+		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, More: &wire.More{Names: []string{"a", "secret"}}}),
+		entry(0, 2, wire.Command{Op: wire.Claim, Name: "a", More: &wire.More{Tick: 1, Call: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
+	} {
+		f.Add(frame)
 	}
-	host := &link.Host{Send: propose, Leads: func(int) (uint64, uint64) { return 0, 0 }, Linked: func() bool { return true }, NotReplica: ErrNotReplica}
-	o := Options{ReplicaID: 1}
-	o.fillDefaults()
-	n, err := openNode(o, func(_ Options, m []raft.StateMachine, _ raft.Events) (raft.Host, raft.Identity, error) {
-		machine = m[0]
-		machine.Apply([]raft.Entry{{Index: index.Add(1), Cmd: wire.AppendEntryOf(clientLevel, nil, &wire.Entry{Replica: 1, Epoch: 1})}})
-		return host, raft.Identity{Epoch: 1}, nil
-	})
-	require.NoError(f, err)
-	f.Cleanup(func() { _ = n.Close() })
 	caller := &link.Caller{Name: "fuzz", MaxClients: 10, Quotas: []Quota{{Holds: 5}}, Authorize: func(_ context.Context, _, name string) error {
 		if strings.Contains(name, "secret") {
 			return errors.New("no")
 		}
 		return nil
 	}}
-	begin := func() *served {
-		s := n.newServed(context.Background(), caller, nowhere{})
-		s.hello = hello{Secret: make([]byte, 32), TTL: time.Minute, Level: clientLevel}
-		require.NoError(panics{}, s.enter())
-		s.id, err = s.enrol()
-		require.NoError(panics{}, err)
-		return s
-	}
-	s := begin()
-	self = s.id
-	s.leave()
-	entry := func(group int, batch uint64, c ...wire.Command) []byte {
-		return groupFrame(frameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
-	}
-	for _, frame := range [][]byte{
-		nil, {frameEntry}, {frameQuestion}, jsonFrame(frameHello, hello{}), jsonFrame(frameQuestion, question{What: askLock, Name: "a"}),
-		jsonFrame(frameQuestion, question{What: askLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
-		entry(0, 1, wire.Command{Op: wire.Open, Session: 1, TTL: 1000, Owner: "a"}),
-		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: 1}),
-		entry(0, 3, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
-		entry(0, 4, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, More: &wire.More{Names: []string{"a", "secret"}}}),
-		entry(0, 5, wire.Command{Op: wire.Claim, Name: "a", More: &wire.More{Tick: 1, Call: 1}}), entry(0, 6, wire.Command{Op: wire.Boot}),
-	} {
-		f.Add(frame)
-	}
-	f.Fuzz(func(_ *testing.T, frame []byte) {
-		s := begin()
-		_ = s.hear(frame)
-		s.work.Wait()
-		for range cap(s.under) { // until nothing is under way
-			s.under <- struct{}{}
-		}
-		s.end(nil)
-		s.leave()
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSim(1, 1)
+			o := s.options(1)
+			o.Logger = slog.New(slog.DiscardHandler)
+			n := s.open(t, o)
+			defer n.Close()
+			require.NoError(t, n.Ready(soon(t)))
+			awaitFeatureLevel(t, map[uint64]*Node{1: n}, wire.Version)
+			mine, theirs := link.Pipe()
+			var serving sync.WaitGroup
+			defer serving.Wait()
+			defer mine.Close()
+			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
+			client := forgeOver(t, mine)
+			require.Equal(t, self, sessions.ID{Replica: client.entry.Replica, Epoch: client.entry.Epoch})
+			synctest.Wait()
+			before := len(s.Entries())
+			hangUpAfter(mine, entry(0, 1, forgedOpen), frame)
+			elapse(DefaultElectionTimeout) // renewals are passed on in rounds
+			synctest.Wait()
+			for _, bundle := range s.Entries()[before:] {
+				for _, one := range wire.Unbundle(nil, bundle) {
+					var e wire.Entry
+					require.NoError(t, wire.DecodeEntry(one, &e))
+					if e.Replica != 1 {
+						require.Equal(t, self, sessions.ID{Replica: e.Replica, Epoch: e.Epoch})
+					}
+					for i := range e.Commands {
+						c := &e.Commands[i]
+						require.Equal(t, e.Replica != 1, XOfClient(e.Replica, c), "%v", c.Op)
+						_, names := XAccesses(c)
+						for _, name := range names {
+							require.NotContains(t, name, "secret")
+						}
+					}
+				}
+			}
+			if bytes.Equal(frame, acquire) {
+				_, err := n.TryAcquire(soon(t), "a")
+				require.ErrorIs(t, err, ErrHeld, "the frame does not reach the log")
+			}
+		})
 	})
 }
-
-// panics is for checks in goroutines of the library.
-type panics struct{}
-
-func (panics) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-func (panics) FailNow()                          {}

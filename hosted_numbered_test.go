@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -108,7 +109,7 @@ func (s *service) force(name string, token fencing.Token) {
 
 // bystander returns a replica other than 1 that does not own the slot of a fast name, and the owner.
 func (s *service) bystander(name string) (id, owner uint64) {
-	if owner = s.nodes[1].fast.ownerOf(slotOf(name)); owner == 2 {
+	if owner = slotOwner(s.nodes[1], lab.SlotOf(name)); owner == 2 {
 		return 3, owner
 	}
 	return 2, owner

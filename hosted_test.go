@@ -14,12 +14,20 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// hostingAt serves hosted sessions through a node.
+type hostingAt struct {
+	link.Hosting
+	node *Node
+}
+
 // inSimHosting runs a test with five nodes that serve hosted sessions.
 func inSimHosting(t *testing.T, groups int, test func(t *testing.T, s *sim, at func(id uint64) link.Hosting)) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		awaitFeatureLevel(t, nodes, hostedLevel)
+		awaitFeatureLevel(t, nodes, XHostedLevel)
 		synctest.Wait()
-		test(t, s, func(id uint64) link.Hosting { return link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}) })
+		test(t, s, func(id uint64) link.Hosting {
+			return hostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
+		})
 		settled(t, nodes)
 	})
 }
@@ -125,7 +133,7 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
-		info, err := at(3).(hosting).n.Describe(ctx, "a")
+		info, err := at(3).(hostingAt).node.Describe(ctx, "a")
 		require.NoError(t, err)
 		require.Len(t, info.Waiters, 2, "one was not repeated")
 		require.NoError(t, at(3).Release(ctx, holder, "a", h.Token))
@@ -151,7 +159,7 @@ func TestHostedCallerThatIsGoneLeavesNothing(t *testing.T) {
 				require.NoError(t, at(1).Release(ctx, id, "a", 0))
 			}
 			elapse(200 * time.Millisecond)
-			info, err := at(2).(hosting).n.Describe(ctx, "a")
+			info, err := at(2).(hostingAt).node.Describe(ctx, "a")
 			require.NoError(t, err)
 			require.Empty(t, info.Holders, "after %d ms", after)
 			if after%20 == 0 {
@@ -203,7 +211,7 @@ func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
 func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 	inSimHosting(t, 3, func(t *testing.T, _ *sim, at func(uint64) link.Hosting) {
 		ctx := soon(t)
-		n := at(1).(hosting).n
+		n := at(1).(hostingAt).node
 		names := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")}
 		own, _, err := at(1).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
@@ -240,13 +248,13 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 
 // as returns what serves a caller through the replica of h.
 func as(h link.Hosting, caller link.Caller) link.Hosting {
-	return link.HostSessions(h.(hosting).n, &caller)
+	return link.HostSessions(h.(hostingAt).node, &caller)
 }
 
 // Whoever opens sessions in a loop gets no more of them at some point, and others still do.
 func TestHostedSessionsAreBounded(t *testing.T) {
 	inSimHosting(t, 3, func(t *testing.T, _ *sim, at func(uint64) link.Hosting) {
-		ctx, n := soon(t), at(1).(hosting).n
+		ctx, n := soon(t), at(1).(hostingAt).node
 		greedy, modest := as(at(1), link.Caller{Name: "greedy", MaxClients: 8}), as(at(1), link.Caller{Name: "modest", MaxClients: 8})
 		fill := func(h link.Hosting, most int) (ids []string) {
 			for range most {
@@ -274,10 +282,9 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		elapse(20 * time.Second)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
-		n.mu.Lock()
-		n.guests["greedy"].enrolments.ReserveN(time.Now(), enrolmentBurst)
-		n.guests["greedy"].enrolments.ReserveN(time.Now(), 2*maxEnrolments)
-		n.mu.Unlock()
+		enrolments := XGuests(n)["greedy"].Enrolments
+		enrolments.ReserveN(time.Now(), XEnrolmentBurst)
+		enrolments.ReserveN(time.Now(), 2*XMaxEnrolments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.ErrorIs(t, err, ErrBusy)
 		require.Equal(t, 1, n.Stats().Hosted)
@@ -300,7 +307,7 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 		}
 		require.Less(t, opened, 80)
 		elapse(time.Second)
-		n := at(1).(hosting).n
+		n := at(1).(hostingAt).node
 		live, err := n.Sessions(soon(t))
 		require.NoError(t, err)
 		require.Empty(t, live)
@@ -378,7 +385,7 @@ func TestQuotasOfHostedSessions(t *testing.T) {
 		require.NoError(t, one.Close(ctx, c))
 		require.NoError(t, two.Close(ctx, a))
 		synctest.Wait()
-		(&links{nodes: map[uint64]*Node{1: at(1).(hosting).n, 2: at(2).(hosting).n}}).nothingCounted(t)
+		(&links{nodes: map[uint64]*Node{1: at(1).(hostingAt).node, 2: at(2).(hostingAt).node}}).nothingCounted(t)
 	})
 }
 
@@ -425,7 +432,7 @@ func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
 // A new cluster is ready a moment before its feature level rises. The first call waits for that.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		require.Less(t, nodes[1].Status().Level, hostedLevel)
+		require.Less(t, nodes[1].Status().Level, XHostedLevel)
 		_, _, err := link.HostSessions(nodes[1], &link.Caller{MaxClients: 1000}).Open(soon(t), "worker", 0)
 		require.NoError(t, err)
 	})

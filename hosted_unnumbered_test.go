@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -120,7 +121,7 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 			_, err := s.at(2).KeepAlive(s.ctx, id)
 			require.ErrorIs(t, err, ErrNotHeld)
 			require.ErrorContains(t, err, `"leader"`)
-			for i := range s.nodes[1].groups { // its lease would speak for the lost lock too
+			for i := range 2 { // its lease would speak for the lost lock too
 				_, err = s.at(3).Acquire(s.ctx, id, nameIn(s.nodes[1], i, "other"), 0, plain)
 				require.ErrorIs(t, err, ErrNotHeld)
 			}
@@ -139,7 +140,7 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
 	for _, wait := range []time.Duration{time.Second, 2 * serviceTTL, 8 * serviceTTL, 10 * serviceTTL, 60 * serviceTTL} {
 		inService(t, 2, func(s *service) {
-			other := nameIn(s.nodes[1], 1-s.nodes[1].groupOf("job").index, "other")
+			other := nameIn(s.nodes[1], 1-lab.GroupOf("job", 2), "other")
 			h, id := s.hold("job"), s.session("worker", false)
 			s.grant(id, other, 0)
 			sent := time.Now()
@@ -167,14 +168,14 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		zombie, _ := s.aside(via, id, name, 0, time.Minute)
 		elapse(time.Second)
 		require.Equal(s.t, []string{"owner-1", "worker"}, s.claims(name))
-		s.nodes[via].fast.using[slotOf(name)].Load().up.current().Close() // the link breaks
+		XBreakSlotLink(s.nodes[via], lab.SlotOf(name))
 		s.Cut(via)
 		elapse(time.Millisecond)
 		require.NoError(s.t, h.Release(s.ctx))
 		require.NoError(s.t, s.at(1).Release(s.ctx, id, name, s.grant(id, name, 0).Token))
 		require.Empty(s.t, s.claims(name))
 		s.Heal()
-		require.ErrorIs(s.t, (<-zombie).err, errDelayed)
+		require.ErrorIs(s.t, (<-zombie).err, XErrDelayed)
 		require.Empty(s.t, s.claims(name))
 	})
 }

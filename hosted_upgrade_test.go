@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -14,7 +15,7 @@ import (
 func atLevel9(t *testing.T, test func(s *service, upgrade func())) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) {
 		if o.ReplicaID == 5 {
-			o.level = 9
+			lab.Tune(o, 9, 0)
 		}
 	}, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 		awaitFeatureLevel(t, nodes, 9)
@@ -33,7 +34,7 @@ func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
 		holder, _ := s.holdFast("fast/job")
 		upgrade()
 		elapse(time.Minute)
-		require.NotEqual(s.t, holder, s.nodes[1].fast.ownerOf(slotOf("fast/job")))
+		require.NotEqual(s.t, holder, slotOwner(s.nodes[1], lab.SlotOf("fast/job")))
 		require.NoError(s.t, s.nodes[holder].Close())
 		s.nodes[holder] = s.open(s.t, s.options(holder))
 		require.NoError(s.t, s.nodes[holder].Ready(s.ctx))

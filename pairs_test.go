@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
@@ -23,8 +24,8 @@ import (
 // paired are the storages that the log names, as a node has applied it in all its groups.
 func (n *Node) paired() map[uint64][16]byte {
 	var all map[uint64][16]byte
-	for _, g := range n.groups {
-		g.fsm.view(func(state lockfsm.View) {
+	for group := range XOptions(n).Groups {
+		XView(n, group, func(state lockfsm.View) {
 			own := state.Storages()
 			if all == nil {
 				all = own
@@ -35,7 +36,7 @@ func (n *Node) paired() map[uint64][16]byte {
 	return all
 }
 
-func (n *Node) book() *peer.Book { return n.host.(*replica.Replica).Book() }
+func (n *Node) book() *peer.Book { return XHost(n).(*replica.Replica).Book() }
 
 // awaitPairs waits until the log names the storages of replicas, as a node sees it.
 func (c *cluster) awaitPairs(n *Node, replicas ...uint64) {
@@ -67,11 +68,17 @@ func (c *cluster) knows(id uint64, addr string, tell func() error) {
 func (c *cluster) twin(dir, addr string, without ...uint64) Options {
 	o := c.options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, dir
-	o.faults = peer.NewFaults(1)
-	for _, id := range without {
-		o.faults.Cut(5, id)
-	}
+	XSetFaults(&o, twinFaults(without...))
 	return o
+}
+
+// twinFaults are those of a network in which replica 5 reaches all but some.
+func twinFaults(without ...uint64) *peer.Faults {
+	faults := peer.NewFaults(1)
+	for _, id := range without {
+		faults.Cut(5, id)
+	}
+	return faults
 }
 
 func (c *cluster) start(o Options) *Node {
@@ -95,8 +102,8 @@ func (c *cluster) votes(n *Node, id uint64) {
 	eventually(c.t, fmt.Sprintf("%d votes", id), func() bool {
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 		defer cancel()
-		for _, g := range n.groups {
-			m, err := g.membership(ctx)
+		for group := range XOptions(n).Groups {
+			m, err := XEngine(n, group).Membership(ctx)
 			if err != nil || !m.Votes(id) {
 				return false
 			}
@@ -157,7 +164,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := Open(c.twin(dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
-	eventually(t, "1 has met B", func() bool { return c.node(1).book().Seen()[5] == b.storage })
+	eventually(t, "1 has met B", func() bool { return c.node(1).book().Seen()[5] == XStorage(b) })
 	require.Empty(t, b.paired(), "it was told nothing")
 	require.NoError(t, b.Close())
 
@@ -170,7 +177,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	a := c.start(c.twin(dirA, addrs[0], 1))
 	c.votes(a, 5)
 	c.awaitPairs(c.node(2), 5)
-	require.Equal(t, a.storage, c.node(2).paired()[5])
+	require.Equal(t, XStorage(a), c.node(2).paired()[5])
 	held, err := a.Acquire(ctx, "job")
 	require.NoError(t, err)
 	for range missed {
@@ -189,23 +196,24 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	c.faults.Resume(1)
 	b = c.start(c.twin(dirB, addrs[0], 2, 3, 4))
 	eventually(t, "1 has met B again", func() bool { return b.book().Heard(1) })
-	again := c.twin(dirA, addrs[1], 1)
+	again, faultsOfA := c.twin(dirA, addrs[1]), twinFaults(1)
+	XSetFaults(&again, faultsOfA)
 	c.faults.Join()
 	a = c.start(again)
 	c.awaitPairs(c.node(1), 5)
-	require.Equal(t, a.storage, c.node(1).paired()[5])
+	require.Equal(t, XStorage(a), c.node(1).paired()[5])
 	c.refused(b)
 	require.Empty(t, b.paired())
 
 	// 1 is told where A is, and not where B is, and knows that after a restart too.
-	again.faults.Join()
+	faultsOfA.Join()
 	for range 2 {
-		eventually(t, "1 has met A", func() bool { return c.node(1).book().Seen()[5] == a.storage })
+		eventually(t, "1 has met A", func() bool { return c.node(1).book().Seen()[5] == XStorage(a) })
 		eventually(t, "1 knows where A is", func() bool { return c.node(1).book().Address(5) == addrs[1] })
 		c.closeNodes(1)
 		c.openNodes(1)
-		require.True(t, c.node(1).book().Owns(5, a.storage))
-		require.False(t, c.node(1).book().Owns(5, b.storage))
+		require.True(t, c.node(1).book().Owns(5, XStorage(a)))
+		require.False(t, c.node(1).book().Owns(5, XStorage(b)))
 	}
 	require.NoError(t, a.Ready(ctx))
 
@@ -219,8 +227,8 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	for _, pair := range [][2]uint64{{1, 3}, {1, 4}, {2, 3}, {2, 4}, {2, 5}} {
 		c.faults.Cut(pair[0], pair[1])
 	}
-	again.faults.Cut(5, 1)
-	again.faults.Cut(5, 2)
+	faultsOfA.Cut(5, 1)
+	faultsOfA.Cut(5, 2)
 	_, err = c.node(3).Acquire(ctx, "right")
 	require.NoError(t, err)
 	c.awaitNoQuorum(1, 2)
@@ -258,7 +266,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	a, err := Open(c.twin(t.TempDir(), addrs[0], 2))
 	require.NoError(t, err)
 	for _, id := range []uint64{1, 3, 4} {
-		eventually(t, "all but the leader have met A", func() bool { return c.node(id).book().Seen()[5] == a.storage })
+		eventually(t, "all but the leader have met A", func() bool { return c.node(id).book().Seen()[5] == XStorage(a) })
 	}
 	require.NoError(t, a.Close())
 	c.faults.Join()
@@ -269,12 +277,12 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	b := c.start(c.twin(t.TempDir(), addrs[0], 1, 3, 4))
 	for _, id := range []uint64{1, 2, 3, 4} {
 		c.awaitPairs(c.node(id), 5)
-		require.Equal(t, b.storage, c.node(id).paired()[5])
-		eventually(t, "A is disowned", func() bool { return !c.node(id).book().Owns(5, a.storage) })
+		require.Equal(t, XStorage(b), c.node(id).paired()[5])
+		eventually(t, "A is disowned", func() bool { return !c.node(id).book().Owns(5, XStorage(a)) })
 	}
 	require.NoError(t, b.Close())
 	c.faults.Join()
-	again, err := Open(c.twin(a.opts.Dir, addrs[0]))
+	again, err := Open(c.twin(XOptions(a).Dir, addrs[0]))
 	require.NoError(t, err)
 	c.refused(again)
 	require.NoError(t, again.Close())
@@ -286,7 +294,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	skipSlow(t)
 	c := newClusterAt(t, freeAddresses(t, 3), brisk, func(o *Options) {
 		if o.ReplicaID == 3 {
-			o.level = pairLevel - 1
+			lab.Tune(o, XPairLevel-1, 0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
@@ -297,23 +305,23 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	a := c.start(o)
 	c.votes(a, 5)
 	require.Empty(t, a.paired())
-	require.Less(t, c.node(1).groups[0].level(), byte(pairLevel))
+	require.Less(t, c.node(1).Status().Level, XPairLevel)
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
 	o3 := c.options[3]
-	o3.level = wire.Version
+	lab.Tune(&o3, wire.Version, 0)
 	c.options[3] = o3
 	c.closeNodes(3)
 	c.openNodes(3)
 	c.awaitPairs(a, 1, 2, 3, 5)
-	require.Equal(t, a.storage, a.paired()[5])
+	require.Equal(t, XStorage(a), a.paired()[5])
 }
 
 // While the log names nobody, two processes under one new id take no part, and a replacement
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	skipSlow(t)
-	c := newClusterAt(t, freeAddresses(t, 4), brisk, func(o *Options) { o.level = pairLevel - 1 })
+	c := newClusterAt(t, freeAddresses(t, 4), brisk, func(o *Options) { lab.Tune(o, XPairLevel-1, 0) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	c.closeNodes(4)
@@ -343,12 +351,12 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		}
 		c.faults.Resume(meets)
 		o := c.twin(t.TempDir(), addr, without...)
-		o.level = pairLevel - 1
+		lab.Tune(&o, XPairLevel-1, 0)
 		n, err := Open(o)
 		require.NoError(t, err)
-		eventually(t, "it was met", func() bool { return c.node(meets).book().Seen()[5] == n.storage })
+		eventually(t, "it was met", func() bool { return c.node(meets).book().Seen()[5] == XStorage(n) })
 		require.NoError(t, n.Close())
-		return n.storage
+		return XStorage(n)
 	}
 	a, b := twin(1), twin(2)
 	for _, id := range c.ids() {
@@ -390,19 +398,20 @@ func TestExpiryDoesNotWaitForTheBook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, nodes, writes := newSim(1, 3), make(map[uint64]*Node), new(atomic.Bool)
 		for _, id := range s.IDs() {
-			o, err := s.options(id).complete()
-			require.NoError(t, err)
-			nodes[id], err = openNode(o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-				host, id, err := s.opener(o, m, ev)
-				return slowBook{host, writes}, id, err
-			})
+			o, start := s.options(id), time.Now()
+			lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+				host, id := s.OpenReplica(replica, zone, level, m, ev)
+				return slowBook{host, writes}, id
+			}, func() time.Duration { return time.Since(start) + time.Hour })
+			var err error
+			nodes[id], err = Open(o)
 			require.NoError(t, err)
 			defer nodes[id].Close()
 		}
 		for _, n := range nodes {
 			require.NoError(t, n.Ready(soon(t)))
 		}
-		leader, _ := nodes[1].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[1], 0).Leader()
 		holder := leader%3 + 1
 		acquired(t, nodes[holder], "job")
 		require.NoError(t, nodes[holder].Close(), "which tells nobody")

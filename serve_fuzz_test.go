@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -18,26 +19,26 @@ import (
 // However a link begins, with a hello or as a link to a slot, the replica goes on and others keep their locks.
 func FuzzHellos(f *testing.F) {
 	secret := make([]byte, 32)
-	greeting := func(change func(*hello)) []byte {
-		h := hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Link: 1}
+	greeting := func(change func(*XHello)) []byte {
+		h := XHello{Secret: secret, TTL: time.Minute, Level: wire.Version, Link: 1}
 		change(&h)
-		return jsonFrame(frameHello, h)
+		return XJSONFrame(XFrameHello, h)
 	}
-	plain := greeting(func(*hello) {})
-	ask := jsonFrame(frameQuestion, question{Number: 1, What: askLocks, Prefix: FastPrefix, After: "fast/"})
-	toSlot := jsonFrame(frameSlot, slotHello{Slot: slotOf("fast/a")})
+	plain := greeting(func(*XHello) {})
+	ask := XJSONFrame(XFrameQuestion, XQuestion{Number: 1, What: XAskLocks, Prefix: FastPrefix, After: "fast/"})
+	toSlot := XJSONFrame(XFrameSlot, XSlotHello{Slot: lab.SlotOf("fast/a")})
 	for _, frames := range [][3][]byte{
 		{},
 		{plain, ask, plain},
-		{greeting(func(h *hello) { h.Mark = 5 }), {frameConfirm}, ask},
-		{greeting(func(h *hello) { h.Mark, h.Client, h.First, h.Former = 1<<63, 1<<63, 1<<63, 1<<63 }), {frameConfirm}},
-		{greeting(func(h *hello) { h.Known, h.Home = make([]lockfsm.Sum, 3), &clusterRef{"other", "id"} })},
-		{greeting(func(h *hello) { h.Secret, h.TTL, h.Level = nil, -1, 0 })},
+		{greeting(func(h *XHello) { h.Mark = 5 }), {XFrameConfirm}, ask},
+		{greeting(func(h *XHello) { h.Mark, h.Client, h.First, h.Former = 1<<63, 1<<63, 1<<63, 1<<63 }), {XFrameConfirm}},
+		{greeting(func(h *XHello) { h.Known, h.Home = make([]lockfsm.Sum, 3), &XClusterRef{Name: "other", ID: "id"} })},
+		{greeting(func(h *XHello) { h.Secret, h.TTL, h.Level = nil, -1, 0 })},
 		{toSlot, plain, ask},
-		{toSlot, plain, groupFrame(frameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Batch: 1}))},
-		{toSlot, []byte("hnull"), {frameEntry}},
-		{jsonFrame(frameSlot, slotHello{Slot: 1, Home: &clusterRef{Name: "other"}, Secret: secret}), plain},
-		{jsonFrame(frameSlot, slotHello{Slot: fastSlots})},
+		{toSlot, plain, XGroupFrame(XFrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Batch: 1}))},
+		{toSlot, []byte("hnull"), {XFrameEntry}},
+		{XJSONFrame(XFrameSlot, XSlotHello{Slot: 1, Home: &XClusterRef{Name: "other"}, Secret: secret}), plain},
+		{XJSONFrame(XFrameSlot, XSlotHello{Slot: XFastSlots})},
 	} {
 		f.Add(frames[0], frames[1], frames[2])
 	}
@@ -58,7 +59,7 @@ func FuzzHellos(f *testing.F) {
 				Authorize: func(context.Context, string, string) error { return nil }}
 			mine, theirs := link.Pipe()
 			var serving sync.WaitGroup
-			serving.Go(func() { _ = n.serve(t.Context(), caller, theirs) })
+			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
 			hangUpAfter(mine, first, second, third)
 			serving.Wait()
 			for _, h := range holds {

@@ -3,6 +3,8 @@ package quorumlock
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 type muteLink struct {
 	hello  []byte
 	closed chan struct{}
+	once   sync.Once
 }
 
 func (l *muteLink) Send(frame []byte) error {
@@ -27,12 +30,12 @@ func (l *muteLink) Receive() ([]byte, error) {
 	return nil, context.Canceled
 }
 
-func (l *muteLink) Close() { nudge(l.closed) }
+func (l *muteLink) Close() { l.once.Do(func() { close(l.closed) }) }
 
 // heldBack returns a way on which the first hello arrives only when deliver is called, and the end of its link never does.
 func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
 	b.way.Reach(1)
-	first := &muteLink{closed: make(chan struct{}, 1)}
+	first := &muteLink{closed: make(chan struct{})}
 	dial = func(ctx context.Context) (link.Stream, error) {
 		if first.hello == nil {
 			return first, nil
@@ -43,7 +46,7 @@ func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
 		s, err := b.way.Dial(b.t.Context())
 		require.NoError(b.t, err)
 		require.NoError(b.t, s.Send(first.hello))
-		elapse(2 * greetTime)
+		elapse(2 * XGreetTime)
 	}
 }
 
@@ -54,18 +57,23 @@ func TestAbandonedHelloHasNoEffect(t *testing.T) {
 			b.lead(b.cluster(func(o *Options) { o.Groups = 3 })[1])
 			var route link.Route
 			if c.resumable {
-				route.Identity = &link.Identity{Secret: newSecret()}
+				route.Identity = &link.Identity{Secret: randomSecret()}
 			}
 			dial, deliver := b.heldBack()
-			if route.Dial = dial; c.again { // else the same call makes another attempt
+			var dials atomic.Int32
+			route.Dial = func(ctx context.Context) (link.Stream, error) {
+				dials.Add(1)
+				return dial(ctx)
+			}
+			if c.again { // else the same call makes another attempt
 				_, err := b.connect(shortly(t, time.Second), route)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
 			client := b.client(route)
-			h, stream := b.hold(client, "job"), client.up.stream.Load()
+			h, before := b.hold(client, "job"), dials.Load()
 			deliver()
 			require.NoError(t, h.Validate(soon(t)))
-			require.Same(t, stream, client.up.stream.Load())
+			require.Equal(t, before, dials.Load(), "it has needed another link")
 		})
 	}
 }
@@ -75,11 +83,11 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "hung up", func(t *testing.T, b *addressBook) {
 		b.lead(b.cluster(nil)[1])
 		b.way.Reach(1)
-		id := &link.Identity{Secret: newSecret()}
+		id := &link.Identity{Secret: randomSecret()}
 		h := b.hold(b.client(link.Route{Identity: id}), "job")
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(jsonFrame(frameHello, hello{Secret: id.Secret, TTL: DefaultSessionTTL, Level: identityLevel - 1, Mark: 7})))
+		require.NoError(t, s.Send(XJSONFrame(XFrameHello, XHello{Secret: id.Secret, TTL: DefaultSessionTTL, Level: XIdentityLevel - 1, Mark: 7})))
 		s.Close()
 		elapse(time.Second)
 		require.NoError(t, h.Validate(soon(t)))

@@ -5,6 +5,9 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/sessions"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,7 +17,7 @@ import (
 // A link to a slot passes a welcome only from the client's own cluster.
 func FuzzSlotLink(f *testing.F) {
 	for _, cluster := range []string{"fuzz, slot 1", "other, slot 1"} {
-		w := scriptedWelcome(func(w *welcome) { w.Cluster = cluster })
+		w := jsonFrame(frameWelcome, welcome{Client: sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}, Cluster: cluster, Replica: 1, Groups: 1, ElectionTimeout: time.Second})
 		f.Add(w, []byte{}, "")
 		f.Add(w, []byte{}, "id")
 		f.Add(jsonFrame(frameCluster, clusterRef{"fuzz", "id"}), w, "id")
@@ -25,7 +28,12 @@ func FuzzSlotLink(f *testing.F) {
 			mine, theirs := link.Pipe()
 			var replica sync.WaitGroup
 			defer replica.Wait()
-			replica.Go(func() { hangUpAfter(theirs, first, second) })
+			defer mine.Close()
+			replica.Go(func() {
+				defer theirs.Close()
+				_, _ = theirs.Send(first), theirs.Send(second) // the other end may have hung up
+				synctest.Wait()
+			})
 			l := &slotLink{Stream: mine, of: &residence{cluster: clusterRef{"fuzz", id}, left: t.Context()}}
 			frame, err := l.Receive()
 			if err != nil || len(first) > 0 && first[0] == frameCluster {

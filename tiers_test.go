@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // The same calls do the same on a strict and on a fast name.
@@ -188,7 +189,7 @@ func TestSlots(t *testing.T) {
 		ctx := soon(t)
 		slots, err := nodes[1].Slots(ctx)
 		require.NoError(t, err)
-		require.Len(t, slots, fastSlots)
+		require.Len(t, slots, XFastSlots)
 		for i, s := range slots {
 			require.Equal(t, SlotInfo{Slot: i}, s)
 		}
@@ -208,8 +209,8 @@ func TestSlots(t *testing.T) {
 		inQueue(t, nodes[3], "fast/job", 1)
 		slots, err = nodes[3].Slots(ctx)
 		require.NoError(t, err)
-		s := slots[slotOf("fast/job")]
-		require.Equal(t, SlotInfo{Slot: s.Slot, Owner: nodes[1].fast.ownerOf(s.Slot), Since: s.Since, Names: 1, Holds: 1, Waits: 1}, s)
+		s := slots[lab.SlotOf("fast/job")]
+		require.Equal(t, SlotInfo{Slot: s.Slot, Owner: slotOwner(nodes[1], s.Slot), Since: s.Since, Names: 1, Holds: 1, Waits: 1}, s)
 		require.WithinDuration(t, begun, s.Since, time.Minute)
 		cancel()
 		<-over
@@ -225,7 +226,7 @@ func TestSlots(t *testing.T) {
 			require.EqualValues(t, 1, got.Refusals[RefusalHeld])
 		}
 		check()
-		elapse(4 * fastIdle * DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
+		elapse(4 * XFastIdle * DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
 		check()
 		slots, err = nodes[3].Slots(soon(t))
 		require.NoError(t, err)
@@ -237,7 +238,7 @@ func TestSlots(t *testing.T) {
 func TestSessionOfAFastHoldTakesOtherNames(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
-		require.NotEqual(t, slotOf("fast/job"), slotOf("fast/other"))
+		require.NotEqual(t, lab.SlotOf("fast/job"), lab.SlotOf("fast/other"))
 		s, err := nodes[1].OpenSession(ctx)
 		require.NoError(t, err)
 		ofNode, err := nodes[1].Acquire(ctx, "fast/job", Shared())

@@ -16,7 +16,7 @@ func BenchmarkTLS(b *testing.B) {
 		for _, secure := range []bool{false, true} {
 			b.Run(fmt.Sprintf("callers=%d/tls=%t", callers, secure), func(b *testing.B) {
 				c := newCluster(b, func(o *Options) {
-					o.faults = nil
+					XSetFaults(o, nil)
 					if secure {
 						o.TLS = putTLS(b, b.TempDir(), []string{"127.0.0.1"}, ca, ca)
 					}

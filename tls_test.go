@@ -124,13 +124,10 @@ func TestTLSCluster(t *testing.T) {
 	for _, id := range c.ids() { // with the second snapshot, what came before the first one is gone for sure
 		eventually(t, "it has made two snapshots", func() bool { return c.node(id).Status().Groups[0].Snapshot > 200 })
 	}
-	o, err := c.options[behind].complete()
-	require.NoError(t, err)
-	restored := make(chan struct{}, 10)
-	c.nodes[behind], err = openNode(o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-		m[0] = restoring{m[0], restored}
-		return openEngine(o, m, ev)
-	})
+	o, restored := c.options[behind], make(chan struct{}, 10)
+	XWrapMachines(&o, func(m raft.StateMachine) raft.StateMachine { return restoring{m, restored} })
+	var err error
+	c.nodes[behind], err = Open(o)
 	require.NoError(t, err)
 	require.NoError(t, c.nodes[behind].Ready(ctx))
 	require.NotEmpty(t, restored, "no snapshot travelled")
@@ -303,9 +300,9 @@ func TestTLSRotation(t *testing.T) {
 		}
 		for _, id := range c.ids() {
 			n := c.node(id)
-			want, err := os.ReadFile(n.opts.TLS.Cert)
+			want, err := os.ReadFile(XOptions(n).TLS.Cert)
 			require.NoError(t, err)
-			eventually(t, "the new files are in use", func() bool { return n.opts.certificates.Holds(want) })
+			eventually(t, "the new files are in use", func() bool { return XUsesCertificate(n, want) })
 		}
 		c.closeNodes(restarted) // so that connections are made
 		c.openNodes(restarted)
@@ -354,14 +351,13 @@ func TestTLSOptions(t *testing.T) {
 			o := good()
 			o.Dir = filepath.Join(dir, "untouched")
 			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
-			_, err := o.complete()
-			require.NoError(t, err)
+			require.NoError(t, XCheckOptions(o))
 			if tt.spoil == nil {
 				o.Join, o.Members = true, nil
 			} else {
 				require.NoError(t, tt.spoil(o.TLS))
 			}
-			_, err = Open(o)
+			_, err := Open(o)
 			require.ErrorIs(t, err, ErrOptions)
 			require.ErrorContains(t, err, tt.want)
 			_, err = os.Stat(o.Dir)
@@ -400,8 +396,8 @@ func TestTLSMembers(t *testing.T) {
 	require.NoError(t, c.node(1).Admin().AddReplica(ctx, 6, addr))
 	c.openNodes(6)
 	c.remove(ctx, 6, 1)
-	<-c.node(1).ctx.Done()
-	require.ErrorIs(t, c.node(1).err(), ErrRemoved)
+	eventually(t, "it ends", func() bool { return XErr(c.node(1)) != nil })
+	require.ErrorIs(t, XErr(c.node(1)), ErrRemoved)
 	c.closeNodes(1)
 	c.awaitMember(6, 6, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
 	goesOn(t, c.nodes)

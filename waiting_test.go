@@ -241,8 +241,8 @@ func TestHeldErrorSaysAll(t *testing.T) {
 			require.Equal(t, other.Token(), held.Holders[1].Token)
 			require.Equal(t, "owner-2", held.Holders[1].Owner)
 			w := want
-			w.Holders, w.Ahead, w.ctxErr = held.Holders, ahead, held.ctxErr
-			require.Equal(t, w, *held)
+			w.Holders, w.Ahead = held.Holders, ahead
+			require.EqualExportedValues(t, w, *held)
 			require.ErrorContains(t, err, fmt.Sprintf(
 				`"pool" is held, 3 of 4 permits, by "worker" (session %s, token %s, since 2000-01-01T00:01:00Z) and by "owner-2"`, s.ID(), h.Token()))
 		}
@@ -384,14 +384,17 @@ func TestRefusalCostsNoMoreInALongQueue(t *testing.T) {
 			}
 			elapse(time.Second)
 			synctest.Wait() // what others do at this moment would be counted too
-			nodes[2].groups[0].fsm.view(func(state lockfsm.View) {
-				n = testing.AllocsPerRun(10, func() { heldError(state, held.inLog(state), "job") })
+			XView(nodes[2], 0, func(state lockfsm.View) {
+				for own := range state.Queue("job").Holders() {
+					n = testing.AllocsPerRun(10, func() { XHeldError(state, own, "job") })
+				}
 			})
 			return n
 		}
 		few := allocs(1)
 		many := allocs(999)
 		inQueue(t, nodes[2], "job", 1000)
+		require.NotZero(t, few)
 		require.Equal(t, few, many)
 		cancel()
 		calls.Wait()
