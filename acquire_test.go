@@ -3,8 +3,6 @@ package quorumlock
 import (
 	"context"
 	"fmt"
-	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -50,12 +48,6 @@ func TestBadCallsProposeNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, h.Release(soon(t)))
 	})
-}
-
-func TestHeldErrorNamesAFewOfManyHolders(t *testing.T) {
-	err := &HeldError{Name: "doc", Mode: ModeShared, Holders: make([]Holder, 1000)}
-	require.Equal(t, 3, strings.Count(err.Error(), " by "))
-	require.True(t, strings.HasSuffix(err.Error(), " and others"), err)
 }
 
 func TestHeldErrorTellsWhoHasIt(t *testing.T) {
@@ -216,30 +208,6 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 		require.Equal(t, claimGone, h.state())
 		require.False(t, h.waited, "it did after the call was told")
 	})
-}
-
-// Of a queue that was long, no more room is kept than a batch needs, also when the last of
-// it lie at the end of that room.
-func TestQueueKeepsLittleRoom(t *testing.T) {
-	for _, long := range []int{1, maxBatchCommands, maxBatchCommands + 1, 9*maxBatchCommands + 7} {
-		queue, want := make([]*claim, long), make([]*claim, long)
-		for i := range queue {
-			queue[i] = new(claim)
-		}
-		copy(want, queue)
-		gone := make(chan struct{})
-		runtime.AddCleanup(&queue[0], func(gone chan struct{}) { close(gone) }, gone)
-		for len(queue) > 0 {
-			n := min(len(queue), maxBatchCommands)
-			require.True(t, slices.Equal(want[:n], queue[:n]))
-			queue, want = behind(queue, n), want[n:]
-		}
-		require.LessOrEqual(t, cap(queue), maxBatchCommands)
-		if long > maxBatchCommands {
-			eventually(t, "the long room is given back", func() bool { runtime.GC(); return isClosed(gone) })
-		}
-		runtime.KeepAlive(queue)
-	}
 }
 
 func TestCancelledWaitLeavesNothing(t *testing.T) {

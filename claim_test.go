@@ -1,10 +1,13 @@
 package quorumlock
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 
@@ -147,3 +150,42 @@ func TestClaimReleaseAfterMaxHold(t *testing.T) {
 
 // Two million holds are two million of these, and 96 bytes is a size that memory comes in.
 func TestClaimIsSmall(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Hold{}), uintptr(96)) }
+
+// Whoever hears that the hold is over may close its session. That must not come before the word of who is to have the lock.
+func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		ctx, n := soon(t), nodes[1]
+		h, err := n.Acquire(ctx, "job")
+		require.NoError(t, err)
+		heir, err := nodes[2].OpenSession(ctx)
+		require.NoError(t, err)
+		go func() { _, _ = heir.Acquire(ctx, "job") }()
+		synctest.Wait()
+		var first sync.Once
+		var over error
+		n.mu.Lock()
+		s := &h.session.g.proposer
+		wake := s.wake
+		s.wake = func() { // n.mu is held
+			first.Do(func() { over = h.over() })
+			wake()
+		}
+		n.mu.Unlock()
+		require.NoError(t, h.HandOver(ctx, heir.ID()))
+		require.NoError(t, over, "it was over before that was said")
+		require.ErrorIs(t, h.Err(), ErrNotHeld)
+	})
+}
+
+// Sessions that the cluster closed before Shutdown began to watch them are no sign of a lost quorum, after which
+// Shutdown would skip the leadership transfer.
+func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
+	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+		session, err := nodes[1].OpenSession(soon(t))
+		require.NoError(t, err)
+		require.NoError(t, session.Close(soon(t)))
+		ctx, cancel := context.WithTimeout(t.Context(), DefaultElectionTimeout)
+		defer cancel()
+		require.False(t, nodes[1].awaitDesertion(ctx, []*Session{session}))
+	})
+}

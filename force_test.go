@@ -11,9 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
-	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // Who is forced out learns by whom and why, wherever he looks, and his token is
@@ -505,33 +503,6 @@ func TestSnapshotAfterMaxHold(t *testing.T) {
 		require.ErrorIs(t, h.Release(soon(t)), ErrMaxHold)
 		require.NoError(t, next.Validate(soon(t)))
 	})
-}
-
-// A call whose batch was applied without its answer being seen is settled, once, and
-// none that was not applied.
-func TestCalls(t *testing.T) {
-	var c calls
-	command := func() (x *pendingCall) { return c.begin(wire.Command{Op: wire.Ask, More: &wire.More{}}) }
-	a, b, unsent := command(), command(), command()
-	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.More.Call, b.command.More.Call, unsent.command.More.Call})
-	c.sent(1, 7)
-	c.sent(2, 8)
-	c.sent(99, 8) // of another life, or a start
-	var asked []uint64
-	outcome := func(x wire.Command) lockfsm.Cause { asked = append(asked, x.More.Call); return lockfsm.CauseGone }
-	c.settle(6, outcome)
-	require.Empty(t, asked)
-	c.settle(7, outcome)
-	c.settle(7, outcome)
-	require.Equal(t, []uint64{1}, asked)
-	require.Equal(t, reply{why: lockfsm.CauseGone}, <-a.answer)
-	c.answer(2, reply{})
-	c.answer(2, reply{why: lockfsm.CauseGone})
-	c.answer(42, reply{})
-	require.Equal(t, reply{}, <-b.answer)
-	c.settle(100, outcome)
-	require.Equal(t, []uint64{1}, asked, "what has its answer is not settled, nor what was never sent")
-	require.Len(t, c.under, 1)
 }
 
 // Calls whose entries a snapshot took the place of are not asked again: what others

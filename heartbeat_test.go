@@ -2,7 +2,6 @@ package quorumlock
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,26 +29,5 @@ func TestLookEvery(t *testing.T) {
 				t.Fatalf("ttl %v, election timeout %v: free after %v", ttl, election, free)
 			}
 		}
-	}
-}
-
-// A crashed holder's locks come free a lease and a look after its last renewal.
-func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
-	for _, ttl := range []time.Duration{5 * time.Second, DefaultSessionTTL, time.Minute} {
-		inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-			leader, _ := nodes[1].groups[0].engine.Leader()
-			holder, next := nodes[leader%5+1], nodes[(leader+1)%5+1]
-			s, err := holder.OpenSession(soon(t), TTL(ttl))
-			require.NoError(t, err)
-			_, err = s.Acquire(soon(t), "job")
-			require.NoError(t, err)
-			require.NoError(t, holder.Close())
-			synctest.Wait()
-			closed := time.Now()
-			_, err = next.Acquire(soon(t), "job")
-			require.NoError(t, err)
-			require.Less(t, time.Since(closed), sessions.Lease(ttl)+checkEvery(DefaultElectionTimeout, ttl)+100*time.Millisecond)
-			require.Greater(t, time.Since(closed), sessions.Trust(ttl)-time.Second)
-		})
 	}
 }

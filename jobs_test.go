@@ -96,32 +96,6 @@ func TestHandOverGoesToTheChosenOne(t *testing.T) {
 	})
 }
 
-// Whoever hears that the hold is over may close its session. That must not come before the word of who is to have the lock.
-func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		ctx, n := soon(t), nodes[1]
-		h, err := n.Acquire(ctx, "job")
-		require.NoError(t, err)
-		heir, err := nodes[2].OpenSession(ctx)
-		require.NoError(t, err)
-		go func() { _, _ = heir.Acquire(ctx, "job") }()
-		synctest.Wait()
-		var first sync.Once
-		var over error
-		n.mu.Lock()
-		s := &h.session.g.proposer
-		wake := s.wake
-		s.wake = func() { // n.mu is held
-			first.Do(func() { over = h.over() })
-			wake()
-		}
-		n.mu.Unlock()
-		require.NoError(t, h.HandOver(ctx, heir.ID()))
-		require.NoError(t, over, "it was over before that was said")
-		require.ErrorIs(t, h.Err(), ErrNotHeld)
-	})
-}
-
 func TestValues(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		h, err := nodes[1].Acquire(soon(t), "lead", Value("10.0.0.1:80"))

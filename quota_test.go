@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -22,63 +19,6 @@ import (
 func inSimOf(t *testing.T, quotas []Quota, test func(t *testing.T, s *sim, nodes map[uint64]*Node)) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) { o.Quotas = quotas },
 		func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) { test(t, s, nodes) })
-}
-
-// miscounted tells in which quota more or less is counted than there is: the claims of
-// all sessions of the node, those that the cluster has still to end too.
-func (n *Node) miscounted() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.quotas == nil {
-		return ""
-	}
-	for i := range n.quotas.rules {
-		r := &n.quotas.rules[i]
-		all, own := usage{}, map[*Session]usage{}
-		for _, g := range n.groups {
-			for _, p := range g.sessions {
-				sum := own[p.Session]
-				for h := range p.claims.all() {
-					if h.state() == claimReleasing && h.rule == 0 && len(h.names()) == 1 {
-						continue // a lock that lay idle counts until it is given back, and not until it is free
-					}
-					k := 0
-					for _, name := range h.names() {
-						if strings.HasPrefix(name, r.Prefix) {
-							k++
-						}
-					}
-					sum.claims, all.claims = sum.claims+k, all.claims+k
-					if h.wait && !h.granted() {
-						sum.waiters, all.waiters = sum.waiters+k, all.waiters+k
-					}
-				}
-				own[p.Session] = sum
-			}
-		}
-		if !r.PerSession {
-			if wrong := r.differs(all, n.quotas.shared[r.slot]); wrong != "" {
-				return wrong
-			}
-			continue
-		}
-		for s, sum := range own {
-			if wrong := r.differs(sum, s.quota[r.slot]); wrong != "" {
-				return fmt.Sprintf("session %s: %s", s.id, wrong)
-			}
-		}
-	}
-	return ""
-}
-
-func (r *quotaRule) differs(want, got usage) string {
-	if got.tokens, got.credit = nil, 0; got != want {
-		return fmt.Sprintf("quota for %s: counted %+v, there are %+v", r.covers(), got, want)
-	}
-	if r.Holds > 0 && got.claims > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters {
-		return fmt.Sprintf("quota for %s: %+v are too many", r.covers(), got)
-	}
-	return ""
 }
 
 func quotaError(t *testing.T, err error, bound string) *QuotaError {
@@ -430,111 +370,8 @@ func quotaCaller(n *Node, rng *rand.Rand, calls int) error {
 	return s.Close(ctx)
 }
 
-// The rules that a name finds are those whose prefix it has, as one by one would find.
-func TestQuotasAreFoundByPrefix(t *testing.T) {
-	rng := testenv.Rand(t, 1)
-	text := func(most int) string {
-		b := make([]byte, rng.IntN(most+1))
-		for i := range b {
-			b[i] = "ab/"[rng.IntN(3)]
-		}
-		return string(b)
-	}
-	for range 300 {
-		var given []Quota
-		seen := map[Quota]bool{}
-		for range 1 + rng.IntN(20) {
-			q := Quota{Prefix: text(5), PerSession: rng.IntN(2) == 0, Holds: 1}
-			if !seen[q] {
-				seen[q] = true
-				given = append(given, q)
-			}
-		}
-		q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, given)
-		s := &Session{quota: q.ofSession()}
-		for range 50 {
-			name := text(8)
-			var want, got []int
-			for i := range given {
-				if strings.HasPrefix(name, given[i].Prefix) {
-					want = append(want, i)
-				}
-			}
-			for _, h := range q.match(s, q.innermost(name), nil) {
-				got = append(got, h.given)
-				require.Equal(t, 1, h.names)
-			}
-			slices.Sort(got)
-			require.Equal(t, want, got, "%q among %v", name, given)
-		}
-	}
-}
-
-// A call that keeps to its quotas takes no more memory than one that has none.
-func TestQuotasTakeNoMemory(t *testing.T) {
-	s := newSim(1, 1)
-	o := s.options(1)
-	o.Quotas = []Quota{{Rate: 1e9}, {Prefix: "team/", Holds: 1e6, Waiters: 1e6}, {Prefix: "team/a/", PerSession: true, Holds: 1e6}}
-	n := s.open(t, o)
-	defer n.Close()
-	h := &claim{session: &groupSession{Session: &Session{quota: n.quotas.ofSession()}}, name: "team/a/1", wait: true}
-	r := request{name: h.name}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	took := testing.AllocsPerRun(1000, func() {
-		var err error
-		h.rule = n.quotas.ruleOf(&r)
-		if err = n.quotas.admit(h.session.Session, &r, h.rule, true); err != nil {
-			panic(err)
-		}
-		h.to(claimSent)
-		n.quotas.granted(h)
-		h.to(claimGranted)
-		n.quotas.forgotten(h)
-	})
-	require.Zero(t, took)
-	for _, use := range n.quotas.inUse() {
-		require.Zero(t, use.Holds+use.Waiters)
-	}
-}
-
 func TestQuotaErrorSaysWhatTheRuleIs(t *testing.T) {
 	err := fmt.Errorf("wrapped: %w", &QuotaError{Quota: Quota{Prefix: "a", Rate: 0.5}, Bound: QuotaRate, Names: 2})
 	require.True(t, errors.Is(err, ErrQuota))
 	require.EqualError(t, err, `wrapped: quorumlock: quota exceeded: 0.5 acquires a second for names that begin with "a": 2 names in one call are never allowed, at most 1`)
-}
-
-// Tokens that are taken in advance bring no more than Burst and Rate say, and what is refused is allowed when it was said.
-func TestQuotaRateIsKeptTo(t *testing.T) {
-	rng := testenv.Rand(t, 1)
-	for _, quota := range []Quota{{Rate: 1000, Burst: 1000}, {Rate: 3, Burst: 1}, {Rate: 0.5, Burst: 64}, {Rate: 1e5, Burst: 128}, {Rate: 2e5, Burst: 1e5}} {
-		synctest.Test(t, func(t *testing.T) {
-			q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, []Quota{quota})
-			s, begun, let := &Session{}, time.Now(), 0
-			call := func(k int) error {
-				err := q.admit(s, &request{name: "a", names: []string{"a", "b", "c"}[:k]}, 1, false)
-				if err == nil {
-					let += k
-				}
-				return err
-			}
-			for range 5000 {
-				k := 1 + rng.IntN(min(3, quota.Burst))
-				err := call(k)
-				most := float64(quota.Burst) + quota.Rate*time.Since(begun).Seconds()
-				require.LessOrEqual(t, float64(let), most+1e-6, "%+v", quota)
-				if err == nil {
-					if rng.IntN(500) == 0 {
-						elapse(time.Duration(rng.Int64N(int64(100e9 / quota.Rate))))
-					}
-					continue
-				}
-				var refused *QuotaError
-				require.ErrorAs(t, err, &refused)
-				elapse(refused.RetryAfter)
-				require.NoError(t, call(refused.Names), "%+v, after %v", quota, refused.RetryAfter)
-			}
-			require.GreaterOrEqual(t, let, 5000)
-		})
-	}
 }

@@ -109,19 +109,6 @@ func TestShutdownEndsWithTheLease(t *testing.T) {
 	})
 }
 
-// Sessions that the cluster closed before Shutdown began to watch them are no sign of a lost quorum, after which
-// Shutdown would skip the leadership transfer.
-func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		session, err := nodes[1].OpenSession(soon(t))
-		require.NoError(t, err)
-		require.NoError(t, session.Close(soon(t)))
-		ctx, cancel := context.WithTimeout(t.Context(), DefaultElectionTimeout)
-		defer cancel()
-		require.False(t, nodes[1].awaitDesertion(ctx, []*Session{session}))
-	})
-}
-
 // A leader that ends hands over to whoever has the log, and not to those that are behind.
 func TestShutdownHandsOverToWhoIsUpToDate(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {

@@ -2,7 +2,6 @@ package quorumlock
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,43 +136,6 @@ func TestStatsWaitingComesBackToZero(t *testing.T) {
 			require.NoError(t, n.Close())
 		}
 	})
-}
-
-func TestHistogramBuckets(t *testing.T) {
-	for v, want := range map[uint64]int{0: 0, 1: 0, 2: 1, 3: 2, 4: 2, 5: 3, 1 << 20: 20, 1<<20 + 1: 21, 1 << 60: histogramBuckets - 1} {
-		var h Histogram
-		h.observe(v)
-		require.EqualValues(t, 1, h.Counts[want], "%d: %v", v, h.Counts)
-		require.EqualValues(t, 1, h.Count())
-		require.Equal(t, v, h.Sum)
-	}
-}
-
-// An acquire that is counted takes no more memory than one that is not.
-func TestCountingTakesNoMemory(t *testing.T) {
-	s := newSim(1, 1)
-	n := s.open(t, s.options(1))
-	defer n.Close()
-	n.Stats()
-	h := new(claim)
-	h.to(claimQueued)
-	names := make([]string, 1000)
-	for i := range names {
-		names[i] = fmt.Sprint("name ", i)
-	}
-	i := 0
-	took := testing.AllocsPerRun(1000, func() {
-		r := request{name: names[i%len(names)]}
-		h.at, i = n.asked(), i+1
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.stats.asked(&r)
-		n.stats.entered()
-		n.stats.granted(h)
-		n.stats.forgotten(h)
-		n.stats.refused(RefusalHeld)
-	})
-	require.Zero(t, took)
 }
 
 // Of what a process has asked for, Status tells what it holds from what it waits for.

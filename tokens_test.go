@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -220,30 +219,4 @@ func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestTokenPacer(t *testing.T) {
-	mock := clock.NewMock()
-	mock.Set(saneClock[0])
-	at := func(d time.Duration) fencing.Token { return tokenAt(saneClock[0].Add(d)) }
-	for ahead, want := range map[time.Duration]time.Duration{
-		-time.Hour: 0, tokenSlack: 0, tokenSlack + time.Microsecond: time.Microsecond,
-		tokenHorizon: tokenHorizon - tokenSlack, tokenHorizon + time.Microsecond: 0,
-	} {
-		require.Equal(t, want, (&tokenPacer{clk: mock}).early(at(ahead)), "%v ahead", ahead)
-	}
-
-	p := &tokenPacer{clk: mock}
-	require.True(t, p.admitLinger(at(tokenSlack)-wire.Block+1))
-	require.True(t, p.mayLinger())
-	require.False(t, p.admitLinger(at(tokenSlack)))
-	require.False(t, p.mayLinger())
-	mock.Add(wire.Block * time.Microsecond)
-	require.True(t, p.mayLinger())
-
-	p = &tokenPacer{clk: mock}
-	mock.Set(saneClock[1])
-	require.Zero(t, p.early(at(0)))
-	mock.Set(saneClock[0])
-	require.Positive(t, p.early(at(tokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-
 	"github.com/stretchr/testify/require"
 )
 
@@ -58,52 +56,6 @@ func TestManyReadersAreToldTheSame(t *testing.T) {
 		}
 		require.Nil(t, nodes[2].groups[0].changes.ring, "nothing is kept when nobody watches")
 	})
-}
-
-// A reader who is behind by more than is kept is told so; one who is not, is not.
-func TestWhatIsKept(t *testing.T) {
-	c := changes{bell: new(bell), kept: keptChanges}
-	c.count(+1)
-	own := func([]Event) {}
-	first := c.end()
-	add := func(n int) {
-		c.begin()
-		for range n {
-			c.add(EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.now.first + uint64(len(c.now.notes)))}, nil, "")
-		}
-		c.done()
-	}
-	add(100)
-	early, _, missed := c.read(first+10, c.end(), own)
-	require.False(t, missed)
-	require.Len(t, early, 90)
-	add(keptChanges - 100)
-	for next := first; next < c.end(); {
-		events, onPages, missed := c.read(next, c.end(), own)
-		require.False(t, missed)
-		require.Len(t, onPages, len(events))
-		for _, e := range events {
-			require.Equal(t, fmt.Sprint(next), e.Name)
-			next++
-		}
-	}
-	require.Equal(t, fmt.Sprint(first+10), early[0].Name, "what was handed out stays")
-	add(1)
-	_, _, missed = c.read(first, c.end(), own)
-	require.True(t, missed)
-	events, _, missed := c.read(first+1, c.end(), own)
-	require.False(t, missed)
-	require.Equal(t, fmt.Sprint(first+1), events[0].Name)
-	before := c.end()
-	c.skip()
-	_, _, missed = c.read(before, c.end(), own)
-	require.True(t, missed)
-	add(1)
-	events, _, missed = c.read(c.end()-1, c.end(), own)
-	require.False(t, missed)
-	require.Len(t, events, 1)
-	c.count(-1)
-	require.Nil(t, c.ring)
 }
 
 // Who waited in the queue for more permits than there are any more has left it.

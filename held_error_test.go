@@ -1,0 +1,14 @@
+package quorumlock
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestHeldErrorNamesAFewOfManyHolders(t *testing.T) {
+	err := &HeldError{Name: "doc", Mode: ModeShared, Holders: make([]Holder, 1000)}
+	require.Equal(t, 3, strings.Count(err.Error(), " by "))
+	require.True(t, strings.HasSuffix(err.Error(), " and others"), err)
+}

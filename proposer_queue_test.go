@@ -1,0 +1,33 @@
+package quorumlock
+
+import (
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Of a queue that was long, no more room is kept than a batch needs, also when the last of
+// it lie at the end of that room.
+func TestQueueKeepsLittleRoom(t *testing.T) {
+	for _, long := range []int{1, maxBatchCommands, maxBatchCommands + 1, 9*maxBatchCommands + 7} {
+		queue, want := make([]*claim, long), make([]*claim, long)
+		for i := range queue {
+			queue[i] = new(claim)
+		}
+		copy(want, queue)
+		gone := make(chan struct{})
+		runtime.AddCleanup(&queue[0], func(gone chan struct{}) { close(gone) }, gone)
+		for len(queue) > 0 {
+			n := min(len(queue), maxBatchCommands)
+			require.True(t, slices.Equal(want[:n], queue[:n]))
+			queue, want = behind(queue, n), want[n:]
+		}
+		require.LessOrEqual(t, cap(queue), maxBatchCommands)
+		if long > maxBatchCommands {
+			eventually(t, "the long room is given back", func() bool { runtime.GC(); return isClosed(gone) })
+		}
+		runtime.KeepAlive(queue)
+	}
+}
