@@ -13,11 +13,14 @@ import (
 )
 
 // What nobody else can dial is no Address, wherever one is given, and the error says what to
-// do; to listen at all addresses of a machine is something else.
+// do.
 func TestAddressesThatNobodyCanDial(t *testing.T) {
 	c := newClusterAt(t, freeAddresses(t, 1), brisk)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+	valid := func() Options {
+		return Options{ReplicaID: 2, Address: "b:7000", Dir: t.TempDir(), Members: map[uint64]string{1: "a:7000", 2: "b:7000"}}
+	}
 	for addr, says := range map[string]string{
 		"0.0.0.0:7000":               "set its Listen",
 		"[::]:7000":                  "set its Listen",
@@ -48,19 +51,19 @@ func TestAddressesThatNobodyCanDial(t *testing.T) {
 		".:7000":                     "not a host name",
 		fmt.Sprintf("%0254d:1", 0xa): "not an IP address",
 	} {
-		o := good()
+		o := valid()
 		o.Address, o.Members, o.Join = addr, nil, true
 		_, err := Open(o)
 		require.ErrorIs(t, err, ErrOptions, addr)
 		require.ErrorContains(t, err, says)
 		for _, member := range []uint64{1, 2} {
-			o = good()
+			o = valid()
 			o.Members[member] = addr
 			_, err = Open(o)
 			require.ErrorIs(t, err, ErrOptions, addr)
 			require.ErrorContains(t, err, fmt.Sprintf("Members[%d] %q", member, addr))
 		}
-		o = good()
+		o = valid()
 		o.Contacts = map[uint64]string{9: addr}
 		_, err = Open(o)
 		require.ErrorIs(t, err, ErrOptions, addr)
@@ -73,13 +76,6 @@ func TestAddressesThatNobodyCanDial(t *testing.T) {
 	members, err := c.node(1).Admin().Members(ctx)
 	require.NoError(t, err)
 	require.Len(t, members, 1, "nobody was added")
-
-	for _, listen := range []string{"0.0.0.0:7000", "[::]:7000", ":7000"} {
-		o := good()
-		o.Listen = listen
-		_, err := o.complete()
-		require.NoError(t, err)
-	}
 }
 
 // A replica that listens at all addresses of its machine is dialled at one.

@@ -44,7 +44,7 @@ func TestReplicaWithoutOthersWarns(t *testing.T) {
 	}
 	require.NoError(t, nodes[2].Close()) // which waits for the log
 	if logs[2].has("nothing can be locked") {
-		require.Greater(t, time.Since(opened), nodes[2].patience(), "the others were there in time")
+		require.Greater(t, time.Since(opened), max(3*XOptions(nodes[2]).ElectionTimeout, 3*time.Second), "the others were there in time")
 	}
 }
 

@@ -92,8 +92,9 @@ func TestBackupUnderLoad(t *testing.T) {
 					elapse(50 * time.Millisecond)
 				}
 			}}
-			require.NoError(t, nodes[id].consult(soon(t)))
-			require.NoError(t, nodes[id].capture(soon(t), &w))
+			_, err := nodes[id].Describe(soon(t), "job") // it has then applied all that was complete
+			require.NoError(t, err)
+			require.NoError(t, XCapture(soon(t), nodes[id], &w))
 			require.Greater(t, rounds.Load(), before+10, "the log stood still")
 			info, err := InspectBackup(bytes.NewReader(w.Bytes()))
 			require.NoError(t, err)
@@ -115,7 +116,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		close(stop)
 		<-done
-		nodes[2].groups[0].fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		XView(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 	})
 }
 
@@ -133,11 +134,11 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			writes := 0
 			w := slowWriter{each: func() {
 				writes++
-				left, err := os.ReadDir(n.opts.Dir)
+				left, err := os.ReadDir(XOptions(n).Dir)
 				require.NoError(t, err)
 				require.Empty(t, left)
-				for _, g := range n.groups {
-					g.fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+				for group := range 2 {
+					XView(n, group, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 				}
 				for i := range 50 {
 					h, err := n.Acquire(soon(t), fmt.Sprint("meanwhile/", writes, "/", i))
@@ -151,7 +152,7 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			info, err := InspectBackup(&w.Buffer)
 			require.NoError(t, err)
 			require.Equal(t, 5_000, info.Groups[0].Locks+info.Groups[1].Locks)
-			left, err := os.ReadDir(n.opts.Dir)
+			left, err := os.ReadDir(XOptions(n).Dir)
 			require.NoError(t, err)
 			require.Empty(t, left)
 		})
@@ -184,7 +185,8 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			require.NoError(t, err)
 		}
 		var w slowWriter
-		for _, backup := range []func(context.Context, io.Writer) error{nodes[1].capture, nodes[1].Admin().Backup} {
+		capture := func(ctx context.Context, w io.Writer) error { return XCapture(ctx, nodes[1], w) }
+		for _, backup := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = slowWriter{each: cancel}
 			err := backup(ctx, &w)
@@ -197,7 +199,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 		}
 		//lint:ignore SA1012 that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), invalid("ctx"))
-		nodes[1].groups[0].fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		XView(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 		require.NoError(t, nodes[2].Close())
 		require.ErrorIs(t, nodes[2].Admin().Backup(soon(t), &w), ErrClosed)
 	})
@@ -385,7 +387,9 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		defer l.cut()
 		var clients []*Node
 		for range 2 {
-			c, err := openClient(soon(t), Options{trust: old.options(1).trust}, l.dial)
+			var o Options
+			XSetTrust(&o, XTrust(old.options(1)))
+			c, err := openClient(soon(t), o, l.dial)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, c.Close()) }()
 			clients = append(clients, c)
@@ -497,11 +501,11 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 			require.Zero(t, n.Status().Groups[0].Token)
 		}
 		<-first
-		leader, _ := nodes[2].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[2], 0).Leader()
 		reopen(leader, inFile(t, backup))
 		for id := uint64(1); id <= 4; id++ {
 			require.NoError(t, nodes[id].Ready(soon(t)))
-			nodes[id].groups[0].fsm.view(func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
+			XView(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
 		}
 		require.False(t, nodes[5].Status().Ready)
 		s.Heal()

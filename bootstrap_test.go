@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -147,7 +148,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 		for id := uint64(1); id <= 3; id++ {
 			o := s.options(id)
 			if id == 1 {
-				o.level = originLevel - 1
+				lab.Tune(&o, originLevel-1, 0)
 			}
 			nodes[id] = s.open(t, o)
 		}

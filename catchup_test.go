@@ -46,7 +46,7 @@ func returnCostsNoSession(t *testing.T, snapshots uint64) {
 	for k := range 100 {
 		filling.Go(func() {
 			for i := k; i < count; i += 100 {
-				if err := proposeAgain(ctx, c.node(leader).groups[0].engine, string(filler)); err != nil {
+				if err := proposeAgain(ctx, XEngine(c.node(leader), 0), string(filler)); err != nil {
 					t.Error(err)
 				}
 			}

@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -71,7 +71,7 @@ func skipSlow(t *testing.T) {
 
 // snapshotEvery has a snapshot made after so many entries.
 func snapshotEvery(entries uint64) func(*Options) {
-	return func(o *Options) { o.snapshots = entries }
+	return func(o *Options) { lab.Tune(o, XConfig(*o).Level, entries) }
 }
 
 // newCluster opens five nodes and waits until all are ready and at their final feature level.
@@ -94,8 +94,9 @@ func newClusterAt(t testing.TB, addrs []string, change ...func(*Options)) *clust
 	for id, addr := range members {
 		o := Options{
 			ReplicaID: id, Address: addr, Members: members, Dir: t.TempDir(),
-			Logger: testLogger(t), faults: c.faults,
+			Logger: testLogger(t),
 		}
+		XSetFaults(&o, c.faults)
 		for _, f := range change {
 			f(&o)
 		}
@@ -106,7 +107,7 @@ func newClusterAt(t testing.TB, addrs []string, change ...func(*Options)) *clust
 	if len(c.options[1].Members) == len(members) { // a missing member holds the level back
 		level := byte(wire.Version)
 		for _, n := range c.nodes {
-			level = min(level, n.opts.level)
+			level = min(level, XConfig(XOptions(n)).Level)
 		}
 		awaitFeatureLevel(t, c.nodes, level)
 	}
@@ -178,7 +179,7 @@ func (c *cluster) leader() uint64 {
 	eventually(c.t, "one leader for all", func() bool {
 		seen := make(map[uint64]bool)
 		for _, id := range c.ids() {
-			leader, _ = c.node(id).groups[0].engine.Leader()
+			leader, _ = XEngine(c.node(id), 0).Leader()
 			seen[leader] = true
 		}
 		return len(seen) == 1 && c.node(leader) != nil
@@ -213,10 +214,11 @@ func (c *cluster) lead(ctx context.Context, asked, to uint64, groups ...int) {
 func (c *cluster) awaitNoQuorum(ids ...uint64) {
 	c.t.Helper()
 	for _, id := range ids {
-		for _, g := range c.node(id).groups {
+		for group := range XOptions(c.node(id)).Groups {
+			engine := XEngine(c.node(id), group)
 			eventually(c.t, fmt.Sprintf("replica %d misses its quorum", id), func() bool {
-				leader, _ := g.engine.Leader()
-				return !g.engine.Hears() && !slices.Contains(ids, leader)
+				leader, _ := engine.Leader()
+				return !engine.Hears() && !slices.Contains(ids, leader)
 			})
 		}
 	}
@@ -234,34 +236,6 @@ func (c *cluster) lockOnAll() {
 		require.NoError(c.t, err, "replica %d", id)
 		require.NoError(c.t, errors.Join(h.Release(ctx), s.Close(ctx)), "replica %d", id)
 	}
-}
-
-// idle reports whether nothing is left of any call that was made on the node.
-func (n *Node) idle() bool {
-	return n.insides().Idle
-}
-
-// remains describes the state as this node has it.
-type remains struct {
-	applied       uint64
-	locks, claims int
-	token         uint64
-	bytes         string
-}
-
-// remains looks at the state without a mark: the engine may have one.
-func (g *group) remains() (r remains) {
-	g.fsm.view(func(state lockfsm.View) {
-		r.applied, r.locks, r.token = g.fsm.applied, state.Locks(), uint64(state.Token())
-		for p := range state.Registry().Processes() {
-			for s := range p.Sessions() {
-				holds, waits := state.Counts(s.ID)
-				r.claims += holds + waits
-			}
-		}
-		r.bytes = string(state.Bytes())
-	})
-	return r
 }
 
 // goesOn takes and frees a lock on every node. A node whose session was lost in what
@@ -297,48 +271,57 @@ func settled(t testing.TB, nodes map[uint64]*Node) {
 }
 
 // leftOver tells what of any call is left, or in what the replicas differ.
-func leftOver(nodes map[uint64]*Node) (left string) {
+func leftOver(nodes map[uint64]*Node) string {
+	var first []lab.State
 	for id, n := range nodes {
 		if wrong := n.miscounted(); wrong != "" {
 			return fmt.Sprintf("node %d: %s", id, wrong)
 		}
-		if !n.idle() {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			return fmt.Sprintf("node %d is not idle: proposer %+v", id, n.groups[0].proposer)
+		in := lab.Look(n)
+		if !in.Idle {
+			return fmt.Sprintf("node %d is not idle", id)
 		}
-		for i := range n.groups {
-			left = cmp.Or(left, leftIn(i, nodes))
+		if first == nil {
+			first = in.Groups
 		}
-	}
-	return left
-}
-
-// leftIn is leftOver for the state of one group.
-func leftIn(group int, nodes map[uint64]*Node) string {
-	var first *remains
-	for id, n := range nodes {
-		r := n.groups[group].remains()
-		if r.locks != 0 || r.claims != 0 {
-			return fmt.Sprintf("replica %d at index %d: %d locks, %d claims", id, r.applied, r.locks, r.claims)
-		}
-		switch {
-		case first == nil:
-			first = &r
-		case r.applied != first.applied:
-			return fmt.Sprintf("one is at index %d, another at %d", first.applied, r.applied)
-		case r.bytes != first.bytes:
-			return fmt.Sprintf("states differ at index %d", r.applied)
+		for group, state := range in.Groups {
+			switch locks, claims := inUse(n, group); {
+			case locks != 0 || claims != 0:
+				return fmt.Sprintf("replica %d at index %d: %d locks, %d claims", id, state.Applied, locks, claims)
+			case state.Applied != first[group].Applied:
+				return fmt.Sprintf("one is at index %d, another at %d", first[group].Applied, state.Applied)
+			case state.Bytes != first[group].Bytes:
+				return fmt.Sprintf("states differ at index %d", state.Applied)
+			}
 		}
 	}
 	return ""
+}
+
+// inUse counts the locks, and the holds and waits, in a group's state as a node has applied it.
+func inUse(n *Node, group int) (locks, claims int) {
+	XView(n, group, func(state lockfsm.View) {
+		locks = state.Locks()
+		for p := range state.Registry().Processes() {
+			for s := range p.Sessions() {
+				holds, waits := state.Counts(s.ID)
+				claims += holds + waits
+			}
+		}
+	})
+	return locks, claims
 }
 
 // awaitFeatureLevel waits until every group of every node has reached a feature level.
 func awaitFeatureLevel(t testing.TB, nodes map[uint64]*Node, level byte) {
 	t.Helper()
 	for id, n := range nodes {
-		eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() bool { return n.reached(level) })
+		for group := range XOptions(n).Groups {
+			eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() (reached bool) {
+				XView(n, group, func(state lockfsm.View) { reached = state.Level() >= level })
+				return reached
+			})
+		}
 	}
 }
 

@@ -52,7 +52,7 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	var skipped atomic.Int64 // by the holders' clocks: leases end when the test says so
 	opening := time.Now()
 	c := newClusterAt(t, addrs, brisk, func(o *Options) {
-		o.trust = func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) }
+		XSetTrust(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
 	})
 	losses := func(rounds int) {
 		for i := range rounds {

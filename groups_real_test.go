@@ -83,7 +83,7 @@ func TestGroupsReal(t *testing.T) {
 	require.NoError(t, others.Wait())
 	c.openNodes(dead)
 	for name, h := range held {
-		if h.session.id.Replica != dead {
+		if h.Session().ID().Replica != dead {
 			require.NoError(t, h.Validate(ctx))
 			continue
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -29,28 +30,39 @@ func inGroups(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*No
 // nameIn returns a name of a group that begins with a prefix.
 func nameIn(n *Node, group int, prefix string) string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint(prefix, i); n.groupOf(name) == n.groups[group] {
+		if name := fmt.Sprint(prefix, i); lab.GroupOf(name, XOptions(n).Groups) == group {
 			return name
 		}
 	}
 }
 
+// openIn tells for each group whether a session is open there, as a node has applied it.
+func openIn(n *Node, s *Session) []bool {
+	open := make([]bool, XOptions(n).Groups)
+	for group := range open {
+		XView(n, group, func(state lockfsm.View) {
+			for p := range state.Registry().Processes() {
+				for known := range p.Sessions() {
+					open[group] = open[group] || known.ID == s.ID()
+				}
+			}
+		})
+	}
+	return open
+}
+
 // Which group a name belongs to is forever, and each of them gets its part, also in
 // each page of its table.
 func TestGroupOfAName(t *testing.T) {
-	n := new(Node)
-	for i := range 8 {
-		n.groups = append(n.groups, &group{index: i})
-	}
 	for name, want := range map[string]int{"a": 4, "job": 4, "invoice/4711": 0, "orders/eu/17": 3, "名前": 6} {
-		require.Equal(t, want, n.groupOf(name).index, name)
+		require.Equal(t, want, groupOf(name, 8), name)
 	}
 	const names = 80_000
 	for _, pattern := range []string{"lock-%d", "order/%08d/lines", "%d"} {
 		counts, used, places := make([]int, 8), make([]map[int]bool, 8), make([]map[uint32]bool, 8)
 		for i := range names {
 			name := fmt.Sprintf(pattern, i)
-			g := n.groupOf(name).index
+			g := groupOf(name, 8)
 			if counts[g]++; used[g] == nil {
 				used[g], places[g] = make(map[int]bool), make(map[uint32]bool)
 			}
@@ -92,7 +104,7 @@ func TestGroupsAreOneCluster(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, sessions, 5, "one of each node, whatever the number of groups")
 		for i, s := range sessions {
-			require.Equal(t, nodes[uint64(i+1)].own.Load().id, s.ID)
+			require.Equal(t, held[names[i]].Session().ID(), s.ID)
 			require.Equal(t, 12, s.Holds)
 			require.False(t, s.LeaseUntil.IsZero())
 		}
@@ -135,7 +147,7 @@ func TestSessionIsOpenedWhereItIsNeeded(t *testing.T) {
 		n := nodes[1]
 		session, err := n.OpenSession(soon(t))
 		require.NoError(t, err)
-		home := int((session.id.Replica + session.id.Seq) % 3)
+		home := int((session.ID().Replica + session.ID().Seq) % 3)
 		other, idle := (home+1)%3, (home+2)%3
 		lengths := func() (l []int) {
 			for _, own := range s.All(3) {
@@ -218,9 +230,7 @@ func TestSessionLostBeforeItIsOpenedInAnotherGroup(t *testing.T) {
 	inGroups(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		own, err := nodes[1].OpenSession(soon(t))
 		require.NoError(t, err)
-		own.n.mu.Lock()
-		first := slices.IndexFunc(nodes[1].groups, func(g *group) bool { return own.inGroups[g.index] != nil })
-		own.n.mu.Unlock()
+		first := slices.Index(openIn(nodes[1], own), true)
 		s.Cut(1)
 		waiting := inBackground(func() (*Hold, error) {
 			return own.Acquire(t.Context(), nameIn(nodes[1], (first+1)%3, "job"), LockDelay(10*time.Second))
@@ -294,7 +304,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, ErrHeld)
 		}
 		require.ErrorIs(t, all.Downgrade(ctx), ErrMode)
-		require.ErrorIs(t, all.HandOver(ctx, nodes[2].self), ErrMode)
+		require.ErrorIs(t, all.HandOver(ctx, XSelf(nodes[2])), ErrMode)
 		require.NoError(t, nodes[2].Admin().RequestYield(ctx, names[3], Audit{By: "someone", Reason: "please"}))
 		require.Equal(t, YieldRequest{Audit{"someone", "please"}}, <-all.YieldRequests())
 
@@ -308,7 +318,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
-		require.Zero(t, nodes[3].claims())
+		require.Zero(t, XClaims(nodes[3]))
 
 		require.NoError(t, all.Release(ctx))
 		require.NoError(t, all.Release(ctx))
@@ -321,14 +331,6 @@ func TestAcquireAllOverGroups(t *testing.T) {
 		require.NoError(t, again.Release(ctx))
 		settled(t, nodes)
 	})
-}
-
-// claims is how many acquisitions of the process there are.
-func (n *Node) claims() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	holds, waits := n.claimsLocked()
-	return holds + waits
 }
 
 // A set is lost with any of its parts, and what is left of it is given back; so it is
@@ -530,8 +532,9 @@ func TestWatchOverGroups(t *testing.T) {
 				require.Equal(t, []EventKind{EventGranted, EventReleased}[k%2], kind)
 			}
 		}
-		for _, g := range nodes[2].groups {
-			require.Nil(t, g.changes.ring, "nothing is kept when nobody watches")
+		for group := range 3 {
+			_, keeps := XWatchLog(nodes[2], group)
+			require.False(t, keeps, "nothing is kept when nobody watches")
 		}
 	})
 }
@@ -541,7 +544,8 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 	inGroups(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
 		n := nodes[1]
-		require.EqualValues(t, 10*toldAtOnce, n.groups[1].changes.kept)
+		room, _ := XWatchLog(n, 1)
+		require.EqualValues(t, 10*toldAtOnce, room)
 		name := nameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)
 		require.NoError(t, err)
@@ -563,7 +567,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 		})
 		<-missing
 		other := nameIn(n, 1, "churn")
-		for range n.groups[1].changes.kept/2 + 2*toldAtOnce {
+		for range room/2 + 2*toldAtOnce {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
 		missing <- struct{}{}
@@ -678,7 +682,7 @@ func TestSessionOpenedInAGroupBySnapshot(t *testing.T) {
 		elapse(time.Minute)
 		h, err := n.Acquire(soon(t), nameIn(n, 0, "job"))
 		require.NoError(t, err)
-		fresh := slices.IndexFunc(n.groups, func(g *group) bool { return g.sessions[h.Session().id.Seq] == nil })
+		fresh := slices.Index(openIn(n, h.Session()), false)
 		late := s.All(3)[fresh]
 		late.Alter(func() { late.Replicas[1].Paused = true })
 		granted := make(chan error, 1)
@@ -731,8 +735,8 @@ func TestAcquireAllTakesOptions(t *testing.T) {
 func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 	inSimWith(t, func(o *Options, asleep func() time.Duration) {
 		o.Groups, o.SessionTTL = 3, time.Minute
-		if awake := o.trust; o.ReplicaID == 1 {
-			o.trust = func() time.Duration { return awake() + asleep() }
+		if awake := XTrust(*o); o.ReplicaID == 1 {
+			XSetTrust(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 		n := nodes[1]
@@ -751,14 +755,15 @@ func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 func TestSetIsReleasedAfterMaxHold(t *testing.T) {
 	for _, asleep := range []bool{false, true} { // then the call notices it before any timer
 		inSimWith(t, func(o *Options, slept func() time.Duration) {
-			trust := o.trust
-			o.Groups, o.trust = 2, func() time.Duration { return trust() + slept() }
+			trust := XTrust(*o)
+			o.Groups = 2
+			XSetTrust(o, func() time.Duration { return trust() + slept() })
 		}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 			ctx, n := soon(t), nodes[1]
 			names := []string{"a", "b", "c", "d", "e"}
 			h, err := n.AcquireAll(ctx, names, MaxHold(16*time.Second))
 			require.NoError(t, err)
-			require.Len(t, h.parts(), 2)
+			require.True(t, slices.ContainsFunc(names, func(name string) bool { return lab.GroupOf(name, 2) != lab.GroupOf(names[0], 2) }))
 			if asleep {
 				time.Sleep(13 * time.Second)
 				sleep(time.Second)

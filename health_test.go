@@ -184,7 +184,7 @@ func TestHealthWithLinksThatWorkOneWay(t *testing.T) {
 	}
 	cut()
 	eventually(t, "the mute one and the deaf one are not well", func() bool {
-		if now, _ := c.node(others[2]).groups[0].engine.Leader(); now != leader {
+		if now, _ := XEngine(c.node(others[2]), 0).Leader(); now != leader {
 			cut() // their links with another leader work
 		}
 		return are(HealthNoMajority, others[:2]...) && are(HealthCritical, leader, others[2], others[3])

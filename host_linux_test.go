@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -47,7 +48,8 @@ func TestHostInPlaceOfTheHostname(t *testing.T) {
 	skipSlow(t)
 	testenv.Exclusive(t)
 	var last fencing.Token
-	o := Options{ReplicaID: 1, Address: freeAddresses(t, 1)[0], Dir: t.TempDir(), Logger: testLogger(t), snapshots: 40}
+	o := Options{ReplicaID: 1, Address: freeAddresses(t, 1)[0], Dir: t.TempDir(), Logger: testLogger(t)}
+	lab.Tune(&o, 0, 40)
 	o.Members = map[uint64]string{1: o.Address}
 	brisk(&o)
 	lasting(&o)

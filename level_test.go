@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -24,7 +25,7 @@ func inOldSim(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*No
 				require.NoError(t, n.Close())
 			}
 			o := s.options(id)
-			o.level = level
+			lab.Tune(&o, level, 0)
 			nodes[id] = s.open(t, o)
 			return nodes[id]
 		}
@@ -151,7 +152,7 @@ func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
 		goesOn(t, c.nodes)
 	}
 	o := c.options[5]
-	o.level = 2
+	lab.Tune(o, 2, 0)
 	old, err := Open(o)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -194,7 +195,7 @@ func TestStoppedReplicaDoesNotLead(t *testing.T) {
 		for range 3 {
 			s.Alter(func() { s.Lead(4) })
 			elapse(DefaultElectionTimeout)
-			leader, _ := nodes[1].groups[0].engine.Leader()
+			leader, _ := XEngine(nodes[1], 0).Leader()
 			require.NotEqual(t, uint64(4), leader)
 		}
 		require.NoError(t, nodes[5].Close())

@@ -22,7 +22,7 @@ func newClusterWithNonVoter(t *testing.T) (*cluster, context.Context) {
 	c.options[4] = o
 	c.openNodes(4)
 	for _, id := range c.ids() { // or a first greeting that is still due would carry the address
-		c.node(id).host.Alive(ctx, c.ids())
+		XHost(c.node(id)).Alive(ctx, c.ids())
 	}
 	return c, ctx
 }
@@ -40,8 +40,8 @@ func TestIntroduceReachesNonVoters(t *testing.T) {
 	c, ctx := newClusterWithNonVoter(t)
 	address := c.joiner(5)
 	eventually(t, "replica 4 is told", func() bool { // a greeting can time out
-		require.NoError(t, c.node(1).host.Introduce(ctx, 5, address))
-		return c.node(4).host.Places()[5] == address
+		require.NoError(t, XHost(c.node(1)).Introduce(ctx, 5, address))
+		return XHost(c.node(4)).Places()[5] == address
 	})
 }
 

@@ -51,8 +51,9 @@ func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
 
 // shortMeetTime cuts the wait for missing initial members, for a replica whose rivals cannot form a quorum.
 func shortMeetTime(o *Options) {
-	o.faults = peer.NewFaults(1)
-	o.faults.SetMeetTime(500 * time.Millisecond)
+	faults := peer.NewFaults(1)
+	faults.SetMeetTime(500 * time.Millisecond)
+	XSetFaults(o, faults)
 }
 
 // hurry applies shortMeetTime to some replicas.
@@ -194,7 +195,7 @@ func TestInitialMembersOfTwoMajorities(t *testing.T) {
 			side := func(ids ...uint64) (ready bool) {
 				for _, id := range ids {
 					if n := f.nodes[id]; n != nil {
-						ctx, cancel := context.WithTimeout(t.Context(), 2*n.opts.ElectionTimeout)
+						ctx, cancel := context.WithTimeout(t.Context(), 2*XOptions(n).ElectionTimeout)
 						ready = n.Ready(ctx) == nil || ready
 						cancel()
 					}

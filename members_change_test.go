@@ -9,11 +9,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -28,13 +30,36 @@ func (c *cluster) joiner(id uint64) (address string) {
 	return o.Address
 }
 
+// membership asks a group for its members until a majority answers.
+func membership(ctx context.Context, n *Node, group int) (raft.Membership, error) {
+	for {
+		try, cancel := context.WithTimeout(ctx, XOptions(n).ElectionTimeout)
+		m, err := XEngine(n, group).Membership(try)
+		cancel()
+		if err == nil || errors.Is(err, raft.ErrLeft) || XErr(n) != nil {
+			return m, err
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return m, err
+		}
+	}
+}
+
+// awaitFailure waits until a replica has given up, as one does that was removed.
+func (c *cluster) awaitFailure(id uint64) {
+	c.t.Helper()
+	eventually(c.t, "the replica gives up", func() bool { return XErr(c.node(id)) != nil })
+}
+
 // awaitMember waits until node asked shows a member as want says.
 func (c *cluster) awaitMember(asked, id uint64, what string, want func(m *raft.Member) bool) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		m, err := c.node(asked).groups[0].membership(ctx)
+		m, err := membership(ctx, c.node(asked), 0)
 		return err == nil && want(m.Member(id))
 	})
 }
@@ -45,8 +70,8 @@ func (c *cluster) awaitDead(asked, id uint64) {
 	eventually(c.t, "it is taken for dead", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		m, err := c.node(asked).groups[0].membership(ctx)
-		return err == nil && !c.node(asked).host.Alive(ctx, m.IDs())[id]
+		m, err := membership(ctx, c.node(asked), 0)
+		return err == nil && !XHost(c.node(asked)).Alive(ctx, m.IDs())[id]
 	})
 }
 
@@ -75,7 +100,7 @@ func (c *cluster) removedOfAll(asked uint64) (removed map[uint64]bool) {
 	c.t.Helper()
 	eventually(c.t, "a majority answers", func() bool {
 		var err error
-		removed, err = c.node(asked).host.(*replica.Replica).RemovedOfAll()
+		removed, err = XHost(c.node(asked)).(*replica.Replica).RemovedOfAll()
 		return err == nil
 	})
 	return removed
@@ -117,7 +142,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 	lost, err := c.node(leader).Acquire(ctx, "of the leader")
 	require.NoError(t, err)
 	c.remove(ctx, leader, leader)
-	<-c.node(leader).ctx.Done()
+	c.awaitFailure(leader)
 	require.ErrorIs(t, lost.Err(), ErrRemoved)
 	require.ErrorIs(t, lost.Err(), ErrLost)
 	_, err = c.node(leader).Acquire(ctx, "no more")
@@ -249,30 +274,29 @@ func TestMembersInterrupted(t *testing.T) {
 	c := newCluster(t, brisk, func(o *Options) { o.Groups = 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	first := c.node(1).groups[0]
 	eventually(t, "5 is out of the first group", func() bool {
-		m, err := first.membership(ctx)
+		m, err := membership(ctx, c.node(1), 0)
 		require.NoError(t, err)
 		if !m.Removed[5] {
-			_ = first.engine.Change(ctx, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 5})
+			_ = XEngine(c.node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 5})
 		}
 		return m.Removed[5]
 	})
 	require.NotContains(t, c.removedOfAll(1), uint64(5), "its peers may not refuse it yet")
-	s, err := c.node(5).groups[1].membership(ctx)
+	s, err := membership(ctx, c.node(5), 1)
 	require.NoError(t, err)
 	require.True(t, s.Member(5).Voting)
-	require.NoError(t, c.node(5).err())
+	require.NoError(t, XErr(c.node(5)))
 	c.remove(ctx, 1, 5)
-	<-c.node(5).ctx.Done()
-	require.ErrorIs(t, c.node(5).err(), ErrRemoved)
+	c.awaitFailure(5)
+	require.ErrorIs(t, XErr(c.node(5)), ErrRemoved)
 	c.closeNodes(5)
 
 	eventually(t, "6 is in the first group", func() bool {
-		m, err := first.membership(ctx)
+		m, err := membership(ctx, c.node(1), 0)
 		require.NoError(t, err)
 		if m.Member(6) == nil {
-			_ = first.engine.Change(ctx, m.Last, raft.Change{Kind: raft.AddMember, Replica: 6})
+			_ = XEngine(c.node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.AddMember, Replica: 6})
 		}
 		return m.Member(6) != nil
 	})
@@ -326,10 +350,10 @@ func TestMembersAllReplaced(t *testing.T) {
 		c.openNodes(id)
 		fight(id)
 		leave[old]()
-		eventually(t, "it holds nothing", c.node(old).idle) // or that would be free only within its TTL
+		eventually(t, "it holds nothing", func() bool { return lab.Look(c.node(old)).Idle }) // or that would be free only within its TTL
 		c.remove(ctx, id, old)
-		<-c.node(old).ctx.Done()
-		require.ErrorIs(t, c.node(old).err(), ErrRemoved)
+		c.awaitFailure(old)
+		require.ErrorIs(t, XErr(c.node(old)), ErrRemoved)
 		c.closeNodes(old)
 		c.awaitMember(id, id, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
 	}
@@ -386,7 +410,7 @@ func testMembersOutOfDate(t *testing.T, named func(*Options)) {
 		}
 		c.options[id] = o
 		c.remove(ctx, by, old)
-		<-c.node(old).ctx.Done()
+		c.awaitFailure(old)
 		c.closeNodes(old)
 		require.NoError(t, c.node(by).Admin().AddReplica(ctx, id, o.Address))
 		c.openNodes(id)
@@ -433,7 +457,7 @@ func TestMembersLateInitialMember(t *testing.T) {
 	defer cancel()
 
 	late := c.options[1]
-	late.faults = nil // it waits for as long as in production
+	XSetFaults(&late, nil) // it waits for as long as in production
 	late.ReplicaID, late.Address, late.Dir = 4, addrs[3], t.TempDir()
 	late.Members = map[uint64]string{1: addrs[1], 2: addrs[0], 3: freeAddresses(t, 1)[0], 4: addrs[3]}
 	err := startError(ctx, late)

@@ -164,7 +164,7 @@ func TestAllAddressesChangeWithoutAnInitialMember(t *testing.T) {
 		require.NoError(t, c.node(old).Admin().AddReplica(ctx, id, c.joiner(id)))
 		c.openNodes(id)
 		c.remove(ctx, id, old)
-		<-c.node(old).ctx.Done()
+		c.awaitFailure(old)
 		c.closeNodes(old)
 		delete(c.options, old)
 		c.awaitMember(id, id, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
@@ -203,7 +203,7 @@ func TestContactsBootstrapNothing(t *testing.T) {
 
 	c.remove(ctx, 1, 3)
 	c.closeNodes(3)
-	eventually(t, "it is noted", func() bool { return c.node(1).host.(*replica.Replica).Book().Removed(3) })
+	eventually(t, "it is noted", func() bool { return XHost(c.node(1)).(*replica.Replica).Book().Removed(3) })
 	o.Members = make(map[uint64]string)
 	for i, addr := range freeAddresses(t, 3) { // of a time that is over
 		o.Members[uint64(i+1)] = addr
@@ -219,7 +219,7 @@ func TestContactsBootstrapNothing(t *testing.T) {
 	n, err := Open(joins)
 	require.NoError(t, err)
 	c.nodes[7] = n
-	eventually(t, "it is heard", func() bool { return c.node(2).host.(*replica.Replica).Book().Heard(7) })
+	eventually(t, "it is heard", func() bool { return XHost(c.node(2)).(*replica.Replica).Book().Heard(7) })
 	require.NoError(t, c.node(2).Admin().AddReplica(ctx, 7, joins.Address))
 	require.NoError(t, c.node(7).Ready(ctx))
 	goesOn(t, c.nodes)

@@ -33,13 +33,13 @@ func TestMembersMistakenJoiners(t *testing.T) {
 	}
 	for _, id := range c.ids() {
 		eventually(t, "all are refused", func() bool {
-			refused := c.node(id).host.(*replica.Replica).Refusals()
+			refused := XHost(c.node(id)).(*replica.Replica).Refusals()
 			return refused >= 3 || id == 4 && refused == 2 // who joined was bootstrapped with nobody
 		})
 	}
 	goesOn(t, c.nodes)
 	for _, id := range c.ids() {
-		require.NoError(t, c.node(id).err())
+		require.NoError(t, XErr(c.node(id)))
 	}
 }
 
@@ -50,8 +50,8 @@ func TestMembersRemovesItself(t *testing.T) {
 	defer cancel()
 	leader := c.leader()
 	c.remove(ctx, leader, leader)
-	<-c.node(leader).ctx.Done()
-	require.ErrorIs(t, c.node(leader).err(), ErrRemoved)
+	c.awaitFailure(leader)
+	require.ErrorIs(t, XErr(c.node(leader)), ErrRemoved)
 	c.closeNodes(leader)
 	for _, id := range c.ids() {
 		eventually(t, "it is out of all groups", func() bool { return c.removedOfAll(id)[leader] })
@@ -66,9 +66,16 @@ func TestMembersRemovesItselfAfterAMissedCommit(t *testing.T) {
 	defer cancel()
 	c.faults.Isolate(3)
 	for _, n := range []*Node{c.node(1), c.node(2)} { // both have applied it before replica 3 returns
-		require.NoError(t, n.newChange().run(ctx, n.groups[0], func(_ *group, m raft.Membership) (*raft.Change, bool, error) {
-			return &raft.Change{Kind: raft.RemoveMember, Replica: 3}, m.Removed[3], nil
-		}))
+		eventually(t, "3 is out of the first group", func() bool {
+			m, err := membership(ctx, n, 0)
+			require.NoError(t, err)
+			if !m.Removed[3] {
+				try, cancel := context.WithTimeout(ctx, XOptions(n).ElectionTimeout)
+				defer cancel()
+				_ = XEngine(n, 0).Change(try, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 3})
+			}
+			return m.Removed[3]
+		})
 	}
 	c.faults.Heal()
 	c.remove(ctx, 3, 3)

@@ -54,7 +54,6 @@ func TestElectionTimeoutsDiffer(t *testing.T) {
 	warns(1, "ElectionTimeout is 300ms on replica 1, 600ms on replica 3: it must be equal on all")
 	warns(2, "300ms on replica 2, 600ms on replica 3")
 	warns(3, "600ms on replica 3, 300ms on replica 1, 300ms on replica 2")
-	nudge(c.node(1).moved)
 	eventually(t, "it is in the log", func() bool { return out.has("election timeouts", "600ms on replica 3") })
 	restart(2, 600*time.Millisecond)
 	warns(1, "600ms on replica 2, 600ms on replica 3")

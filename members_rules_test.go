@@ -162,7 +162,7 @@ func TestMembersChangedAtOnce(t *testing.T) {
 				if gone[id] {
 					require.ErrorIs(t, n.Status().Err, ErrRemoved)
 				} else if _, member := votes[id]; member {
-					m, err := n.groups[0].membership(soon(t))
+					m, err := membership(soon(t), n, 0)
 					require.NoError(t, err)
 					require.Equal(t, voters, m.Voters())
 					require.Len(t, m.Voters(), min(len(m.Members), MaxVoters), "all that may vote do")
@@ -244,11 +244,10 @@ func TestZoneWarning(t *testing.T) {
 // outOfTheFirst has replicas removed from the first group only, as calls do that are cut
 // short.
 func outOfTheFirst(t *testing.T, n *Node, ids ...uint64) {
-	first := n.groups[0]
 	for _, id := range ids {
-		m, err := first.membership(soon(t))
+		m, err := membership(soon(t), n, 0)
 		require.NoError(t, err)
-		require.NoError(t, first.engine.Change(soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
+		require.NoError(t, XEngine(n, 0).Change(soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
 	}
 }
 
@@ -306,24 +305,22 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(soon(t), id))
 		}
-		for nodes[1].groups[0].level() < pairLevel {
-			time.Sleep(nodes[1].opts.ElectionTimeout)
-		}
+		awaitFeatureLevel(t, map[uint64]*Node{1: nodes[1]}, pairLevel)
 		s.Alter(func() { s.Unmet = 6 })
 		require.NoError(t, nodes[1].Admin().AddReplica(soon(t), 6, simlog.Address(6)))
 		joined := s.joins(t, 6, func(*Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
 		time.Sleep(3 * memberPause)
-		require.ErrorContains(t, joined.groups[0].mayVote(), "does not name the storage of replica 6 yet")
-		m, err := nodes[1].groups[0].membership(soon(t))
+		require.ErrorContains(t, XMayVote(joined, 0), "does not name the storage of replica 6 yet")
+		m, err := membership(soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))
 		require.NotContains(t, nodes[1].paired(), uint64(6))
 		s.Alter(func() { s.Unmet = 0 })
 		time.Sleep(3 * memberPause)
-		m, err = nodes[1].groups[0].membership(soon(t))
+		m, err = membership(soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.True(t, m.Votes(6))
-		require.Equal(t, joined.storage, nodes[1].paired()[6])
+		require.Equal(t, simlog.Storage(6), nodes[1].paired()[6])
 	})
 }

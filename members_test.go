@@ -16,7 +16,7 @@ import (
 func TestMembersBadCalls(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		require.NoError(t, nodes[1].Admin().AddReplica(soon(t), 7, simlog.Address(7)))
-		leader, term := nodes[1].groups[0].engine.Leader()
+		leader, term := XEngine(nodes[1], 0).Leader()
 		for _, to := range []uint64{0, 6, 7} { // the last one has no vote
 			require.ErrorIs(t, nodes[1].Admin().TransferLeadership(soon(t), to), ErrNotMember)
 		}
@@ -28,7 +28,7 @@ func TestMembersBadCalls(t *testing.T) {
 		//lint:ignore SA1012 that is what is tested
 		_, err = nodes[1].Admin().Members(nil) //nolint
 		require.ErrorIs(t, err, invalid("ctx"))
-		now, nowTerm := nodes[2].groups[0].engine.Leader()
+		now, nowTerm := XEngine(nodes[2], 0).Leader()
 		require.Equal(t, []uint64{leader, term}, []uint64{now, nowTerm})
 
 		s.Cut(1)

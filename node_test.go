@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -211,14 +212,17 @@ func TestNewerEntryStopsTheReplica(t *testing.T) {
 			require.ErrorIs(t, err, ErrFormat)
 			require.ErrorIs(t, n.Ready(soon(t)), ErrFormat)
 			require.ErrorIs(t, n.Status().Err, ErrFormat)
-			require.ErrorIs(t, n.groups[0].fsm.Snapshot()(nil, nil), raft.ErrStopped, "what it has is not kept")
+			require.ErrorIs(t, machineOf(n).Snapshot()(nil, nil), raft.ErrStopped, "what it has is not kept")
 		}
 	})
 }
 
+// machineOf is the state machine of the first group, as the simulated log drives it.
+func machineOf(n *Node) raft.StateMachine { return XEngine(n, 0).(*simlog.Replica).M }
+
 func snapshotOf(t *testing.T, n *Node) []byte {
 	var b bytes.Buffer
-	require.NoError(t, n.groups[0].fsm.Snapshot()(&b, nil))
+	require.NoError(t, machineOf(n).Snapshot()(&b, nil))
 	return b.Bytes()
 }
 
@@ -245,7 +249,7 @@ func TestStatus(t *testing.T) {
 		require.Equal(t, uint64(2), st.ReplicaID)
 		require.Equal(t, uint64(1), st.Epoch)
 		require.True(t, st.Ready)
-		leader, term := nodes[2].groups[0].engine.Leader()
+		leader, term := XEngine(nodes[2], 0).Leader()
 		require.Len(t, st.Groups, 1)
 		require.NotZero(t, st.Groups[0].Applied)
 		require.Equal(t, GroupStatus{Leader: leader, Term: term, Applied: st.Groups[0].Applied, Locks: 1, Token: h.Token(), Grants: 1}, st.Groups[0])

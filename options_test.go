@@ -30,6 +30,12 @@ func TestOptionsDefaults(t *testing.T) {
 	given := good()
 	o.Members[9] = "x:1"
 	require.Len(t, given.Members, 3, "the caller's map is not kept")
+
+	for _, listen := range []string{"0.0.0.0:7000", "[::]:7000", ":7000"} { // which nobody could dial
+		given.Listen = listen
+		_, err := given.complete()
+		require.NoError(t, err)
+	}
 }
 
 func setQuotas(q ...Quota) func(*Options) { return func(o *Options) { o.Quotas = q } }

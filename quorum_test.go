@@ -145,7 +145,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			}
 			require.NoError(t, err)
 
-			clock := c.node(majority).trust // one for all processes of a machine
+			clock := XTrust(XOptions(c.node(majority))) // one for all processes of a machine
 			cut := clock()
 			for _, in := range minority {
 				for _, out := range c.ids() {
@@ -159,7 +159,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			require.Error(t, hold.Err())
 			require.NoError(t, err)
 			<-hold.Done()
-			lost := time.Duration(hold.Session().trusted.Load()) // a timer may tell it late, and who asks knows
+			lost := XTrustedUntil(hold.Session()) // a timer may tell it late, and who asks knows
 			t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
 			require.Less(t, lost, granted)
 			require.Greater(t, next.Token(), hold.Token())

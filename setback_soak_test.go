@@ -160,7 +160,7 @@ func (r *setBackRun) restart() {
 
 // allHaveSeen waits until all others have the present start of a replica on record.
 func (r *setBackRun) allHaveSeen(id uint64) {
-	epoch := r.node(id).self.Epoch
+	epoch := XSelf(r.node(id)).Epoch
 	for _, other := range r.ids() {
 		if other != id {
 			eventually(r.t, fmt.Sprintf("replica %d knows of start %d of replica %d", other, epoch, id), func() bool {
@@ -173,7 +173,7 @@ func (r *setBackRun) allHaveSeen(id uint64) {
 // backUp copies the directory of a replica at rest, and starts it again.
 func (r *setBackRun) backUp() {
 	id := r.any()
-	epoch := r.node(id).self.Epoch
+	epoch := XSelf(r.node(id)).Epoch
 	r.say("copy %d at start %d", id, epoch)
 	r.closeNodes(id)
 	dir := r.t.TempDir()
@@ -216,9 +216,9 @@ func (r *setBackRun) setBack() {
 		cancel()
 		switch {
 		case err == nil:
-			r.t.Errorf("the copy of replica %d of start %d was accepted at start %d", b.replica, b.epoch, n.self.Epoch)
+			r.t.Errorf("the copy of replica %d of start %d was accepted at start %d", b.replica, b.epoch, XSelf(n).Epoch)
 		case reached > 0 && !errors.Is(err, ErrWiped):
-			r.t.Errorf("the copy of replica %d of start %d was not refused at start %d: %v", b.replica, b.epoch, n.self.Epoch, err)
+			r.t.Errorf("the copy of replica %d of start %d was not refused at start %d: %v", b.replica, b.epoch, XSelf(n).Epoch, err)
 		}
 		for _, id := range others {
 			r.acquire(id, fmt.Sprint("lock-", r.rng.IntN(3)))
@@ -242,8 +242,10 @@ func (r *setBackRun) beside() {
 	r.faults.Isolate(away)
 	r.closeNodes(id)
 	o := r.options[id]
-	o.Dir, o.Address, o.Members, o.faults = copyOf(r.t, o.Dir), freeAddresses(r.t, 1)[0], nil, peer.NewFaults(1)
-	o.faults.Cut(id, knows)
+	o.Dir, o.Address, o.Members = copyOf(r.t, o.Dir), freeAddresses(r.t, 1)[0], nil
+	faults := peer.NewFaults(1)
+	faults.Cut(id, knows)
+	XSetFaults(&o, faults)
 	r.openNodes(id)
 	r.faults.Join() // whoever greets it first
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -24,23 +24,21 @@ func (s *sim) options(id uint64) Options {
 	if id > s.Peers.InitialMembers {
 		members = nil
 	}
-	start := time.Now()
-	return Options{
+	o := Options{
 		ReplicaID: id, Address: simlog.Address(id), Members: members, Join: members == nil, Dir: os.TempDir(),
 		Owner: fmt.Sprintf("owner-%d", id),
-		trust: func() time.Duration { return time.Since(start) + time.Hour },
 	}
+	start := time.Now()
+	XSetTrust(&o, func() time.Duration { return time.Since(start) + time.Hour })
+	return o
 }
 
 // open opens a node. Opened again, a replica begins a new life with an empty state,
 // and the log is applied to it from the start.
 func (s *sim) open(t testing.TB, o Options) *Node {
 	t.Helper()
-	o, err := o.complete()
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := openNode(o, s.opener)
+	XSetOpener(&o, s.opener)
+	n, err := Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,12 +54,11 @@ func (s *sim) openAll(t testing.TB) map[uint64]*Node {
 }
 
 func (s *sim) opener(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-	if o.backupErr != nil {
-		return nil, raft.Identity{}, o.backupErr
+	cfg := XConfig(o)
+	if cfg.RestoreErr != nil {
+		return nil, raft.Identity{}, cfg.RestoreErr
 	}
-	host, id := s.OpenReplica(o.ReplicaID, o.Zone, o.level, m, ev)
-	if o.backup != nil {
-		id.Backup = o.backup.info.Sum
-	}
+	host, id := s.OpenReplica(o.ReplicaID, o.Zone, cfg.Level, m, ev)
+	id.Backup = cfg.Backup
 	return host, id, nil
 }
