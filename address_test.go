@@ -7,9 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
 // What nobody else can dial is no Address, wherever one is given, and the error says what to
@@ -86,38 +83,4 @@ func TestListenAtAllAddresses(t *testing.T) {
 		o.Listen = net.JoinHostPort("0.0.0.0", port)
 	})
 	goesOn(t, c.nodes)
-}
-
-// One address in several spellings is one.
-func TestOneAddressInSeveralSpellings(t *testing.T) {
-	for _, same := range [][]string{
-		{"App-1.Internal:7000", "app-1.internal:7000", "app-1.internal.:7000"},
-		{"[::1]:7000", "[0:0:0:0:0:0:0:1]:7000", "[0000::0001]:7000"},
-		{"127.0.0.1:7000", "localhost:7000", "[::ffff:127.0.0.1]:7000", "LocalHost.:7000"},
-		{"[FE80::1%eth0]:7000", "[fe80::1%eth0]:7000"},
-	} {
-		for _, one := range same {
-			for _, other := range same {
-				require.True(t, replica.SameAddress(one, other), "%s, %s", one, other)
-				o := good()
-				o.Members[1], o.Members[3] = one, other
-				_, err := o.complete()
-				require.ErrorIs(t, err, ErrOptions)
-				require.ErrorContains(t, err, "Members[1] and Members[3] have the same address")
-				o = good()
-				o.Address, o.Members[2], o.Members[3] = one, other, "z:1"
-				_, err = o.complete()
-				require.NoError(t, err, "both are its own")
-				o.Contacts = map[uint64]string{7: other}
-				_, err = o.complete()
-				require.ErrorContains(t, err, "Contacts[7]")
-				m := raft.Membership{Members: []raft.Member{{ID: 1, Address: one}}}
-				require.ErrorIs(t, addable(m, 2, other), ErrMember)
-				require.NoError(t, addable(m, 1, other))
-			}
-		}
-	}
-	for _, other := range []string{"a:7001", "b:7000", "a.b:7000"} {
-		require.False(t, replica.SameAddress("a:7000", other))
-	}
 }

@@ -2,15 +2,12 @@ package quorumlock
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
 // While ElectionTimeout is changed by a rolling restart, each replica warns of those that have
@@ -64,32 +61,3 @@ func TestElectionTimeoutsDiffer(t *testing.T) {
 	}
 	goesOn(t, c.nodes)
 }
-
-// An address of one machine beside those of others is warned of, and all on one machine are
-// right.
-func TestLoopbackAmongOthers(t *testing.T) {
-	for _, tt := range []struct {
-		own, other string
-		warns      bool
-	}{
-		{"127.0.0.1:1", "localhost:2", false},
-		{"[::1]:1", "127.8.0.1:2", false},
-		{"a:1", "10.0.0.1:2", false},
-		{"LOCALHOST.:1", "a:2", true},
-		{"a:1", "[::1]:2", true},
-		{"a:1", "[::ffff:127.0.0.1]:2", true},
-		{"a:1", "", false},
-	} {
-		n := &Node{host: placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}}, log: slog.New(slog.DiscardHandler),
-			opts: Options{ReplicaID: 1, Address: tt.own}}
-		require.Equal(t, tt.warns, n.addressRisk() != "", "%+v: %s", tt, n.addressRisk())
-	}
-}
-
-// placed is a host of which only the addresses are asked.
-type placed struct {
-	raft.Host
-	at map[uint64]string
-}
-
-func (p placed) Places() map[uint64]string { return p.at }

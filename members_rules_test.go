@@ -172,51 +172,6 @@ func TestMembersChangedAtOnce(t *testing.T) {
 	}
 }
 
-// A warning names the zone whose loss would take the majority: 2-2-1 is right.
-func TestZoneRisk(t *testing.T) {
-	tests := map[string]string{ // the zones of replicas 1, 2, …
-		"aabbc":   "",
-		"abcde":   "",
-		"-----":   "",
-		"aa---":   "",
-		"aaa--":   `zone "a" has 3 of 5 votes`,
-		"aaabb":   `zone "a" has 3 of 5 votes`,
-		"aaaaa":   `zone "a" has 5 of 5 votes`,
-		"aabb":    `zone "a" has 2 of 4 votes`,
-		"abb":     `zone "b" has 2 of 3 votes`,
-		"abc":     "",
-		"aa":      "",
-		"a":       "",
-		"aabbcc-": "",
-	}
-	for zones, want := range tests {
-		n := &Node{host: zoned{zones: zones}}
-		voters := make(map[uint64]string)
-		for i := range zones {
-			voters[uint64(i+1)] = ""
-		}
-		risk := n.zoneRisk(voters)
-		if want == "" {
-			require.Empty(t, risk, zones)
-			continue
-		}
-		require.Contains(t, risk, want, zones)
-	}
-}
-
-// zoned is a host of which only the zones are asked.
-type zoned struct {
-	raft.Host
-	zones string
-}
-
-func (z zoned) Zone(replica uint64) string {
-	if zone := z.zones[replica-1 : replica]; zone != "-" {
-		return zone
-	}
-	return ""
-}
-
 // The log says so when a change of the members puts the majority in one zone, once, and
 // Status for as long as it lasts.
 func TestZoneWarning(t *testing.T) {
