@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,8 +91,9 @@ func TestBackupUnderLoad(t *testing.T) {
 					elapse(50 * time.Millisecond)
 				}
 			}}
-			require.NoError(t, nodes[id].consult(soon(t)))
-			require.NoError(t, nodes[id].capture(soon(t), &w))
+			_, err := nodes[id].Describe(soon(t), "job") // it has then applied all that was complete
+			require.NoError(t, err)
+			require.NoError(t, XCapture(soon(t), nodes[id], &w))
 			require.Greater(t, rounds.Load(), before+10, "the log stood still")
 			info, err := InspectBackup(bytes.NewReader(w.Bytes()))
 			require.NoError(t, err)
@@ -115,7 +115,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		close(stop)
 		<-done
-		nodes[2].groups[0].fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		XView(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 	})
 }
 
@@ -133,11 +133,11 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			writes := 0
 			w := slowWriter{each: func() {
 				writes++
-				left, err := os.ReadDir(n.opts.Dir)
+				left, err := os.ReadDir(XOptions(n).Dir)
 				require.NoError(t, err)
 				require.Empty(t, left)
-				for _, g := range n.groups {
-					g.fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+				for group := range 2 {
+					XView(n, group, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 				}
 				for i := range 50 {
 					h, err := n.Acquire(soon(t), fmt.Sprint("meanwhile/", writes, "/", i))
@@ -151,7 +151,7 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			info, err := InspectBackup(&w.Buffer)
 			require.NoError(t, err)
 			require.Equal(t, 5_000, info.Groups[0].Locks+info.Groups[1].Locks)
-			left, err := os.ReadDir(n.opts.Dir)
+			left, err := os.ReadDir(XOptions(n).Dir)
 			require.NoError(t, err)
 			require.Empty(t, left)
 		})
@@ -184,7 +184,8 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			require.NoError(t, err)
 		}
 		var w slowWriter
-		for _, backup := range []func(context.Context, io.Writer) error{nodes[1].capture, nodes[1].Admin().Backup} {
+		capture := func(ctx context.Context, w io.Writer) error { return XCapture(ctx, nodes[1], w) }
+		for _, backup := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = slowWriter{each: cancel}
 			err := backup(ctx, &w)
@@ -197,7 +198,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 		}
 		//lint:ignore SA1012 that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), invalid("ctx"))
-		nodes[1].groups[0].fsm.view(func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		XView(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 		require.NoError(t, nodes[2].Close())
 		require.ErrorIs(t, nodes[2].Admin().Backup(soon(t), &w), ErrClosed)
 	})
@@ -385,7 +386,9 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		defer l.cut()
 		var clients []*Node
 		for range 2 {
-			c, err := openClient(soon(t), Options{trust: old.options(1).trust}, l.dial)
+			var o Options
+			XSetTrust(&o, XTrust(old.options(1)))
+			c, err := openClient(soon(t), o, l.dial)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, c.Close()) }()
 			clients = append(clients, c)
@@ -415,46 +418,6 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 			require.NoError(t, n.Ready(soon(t)))
 		}
 	})
-}
-
-// Clusters are restored one after the other, each from any backup of any before it, and
-// each grants as fast as can be. Whatever a restored one grants is above all before.
-func TestRestoredTokensExceedAll(t *testing.T) {
-	for _, seed := range seeds(t, 200) {
-		rng := rand.New(rand.NewPCG(seed, 0))
-		now := time.Unix(1_796_000_000+rng.Int64N(1_000), 0)
-		backups := []*restoration{{info: BackupInfo{At: now}, token: fencing.Token(rng.Int64N(1 << 30))}}
-		highest := backups[0].token
-		pass := func(token fencing.Token) fencing.Token { // time, with grants in it
-			d := time.Duration(rng.Int64N(int64(time.Second) << rng.IntN(26)))
-			now = now.Add(d)
-			if d > time.Second { // or none at all
-				token += fencing.Token(float64(d.Microseconds()) * rng.Float64())
-			}
-			highest = max(highest, token)
-			return token
-		}
-		pass(highest) // the backup does not know of these
-		for range 20 {
-			r := backups[rng.IntN(len(backups))]
-			token := r.part(0, now).Token
-			require.GreaterOrEqual(t, token, highest, "%s=%d", seedVar, seed) // its grants begin above that
-			require.Zero(t, r.part(1, now).Token, "only the first part says it")
-			token = pass(token)
-			backups = append(backups, &restoration{info: BackupInfo{At: now}, token: token})
-			pass(token)
-		}
-	}
-	year2255 := time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)
-	require.Less(t, (&restoration{info: BackupInfo{At: year2255.AddDate(-1, 0, 0)}}).beyond(year2255), fencing.Token(1<<53), "a float64 holds it")
-
-	// With a clock that is behind the backup, or was so once.
-	at := time.Unix(1_796_000_000, 0)
-	r := &restoration{info: BackupInfo{At: at}, token: 1 << 52}
-	for _, wrong := range []time.Time{{}, time.Unix(-5, 0), time.Unix(1, 0), at} {
-		require.Equal(t, r.token+tokenJump, r.beyond(wrong))
-	}
-	require.GreaterOrEqual(t, r.beyond(at.Add(time.Hour)), r.token+3_600_000_000)
 }
 
 // An initial member that restarts before all is restored goes on waiting, with the backup or
@@ -497,11 +460,11 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 			require.Zero(t, n.Status().Groups[0].Token)
 		}
 		<-first
-		leader, _ := nodes[2].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[2], 0).Leader()
 		reopen(leader, inFile(t, backup))
 		for id := uint64(1); id <= 4; id++ {
 			require.NoError(t, nodes[id].Ready(soon(t)))
-			nodes[id].groups[0].fsm.view(func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
+			XView(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
 		}
 		require.False(t, nodes[5].Status().Ready)
 		s.Heal()
@@ -541,33 +504,4 @@ func TestNobodyJoinsBeforeAllIsRestored(t *testing.T) {
 			require.NoError(t, n.Ready(soon(t)))
 		}
 	})
-}
-
-// Jobs of several groups may be too many for fewer: none is left out without a word.
-func TestRestoreOfTooManyJobs(t *testing.T) {
-	r := new(restoration)
-	for i := range MaxJobs + 1 {
-		r.ticks = append(r.ticks, wire.Tick{Job: fmt.Sprint("job ", i)})
-	}
-	require.ErrorIs(t, r.fits(1), ErrBackup)
-	require.NoError(t, r.fits(2))
-	r.ticks = r.ticks[1:]
-	require.NoError(t, r.fits(1))
-}
-
-// So may names that are kept from others be too many for one page.
-func TestRestoreOfTooManyBars(t *testing.T) {
-	r := &restoration{delays: make([]wire.NamedDelay, lockfsm.MaxSlots+1)}
-	one, other := "a", "b"
-	for i := 0; lockfsm.PageOf(lockfsm.Hash(other)) != lockfsm.PageOf(lockfsm.Hash(one)) || groupOf(other, 2) == groupOf(one, 2); i++ {
-		other = fmt.Sprint(i)
-	}
-	for i := range r.delays {
-		r.delays[i].Name = one // for so many of its page
-	}
-	r.delays[0].Name = other
-	require.ErrorIs(t, r.fits(1), ErrBackup)
-	require.NoError(t, r.fits(2))
-	r.delays = r.delays[1:]
-	require.NoError(t, r.fits(1))
 }
