@@ -177,7 +177,8 @@ func TestManyWaitForOneRelease(t *testing.T) {
 }
 
 // What a call reads of its claim without the lock, once it was told, changes no more: not
-// even when the claim comes to wait in the queue although its session is over.
+// even when the claim comes to wait in the queue although its session is over. The race detector
+// checks that here, and TestClaimOfAnEndedSessionDoesNotQueue checks the claim itself.
 func TestAnsweredClaimDoesNotChange(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		_, err := nodes[2].Acquire(soon(t), "job")
@@ -192,21 +193,15 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 			require.ErrorIs(t, err, ErrSessionClosed)
 		})
 		synctest.Wait()
-		n.mu.Lock()
-		require.Equal(t, 1, session.inGroups[0].claims.len())
-		var h *claim
-		for h = range session.inGroups[0].claims.all() {
-			require.NotZero(t, h.batch, "it is under way")
-		}
-		n.mu.Unlock()
+		require.Equal(t, 1, XClaims(n))
+		stats := n.Stats()
+		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
 		wg.Go(func() { require.NoError(t, session.Close(soon(t))) })
 		synctest.Wait()
 		s.Pause(1, false)
 		wg.Wait()
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		require.Equal(t, claimGone, h.state())
-		require.False(t, h.waited, "it did after the call was told")
+		require.Zero(t, XClaims(n))
+		require.Zero(t, n.Stats().Waiting)
 	})
 }
 
@@ -285,7 +280,7 @@ func TestListInOrder(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
 		var want []string
-		for i := range 2*listChunk + 25 {
+		for i := range 2*XListChunk + 25 {
 			name := fmt.Sprintf("invoice/%03d", i)
 			_, err := nodes[1].Acquire(ctx, name)
 			require.NoError(t, err)
@@ -354,18 +349,14 @@ func TestBusy(t *testing.T) {
 		require.NoError(t, err)
 		s.Cut(1)
 		var wg sync.WaitGroup
-		for i := range window { // as many batches are under way as may be: nothing is taken from the queue
+		for i := range XWindow { // as many batches are under way as may be: nothing is taken from the queue
 			wg.Go(func() {
 				_, err := n.Acquire(soon(t), fmt.Sprint("under way ", i))
 				require.NoError(t, err)
 			})
 			synctest.Wait()
 		}
-		n.mu.Lock()
-		for range maxPending {
-			n.groups[0].proposer.acquires = append(n.groups[0].proposer.acquires, &claim{session: h.session})
-		}
-		n.mu.Unlock()
+		XFillAcquires(h)
 		start := time.Now()
 		_, err = n.Acquire(soon(t), "other")
 		require.ErrorIs(t, err, ErrBusy)
@@ -379,5 +370,23 @@ func TestBusy(t *testing.T) {
 		wg.Wait()
 		_, err = n.Acquire(soon(t), "other")
 		require.NoError(t, err)
+	})
+}
+
+// An error that has the caller's own in it is retryable after a deadline, and not after a cancellation.
+func TestRetryableAfterTheContextEnded(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
+		acquired(t, nodes[1], "job")
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		_, err := nodes[2].Acquire(ctx, "job")
+		require.ErrorAs(t, err, new(*HeldError))
+		require.False(t, Retryable(err), "its caller wants no more")
+
+		s.Cut(2)
+		_, err = nodes[2].Acquire(canceled(t, time.Second), "other")
+		require.ErrorIs(t, err, ErrNoQuorum)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.True(t, Retryable(err))
 	})
 }

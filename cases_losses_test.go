@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -143,12 +144,12 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 		var jam atomic.Bool
 		nodes := make(map[uint64]*Node)
 		for _, id := range s.IDs() {
-			o, err := s.options(id).complete()
-			require.NoError(t, err)
-			n, err := openNode(o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-				e, who, err := s.opener(o, m, ev)
-				return jammedHost{e, &jam}, who, err
-			})
+			o := s.options(id)
+			lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+				host, who := s.OpenReplica(replica, zone, level, m, ev)
+				return jammedHost{host, &jam}, who
+			}, XTrust(o))
+			n, err := Open(o)
 			require.NoError(t, err)
 			nodes[id] = n
 			defer n.Close()
@@ -182,7 +183,8 @@ func TestWallClocksDoNotMatter(t *testing.T) {
 	inSimWith(t, func(o *Options, _ func() time.Duration) {
 		c := simlog.NewClock(1000)
 		c.SetWall(time.Duration(o.ReplicaID) * 5 * time.Hour)
-		clocks[o.ReplicaID], o.clock, o.trust = c, c, c.Trust
+		clocks[o.ReplicaID] = c
+		lab.InstallClock(o, c, c.Trust)
 	}, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 		h, err := nodes[1].Acquire(soon(t), "job")
 		require.NoError(t, err)

@@ -43,8 +43,8 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 	} {
 		t.Run(mode, func(t *testing.T) {
 			inSimWith(t, func(o *Options, asleep func() time.Duration) {
-				if awake := o.trust; o.ReplicaID == 2 {
-					o.trust = func() time.Duration { return awake() + asleep() }
+				if awake := XTrust(*o); o.ReplicaID == 2 {
+					XSetTrust(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 				held, err := nodes[1].Acquire(soon(t), "job", c.held...)
@@ -267,10 +267,10 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 		var calls sync.WaitGroup
 		for range 300 {
 			ctx := canceled(t, time.Duration(1+rng.IntN(300))*time.Millisecond)
-			n := nodes[uint64(2+rng.IntN(4))]
+			n, kind := nodes[uint64(2+rng.IntN(4))], rng.IntN(5)
 			calls.Go(func() {
 				var err error
-				switch n.lastHoldSeen() % 5 {
+				switch kind {
 				case 0:
 					_, err = n.AcquireAll(ctx, []string{"b", "c", "a"})
 				case 1:
@@ -298,13 +298,6 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 	})
 }
 
-// lastHoldSeen is how many acquisitions were made.
-func (n *Node) lastHoldSeen() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.lastHold
-}
-
 // Contexts of two holders that exclude each other are never alive at the same time,
 // whatever ends the holds (their MaxHold, a partition, a restart, a sleep), by clocks
 // of different rates. One that is forced out is told when its replica hears of it.
@@ -316,7 +309,7 @@ func TestLiveContextsNeverOverlap(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
 			inSimWith(t, func(o *Options, _ func() time.Duration) {
 				fleeting(o)
-				o.rated(0.94 + 0.12*rng.Float64())
+				rated(o, 0.94+0.12*rng.Float64())
 			}, func(t *testing.T, s *sim, nodes map[uint64]*Node, _ func(time.Duration)) { contexts(t, s, nodes, seed) })
 		})
 		if !ok {

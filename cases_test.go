@@ -44,8 +44,8 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 		nodes := make(map[uint64]*Node)
 		for _, id := range s.IDs() {
 			o := s.options(id)
-			if awake := o.trust; id == 2 {
-				o.trust = func() time.Duration { return awake() + time.Duration(slept.Load()) }
+			if awake := XTrust(o); id == 2 {
+				XSetTrust(&o, func() time.Duration { return awake() + time.Duration(slept.Load()) })
 			}
 			nodes[id] = s.open(t, o)
 			defer nodes[id].Close()

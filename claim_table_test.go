@@ -13,7 +13,7 @@ import (
 // A claimTable has what a map would have: with most claims soon gone, some that stay, all that stay for a
 // while, and numbers that are left out, since other sessions and groups have them.
 func TestClaimTableAgainstMap(t *testing.T) {
-	rnd := dice(t)
+	rnd := testenv.Rand(t, 7)
 	var table claimTable
 	naive := make(map[uint64]*claim)
 	remove := func(seq uint64) {

@@ -1,13 +1,10 @@
 package quorumlock
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unsafe"
 
@@ -16,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 var errEnded = errors.New("ended")
@@ -153,39 +151,63 @@ func TestClaimIsSmall(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Hold{
 
 // Whoever hears that the hold is over may close its session. That must not come before the word of who is to have the lock.
 func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		ctx, n := soon(t), nodes[1]
-		h, err := n.Acquire(ctx, "job")
-		require.NoError(t, err)
-		heir, err := nodes[2].OpenSession(ctx)
-		require.NoError(t, err)
-		go func() { _, _ = heir.Acquire(ctx, "job") }()
-		synctest.Wait()
-		var first sync.Once
-		var over error
-		n.mu.Lock()
-		s := &h.session.g.proposer
-		wake := s.wake
-		s.wake = func() { // n.mu is held
-			first.Do(func() { over = h.over() })
-			wake()
-		}
-		n.mu.Unlock()
-		require.NoError(t, h.HandOver(ctx, heir.ID()))
-		require.NoError(t, over, "it was over before that was said")
-		require.ErrorIs(t, h.Err(), ErrNotHeld)
-	})
+	h := newTestHold()
+	g := h.session.g
+	g.n.ctx = t.Context()
+	var over []error
+	g.proposer.wake = func() { // the node's mutex is held
+		over = append(over, h.over())
+		g.calls.answer(g.proposer.urgent[0].More.Call, reply{})
+	}
+	require.NoError(t, h.giveTo(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))
+	require.Equal(t, []error{nil}, over, "it was over before that was said")
+	require.Equal(t, wire.HandOver, g.proposer.urgent[0].Op)
+	require.ErrorIs(t, h.Err(), ErrNotHeld)
 }
 
 // Sessions that the cluster closed before Shutdown began to watch them are no sign of a lost quorum, after which
 // Shutdown would skip the leadership transfer.
 func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		session, err := nodes[1].OpenSession(soon(t))
-		require.NoError(t, err)
-		require.NoError(t, session.Close(soon(t)))
-		ctx, cancel := context.WithTimeout(t.Context(), DefaultElectionTimeout)
-		defer cancel()
-		require.False(t, nodes[1].awaitDesertion(ctx, []*Session{session}))
-	})
+	c, _ := newTestClaim()
+	s, n := c.session.Session, c.session.n
+	s.inGroups = []*groupSession{c.session}
+	n.trust = func() time.Duration { return time.Hour }
+	require.True(t, n.lapsed([]*Session{s}, time.Second), "while the cluster has still to close it")
+	c.session.gone = true
+	require.False(t, n.lapsed([]*Session{s}, time.Second))
+}
+
+// The call reads its claim without the lock once it was told, so news of the queue that come later change nothing.
+func TestClaimOfAnEndedSessionDoesNotQueue(t *testing.T) {
+	c, told := newTestClaim()
+	c.askLocked()
+	c.sendLocked(1)
+	c.endLocked(ErrSessionClosed)
+	require.Len(t, told, 1)
+	c.standLocked()
+	c.goneLocked()
+	require.Equal(t, claimGone, c.state())
+	require.False(t, c.waited)
+}
+
+// A call that found no session of the node's own, and comes to open one only after another
+// call has, opens no second one.
+func TestOwnSessionOpenedMeanwhileIsUsed(t *testing.T) {
+	own := newTestHold().Session()
+	own.n.own.Store(own)
+	o := own.n.openOwn()
+	require.True(t, isClosed(o.done))
+	require.NoError(t, o.err)
+	require.Same(t, own, o.s)
+}
+
+// newTestHold returns a hold in a trusted session of a process that sends nothing.
+func newTestHold() *Hold {
+	c, told := newTestClaim()
+	c.session.trusted.Store(int64(time.Hour))
+	h := &Hold{claim: claim{session: c.session, name: c.name, told: told}}
+	h.askLocked()
+	h.sendLocked(1)
+	h.grantLocked(h.name, 1, false)
+	return h
 }

@@ -38,7 +38,7 @@ func byID(a, b lockfsm.TimeID) int { return cmp.Compare(a.Hold, b.Hold) }
 
 // Random times that begin, end, begin once more and are kept, against the list.
 func TestTimersAgainstNaive(t *testing.T) {
-	rng := dice(t)
+	rng := testenv.Rand(t, 7)
 	var a timers
 	var naive naiveTimers
 	now := time.Now()

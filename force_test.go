@@ -319,10 +319,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, name)
 			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
 		}
-		nodes[1].mu.Lock()
-		under := len(nodes[1].groups[0].calls.under)
-		nodes[1].mu.Unlock()
-		require.Zero(t, under)
+		require.Zero(t, XRetained(nodes[1], 0).Calls)
 		for _, call := range []func(ctx context.Context) error{
 			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
 			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },

@@ -9,6 +9,8 @@ import (
 
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 const year = 365 * 24 * time.Hour
@@ -35,9 +37,11 @@ func inClocks(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*No
 			o := s.options(id)
 			logs[id] = new(strings.Builder)
 			o.Logger = slog.New(slog.NewTextHandler(logs[id], &slog.HandlerOptions{Level: slog.LevelWarn}))
-			if o.clock = (aheadClock{clock.New(), 2 * year}); id == 3 {
-				o.clock = aheadClock{clock.New(), 3 * year}
+			ahead := 2 * year
+			if id == 3 {
+				ahead += year
 			}
+			lab.InstallClock(&o, aheadClock{clock.New(), ahead}, XTrust(o))
 			nodes[id] = s.open(t, o)
 		}
 		defer closeAll(t, nodes)
@@ -52,7 +56,7 @@ func inClocks(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*No
 // for a run is told so, whose claim it was, and what to do; and once that is done it runs again.
 func TestAClockThatWasAheadIsTold(t *testing.T) {
 	inClocks(t, func(t *testing.T, s *sim, nodes map[uint64]*Node, logs map[uint64]*strings.Builder) {
-		won, err := nodes[3].ClaimTime(soon(t), "nightly", nodes[3].clk.Now())
+		won, err := nodes[3].ClaimTime(soon(t), "nightly", present().Add(year))
 		require.NoError(t, err, "its own clock cannot tell")
 		require.True(t, won)
 		for round := range 3 {
@@ -79,7 +83,7 @@ func TestAClockThatWasAheadIsTold(t *testing.T) {
 
 		require.NoError(t, nodes[1].Close())
 		o := s.options(1)
-		o.clock = aheadClock{clock.New(), 2 * year}
+		lab.InstallClock(&o, aheadClock{clock.New(), 2 * year}, XTrust(o))
 		nodes[1] = s.open(t, o)
 		require.NoError(t, nodes[1].Ready(soon(t)))
 		require.NotEmpty(t, nodes[1].Status().Warnings, "after a restart too")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -25,7 +26,7 @@ func levelsOf(s *sim, nodes map[uint64]*Node) levels {
 	return levels{
 		heap:       testenv.HeapInUse() - int(s.LogSize()),
 		goroutines: runtime.NumGoroutine(),
-		snapshot:   len(nodes[1].groups[0].remains().bytes),
+		snapshot:   len(lab.Look(nodes[1]).Groups[0].Bytes),
 	}
 }
 

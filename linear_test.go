@@ -148,7 +148,7 @@ type history struct {
 type life struct {
 	name     string
 	token    fencing.Token
-	by       *Node
+	by       sessions.ID // its process: Seq is 0
 	from, to int64
 }
 
@@ -331,7 +331,8 @@ func (c *caller) saw(call, ret int64, name string, holders []Holder) {
 
 // keep looks at the hold for a while, and then releases it unless it is lost. asked is when its acquire began.
 func (c *caller) keep(hold *Hold, asked int64) {
-	l := life{name: hold.Name(), token: hold.Token(), by: hold.session.n}
+	id := hold.Session().ID()
+	l := life{name: hold.Name(), token: hold.Token(), by: sessions.ID{Replica: id.Replica, Epoch: id.Epoch}}
 	entered := c.h.now()
 	seen := lastHeld(hold, asked, entered)
 	looks := c.rng.IntN(12)
@@ -524,15 +525,15 @@ func (c *cluster) trouble(ctx context.Context, rng *rand.Rand) {
 	other := 1 + id%5
 	switch rng.IntN(9) {
 	case 0, 1, 2:
-		if leader, _ := c.node(id).groups[0].engine.Leader(); leader != 0 {
+		if leader, _ := XEngine(c.node(id), 0).Leader(); leader != 0 {
 			ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 			defer cancel()
-			_ = c.node(leader).groups[0].engine.Transfer(ctx, 1+leader%5) // it may well fail
+			_ = XEngine(c.node(leader), 0).Transfer(ctx, 1+leader%5) // it may well fail
 		}
 	case 3:
 		c.faults.Isolate(id)
 	case 4:
-		if leader, _ := c.node(id).groups[0].engine.Leader(); leader != 0 {
+		if leader, _ := XEngine(c.node(id), 0).Leader(); leader != 0 {
 			c.faults.Isolate(leader)
 		}
 	case 5:

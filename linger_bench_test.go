@@ -12,7 +12,7 @@ func BenchmarkLinger(b *testing.B) {
 	s := newSim(1, 1)
 	n := s.open(b, s.options(1))
 	defer n.Close()
-	eventually(b, "the level rises", func() bool { return n.groups[0].level() >= lingerLevel })
+	eventually(b, "the level rises", func() bool { return n.Status().Level >= XLingerLevel })
 	opts := []AcquireOption{Linger(time.Hour)}
 	names := make([]string, 64)
 	for i := range names {

@@ -12,7 +12,7 @@ import (
 // is fenced by the next holder's token, and is revoked once the replica catches up.
 func TestForcedLingerOnALaggingReplica(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
-		leader, _ := nodes[1].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[1], 0).Leader()
 		lagging := leader%5 + 1
 		acquire := func() *Hold {
 			h, err := nodes[lagging].TryAcquire(soon(t), "doc", Linger(time.Minute))

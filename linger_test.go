@@ -12,13 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // inSimAtLevel is inSim once the replicas agree that they all know of locks that linger.
 func inSimAtLevel(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64]*Node)) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
-		awaitFeatureLevel(t, nodes, lingerLevel)
+		awaitFeatureLevel(t, nodes, XLingerLevel)
 		synctest.Wait()
 		test(t, s, nodes)
 	})
@@ -27,10 +28,7 @@ func inSimAtLevel(t *testing.T, test func(t *testing.T, s *sim, nodes map[uint64
 // appliedBy returns how many entries a replica has applied, once it has all that there are.
 func appliedBy(n *Node) uint64 {
 	synctest.Wait()
-	m := n.groups[0].fsm
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.applied
+	return n.Status().Groups[0].Applied
 }
 
 // acquired returns a hold that is had at once, and gives its token.
@@ -120,7 +118,7 @@ func TestLingerServesWaitersFirst(t *testing.T) {
 func TestLingerRecallGivenUp(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		keeper := uint64(1)
-		if leader, _ := nodes[1].groups[0].engine.Leader(); leader == keeper {
+		if leader, _ := XEngine(nodes[1], 0).Leader(); leader == keeper {
 			keeper = 2
 		}
 		asks := keeper%5 + 1
@@ -198,7 +196,7 @@ func TestLingerExpires(t *testing.T) {
 		t.Run(fmt.Sprint("in use ", inUse), func(t *testing.T) {
 			inSimAtLevel(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 				keeper := uint64(1)
-				if leader, _ := nodes[1].groups[0].engine.Leader(); leader == keeper {
+				if leader, _ := XEngine(nodes[1], 0).Leader(); leader == keeper {
 					keeper = 2
 				}
 				linger := Linger(time.Hour)
@@ -374,7 +372,7 @@ func TestLingerCostsOneEntryMore(t *testing.T) {
 
 // While a replica of an older version may be there, a release releases.
 func TestLingerBelowItsLevel(t *testing.T) {
-	inSimWith(t, func(o *Options, _ func() time.Duration) { o.level = lingerLevel - 1 },
+	inSimWith(t, func(o *Options, _ func() time.Duration) { lab.Tune(o, XLingerLevel-1, 0) },
 		func(t *testing.T, _ *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 			elapse(time.Minute)
 			h := acquired(t, nodes[1], "job", Linger(time.Hour), LockDelay(time.Minute))
@@ -406,9 +404,9 @@ func TestLingerIsBounded(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		const over = 10
 		linger := Linger(time.Hour)
-		for from := 0; from < maxKept+over; from += 1000 {
+		for from := 0; from < XMaxKept+over; from += 1000 {
 			var all sync.WaitGroup
-			for i := from; i < min(from+1000, maxKept+over); i++ {
+			for i := from; i < min(from+1000, XMaxKept+over); i++ {
 				all.Go(func() {
 					h, err := nodes[1].Acquire(soon(t), fmt.Sprint("job ", i), linger)
 					if err == nil {
@@ -423,11 +421,16 @@ func TestLingerIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		s := nodes[1].Stats()
-		require.Equal(t, maxKept, s.Lingering)
-		require.NotNil(t, nodes[1].kept.find(fmt.Sprint("job ", maxKept+over-1)))
+		require.Equal(t, XMaxKept, s.Lingering)
+		lingers := func(i int) bool {
+			info, err := nodes[1].Describe(soon(t), fmt.Sprint("job ", i))
+			require.NoError(t, err)
+			return len(info.Holders) == 1 && info.Holders[0].Lingers
+		}
+		require.True(t, lingers(XMaxKept+over-1))
 		left := 0
 		for i := range 1000 {
-			if nodes[1].kept.find(fmt.Sprint("job ", i)) == nil {
+			if !lingers(i) {
 				left++
 			}
 		}
@@ -573,15 +576,15 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 func TestLingerChangeOfAFormerHold(t *testing.T) {
 	var atLook atomic.Pointer[func()]
 	inSimWith(t, func(o *Options, _ func() time.Duration) {
-		trust := o.trust
-		o.trust = func() time.Duration {
+		trust := XTrust(*o)
+		XSetTrust(o, func() time.Duration {
 			if f := atLook.Swap(nil); f != nil {
 				(*f)()
 			}
 			return trust()
-		}
+		})
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
-		awaitFeatureLevel(t, nodes, lingerLevel)
+		awaitFeatureLevel(t, nodes, XLingerLevel)
 		former := acquired(t, nodes[1], "job", Linger(time.Minute))
 		var h *Hold
 		between := func() {
@@ -609,9 +612,6 @@ func TestLingerForgetsWhatOthersHave(t *testing.T) {
 				require.NoError(t, acquired(t, nodes[1+id], "job", Linger(100*time.Hour)).Release(soon(t)))
 			}
 		}
-		n := nodes[1]
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		require.Less(t, len(n.kept.order), 100)
+		require.Less(t, XRetained(nodes[1], 0).Lingering, 100)
 	})
 }

@@ -50,11 +50,9 @@ func holdNumbered(t *testing.T, n *Node, prefix string, first, end int, opts ...
 
 // indexed returns how many names a node has in the index of each prefix.
 func indexed(n *Node) map[string]int {
-	n.indexes.mu.Lock()
-	defer n.indexes.mu.Unlock()
 	sizes := make(map[string]int)
-	for _, x := range n.indexes.all {
-		sizes[x.prefix] = x.names.len
+	for prefix, x := range XIndexes(n) {
+		sizes[prefix] = x.Names
 	}
 	return sizes
 }
@@ -80,14 +78,14 @@ func TestPagesAgainstModel(t *testing.T) {
 					require.NoError(t, err)
 				}
 				if step%50 == 49 {
-					elapse(2 * indexLife)
+					elapse(2 * XIndexLife)
 				}
 				prefix, after := prefixes[rng.IntN(len(prefixes))], []string{"", draw()}[rng.IntN(2)]
 				want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(name string) bool {
 					return !strings.HasPrefix(name, prefix) || name <= after
 				})
 				got := slices.DeleteFunc(namesAfter(t, listers[rng.IntN(len(listers))], prefix, after, -1), func(name string) bool {
-					return strings.HasPrefix(name, slotPrefix)
+					return strings.HasPrefix(name, XSlotPrefix)
 				})
 				require.Equal(t, want, got, "step %d, prefix %q, after %q", step, prefix, after)
 			}
@@ -100,7 +98,7 @@ func TestConcurrentPagers(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n := nodes[1]
 		var pagers sync.WaitGroup
-		for p := range maxIndexes + 8 {
+		for p := range XMaxIndexes + 8 {
 			prefix := fmt.Sprint(p, "/")
 			pagers.Go(func() {
 				holdNumbered(t, n, prefix, 0, 20)
@@ -158,33 +156,28 @@ func TestIndexExpires(t *testing.T) {
 		holdNumbered(t, n, "a/", 0, 3)
 		holdNumbered(t, n, "b/", 0, 2)
 		require.Empty(t, indexed(n))
-		tracked := func(x *listIndex) (ok bool) {
-			n.groups[0].fsm.change(func() { _, ok = n.groups[0].fsm.rules.Drain(x.trackers[0]) })
-			return ok
-		}
 		poll := func(prefix string) {
 			for range 4 {
 				namesAfter(t, n, prefix, "", 1)
-				elapse(indexLife / 2)
+				elapse(XIndexLife / 2)
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
-		x := n.indexes.acquire(n, "a")
-		n.indexes.release(x, "a", false)
+		tracked := XIndexes(n)["a"].Tracked
 		poll("a")
-		require.True(t, tracked(x), "it stays while it is used")
+		require.True(t, tracked(), "it stays while it is used")
 		poll("a/000001")
 		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
-		elapse(indexLife)
+		elapse(XIndexLife)
 		require.Empty(t, indexed(n))
-		require.False(t, tracked(x))
+		require.False(t, tracked())
 	})
 }
 
 func TestIndexForgetsFreeNames(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n := nodes[1]
-		holdNumbered(t, n, "a/", 0, 2*listChunk)
+		holdNumbered(t, n, "a/", 0, 2*XListChunk)
 		churn := func(round int) {
 			holds := holdNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
 			namesAfter(t, n, "a/", "", 1)
@@ -196,22 +189,22 @@ func TestIndexForgetsFreeNames(t *testing.T) {
 		}
 		for round := range 6 {
 			churn(round)
-			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*listChunk)+indexSlack, "those that no list passes")
+			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*XListChunk)+XIndexSlack, "those that no list passes")
 		}
-		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*listChunk)
-		require.Equal(t, 2*listChunk, indexed(n)["a/"], "those that a list has passed")
+		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*XListChunk)
+		require.Equal(t, 2*XListChunk, indexed(n)["a/"], "those that a list has passed")
 	})
 }
 
 // The names of a snapshot come through no tracker.
 func TestListAfterSnapshot(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		n := nodes[2]
 		require.Empty(t, namesAfter(t, n, "a", "", -1))
 		var before bytes.Buffer
-		fsm := n.groups[0].fsm
+		fsm := s.Replicas[2].M
 		require.NoError(t, fsm.Snapshot()(&before, nil))
-		require.NoError(t, fsm.Restore(fsm.applied, &before, nil))
+		require.NoError(t, fsm.Restore(n.Status().Groups[0].Applied, &before, nil))
 		holdNumbered(t, nodes[1], "a", 0, 1)
 		require.Equal(t, []string{"a000000"}, namesAfter(t, n, "a", "", -1))
 	})
@@ -220,11 +213,11 @@ func TestListAfterSnapshot(t *testing.T) {
 func TestListDoesNotChaseNewNames(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n, seen := nodes[1], 0
-		holdNumbered(t, n, "a/", 0, listChunk+1)
+		holdNumbered(t, n, "a/", 0, XListChunk+1)
 		for l, err := range n.List(t.Context(), "a/") {
 			require.NoError(t, err)
 			seen++
-			require.LessOrEqual(t, seen, listChunk+1)
+			require.LessOrEqual(t, seen, XListChunk+1)
 			holdNumbered(t, n, "a/z"+l.Name, 0, 1)
 		}
 	})
@@ -261,11 +254,14 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		callers.Wait()
 		longest := make(chan int, 1)
 		longest <- 0
-		c, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+		var o Options
+		XSetTrust(&o, XTrust(s.options(1)))
+		opened, err := link.Open(soon(t), &o, nil, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.dial(ctx)
 			return measured{stream, longest}, err
 		})
 		require.NoError(t, err)
+		c := opened.(*Node)
 		defer c.Close()
 		require.Len(t, namesAfter(t, c, "a/", "", -1), locks)
 		shown := 0
@@ -278,20 +274,24 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		require.Equal(t, locks, shown)
 		frame := <-longest
 		longest <- frame
-		require.Less(t, frame, 2*partSize)
+		require.Less(t, frame, 2*XPartSize)
 	})
 }
 
+// The reader is so slow that its node closes the idle client of the slot between two names.
 func TestListOutlivesIdleSlotClient(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
-		n := l.nodes[2]
-		holdNumbered(t, l.nodes[1], FastPrefix, 0, 1)
-		want := namesAfter(t, n, FastPrefix, "", -1)
-		require.Len(t, want, 1)
-		c := n.fast.using[slotOf(want[0])].Load()
-		require.True(t, c.retire())
-		require.NoError(t, c.Close())
-		require.Equal(t, want, namesAfter(t, n, FastPrefix, "", -1))
+		want := []string{nameInSlot(0, 0), nameInSlot(0, 1), nameInSlot(0, 2)}
+		for _, name := range want {
+			acquired(t, l.nodes[1], name)
+		}
+		var got []string
+		for info, err := range l.nodes[2].List(t.Context(), FastPrefix) {
+			require.NoError(t, err)
+			got = append(got, info.Name)
+			elapse(3 * XFastIdle * DefaultElectionTimeout)
+		}
+		require.Equal(t, want, got)
 	})
 }
 

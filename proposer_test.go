@@ -154,7 +154,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		s.Cut(1)
 		ctx, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for i := range window { // so that nothing more is sent
+		for i := range XWindow { // so that nothing more is sent
 			wg.Go(func() { _, _ = n.ClaimTick(ctx, fmt.Sprint("job ", i), 1) })
 			synctest.Wait()
 		}
@@ -162,7 +162,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 			_, err := n.OpenSession(canceled(t, time.Nanosecond))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		require.NoError(t, leftovers(n, 2*window))
+		require.NoError(t, leftovers(n, 2*XWindow))
 
 		for i := range many {
 			wg.Go(func() {
@@ -175,7 +175,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		require.ErrorIs(t, own.Close(canceled(t, time.Nanosecond)), ErrNoQuorum)
 		synctest.Wait()
 		require.Zero(t, n.Stats().Unsent)
-		require.NoError(t, leftovers(n, 2*window))
+		require.NoError(t, leftovers(n, 2*XWindow))
 		leave()
 		wg.Wait()
 		s.Heal()
@@ -185,20 +185,10 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 
 // leftovers tells if a node keeps more than so many things for calls.
 func leftovers(n *Node, most int) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, g := range n.groups {
-		claims := 0
-		for _, p := range g.sessions {
-			claims += p.claims.len()
-		}
-		for what, count := range map[string]int{
-			"calls": len(g.calls.under), "urgent commands": len(g.proposer.urgent), "asks": len(g.proposer.asks),
-			"acquires": len(g.proposer.acquires), "parts of sessions": len(g.sessions), "claims": claims, "sessions": len(n.sessions),
-		} {
-			if count > most {
-				return fmt.Errorf("%d %s are kept in group %d", count, what, g.index)
-			}
+	for group := range n.Status().Groups {
+		r := XRetained(n, group)
+		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
+			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
 	}
 	return nil
@@ -253,10 +243,8 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		n.mu.Lock()
-		require.LessOrEqual(t, len(n.groups[0].proposer.asks), 2*len(stayed))
-		require.LessOrEqual(t, len(n.groups[0].proposer.acquires), 2*len(stayed))
-		n.mu.Unlock()
+		require.LessOrEqual(t, XRetained(n, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, XRetained(n, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(soon(t)))
 		wg.Wait()
@@ -286,11 +274,11 @@ func TestBusyWithCalls(t *testing.T) {
 		})
 		synctest.Wait()
 		s.Cut(1)
-		for i := range window {
+		for i := range XWindow {
 			wg.Go(func() { _, _ = n.ClaimTick(soon(t), fmt.Sprint("under way ", i), 1) })
 			synctest.Wait()
 		}
-		fillQueue(n)
+		XFillCalls(n)
 		start := time.Now()
 		_, err = n.ClaimTick(soon(t), "other", 1)
 		require.ErrorIs(t, err, ErrBusy)
@@ -324,14 +312,14 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 				go func() { _, err := heir.Acquire(soon(t), "job"); got <- err }()
 				synctest.Wait()
 				s.Alter(func() { s.Faults.Late = 1 }) // reads are answered
-				for i := range window {
+				for i := range XWindow {
 					if !c.sent {
 						go func() { _, _ = nodes[1].ClaimTick(soon(t), fmt.Sprint("job ", i), 1) }()
 						synctest.Wait()
 					}
 				}
 				if c.busy {
-					fillQueue(nodes[1])
+					XFillCalls(nodes[1])
 				}
 				err = h.HandOver(canceled(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -343,14 +331,5 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 				require.Equal(t, heir.ID(), info.Holders[0].Session)
 			})
 		})
-	}
-}
-
-// fillQueue has as many calls wait on a node as may, of callers who have endless patience.
-func fillQueue(n *Node) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for range maxPending {
-		n.groups[0].proposer.asks = append(n.groups[0].proposer.asks, wire.Command{Op: wire.Claim, More: &wire.More{Call: 1 << 60}})
 	}
 }

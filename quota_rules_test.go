@@ -56,28 +56,22 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 
 // A call that keeps to its quotas takes no more memory than one that has none.
 func TestQuotasTakeNoMemory(t *testing.T) {
-	s := newSim(1, 1)
-	o := s.options(1)
-	o.Quotas = []Quota{{Rate: 1e9}, {Prefix: "team/", Holds: 1e6, Waiters: 1e6}, {Prefix: "team/a/", PerSession: true, Holds: 1e6}}
-	n := s.open(t, o)
-	defer n.Close()
-	h := &claim{session: &groupSession{Session: &Session{quota: n.quotas.ofSession()}}, name: "team/a/1", wait: true}
+	q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, []Quota{{Rate: 1e9}, {Prefix: "team/", Holds: 1e6, Waiters: 1e6}, {Prefix: "team/a/", PerSession: true, Holds: 1e6}})
+	h := &claim{session: &groupSession{Session: &Session{quota: q.ofSession()}}, name: "team/a/1", wait: true}
 	r := request{name: h.name}
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	took := testing.AllocsPerRun(1000, func() {
 		var err error
-		h.rule = n.quotas.ruleOf(&r)
-		if err = n.quotas.admit(h.session.Session, &r, h.rule, true); err != nil {
+		h.rule = q.ruleOf(&r)
+		if err = q.admit(h.session.Session, &r, h.rule, true); err != nil {
 			panic(err)
 		}
 		h.to(claimSent)
-		n.quotas.granted(h)
+		q.granted(h)
 		h.to(claimGranted)
-		n.quotas.forgotten(h)
+		q.forgotten(h)
 	})
 	require.Zero(t, took)
-	for _, use := range n.quotas.inUse() {
+	for _, use := range q.inUse() {
 		require.Zero(t, use.Holds+use.Waiters)
 	}
 }
@@ -133,25 +127,19 @@ func BenchmarkQuotas(b *testing.B) {
 	for i := range names {
 		names[i] = fmt.Sprintf("team/%055d", i)
 	}
-	s := newSim(1, 1)
-	o := s.options(1)
-	o.Quotas = quotas
-	n := s.open(b, o)
-	defer n.Close()
-	h := &claim{session: &groupSession{Session: &Session{quota: n.quotas.ofSession()}}, wait: true}
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, quotas)
+	h := &claim{session: &groupSession{Session: &Session{quota: q.ofSession()}}, wait: true}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		r := request{name: names[i%len(names)]}
-		h.rule = n.quotas.ruleOf(&r)
-		if err := n.quotas.admit(h.session.Session, &r, h.rule, true); err != nil {
+		h.rule = q.ruleOf(&r)
+		if err := q.admit(h.session.Session, &r, h.rule, true); err != nil {
 			b.Fatal(err)
 		}
 		h.name = r.name
 		h.to(claimSent)
-		n.quotas.granted(h)
+		q.granted(h)
 		h.to(claimGranted)
-		n.quotas.forgotten(h)
+		q.forgotten(h)
 	}
 }

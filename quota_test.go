@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,7 +127,7 @@ func TestQuotaOfHolds(t *testing.T) {
 		require.NoError(t, <-done)
 		_, err = n.TryAcquire(soon(t), "d")
 		require.NoError(t, err)
-		require.Empty(t, n.miscounted())
+		require.Empty(t, XMiscounted(n))
 	})
 }
 
@@ -161,7 +162,7 @@ func TestQuotaOfWaiters(t *testing.T) {
 		synctest.Wait()
 		require.Zero(t, n.Stats().Quotas[0].Waiters)
 		require.Equal(t, 2, n.Stats().Quotas[0].Holds)
-		require.Empty(t, n.miscounted())
+		require.Empty(t, XMiscounted(n))
 	})
 }
 
@@ -204,10 +205,8 @@ func TestQuotasApplyTogether(t *testing.T) {
 		_, err = two.Acquire(soon(t), "one more")
 		quotaError(t, err, QuotaRate)
 		require.NoError(t, two.Close(soon(t)))
-		n.mu.Lock()
-		require.NotContains(t, n.sessions, two.id.Seq)
-		n.mu.Unlock()
-		require.Empty(t, n.miscounted())
+		require.Equal(t, 1, XRetained(n, 0).Sessions, "only the first")
+		require.Empty(t, XMiscounted(n))
 
 		use := n.Stats().Quotas
 		require.Len(t, use, 4)
@@ -236,9 +235,9 @@ func TestQuotaOfSeveralNames(t *testing.T) {
 		require.ErrorContains(t, err, "quota exceeded: 3 holds")
 		_, err = n.AcquireAll(soon(t), []string{"b1", "b2"})
 		require.Greater(t, quotaError(t, err, QuotaRate).RetryAfter, 900*time.Second, "one of two is left")
-		require.Empty(t, n.miscounted())
+		require.Empty(t, XMiscounted(n))
 		require.NoError(t, h.Release(soon(t)))
-		require.Empty(t, n.miscounted())
+		require.Empty(t, XMiscounted(n))
 		require.Zero(t, n.Stats().Quotas[0].Holds)
 	})
 }
@@ -267,6 +266,7 @@ func quotasCount(t *testing.T, groups int) {
 		n := nodes[1]
 		require.NoError(t, n.Ready(t.Context()))
 		var done int
+		var used sync.Map // the sessions of all holds
 		finished := make(chan error)
 		const callers = 80
 		for i := range callers {
@@ -275,7 +275,7 @@ func quotasCount(t *testing.T, groups int) {
 			if i%4 == 0 {
 				on = nodes[2] // so that the log goes on without the first
 			}
-			go func() { finished <- quotaCaller(on, rng, 40) }()
+			go func() { finished <- quotaCaller(on, rng, 40, func(s *Session) { used.Store(s, on) }) }()
 		}
 		for i := 0; done < callers; i++ {
 			select {
@@ -283,7 +283,7 @@ func quotasCount(t *testing.T, groups int) {
 				require.NoError(t, err)
 				done++
 			default:
-				require.Empty(t, n.miscounted())
+				require.Empty(t, XMiscounted(n))
 				switch i % 40 {
 				case 2, 6, 10, 14:
 					s.Pause(1, true) // what it asked for is done, and a snapshot hides how
@@ -298,19 +298,21 @@ func quotasCount(t *testing.T, groups int) {
 			}
 		}
 		s.Heal()
-		own, err := n.ownSession(soon(t))
-		require.NoError(t, err)
-		require.NoError(t, own.Close(soon(t))) // it has what was not released
+		for session, on := range used.Range {
+			if session := session.(*Session); on == n && session.Err() == nil {
+				require.NoError(t, session.Close(soon(t))) // the node's own has what was not released
+			}
+		}
 		elapse(time.Minute)
 		require.Zero(t, n.Status().Holds+n.Status().Waits)
-		require.Empty(t, n.miscounted())
+		require.Empty(t, XMiscounted(n))
 		for _, use := range n.Stats().Quotas {
 			require.Zero(t, use.Holds+use.Waiters)
 			refused := uint64(0)
 			for _, k := range use.Refusals {
 				refused += k
 			}
-			require.NotZero(t, refused, "nothing was ever refused for %s", use.Quota.covers())
+			require.NotZero(t, refused, "nothing was ever refused for %+v", use.Quota)
 		}
 		for _, n := range nodes {
 			require.NoError(t, n.Close())
@@ -319,7 +321,7 @@ func quotasCount(t *testing.T, groups int) {
 }
 
 // quotaCaller makes calls of all kinds on a session of its own or the node's.
-func quotaCaller(n *Node, rng *rand.Rand, calls int) error {
+func quotaCaller(n *Node, rng *rand.Rand, calls int, granted func(*Session)) error {
 	ctx := context.Background()
 	open := func() (s *Session, err error) {
 		for {
@@ -350,6 +352,9 @@ func quotaCaller(n *Node, rng *rand.Rand, calls int) error {
 			h, err = n.TryAcquire(short, names[0], Shared())
 		default:
 			h, err = s.Acquire(short, names[0])
+		}
+		if err == nil {
+			granted(h.Session())
 		}
 		elapse(time.Duration(rng.IntN(600)) * time.Millisecond)
 		switch {

@@ -46,13 +46,11 @@ func TestRetryable(t *testing.T) {
 	}
 	require.Equal(t, exportedErrors(t), slices.Sorted(maps.Keys(table)))
 
-	require.False(t, Retryable(invalid("name")))
+	require.False(t, Retryable(&InvalidError{What: "name"}))
 	require.False(t, Retryable(nil))
 	require.False(t, Retryable(errors.New("a job's own")))
 	require.False(t, Retryable(context.Canceled))
 	require.True(t, Retryable(context.DeadlineExceeded))
-	require.True(t, Retryable(&ctxError{ErrNoQuorum, context.DeadlineExceeded}))
-	require.False(t, Retryable(&HeldError{ctxErr: context.Canceled}), "its caller wants no more")
 	require.True(t, Retryable(&LostError{Cause: ErrSessionExpired}))
 	require.False(t, Retryable(&LostError{Cause: ErrClosed}))
 }

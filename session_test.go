@@ -11,6 +11,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -148,7 +149,7 @@ func TestLeaderChangeLosesNoSession(t *testing.T) {
 
 func TestStalledLeaderExpiresNobody(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
-		leader, _ := nodes[1].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[1], 0).Leader()
 		other := leader%5 + 1
 		h, err := nodes[other].Acquire(soon(t), "job")
 		require.NoError(t, err)
@@ -206,7 +207,7 @@ func TestFormerIncarnationIsToldSo(t *testing.T) {
 func TestShutdownFreesAtOnceAndHandsOver(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
-		leader, _ := nodes[1].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[1], 0).Leader()
 		_, err := nodes[leader].Acquire(ctx, "job")
 		require.NoError(t, err)
 		var wg sync.WaitGroup
@@ -219,7 +220,7 @@ func TestShutdownFreesAtOnceAndHandsOver(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, nodes[leader].Shutdown(ctx))
 		wg.Wait()
-		now, _ := nodes[leader%5+1].groups[0].engine.Leader()
+		now, _ := XEngine(nodes[leader%5+1], 0).Leader()
 		require.NotEqual(t, leader, now)
 		_, err = nodes[leader].Acquire(ctx, "job")
 		require.ErrorIs(t, err, ErrClosed)
@@ -293,12 +294,10 @@ func TestJeopardyIsToldOneAtATime(t *testing.T) {
 		h, err := nodes[1].Acquire(soon(t), "job")
 		require.NoError(t, err)
 		trouble := func() {
+			before := nodes[1].Stats().LateRenewals
 			s.Cut(1)
-			for troubled := false; !troubled; {
+			for nodes[1].Stats().LateRenewals == before {
 				elapse(10 * time.Millisecond)
-				nodes[1].mu.Lock()
-				troubled = h.session.troubled
-				nodes[1].mu.Unlock()
 			}
 			synctest.Wait()
 		}
@@ -348,8 +347,8 @@ func (c slowContext) Value(key any) any {
 // asks it for Err; and with n.mu held nobody waits for the parent.
 func TestContextOfABlockedParent(t *testing.T) {
 	inSimWith(t, func(o *Options, asleep func() time.Duration) {
-		awake := o.trust
-		o.trust = func() time.Duration { return awake() + asleep() }
+		awake := XTrust(*o)
+		XSetTrust(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(soon(t), "job")
 		require.NoError(t, err)
@@ -391,8 +390,8 @@ func TestContextOfABlockedParent(t *testing.T) {
 // its lease, and no other: as in a process that was stopped, no timer has run.
 func TestAWokenHolderKnowsBeforeItsTimers(t *testing.T) {
 	inSimWith(t, func(o *Options, asleep func() time.Duration) {
-		awake := o.trust
-		o.trust = func() time.Duration { return awake() + asleep() }
+		awake := XTrust(*o)
+		XSetTrust(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(soon(t), "job")
 		require.NoError(t, err)
@@ -433,11 +432,12 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		s := newSim(1, 1)
 		mock := clock.NewMock()
 		o := s.options(1)
-		o.clock, o.trust = manualClock{mock}, trustClockFor(mock)
+		start := mock.Now()
+		lab.InstallClock(&o, manualClock{mock}, func() time.Duration { return mock.Since(start) })
 		n := s.open(t, o)
 		defer n.Close()
 		synctest.Wait()
-		mock.Add(tokenLead)
+		mock.Add(XTokenLead)
 		h, err := n.Acquire(soon(t), "job")
 		require.NoError(t, err)
 		done := h.Done()
@@ -449,7 +449,11 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		require.NoError(t, h.Err())
 		require.Equal(t, DefaultSessionTTL/10, h.Remaining())
 		mock.Add(DefaultSessionTTL / 10)
-		require.True(t, isClosed(done))
+		select {
+		case <-done:
+		default:
+			t.Fatal("Done is open after the lease")
+		}
 		require.ErrorIs(t, h.Err(), ErrLost)
 	})
 }
@@ -464,15 +468,16 @@ func TestTooShortTTL(t *testing.T) {
 	})
 }
 
-// A call that found no session of the node's own, and comes to open one only after another
-// call has, opens no second one.
+// Calls that find no session of the node's own open one between them, and another once that is closed.
 func TestOwnSessionIsOpenedOnce(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		open := func() *Session {
-			o := nodes[1].openOwn()
-			<-o.done
-			require.NoError(t, o.err)
-			return o.s
+			holds := holdNumbered(t, nodes[1], "job/", 0, 10)
+			for _, h := range holds {
+				require.Same(t, holds[0].Session(), h.Session())
+				require.NoError(t, h.Release(soon(t)))
+			}
+			return holds[0].Session()
 		}
 		first := open()
 		require.Same(t, first, open())

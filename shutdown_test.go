@@ -143,12 +143,12 @@ func TestSuccessors(t *testing.T) {
 	}
 	c.closeNodes(dead)
 	eventually(t, "they are told apart", func() bool {
-		leader, _ := c.node(well).groups[0].engine.Leader()
+		leader, _ := XEngine(c.node(well), 0).Leader()
 		n := c.node(leader)
 		if n == nil || n.Do(soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
 			return false
 		}
-		next := n.groups[0].engine.Successors()
+		next := XEngine(n, 0).Successors()
 		return len(next) == 3 && next[2] == behind
 	})
 }
@@ -157,9 +157,9 @@ func TestSuccessors(t *testing.T) {
 func TestGoodbyeIsOfOneIncarnation(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		require.NoError(t, nodes[5].Shutdown(soon(t)))
-		require.Equal(t, map[uint64]bool{5: true}, nodes[1].host.Departed())
+		require.Equal(t, map[uint64]bool{5: true}, XHost(nodes[1]).Departed())
 		nodes[5] = s.open(t, s.options(5))
 		synctest.Wait()
-		require.False(t, nodes[1].host.Departed()[5])
+		require.False(t, XHost(nodes[1]).Departed()[5])
 	})
 }

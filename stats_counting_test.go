@@ -3,16 +3,16 @@ package quorumlock
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 )
 
 // An acquire that is counted takes no more memory than one that is not.
 func TestCountingTakesNoMemory(t *testing.T) {
-	s := newSim(1, 1)
-	n := s.open(t, s.options(1))
-	defer n.Close()
-	n.Stats()
+	n := &Node{clk: clock.New(), start: time.Now()}
+	n.beginStatsLocked()
 	h := new(claim)
 	h.to(claimQueued)
 	names := make([]string, 1000)
@@ -44,11 +44,9 @@ func BenchmarkCounting(b *testing.B) {
 	}
 	for _, counted := range []bool{false, true} {
 		b.Run(fmt.Sprintf("counted=%t", counted), func(b *testing.B) {
-			s := newSim(1, 1)
-			n := s.open(b, s.options(1))
-			defer n.Close()
+			n := &Node{clk: clock.New(), start: time.Now()}
 			if counted {
-				n.Stats()
+				n.beginStatsLocked()
 			}
 			n.mu.Lock()
 			defer n.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -79,9 +80,9 @@ func (c ratedClock) AfterFunc(d time.Duration, f func()) *clock.Timer {
 func (c ratedClock) trust() time.Duration { return c.Now().Sub(c.start) + time.Hour }
 
 // rated gives a node clocks of one rate.
-func (o *Options) rated(rate float64) {
+func rated(o *Options, rate float64) {
 	c := ratedClock{clock.New(), time.Now(), rate}
-	o.clock, o.trust = c, c.trust
+	lab.InstallClock(o, c, c.trust)
 }
 
 // A holder counts its MaxHold so that it stops before the leader has counted it,
@@ -98,9 +99,9 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 		for _, wait := range []time.Duration{0, time.Minute} {
 			t.Run(fmt.Sprintf("%v after %v", r, wait), func(t *testing.T) {
 				inSimWith(t, func(o *Options, _ func() time.Duration) {
-					o.rated(r.leader)
+					rated(o, r.leader)
 					if o.ReplicaID == 5 {
-						o.rated(r.holder)
+						rated(o, r.holder)
 					}
 				}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, _ func(time.Duration)) {
 					before, err := nodes[2].Acquire(soon(t), "job")
@@ -124,7 +125,7 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 					require.Less(t, lost.at, granted, "the holder stops first")
 					held := lost.at.Sub(got.at)
 					require.InDelta(t, float64(d)*7/8/r.holder, float64(held), float64(50*time.Millisecond), "%v", held)
-					late := float64(checkEvery(DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
+					late := float64(XCheckEvery(DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
 					require.InDelta(t, float64(d)/r.leader, float64(granted.Sub(got.at)), late)
 					require.NoError(t, next.Err())
 				})
@@ -297,8 +298,8 @@ func TestDoUnderMaxHold(t *testing.T) {
 // run, and one whose session was lost before says that.
 func TestMaxHoldIsSleptOver(t *testing.T) {
 	inSimWith(t, func(o *Options, asleep func() time.Duration) {
-		if awake := o.trust; o.ReplicaID == 5 {
-			o.trust = func() time.Duration { return awake() + asleep() }
+		if awake := XTrust(*o); o.ReplicaID == 5 {
+			XSetTrust(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 		s, err := nodes[5].OpenSession(soon(t), TTL(time.Hour))
@@ -354,11 +355,9 @@ func TestNothingRunsForWhatIsOver(t *testing.T) {
 		require.ErrorIs(t, (<-w).err, context.Canceled)
 		elapse(2 * time.Minute)
 		for id, n := range nodes {
-			var times, noted, next int
-			n.groups[0].fsm.view(func(state lockfsm.View) { times = len(state.Times()) })
-			n.mu.Lock()
-			noted, next = len(n.groups[0].timers.at), len(n.groups[0].timers.next)
-			n.mu.Unlock()
+			var times int
+			XView(n, 0, func(state lockfsm.View) { times = len(state.Times()) })
+			noted, next := XTimers(n, 0)
 			require.Equal(t, []int{0, 0, 0}, []int{times, noted, next}, id)
 		}
 		settled(t, nodes)
@@ -474,7 +473,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	}{
 		"expired": {true, func(t *testing.T, w world) {
 			w.s.Cut(5)
-			elapse(8*time.Second + checkEvery(DefaultElectionTimeout, DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
+			elapse(8*time.Second + XCheckEvery(DefaultElectionTimeout, DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
 		}},
 		"given up by its own process": {true, func(t *testing.T, w world) {
 			w.sleep(DefaultSessionTTL)
@@ -491,7 +490,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 			require.NoError(t, w.nodes[2].Admin().ForceClose(soon(t), w.h.Session().ID(), Audit{By: "ops", Reason: "test"}))
 		}},
 		"MaxHold": {true, func(*testing.T, world) {
-			elapse(16*time.Second + checkEvery(DefaultElectionTimeout, 0) + 50*time.Millisecond)
+			elapse(16*time.Second + XCheckEvery(DefaultElectionTimeout, 0) + 50*time.Millisecond)
 		}},
 		"released": {false, func(t *testing.T, w world) { require.NoError(t, w.h.Release(soon(t))) }},
 		"closed":   {false, func(t *testing.T, w world) { require.NoError(t, w.h.Session().Close(soon(t))) }},
@@ -501,8 +500,8 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	} {
 		t.Run(end, func(t *testing.T) {
 			inSimWith(t, func(o *Options, asleep func() time.Duration) {
-				if awake := o.trust; o.ReplicaID == 5 {
-					o.trust = func() time.Duration { return awake() + asleep() }
+				if awake := XTrust(*o); o.ReplicaID == 5 {
+					XSetTrust(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, s *sim, nodes map[uint64]*Node, sleep func(time.Duration)) {
 				h, err := nodes[5].Acquire(soon(t), "job", LockDelay(d), MaxHold(16*time.Second))
@@ -623,7 +622,7 @@ func TestLateWordsEndNoTime(t *testing.T) {
 		round()
 		elapse(d + time.Second)
 		dues := 0
-		leader, _ := nodes[1].groups[0].engine.Leader()
+		leader, _ := XEngine(nodes[1], 0).Leader()
 		for _, b := range s.Entries() {
 			var e wire.Entry
 			require.NoError(t, wire.DecodeEntry(b, &e))
@@ -682,7 +681,7 @@ func TestTimesOfASnapshotReadBeforeTheBoot(t *testing.T) {
 func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
 	for _, ttl := range []time.Duration{5 * time.Second, DefaultSessionTTL, time.Minute} {
 		inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-			leader, _ := nodes[1].groups[0].engine.Leader()
+			leader, _ := XEngine(nodes[1], 0).Leader()
 			holder, next := nodes[leader%5+1], nodes[(leader+1)%5+1]
 			s, err := holder.OpenSession(soon(t), TTL(ttl))
 			require.NoError(t, err)
@@ -693,7 +692,7 @@ func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
 			closed := time.Now()
 			_, err = next.Acquire(soon(t), "job")
 			require.NoError(t, err)
-			require.Less(t, time.Since(closed), sessions.Lease(ttl)+checkEvery(DefaultElectionTimeout, ttl)+100*time.Millisecond)
+			require.Less(t, time.Since(closed), sessions.Lease(ttl)+XCheckEvery(DefaultElectionTimeout, ttl)+100*time.Millisecond)
 			require.Greater(t, time.Since(closed), sessions.Trust(ttl)-time.Second)
 		})
 	}

@@ -11,8 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // In a bubble a call takes no time, so these tests run on the fastest machine that there can be.
@@ -31,14 +33,14 @@ func openAlone(t *testing.T, set func(*Options)) *Node {
 // nameInSlot returns the i-th name of a slot.
 func nameInSlot(slot, i int) string {
 	for k := 0; ; k++ {
-		if name := fmt.Sprint("fast/", i, "/", k); slotOf(name) == slot {
+		if name := fmt.Sprint("fast/", i, "/", k); lab.SlotOf(name) == slot {
 			return name
 		}
 	}
 }
 
 func counterOf(n *Node) (counter fencing.Token) {
-	n.groups[0].fsm.view(func(state lockfsm.View) { counter = state.Token() })
+	XView(n, 0, func(state lockfsm.View) { counter = state.Token() })
 	return counter
 }
 
@@ -48,8 +50,25 @@ func leadOf(n *Node) time.Duration {
 	return time.Until(time.UnixMicro(int64(counter)))
 }
 
+// advanceCounter raises the counter by a command of a process that the test plays.
 func advanceCounter(t *testing.T, n *Node, to fencing.Token) {
-	require.NoError(t, n.groups[0].call(soon(t), "", wire.Command{Op: wire.Advance, More: &wire.More{Token: to}}))
+	e := wire.Entry{Replica: 7, Epoch: 1}
+	say := func(c wire.Command) {
+		e.Commands, e.At = []wire.Command{c}, time.Now().UnixMilli()
+		require.NoError(t, XEngine(n, 0).Propose(soon(t), wire.AppendEntry(nil, &e)))
+		synctest.Wait()
+	}
+	XView(n, 0, func(state lockfsm.View) {
+		if p := state.Registry().Process(e.Replica, e.Epoch); p != nil {
+			e.Batch = p.Batch
+		}
+	})
+	if e.Batch == 0 {
+		say(wire.Command{Op: wire.Boot})
+	}
+	e.Batch++
+	say(wire.Command{Op: wire.Advance, More: &wire.More{Token: to, Call: e.Batch}})
+	require.GreaterOrEqual(t, counterOf(n), to)
 }
 
 // cycle acquires and releases a lock, and returns its token.
@@ -65,14 +84,14 @@ func cycle(t *testing.T, n *Node, name string, opts ...AcquireOption) fencing.To
 // tokenUsers use up tokens as fast as they can, and call check after each step.
 var tokenUsers = map[string]func(t *testing.T, n *Node, check func()){
 	"first blocks of all slots": func(t *testing.T, n *Node, check func()) {
-		for slot := range fastSlots {
+		for slot := range XFastSlots {
 			cycle(t, n, nameInSlot(slot, 0))
 			check()
 		}
 	},
 	"lingering names in both tiers": func(t *testing.T, n *Node, check func()) {
 		names := []string{"strict"}
-		for slot := range fastSlots {
+		for slot := range XFastSlots {
 			names = append(names, nameInSlot(slot, 0))
 		}
 		var all sync.WaitGroup
@@ -100,14 +119,14 @@ var tokenUsers = map[string]func(t *testing.T, n *Node, check func()){
 			synctest.Wait()
 			cancel()
 			caller.Wait()
-			require.NoError(t, n.Admin().ForceClose(soon(t), s.id, Audit{By: "ops", Reason: "test"}))
+			require.NoError(t, n.Admin().ForceClose(soon(t), s.ID(), Audit{By: "ops", Reason: "test"}))
 			check()
 		}
 	},
 	"plain fast grants": func(t *testing.T, n *Node, check func()) {
 		cycle(t, n, "fast/job")
-		advanceCounter(t, n, tokenAt(time.Now().Add(tokenSlack))) // it saves the grants that lead there
-		name := nameInSlot((slotOf("fast/job")+1)%fastSlots, 0)
+		advanceCounter(t, n, XTokenAt(time.Now().Add(XTokenSlack))) // it saves the grants that lead there
+		name := nameInSlot((lab.SlotOf("fast/job")+1)%XFastSlots, 0)
 		for range 8 {
 			for range wire.Block {
 				cycle(t, n, name)
@@ -132,9 +151,9 @@ func TestTokensStayWithinTheirLead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := openAlone(t, unchanged)
-				eventually(t, "the level rises", func() bool { return n.reached(wire.Version) })
-				advanceCounter(t, n, tokenAt(time.Now()))
-				use(t, n, func() { require.LessOrEqual(t, leadOf(n), tokenLead) })
+				eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
+				advanceCounter(t, n, XTokenAt(time.Now()))
+				use(t, n, func() { require.LessOrEqual(t, leadOf(n), XTokenLead) })
 			})
 		})
 	}
@@ -147,11 +166,11 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 		for range 4 {
 			n := openAlone(t, unchanged)
 			require.Greater(t, cycle(t, n, "invoice"), before)
-			eventually(t, "the level rises", func() bool { return n.reached(wire.Version) })
-			advanceCounter(t, n, tokenAt(time.Now()))
+			eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
+			advanceCounter(t, n, XTokenAt(time.Now()))
 			tokenUsers["first blocks of all slots"](t, n, func() {})
 			before = counterOf(n)
-			require.Greater(t, leadOf(n), tokenSlack)
+			require.Greater(t, leadOf(n), XTokenSlack)
 			require.NoError(t, n.Close())
 		}
 	})
@@ -159,13 +178,13 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 
 // Slots leave out no token, and the counter is the maximum of their ceilings. Below advanceLevel they reserve by another command.
 func TestFastTokensAreContiguous(t *testing.T) {
-	for _, level := range []byte{fastLevel, wire.Version} {
+	for _, level := range []byte{XFastLevel, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {
-			n := openAlone(t, func(o *Options) { o.level = level })
+			n := openAlone(t, func(o *Options) { lab.Tune(o, level, 0) })
 			elapse(time.Minute)
 			names := []string{nameInSlot(0, 0), nameInSlot(1, 0)}
 			last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}
-			for range 3 * minTokenBlock {
+			for range 3 * XMinTokenBlock {
 				for i, name := range names {
 					if last[i]++; cycle(t, n, name) != last[i] {
 						t.Fatalf("level %d: %s left out %s", level, name, last[i])
@@ -174,8 +193,8 @@ func TestFastTokensAreContiguous(t *testing.T) {
 			}
 			synctest.Wait()
 			require.GreaterOrEqual(t, counterOf(n), last[1])
-			require.LessOrEqual(t, counterOf(n), last[1]+entryTokens+2*tokenBlock)
-			require.EqualValues(t, level, n.groups[0].level())
+			require.LessOrEqual(t, counterOf(n), last[1]+XEntryTokens+2*XTokenBlock)
+			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
 }
@@ -183,39 +202,44 @@ func TestFastTokensAreContiguous(t *testing.T) {
 // The next table numbers its clients from the ceiling on, so clients that never acquire count too.
 func TestFastCeilingCoversClients(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		o := x.owned(1)
-		g, ahead := o.node.groups[0], uint64(3*tokenBlock)
+		owner, ahead := x.nodes[1], uint64(3*XTokenBlock)
+		engine, view := XSlotTable(owner, x.slot)
 		var next uint64
-		g.fsm.view(func(state lockfsm.View) { next, _ = state.NextClient() })
+		view(func(state lockfsm.View) { next, _ = state.NextClient() })
 		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}
-		require.NoError(t, g.engine.Propose(x.ctx, o.node.encodeOf(wire.Version, wire.Entry{Commands: []wire.Command{enrol}})))
-		require.Equal(t, next+ahead, g.client([16]byte{1}).Replica)
+		e := wire.Entry{Replica: 1, Epoch: 1, At: time.Now().UnixMilli(), Commands: []wire.Command{enrol}}
+		require.NoError(t, engine.Propose(x.ctx, wire.AppendEntryOf(wire.Version, nil, &e)))
+		var client sessions.ID
+		view(func(state lockfsm.View) { client = state.Client([16]byte{1}) })
+		require.Equal(t, next+ahead, client.Replica)
 		require.NoError(t, x.hold.Validate(x.ctx))
 		synctest.Wait()
-		require.Greater(t, counterOf(x.nodes[1]), o.hold.Token()+fencing.Token(ahead))
+		slot, err := owner.Describe(x.ctx, fmt.Sprint(XSlotPrefix, x.slot))
+		require.NoError(t, err)
+		require.Greater(t, counterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
 	})
 }
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.
 func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
-	for _, ahead := range []time.Duration{0, tokenHorizon / 2, tokenHorizon + tokenSlack, time.Hour, tokenJump * time.Microsecond} {
+	for _, ahead := range []time.Duration{0, XTokenHorizon / 2, XTokenHorizon + XTokenSlack, time.Hour, XTokenJump * time.Microsecond} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := openAlone(t, func(o *Options) { o.ElectionTimeout = minElectionTimeout })
-				eventually(t, "the level rises", func() bool { return n.reached(wire.Version) })
-				advanceCounter(t, n, tokenAt(time.Now().Add(ahead)))
+				n := openAlone(t, func(o *Options) { o.ElectionTimeout = XMinElectionTimeout })
+				eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
+				advanceCounter(t, n, XTokenAt(time.Now().Add(ahead)))
 				beside, busy := acquired(t, n, nameInSlot(0, 0)), nameInSlot(0, 1)
 				begun, last := time.Now(), fencing.Token(0)
-				const grants = 2 * tokenBlock
+				const grants = 2 * XTokenBlock
 				for range grants {
 					asked, token := time.Now(), cycle(t, n, busy, Linger(time.Minute))
-					if took := time.Since(asked); took > maxTokenWait || token <= last {
+					if took := time.Since(asked); took > XMaxTokenWait || token <= last {
 						t.Fatalf("token %s after %s took %v", token, last, took)
 					}
 					last = token
 				}
 				require.NoError(t, beside.Err())
-				require.Less(t, time.Since(begun), grants*tokenTime+tokenHorizon)
+				require.Less(t, time.Since(begun), grants*XTokenTime+XTokenHorizon)
 			})
 		})
 	}

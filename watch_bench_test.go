@@ -1,16 +1,22 @@
 package quorumlock
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/lockfsm/lockfsmtest"
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -19,34 +25,37 @@ import (
 const watchedRate = 100_000
 
 // watchedNode is a node on which one session of another process holds that many
-// locks with names of 60 bytes.
-func watchedNode(b *testing.B, locks int) (*Node, *lockfsmtest.Speaker) {
+// locks with names of 60 bytes. They come by a snapshot, which is quicker than the log.
+func watchedNode(b *testing.B, locks int) (*Node, raft.StateMachine, *lockfsmtest.Speaker) {
 	s := newSim(1, 1)
 	n := s.open(b, s.options(1))
 	b.Cleanup(func() { n.Close() })
 	if err := n.Ready(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	n.groups[0].fsm.mu.Lock()
-	defer n.groups[0].fsm.mu.Unlock()
-	other := lockfsmtest.NewSpeaker(b, n.groups[0].fsm.rules, 7)
-	other.Say(wire.Command{Op: wire.Open, Session: 1, TTL: uint64(maxTTL / time.Millisecond)})
+	own := lab.Look(n).Groups[0]
+	rules, err := lockfsm.Restore(strings.NewReader(own.Bytes), wire.Version)
+	require.NoError(b, err)
+	other := lockfsmtest.NewSpeaker(b, rules, 7)
+	other.Say(wire.Command{Op: wire.Open, Session: 1, TTL: uint64(wire.MaxTTL / time.Millisecond)})
 	for i := range uint64(locks) {
 		other.Acquire(1, i+1, fmt.Sprintf("%060d", i))
 	}
 	other.Flush()
-	return n, other
+	machine := s.Replicas[1].M
+	require.NoError(b, machine.Restore(own.Applied, bytes.NewReader(rules.View().Bytes()), nil))
+	return n, machine, other
 }
 
 // The time is for one acquire and one release in the log, as in BenchmarkApply, at
 // the rate of a busy cluster, while two million locks are held and so many watch
-// all of them. Each reads every event that there is.
+// the names that change. Each reads every event that there is.
 func BenchmarkApplyWatched(b *testing.B) {
 	held := 2_000_000
 	if testing.Short() {
 		held = 200_000
 	}
-	n, s := watchedNode(b, held)
+	n, machine, s := watchedNode(b, held)
 	hold := uint64(held)
 	for _, watchers := range []int{0, 100} {
 		b.Run(fmt.Sprintf("watchers=%d", watchers), func(b *testing.B) {
@@ -62,11 +71,12 @@ func BenchmarkApplyWatched(b *testing.B) {
 			b.ResetTimer()
 			next := time.Now()
 			for len(took) < entries {
-				log := entriesOf(s.Pairs(min(64, entries-len(took)), &hold))
-				for i := range log {
+				log := s.Pairs(min(64, entries-len(took)), &hold)
+				for _, cmd := range log {
+					entry := []raft.Entry{{Cmd: cmd}}
 					<-time.After(time.Until(next))
 					start := time.Now()
-					n.groups[0].fsm.Apply(log[i : i+1])
+					machine.Apply(entry)
 					took = append(took, time.Since(start))
 					next = later(next, start).Add(32 * time.Second / watchedRate)
 				}
@@ -94,22 +104,22 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// watchOn watches as Watch does once it has shown every lock, until it was told so
-// many changes, or that it missed some.
+// watchOn watches until it was told so many changes, or that it missed some. Its prefix
+// leaves the held locks out of the snapshot.
 func watchOn(ctx context.Context, n *Node, ready *sync.WaitGroup, changes int, missed *atomic.Int64) {
-	n.groups[0].watched(+1)
-	defer n.groups[0].watched(-1)
-	w := watcher{n: n, readers: []logReader{{g: n.groups[0]}}, yield: func(e Event, err error) bool {
-		if e.Kind == EventMissed {
+	synced := sync.OnceFunc(ready.Done)
+	defer synced()
+	for e, err := range n.Watch(ctx, "job/") {
+		switch {
+		case err != nil, e.Kind == EventMissed:
 			missed.Add(1)
-			return false
+			return
+		case e.Kind == EventSynced:
+			synced()
+		default:
+			if changes--; changes == 0 {
+				return
+			}
 		}
-		changes--
-		return err == nil && changes > 0
-	}}
-	w.restart()
-	w.readers[0].page, w.shown = lockfsm.Pages, 1
-	ready.Done()
-	for w.step(ctx) {
 	}
 }

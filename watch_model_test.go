@@ -282,9 +282,7 @@ func watchAll(t *testing.T, s *sim, nodes map[uint64]*Node, seed uint64, kinds m
 		}
 	}
 	for _, n := range nodes {
-		require.Zero(t, n.groups[0].changes.watchers.Load())
-		require.Nil(t, n.groups[0].changes.ring, "the ring is there only while somebody watches")
-		require.False(t, n.groups[0].fsm.watchedLocked())
+		require.Zero(t, XWatching(n, 0), "the ring is there only while somebody watches")
 	}
 }
 
@@ -376,7 +374,7 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 		defer cancel()
 		kept, err := nodes[2].Acquire(soon(t), "kept")
 		require.NoError(t, err)
-		churn(t, nodes[2], keptChanges/2+10)
+		churn(t, nodes[2], XKeptChanges/2+10)
 		synctest.Wait()
 		close(gate)
 		synctest.Wait()
@@ -388,11 +386,11 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 			require.Contains(t, p.text(), "kept")
 		})
 		// What fits is not missed.
-		churn(t, nodes[2], keptChanges/2-100)
+		churn(t, nodes[2], XKeptChanges/2-100)
 		elapse(time.Second) // a reader lets a stream of changes gather
 		r.look(func(p *snapshot) {
 			require.Equal(t, 1, p.missed)
-			require.GreaterOrEqual(t, p.kinds[EventGranted], keptChanges/2-100)
+			require.GreaterOrEqual(t, p.kinds[EventGranted], XKeptChanges/2-100)
 		})
 		require.NoError(t, kept.Release(soon(t)))
 		cancel()
@@ -433,14 +431,13 @@ func TestWatchEnds(t *testing.T) {
 		gone := func() {
 			t.Helper()
 			for id, n := range nodes {
-				require.Zero(t, n.groups[0].changes.watchers.Load(), id)
-				require.Nil(t, n.groups[0].changes.ring, id)
+				require.Zero(t, XWatching(n, 0), id)
 			}
 		}
 		for _, kind := range []EventKind{EventSnapshot, EventSynced} {
 			for e, err := range nodes[1].Watch(t.Context(), "") {
 				require.NoError(t, err)
-				require.NotNil(t, nodes[1].groups[0].changes.ring)
+				require.True(t, XWatching(nodes[1], 0).Ring)
 				if e.Kind == kind {
 					break
 				}
@@ -531,8 +528,11 @@ func TestEventsSayWhy(t *testing.T) {
 		require.NoError(t, err)
 		h, err := own.Acquire(soon(t), "pool", Limit(3), Permits(2))
 		require.NoError(t, err)
+		info, err := nodes[2].Describe(soon(t), "pool")
+		require.NoError(t, err)
+		require.NotZero(t, info.Holders[0].Hold)
 		e := <-events
-		require.Equal(t, Event{Kind: EventGranted, Name: "pool", Session: own.ID(), Hold: h.seq, Owner: "owner-2", Token: h.Token(), Mode: ModeCounted, Slots: []int{0, 1}}, e)
+		require.Equal(t, Event{Kind: EventGranted, Name: "pool", Session: own.ID(), Hold: info.Holders[0].Hold, Owner: "owner-2", Token: h.Token(), Mode: ModeCounted, Slots: []int{0, 1}}, e)
 		refused := inBackground(func() (*Hold, error) { return nodes[3].Acquire(soon(t), "pool", Limit(3), Permits(3)) })
 		require.NoError(t, nodes[4].Admin().Resize(soon(t), "pool", 2))
 		require.ErrorIs(t, (<-refused).err, ErrPermits)

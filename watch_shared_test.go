@@ -14,7 +14,7 @@ import (
 // Readers share what was read once. Each is told everything, in order, however far
 // apart they are.
 func TestManyReadersAreToldTheSame(t *testing.T) {
-	const readers, rounds = 8, 3 * toldAtOnce
+	const readers, rounds = 8, 3 * XToldAtOnce
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -48,13 +48,13 @@ func TestManyReadersAreToldTheSame(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			return !slices.ContainsFunc(told, func(x []string) bool { return len(x) < len(want) })
-		}, 1000*readPace, readPace)
+		}, 1000*XReadPace, XReadPace)
 		cancel()
 		all.Wait()
 		for i := range readers {
 			require.Equal(t, want, told[i])
 		}
-		require.Nil(t, nodes[2].groups[0].changes.ring, "nothing is kept when nobody watches")
+		require.Zero(t, XWatching(nodes[2], 0), "nothing is kept when nobody watches")
 	})
 }
 
