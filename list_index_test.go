@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -278,20 +279,31 @@ func TestLargeLocksComeInParts(t *testing.T) {
 	})
 }
 
-// The reader is so slow that its node closes the idle client of the slot between two names.
+// stallsOnce is a context whose Err, at one of its calls, takes so long that idle clients of slots are closed.
+type stallsOnce struct {
+	context.Context
+	left *atomic.Int64
+}
+
+func (c stallsOnce) Err() error {
+	if c.left.Add(-1) == 0 {
+		elapse(3 * XFastIdle * DefaultElectionTimeout)
+	}
+	return nil
+}
+
+// A list stalls at each look at its context in turn, so once after it chose the slot's client and before it asks.
 func TestListOutlivesIdleSlotClient(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
-		want := []string{nameInSlot(0, 0), nameInSlot(0, 1), nameInSlot(0, 2)}
-		for _, name := range want {
-			acquired(t, l.nodes[1], name)
+		h := holdNumbered(t, l.nodes[1], FastPrefix, 0, 1)[0]
+		var left atomic.Int64
+		for look := int64(1); left.Load() <= 0; look++ {
+			left.Store(look)
+			locks, err := listOf(l.nodes[2], stallsOnce{context.Background(), &left}, FastPrefix)
+			require.NoError(t, err, "look %d", look)
+			require.Len(t, locks, 1, "look %d", look)
+			require.Equal(t, h.Name(), locks[0].Name)
 		}
-		var got []string
-		for info, err := range l.nodes[2].List(t.Context(), FastPrefix) {
-			require.NoError(t, err)
-			got = append(got, info.Name)
-			elapse(3 * XFastIdle * DefaultElectionTimeout)
-		}
-		require.Equal(t, want, got)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -26,7 +27,8 @@ func TestQueueKeepsLittleRoom(t *testing.T) {
 		}
 		require.LessOrEqual(t, cap(queue), maxBatchCommands)
 		if long > maxBatchCommands {
-			eventually(t, "the long room is given back", func() bool { runtime.GC(); return isClosed(gone) })
+			freed := func() bool { runtime.GC(); return isClosed(gone) }
+			require.Eventually(t, freed, time.Minute, time.Millisecond, "the long room is given back")
 		}
 		runtime.KeepAlive(queue)
 	}

@@ -97,13 +97,13 @@ func TestQuotaRateIsKeptTo(t *testing.T) {
 				require.LessOrEqual(t, float64(let), most+1e-6, "%+v", quota)
 				if err == nil {
 					if rng.IntN(500) == 0 {
-						elapse(time.Duration(rng.Int64N(int64(100e9 / quota.Rate))))
+						time.Sleep(time.Duration(rng.Int64N(int64(100e9 / quota.Rate))))
 					}
 					continue
 				}
 				var refused *QuotaError
 				require.ErrorAs(t, err, &refused)
-				elapse(refused.RetryAfter)
+				time.Sleep(refused.RetryAfter)
 				require.NoError(t, call(refused.Names), "%+v, after %v", quota, refused.RetryAfter)
 			}
 			require.GreaterOrEqual(t, let, 5000)

@@ -46,7 +46,7 @@ func (p *snapshot) lock(name string) *lockView {
 	return p.locks[name]
 }
 
-func (h *Holder) text() string {
+func holderText(h Holder) string {
 	return fmt.Sprintf("%s/%d token %s slots %v kept %v lingers %v", h.Session, h.Hold, h.Token, h.Slots, h.Released, h.Lingers)
 }
 
@@ -65,7 +65,7 @@ func (p *snapshot) apply(e Event) error {
 		x := p.lock(l.Name)
 		x.mode = l.Mode
 		for _, h := range l.Holders {
-			x.holders = append(x.holders, h.text())
+			x.holders = append(x.holders, holderText(h))
 		}
 		for _, w := range l.Waiters {
 			x.waiters = append(x.waiters, waiterText(w.Session, w.Hold))
@@ -102,7 +102,7 @@ func (x *lockView) change(e Event) error {
 			return fmt.Errorf("granted %s beside %v", e.Mode, x.holders)
 		}
 		x.mode = e.Mode
-		x.holders = append(x.holders, h.text())
+		x.holders = append(x.holders, holderText(h))
 		if i := slices.Index(x.waiters, waiterText(e.Session, e.Hold)); i >= 0 {
 			x.waiters = slices.Delete(x.waiters, i, i+1)
 		}
@@ -133,7 +133,7 @@ func (x *lockView) change(e Event) error {
 		if len(x.holders) != 1 || !strings.HasSuffix(x.holders[0], "lingers true") {
 			return fmt.Errorf("it did not linger: %v", x.holders)
 		}
-		x.holders[0] = h.text()
+		x.holders[0] = holderText(h)
 	case EventDowngraded:
 		x.mode = ModeShared
 	case EventResized:
