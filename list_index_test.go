@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -50,41 +51,11 @@ func holdNumbered(t *testing.T, n *Node, prefix string, first, end int, opts ...
 
 // indexed returns how many names a node has in the index of each prefix.
 func indexed(n *Node) map[string]int {
-	n.indexes.mu.Lock()
-	defer n.indexes.mu.Unlock()
 	sizes := make(map[string]int)
-	for _, x := range n.indexes.all {
-		sizes[x.prefix] = x.names.len
+	for prefix, x := range XIndexes(n) {
+		sizes[prefix] = x.Names
 	}
 	return sizes
-}
-
-func TestNameSetAgainstModel(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, 2) {
-		rng := rand.New(rand.NewPCG(seed, 0))
-		var set nameSet
-		var model []string
-		for step := range 20_000 {
-			name := fmt.Sprint(rng.IntN(4000))
-			i, found := slices.BinarySearch(model, name)
-			switch growing := step/5000%2 == 0; {
-			case growing && found:
-				set.add(name)
-			case growing:
-				set.add(name)
-				model = slices.Insert(model, i, name)
-			case len(model) > 0:
-				i = min(i, len(model)-1)
-				set.remove(model[i])
-				model = slices.Delete(model, i, i+1)
-			}
-			i, _ = slices.BinarySearch(model, name)
-			n := 1 + rng.IntN(2*nameBlock)
-			if want := model[i:min(i+n, len(model))]; set.len != len(model) || !slices.Equal(want, set.from(name, n)) {
-				t.Fatalf("step %d: %d names from %q differ from the model", step, n, name)
-			}
-		}
-	}
 }
 
 // Each page shows what a naive model has, whatever was taken or released since the page before.
@@ -108,14 +79,14 @@ func TestPagesAgainstModel(t *testing.T) {
 					require.NoError(t, err)
 				}
 				if step%50 == 49 {
-					elapse(2 * indexLife)
+					elapse(2 * XIndexLife)
 				}
 				prefix, after := prefixes[rng.IntN(len(prefixes))], []string{"", draw()}[rng.IntN(2)]
 				want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(name string) bool {
 					return !strings.HasPrefix(name, prefix) || name <= after
 				})
 				got := slices.DeleteFunc(namesAfter(t, listers[rng.IntN(len(listers))], prefix, after, -1), func(name string) bool {
-					return strings.HasPrefix(name, slotPrefix)
+					return strings.HasPrefix(name, XSlotPrefix)
 				})
 				require.Equal(t, want, got, "step %d, prefix %q, after %q", step, prefix, after)
 			}
@@ -128,7 +99,7 @@ func TestConcurrentPagers(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n := nodes[1]
 		var pagers sync.WaitGroup
-		for p := range maxIndexes + 8 {
+		for p := range XMaxIndexes + 8 {
 			prefix := fmt.Sprint(p, "/")
 			pagers.Go(func() {
 				holdNumbered(t, n, prefix, 0, 20)
@@ -186,33 +157,28 @@ func TestIndexExpires(t *testing.T) {
 		holdNumbered(t, n, "a/", 0, 3)
 		holdNumbered(t, n, "b/", 0, 2)
 		require.Empty(t, indexed(n))
-		tracked := func(x *listIndex) (ok bool) {
-			n.groups[0].fsm.change(func() { _, ok = n.groups[0].fsm.rules.Drain(x.trackers[0]) })
-			return ok
-		}
 		poll := func(prefix string) {
 			for range 4 {
 				namesAfter(t, n, prefix, "", 1)
-				elapse(indexLife / 2)
+				elapse(XIndexLife / 2)
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
-		x := n.indexes.acquire(n, "a")
-		n.indexes.release(x, "a", false)
+		tracked := XIndexes(n)["a"].Tracked
 		poll("a")
-		require.True(t, tracked(x), "it stays while it is used")
+		require.True(t, tracked(), "it stays while it is used")
 		poll("a/000001")
 		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
-		elapse(indexLife)
+		elapse(XIndexLife)
 		require.Empty(t, indexed(n))
-		require.False(t, tracked(x))
+		require.False(t, tracked())
 	})
 }
 
 func TestIndexForgetsFreeNames(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n := nodes[1]
-		holdNumbered(t, n, "a/", 0, 2*listChunk)
+		holdNumbered(t, n, "a/", 0, 2*XListChunk)
 		churn := func(round int) {
 			holds := holdNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
 			namesAfter(t, n, "a/", "", 1)
@@ -224,22 +190,22 @@ func TestIndexForgetsFreeNames(t *testing.T) {
 		}
 		for round := range 6 {
 			churn(round)
-			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*listChunk)+indexSlack, "those that no list passes")
+			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*XListChunk)+XIndexSlack, "those that no list passes")
 		}
-		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*listChunk)
-		require.Equal(t, 2*listChunk, indexed(n)["a/"], "those that a list has passed")
+		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*XListChunk)
+		require.Equal(t, 2*XListChunk, indexed(n)["a/"], "those that a list has passed")
 	})
 }
 
 // The names of a snapshot come through no tracker.
 func TestListAfterSnapshot(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
+	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		n := nodes[2]
 		require.Empty(t, namesAfter(t, n, "a", "", -1))
 		var before bytes.Buffer
-		fsm := n.groups[0].fsm
+		fsm := s.Replicas[2].M
 		require.NoError(t, fsm.Snapshot()(&before, nil))
-		require.NoError(t, fsm.Restore(fsm.applied, &before, nil))
+		require.NoError(t, fsm.Restore(n.Status().Groups[0].Applied, &before, nil))
 		holdNumbered(t, nodes[1], "a", 0, 1)
 		require.Equal(t, []string{"a000000"}, namesAfter(t, n, "a", "", -1))
 	})
@@ -248,11 +214,11 @@ func TestListAfterSnapshot(t *testing.T) {
 func TestListDoesNotChaseNewNames(t *testing.T) {
 	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		n, seen := nodes[1], 0
-		holdNumbered(t, n, "a/", 0, listChunk+1)
+		holdNumbered(t, n, "a/", 0, XListChunk+1)
 		for l, err := range n.List(t.Context(), "a/") {
 			require.NoError(t, err)
 			seen++
-			require.LessOrEqual(t, seen, listChunk+1)
+			require.LessOrEqual(t, seen, XListChunk+1)
 			holdNumbered(t, n, "a/z"+l.Name, 0, 1)
 		}
 	})
@@ -289,11 +255,14 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		callers.Wait()
 		longest := make(chan int, 1)
 		longest <- 0
-		c, err := openClient(soon(t), Options{trust: s.options(1).trust}, func(ctx context.Context) (link.Stream, error) {
+		var o Options
+		XSetTrust(&o, XTrust(s.options(1)))
+		opened, err := link.Open(soon(t), &o, nil, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.dial(ctx)
 			return measured{stream, longest}, err
 		})
 		require.NoError(t, err)
+		c := opened.(*Node)
 		defer c.Close()
 		require.Len(t, namesAfter(t, c, "a/", "", -1), locks)
 		shown := 0
@@ -306,20 +275,35 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		require.Equal(t, locks, shown)
 		frame := <-longest
 		longest <- frame
-		require.Less(t, frame, 2*partSize)
+		require.Less(t, frame, 2*XPartSize)
 	})
 }
 
+// stallsOnce is a context whose Err, at one of its calls, takes so long that idle clients of slots are closed.
+type stallsOnce struct {
+	context.Context
+	left *atomic.Int64
+}
+
+func (c stallsOnce) Err() error {
+	if c.left.Add(-1) == 0 {
+		elapse(3 * XFastIdle * DefaultElectionTimeout)
+	}
+	return nil
+}
+
+// A list stalls at each look at its context in turn, so once after it chose the slot's client and before it asks.
 func TestListOutlivesIdleSlotClient(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *sim, l *links, _ func() *Node) {
-		n := l.nodes[2]
-		holdNumbered(t, l.nodes[1], FastPrefix, 0, 1)
-		want := namesAfter(t, n, FastPrefix, "", -1)
-		require.Len(t, want, 1)
-		c := n.fast.using[slotOf(want[0])].Load()
-		require.True(t, c.retire())
-		require.NoError(t, c.Close())
-		require.Equal(t, want, namesAfter(t, n, FastPrefix, "", -1))
+		h := holdNumbered(t, l.nodes[1], FastPrefix, 0, 1)[0]
+		var left atomic.Int64
+		for look := int64(1); left.Load() <= 0; look++ {
+			left.Store(look)
+			locks, err := listOf(l.nodes[2], stallsOnce{context.Background(), &left}, FastPrefix)
+			require.NoError(t, err, "look %d", look)
+			require.Len(t, locks, 1, "look %d", look)
+			require.Equal(t, h.Name(), locks[0].Name)
+		}
 	})
 }
 

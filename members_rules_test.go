@@ -162,7 +162,7 @@ func TestMembersChangedAtOnce(t *testing.T) {
 				if gone[id] {
 					require.ErrorIs(t, n.Status().Err, ErrRemoved)
 				} else if _, member := votes[id]; member {
-					m, err := n.groups[0].membership(soon(t))
+					m, err := membership(soon(t), n, 0)
 					require.NoError(t, err)
 					require.Equal(t, voters, m.Voters())
 					require.Len(t, m.Voters(), min(len(m.Members), MaxVoters), "all that may vote do")
@@ -170,51 +170,6 @@ func TestMembersChangedAtOnce(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A warning names the zone whose loss would take the majority: 2-2-1 is right.
-func TestZoneRisk(t *testing.T) {
-	tests := map[string]string{ // the zones of replicas 1, 2, …
-		"aabbc":   "",
-		"abcde":   "",
-		"-----":   "",
-		"aa---":   "",
-		"aaa--":   `zone "a" has 3 of 5 votes`,
-		"aaabb":   `zone "a" has 3 of 5 votes`,
-		"aaaaa":   `zone "a" has 5 of 5 votes`,
-		"aabb":    `zone "a" has 2 of 4 votes`,
-		"abb":     `zone "b" has 2 of 3 votes`,
-		"abc":     "",
-		"aa":      "",
-		"a":       "",
-		"aabbcc-": "",
-	}
-	for zones, want := range tests {
-		n := &Node{host: zoned{zones: zones}}
-		voters := make(map[uint64]string)
-		for i := range zones {
-			voters[uint64(i+1)] = ""
-		}
-		risk := n.zoneRisk(voters)
-		if want == "" {
-			require.Empty(t, risk, zones)
-			continue
-		}
-		require.Contains(t, risk, want, zones)
-	}
-}
-
-// zoned is a host of which only the zones are asked.
-type zoned struct {
-	raft.Host
-	zones string
-}
-
-func (z zoned) Zone(replica uint64) string {
-	if zone := z.zones[replica-1 : replica]; zone != "-" {
-		return zone
-	}
-	return ""
 }
 
 // The log says so when a change of the members puts the majority in one zone, once, and
@@ -244,11 +199,10 @@ func TestZoneWarning(t *testing.T) {
 // outOfTheFirst has replicas removed from the first group only, as calls do that are cut
 // short.
 func outOfTheFirst(t *testing.T, n *Node, ids ...uint64) {
-	first := n.groups[0]
 	for _, id := range ids {
-		m, err := first.membership(soon(t))
+		m, err := membership(soon(t), n, 0)
 		require.NoError(t, err)
-		require.NoError(t, first.engine.Change(soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
+		require.NoError(t, XEngine(n, 0).Change(soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
 	}
 }
 
@@ -306,24 +260,22 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(soon(t), id))
 		}
-		for nodes[1].groups[0].level() < pairLevel {
-			time.Sleep(nodes[1].opts.ElectionTimeout)
-		}
+		awaitFeatureLevel(t, map[uint64]*Node{1: nodes[1]}, pairLevel)
 		s.Alter(func() { s.Unmet = 6 })
 		require.NoError(t, nodes[1].Admin().AddReplica(soon(t), 6, simlog.Address(6)))
 		joined := s.joins(t, 6, func(*Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
 		time.Sleep(3 * memberPause)
-		require.ErrorContains(t, joined.groups[0].mayVote(), "does not name the storage of replica 6 yet")
-		m, err := nodes[1].groups[0].membership(soon(t))
+		require.ErrorContains(t, XMayVote(joined, 0), "does not name the storage of replica 6 yet")
+		m, err := membership(soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))
 		require.NotContains(t, nodes[1].paired(), uint64(6))
 		s.Alter(func() { s.Unmet = 0 })
 		time.Sleep(3 * memberPause)
-		m, err = nodes[1].groups[0].membership(soon(t))
+		m, err = membership(soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.True(t, m.Votes(6))
-		require.Equal(t, joined.storage, nodes[1].paired()[6])
+		require.Equal(t, simlog.Storage(6), nodes[1].paired()[6])
 	})
 }
