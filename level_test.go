@@ -152,7 +152,7 @@ func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
 		goesOn(t, c.nodes)
 	}
 	o := c.options[5]
-	lab.Tune(&o, 2, 0)
+	lab.Tune(&o, 2, 30)
 	old, err := Open(o)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
