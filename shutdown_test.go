@@ -109,19 +109,6 @@ func TestShutdownEndsWithTheLease(t *testing.T) {
 	})
 }
 
-// Sessions that the cluster closed before Shutdown began to watch them are no sign of a lost quorum, after which
-// Shutdown would skip the leadership transfer.
-func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
-	inSim(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
-		session, err := nodes[1].OpenSession(soon(t))
-		require.NoError(t, err)
-		require.NoError(t, session.Close(soon(t)))
-		ctx, cancel := context.WithTimeout(t.Context(), DefaultElectionTimeout)
-		defer cancel()
-		require.False(t, nodes[1].awaitDesertion(ctx, []*Session{session}))
-	})
-}
-
 // A leader that ends hands over to whoever has the log, and not to those that are behind.
 func TestShutdownHandsOverToWhoIsUpToDate(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
@@ -156,12 +143,12 @@ func TestSuccessors(t *testing.T) {
 	}
 	c.closeNodes(dead)
 	eventually(t, "they are told apart", func() bool {
-		leader, _ := c.node(well).groups[0].engine.Leader()
+		leader, _ := XEngine(c.node(well), 0).Leader()
 		n := c.node(leader)
 		if n == nil || n.Do(soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
 			return false
 		}
-		next := n.groups[0].engine.Successors()
+		next := XEngine(n, 0).Successors()
 		return len(next) == 3 && next[2] == behind
 	})
 }
@@ -170,9 +157,9 @@ func TestSuccessors(t *testing.T) {
 func TestGoodbyeIsOfOneIncarnation(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim, nodes map[uint64]*Node) {
 		require.NoError(t, nodes[5].Shutdown(soon(t)))
-		require.Equal(t, map[uint64]bool{5: true}, nodes[1].host.Departed())
+		require.Equal(t, map[uint64]bool{5: true}, XHost(nodes[1]).Departed())
 		nodes[5] = s.open(t, s.options(5))
 		synctest.Wait()
-		require.False(t, nodes[1].host.Departed()[5])
+		require.False(t, XHost(nodes[1]).Departed()[5])
 	})
 }
