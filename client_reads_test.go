@@ -169,7 +169,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 		}
 		synctest.Wait()
 		for id, n := range l.nodes {
-			require.Zero(t, XWatchers(n, 0), "replica %d still watches", id)
+			require.Zero(t, XWatching(n, 0).Watchers, "replica %d still watches", id)
 		}
 	})
 }

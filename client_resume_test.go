@@ -81,8 +81,8 @@ func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *sim, 
 	})
 }
 
-// reached reports whether all groups have a feature level.
-func (n *Node) reached(level byte) bool {
+// hasLevel reports whether all groups of a node have a feature level.
+func hasLevel(n *Node, level byte) bool {
 	all := true
 	for group := range XOptions(n).Groups {
 		XView(n, group, func(state lockfsm.View) { all = all && state.Level() >= level })
@@ -145,7 +145,7 @@ func TestResumedClient(t *testing.T) {
 			require.Less(t, took, DefaultSessionTTL+time.Second)
 			got := byName(b)
 			require.Len(t, got, 6)
-			require.Empty(t, b.miscounted())
+			require.Empty(t, XMiscounted(b))
 			for name, was := range map[string]*Hold{"job": job, "pool": pool, "x": both, "y": both, "plain": plain, "read": reader} {
 				require.NoError(t, got[name].Err())
 				if name == "read" {
@@ -183,7 +183,7 @@ func TestResumedClient(t *testing.T) {
 			require.NoError(t, err)
 			require.Greater(t, again.Token(), got["job"].Token())
 			require.NoError(t, errors.Join(again.Release(ctx), busy.Release(ctx)))
-			require.Empty(t, b.miscounted())
+			require.Empty(t, XMiscounted(b))
 			require.NoError(t, b.Shutdown(ctx))
 			settled(t, l.nodes)
 		})

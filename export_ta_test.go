@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/memlog"
 	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -21,7 +20,6 @@ import (
 const (
 	XBundleLevel   = bundleLevel
 	XClientLevel   = clientLevel
-	XFastLevel     = fastLevel
 	XHostedLevel   = hostedLevel
 	XIdentityLevel = identityLevel
 	XPairLevel     = pairLevel
@@ -56,12 +54,9 @@ const (
 // Limits and times.
 const (
 	XEnrolmentBurst    = enrolmentBurst
-	XFastIdle          = fastIdle
-	XFastSlots         = fastSlots
 	XFewSessions       = fewSessions
 	XGreetTime         = greetTime
 	XIllAttempts       = illAttempts
-	XKeptChanges       = keptChanges
 	XMaxBatchCommands  = maxBatchCommands
 	XMaxClientSessions = maxClientSessions
 	XMaxEnrolments     = maxEnrolments
@@ -69,10 +64,8 @@ const (
 	XMaxIdle           = maxIdle
 	XProbationGap      = probationGap
 	XProbationHellos   = probationHellos
-	XSlotPrefix        = slotPrefix
 	XStreamAhead       = streamAhead
 	XStreamAtOnce      = streamAtOnce
-	XTokenBlock        = tokenBlock
 	XTTLElections      = ttlElections
 )
 
@@ -112,21 +105,8 @@ var (
 	XHeldError     = heldError
 )
 
-// XSetFaults has a replica send its messages through faults, or directly if that is nil.
-func XSetFaults(o *Options, faults *peer.Faults) { o.faults = faults }
-
 // XSetChained makes a client one of a slot, as a node opens for the fast tier.
 func XSetChained(o *Options) { o.chained = true }
-
-// XWrapMachines has the real engine of a replica drive what wrap returns for the state machine of each group.
-func XWrapMachines(o *Options, wrap func(raft.StateMachine) raft.StateMachine) {
-	o.start = func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-		for i := range m {
-			m[i] = wrap(m[i])
-		}
-		return openEngine(o, m, ev)
-	}
-}
 
 // XCheckOptions returns what Open would refuse in options, without opening anything.
 func XCheckOptions(o Options) error {
@@ -139,9 +119,6 @@ func XStorage(n *Node) [16]byte { return n.storage }
 
 // XUsesCertificate reports whether a replica has loaded a certificate, given in PEM.
 func XUsesCertificate(n *Node, pem []byte) bool { return n.opts.certificates.Holds(pem) }
-
-// XWatchers is the number of watches on a group of a replica.
-func XWatchers(n *Node, group int) int { return int(n.groups[group].changes.watchers.Load()) }
 
 // XTryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
 func XTryStrict(ctx context.Context, s *Session, name string, options ...AcquireOption) (*Hold, error) {
@@ -280,5 +257,7 @@ func (s XSlot) OpenHosted(ctx context.Context, q *XHostedQuestion) error {
 	return hosting{s.o.node, &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
 }
 
-// owned is for TestFastCeilingCoversClients, until that uses slotAt.
-func (x *fastSim) owned(id uint64) *ownedSlot { return x.slotAt(id).o }
+// These go once their last callers use the functions.
+func (n *Node) reached(level byte) bool     { return hasLevel(n, level) }
+func (n *Node) paired() map[uint64][16]byte { return pairedIn(n) }
+func (n *Node) book() *peer.Book            { return bookOf(n) }

@@ -21,8 +21,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// paired are the storages that the log names, as a node has applied it in all its groups.
-func (n *Node) paired() map[uint64][16]byte {
+// pairedIn returns the storages that the log names, as a node has applied it in all its groups.
+func pairedIn(n *Node) map[uint64][16]byte {
 	var all map[uint64][16]byte
 	for group := range XOptions(n).Groups {
 		XView(n, group, func(state lockfsm.View) {
@@ -36,13 +36,13 @@ func (n *Node) paired() map[uint64][16]byte {
 	return all
 }
 
-func (n *Node) book() *peer.Book { return XHost(n).(*replica.Replica).Book() }
+func bookOf(n *Node) *peer.Book { return XHost(n).(*replica.Replica).Book() }
 
 // awaitPairs waits until the log names the storages of replicas, as a node sees it.
 func (c *cluster) awaitPairs(n *Node, replicas ...uint64) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("pairs of %v", replicas), func() bool {
-		paired := n.paired()
+		paired := pairedIn(n)
 		for _, id := range replicas {
 			if _, ok := paired[id]; !ok {
 				return false
@@ -60,7 +60,7 @@ func (c *cluster) knows(id uint64, addr string, tell func() error) {
 		if err := tell(); !errors.Is(err, ErrMajority) {
 			require.NoError(c.t, err)
 		}
-		return c.node(id).book().Address(5) == addr
+		return bookOf(c.node(id)).Address(5) == addr
 	})
 }
 
@@ -164,8 +164,8 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := Open(c.twin(dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
-	eventually(t, "1 has met B", func() bool { return c.node(1).book().Seen()[5] == XStorage(b) })
-	require.Empty(t, b.paired(), "it was told nothing")
+	eventually(t, "1 has met B", func() bool { return bookOf(c.node(1)).Seen()[5] == XStorage(b) })
+	require.Empty(t, pairedIn(b), "it was told nothing")
 	require.NoError(t, b.Close())
 
 	// 2, 3 and 4 give A the vote. 1 is stopped while the links change, or it might tell them of B.
@@ -177,7 +177,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	a := c.start(c.twin(dirA, addrs[0], 1))
 	c.votes(a, 5)
 	c.awaitPairs(c.node(2), 5)
-	require.Equal(t, XStorage(a), c.node(2).paired()[5])
+	require.Equal(t, XStorage(a), pairedIn(c.node(2))[5])
 	held, err := a.Acquire(ctx, "job")
 	require.NoError(t, err)
 	for range missed {
@@ -195,25 +195,25 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	others()
 	c.faults.Resume(1)
 	b = c.start(c.twin(dirB, addrs[0], 2, 3, 4))
-	eventually(t, "1 has met B again", func() bool { return b.book().Heard(1) })
+	eventually(t, "1 has met B again", func() bool { return bookOf(b).Heard(1) })
 	again, faultsOfA := c.twin(dirA, addrs[1]), twinFaults(1)
 	XSetFaults(&again, faultsOfA)
 	c.faults.Join()
 	a = c.start(again)
 	c.awaitPairs(c.node(1), 5)
-	require.Equal(t, XStorage(a), c.node(1).paired()[5])
+	require.Equal(t, XStorage(a), pairedIn(c.node(1))[5])
 	c.refused(b)
-	require.Empty(t, b.paired())
+	require.Empty(t, pairedIn(b))
 
 	// 1 is told where A is, and not where B is, and knows that after a restart too.
 	faultsOfA.Join()
 	for range 2 {
-		eventually(t, "1 has met A", func() bool { return c.node(1).book().Seen()[5] == XStorage(a) })
-		eventually(t, "1 knows where A is", func() bool { return c.node(1).book().Address(5) == addrs[1] })
+		eventually(t, "1 has met A", func() bool { return bookOf(c.node(1)).Seen()[5] == XStorage(a) })
+		eventually(t, "1 knows where A is", func() bool { return bookOf(c.node(1)).Address(5) == addrs[1] })
 		c.closeNodes(1)
 		c.openNodes(1)
-		require.True(t, c.node(1).book().Owns(5, XStorage(a)))
-		require.False(t, c.node(1).book().Owns(5, XStorage(b)))
+		require.True(t, bookOf(c.node(1)).Owns(5, XStorage(a)))
+		require.False(t, bookOf(c.node(1)).Owns(5, XStorage(b)))
 	}
 	require.NoError(t, a.Ready(ctx))
 
@@ -243,7 +243,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*Options
 	for range 2 {
 		require.ErrorIs(t, <-left, ErrNoQuorum)
 	}
-	require.Empty(t, b.paired())
+	require.Empty(t, pairedIn(b))
 }
 
 // The leader decides whom it meets first: here it is the one that only the leader can reach.
@@ -266,7 +266,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	a, err := Open(c.twin(t.TempDir(), addrs[0], 2))
 	require.NoError(t, err)
 	for _, id := range []uint64{1, 3, 4} {
-		eventually(t, "all but the leader have met A", func() bool { return c.node(id).book().Seen()[5] == XStorage(a) })
+		eventually(t, "all but the leader have met A", func() bool { return bookOf(c.node(id)).Seen()[5] == XStorage(a) })
 	}
 	require.NoError(t, a.Close())
 	c.faults.Join()
@@ -277,8 +277,8 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	b := c.start(c.twin(t.TempDir(), addrs[0], 1, 3, 4))
 	for _, id := range []uint64{1, 2, 3, 4} {
 		c.awaitPairs(c.node(id), 5)
-		require.Equal(t, XStorage(b), c.node(id).paired()[5])
-		eventually(t, "A is disowned", func() bool { return !c.node(id).book().Owns(5, XStorage(a)) })
+		require.Equal(t, XStorage(b), pairedIn(c.node(id))[5])
+		eventually(t, "A is disowned", func() bool { return !bookOf(c.node(id)).Owns(5, XStorage(a)) })
 	}
 	require.NoError(t, b.Close())
 	c.faults.Join()
@@ -304,7 +304,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	o := c.twin(t.TempDir(), addr)
 	a := c.start(o)
 	c.votes(a, 5)
-	require.Empty(t, a.paired())
+	require.Empty(t, pairedIn(a))
 	require.Less(t, c.node(1).Status().Level, XPairLevel)
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
@@ -314,7 +314,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	c.closeNodes(3)
 	c.openNodes(3)
 	c.awaitPairs(a, 1, 2, 3, 5)
-	require.Equal(t, XStorage(a), a.paired()[5])
+	require.Equal(t, XStorage(a), pairedIn(a)[5])
 }
 
 // While the log names nobody, two processes under one new id take no part, and a replacement
@@ -354,7 +354,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		lab.Tune(&o, XPairLevel-1, 0)
 		n, err := Open(o)
 		require.NoError(t, err)
-		eventually(t, "it was met", func() bool { return c.node(meets).book().Seen()[5] == XStorage(n) })
+		eventually(t, "it was met", func() bool { return bookOf(c.node(meets)).Seen()[5] == XStorage(n) })
 		require.NoError(t, n.Close())
 		return XStorage(n)
 	}
@@ -365,7 +365,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	c.closeNodes(2) // it greets the others anew
 	c.openNodes(2)
 	for _, id := range []uint64{1, 2} {
-		eventually(t, "the dispute is known", func() bool { return c.node(id).book().Disputed(5) })
+		eventually(t, "the dispute is known", func() bool { return bookOf(c.node(id)).Disputed(5) })
 		require.ErrorContains(t, c.node(id).Status().Unreachable[5], "two processes run under replica id 5")
 	}
 	var err error

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/testca"
 )
 
@@ -125,7 +126,10 @@ func TestTLSCluster(t *testing.T) {
 		eventually(t, "it has made two snapshots", func() bool { return c.node(id).Status().Groups[0].Snapshot > 200 })
 	}
 	o, restored := c.options[behind], make(chan struct{}, 10)
-	XWrapMachines(&o, func(m raft.StateMachine) raft.StateMachine { return restoring{m, restored} })
+	XSetOpener(&o, func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+		m[0] = restoring{m[0], restored}
+		return replica.Open(XConfig(o), m, ev)
+	})
 	var err error
 	c.nodes[behind], err = Open(o)
 	require.NoError(t, err)
