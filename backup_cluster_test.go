@@ -170,7 +170,7 @@ func TestWorstDay(t *testing.T) {
 	require.True(t, first)
 	lost := last
 	pay(second.node(3))
-	require.Greater(t, last, max(lost, tokenAt(begun)))
+	require.Greater(t, last, max(lost, XTokenAt(begun)))
 	require.ErrorIs(t, store.Admit(ctx, "invoice", lost), fencing.ErrStale)
 	require.NoError(t, do(second.node(1), "held", func(context.Context, fencing.Token) error { return nil }))
 

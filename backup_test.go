@@ -304,7 +304,7 @@ func TestRestore(t *testing.T) {
 			require.NoError(t, err)
 			_, err = nodes[3].Acquire(soon(t), "plain")
 			require.NoError(t, err)
-			for i := range int64(2*partItems + 7) {
+			for i := range int64(2*XPartItems + 7) {
 				first, err := nodes[4].ClaimTick(soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 				require.NoError(t, err)
 				require.True(t, first)
@@ -315,7 +315,7 @@ func TestRestore(t *testing.T) {
 			for _, g := range info.Groups {
 				known, jobCount = max(known, g.Token), jobCount+g.Jobs
 			}
-			require.Equal(t, 2*partItems+7, jobCount)
+			require.Equal(t, 2*XPartItems+7, jobCount)
 
 			// What the backup does not know of: grants, after which the majority is lost.
 			var store fencing.MemGuard
@@ -343,7 +343,7 @@ func TestRestore(t *testing.T) {
 			require.GreaterOrEqual(t, time.Since(begun), 40*time.Second, "no full grace for what the dead believe in")
 
 			for _, n := range nodes {
-				for i := int64(0); i < 2*partItems+7; i += 101 {
+				for i := int64(0); i < 2*XPartItems+7; i += 101 {
 					again, err := n.ClaimTick(soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 					require.NoError(t, err)
 					require.False(t, again, "job %d ran twice", i)
@@ -351,7 +351,7 @@ func TestRestore(t *testing.T) {
 			}
 			jobs, err := nodes[1].Jobs(soon(t), "")
 			require.NoError(t, err)
-			require.Len(t, jobs, 2*partItems+7)
+			require.Len(t, jobs, 2*XPartItems+7)
 
 			require.NoError(t, nodes[2].Do(soon(t), "invoice", func(ctx context.Context, token fencing.Token) error {
 				require.Greater(t, token, last)
@@ -386,9 +386,7 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		defer l.cut()
 		var clients []*Node
 		for range 2 {
-			var o Options
-			XSetTrust(&o, XTrust(old.options(1)))
-			c, err := openClient(soon(t), o, l.dial)
+			c, err := openSimClient(soon(t), Options{}, l.dial)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, c.Close()) }()
 			clients = append(clients, c)
@@ -427,7 +425,7 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 		old := newSim(1, 5)
 		nodes := old.openAll(t)
 		defer closeAll(t, nodes)
-		for i := range int64(partItems + 1) {
+		for i := range int64(XPartItems + 1) {
 			_, err := nodes[1].ClaimTick(soon(t), fmt.Sprint("job ", i), 5)
 			require.NoError(t, err)
 		}

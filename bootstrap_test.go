@@ -74,8 +74,8 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 		}
 		first, err := nodes[2].Acquire(soon(t), "job")
 		require.NoError(t, err)
-		require.Greater(t, first.Token(), tokenAt(began))
-		require.LessOrEqual(t, first.Token(), tokenAt(time.Now()))
+		require.Greater(t, first.Token(), XTokenAt(began))
+		require.LessOrEqual(t, first.Token(), XTokenAt(time.Now()))
 		elapse(time.Hour)
 		for id := range nodes {
 			require.NoError(t, nodes[id].Close())
@@ -144,7 +144,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 		for id := uint64(1); id <= 3; id++ {
 			o := s.options(id)
 			if id == 1 {
-				lab.Tune(&o, originLevel-1, 0)
+				lab.Tune(&o, XOriginLevel-1, 0)
 			}
 			nodes[id] = s.open(t, o)
 		}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -79,15 +78,6 @@ func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *sim, 
 		defer x.close(t)
 		test(t, s, l, x)
 	})
-}
-
-// hasLevel reports whether all groups of a node have a feature level.
-func hasLevel(n *Node, level byte) bool {
-	all := true
-	for group := range XOptions(n).Groups {
-		XView(n, group, func(state lockfsm.View) { all = all && state.Level() >= level })
-	}
-	return all
 }
 
 // byName returns what a client has taken over.

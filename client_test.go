@@ -71,7 +71,7 @@ func (l *links) cut(to ...uint64) {
 	l.way.Cut()
 }
 
-// openSimClient opens a client that judges its leases by the time of the bubble.
+// openSimClient opens a client that judges its leases by package time, and so in a bubble by the time of the bubble.
 func openSimClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
 	return connectSimClient(ctx, o, link.Route{Dial: dial})
 }

@@ -274,7 +274,7 @@ func settled(t testing.TB, nodes map[uint64]*Node) {
 func leftOver(nodes map[uint64]*Node) string {
 	var first []lab.State
 	for id, n := range nodes {
-		if wrong := n.miscounted(); wrong != "" {
+		if wrong := XMiscounted(n); wrong != "" {
 			return fmt.Sprintf("node %d: %s", id, wrong)
 		}
 		in := lab.Look(n)

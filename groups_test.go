@@ -496,7 +496,7 @@ func TestWatchOverGroups(t *testing.T) {
 				require.NoError(t, h.Release(ctx))
 			}
 		}
-		time.Sleep(readPace) // of a stream of changes, the last ones are told after a while
+		time.Sleep(XReadPace) // of a stream of changes, the last ones are told after a while
 		synctest.Wait()
 		stop()
 		wg.Wait()
@@ -507,8 +507,7 @@ func TestWatchOverGroups(t *testing.T) {
 			}
 		}
 		for group := range 3 {
-			_, keeps := XWatchLog(nodes[2], group)
-			require.False(t, keeps, "nothing is kept when nobody watches")
+			require.Zero(t, XWatching(nodes[2], group), "nothing is kept when nobody watches")
 		}
 	})
 }
@@ -518,8 +517,8 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 	inGroups(t, func(t *testing.T, _ *sim, nodes map[uint64]*Node) {
 		ctx := soon(t)
 		n := nodes[1]
-		room, _ := XWatchLog(n, 1)
-		require.EqualValues(t, 10*toldAtOnce, room)
+		room := XKeptChangesIn(n, 1)
+		require.EqualValues(t, 10*XToldAtOnce, room)
 		name := nameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)
 		require.NoError(t, err)
@@ -541,7 +540,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 		})
 		<-missing
 		other := nameIn(n, 1, "churn")
-		for range room/2 + 2*toldAtOnce {
+		for range room/2 + 2*XToldAtOnce {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
 		missing <- struct{}{}

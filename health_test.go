@@ -87,7 +87,7 @@ func TestHealth(t *testing.T) {
 
 	way := newLinks(maps.Clone(c.nodes))
 	told := &lines{}
-	client, err := openClient(soon(t), Options{Logger: slog.New(slog.NewTextHandler(told, nil))}, way.dial)
+	client, err := openSimClient(soon(t), Options{Logger: slog.New(slog.NewTextHandler(told, nil))}, way.dial)
 	require.NoError(t, err)
 	defer func() {
 		require.NoError(t, client.Close())

@@ -132,7 +132,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 	held, err := c.node(6).Acquire(ctx, "of the sixth")
 	require.NoError(t, err)
 	require.NotContains(t, c.node(6).Status().Voters, uint64(6), "five vote already")
-	eventually(t, "the sixth has greeted it", func() bool { return c.node(asked).book().Heard(6) })
+	eventually(t, "the sixth has greeted it", func() bool { return bookOf(c.node(asked)).Heard(6) })
 	other := c.joiner(7)
 	require.ErrorIs(t, c.node(asked).Admin().AddReplica(ctx, 6, other), ErrMember, "it has said itself where it is")
 	require.ErrorIs(t, c.node(asked).Admin().AddReplica(ctx, 7, addr), ErrMember, "that is the address of the sixth")
@@ -180,7 +180,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 	require.NoError(t, n.Close())
 	require.NoError(t, os.RemoveAll(c.options[down].Dir))
 	eventually(t, "all know that it was removed", func() bool { // others take it for a wiped one
-		return !slices.ContainsFunc(c.ids(), func(id uint64) bool { return !c.node(id).book().Removed(down) })
+		return !slices.ContainsFunc(c.ids(), func(id uint64) bool { return !bookOf(c.node(id)).Removed(down) })
 	})
 	require.ErrorIs(t, startError(ctx, c.options[down]), ErrRemoved)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -134,7 +133,7 @@ func TestJoinersAfterAllAddressesChanged(t *testing.T) {
 	c.startAll([]uint64{4, 1, 2, 3})
 	c.awaitMember(4, 1, "the one that it was told of told it", func(m *raft.Member) bool { return m.Address == places[1] })
 
-	eventually(t, "4 has met 3", func() bool { return c.node(4).book().Address(3) == places[3] })
+	eventually(t, "4 has met 3", func() bool { return bookOf(c.node(4)).Address(3) == places[3] })
 
 	// Nobody finds the last one, and it finds nobody.
 	n, err := Open(c.options[5])
@@ -203,7 +202,7 @@ func TestContactsBootstrapNothing(t *testing.T) {
 
 	c.remove(ctx, 1, 3)
 	c.closeNodes(3)
-	eventually(t, "it is noted", func() bool { return XHost(c.node(1)).(*replica.Replica).Book().Removed(3) })
+	eventually(t, "it is noted", func() bool { return bookOf(c.node(1)).Removed(3) })
 	o.Members = make(map[uint64]string)
 	for i, addr := range freeAddresses(t, 3) { // of a time that is over
 		o.Members[uint64(i+1)] = addr
@@ -219,7 +218,7 @@ func TestContactsBootstrapNothing(t *testing.T) {
 	n, err := Open(joins)
 	require.NoError(t, err)
 	c.nodes[7] = n
-	eventually(t, "it is heard", func() bool { return XHost(c.node(2)).(*replica.Replica).Book().Heard(7) })
+	eventually(t, "it is heard", func() bool { return bookOf(c.node(2)).Heard(7) })
 	require.NoError(t, c.node(2).Admin().AddReplica(ctx, 7, joins.Address))
 	require.NoError(t, c.node(7).Ready(ctx))
 	goesOn(t, c.nodes)

@@ -336,6 +336,9 @@ func TestTLSOptions(t *testing.T) {
 	_, strange, err := ca.Sign(testca.Hosts("b"))
 	require.NoError(t, err)
 	dir := t.TempDir()
+	valid := func() Options {
+		return Options{ReplicaID: 2, Address: "b:7000", Dir: dir, Members: map[uint64]string{1: "a:7000", 2: "b:7000"}}
+	}
 	for name, tt := range map[string]struct {
 		spoil func(*TLSFiles) error
 		want  string
@@ -352,7 +355,7 @@ func TestTLSOptions(t *testing.T) {
 		"joins": {nil, "the certificate is for b, but replica 2 needs one for quorumlock://quorumlock/2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := good()
+			o := valid()
 			o.Dir = filepath.Join(dir, "untouched")
 			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
 			require.NoError(t, XCheckOptions(o))
@@ -369,7 +372,7 @@ func TestTLSOptions(t *testing.T) {
 		})
 	}
 	// The other faults are told with it.
-	o := good()
+	o := valid()
 	o.TLS, o.Dir = &TLSFiles{}, ""
 	_, err = Open(o)
 	require.ErrorContains(t, err, "TLS.Cert is empty")

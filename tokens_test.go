@@ -203,7 +203,8 @@ func TestFastTokensAreContiguous(t *testing.T) {
 func TestFastCeilingCoversClients(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
 		owner, ahead := x.nodes[1], uint64(3*XTokenBlock)
-		engine, view := XSlotTable(owner, x.slot)
+		owned := XSlotAt(owner, x.slot)
+		engine, view := owned.Log().Group(0), owned.View
 		var next uint64
 		view(func(state lockfsm.View) { next, _ = state.NextClient() })
 		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}
