@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/testenv"
-
-	"github.com/stretchr/testify/require"
 )
 
 // A naiveTimers is a list, and nothing else.

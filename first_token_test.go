@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Tokens that begin by the clock stay above those of each earlier cluster of the same stores, and
@@ -18,14 +20,14 @@ import (
 func TestTokensOfAllClustersGrowWithTheClock(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, seed := range seeds(t, 50) {
+	for _, seed := range simlog.Seeds(t, 50) {
 		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			now := time.Unix(1_700_000_000+rng.Int64N(1e9), 0)
 			var highest fencing.Token
 			for range 50 {
 				token := tokenAt(now)
-				require.GreaterOrEqual(t, token, highest, "%s=%d", seedVar, seed)
+				require.GreaterOrEqual(t, token, highest, "%s=%d", testenv.SeedVar, seed)
 				lived := time.Duration(rng.Int64N(int64(time.Second) << rng.IntN(20))).Truncate(time.Microsecond)
 				highest = token + fencing.Token(rng.Int64N(lived.Microseconds()+1)) // never a million a second
 				now = now.Add(lived)

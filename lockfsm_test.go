@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/lockfsm/lockfsmtest"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -126,10 +127,6 @@ func TestMachineSnapshot(t *testing.T) {
 	require.Equal(t, uint64(7), m.applied)
 
 	broken := errors.New("no space left on device")
-	require.ErrorIs(t, m.Snapshot()(brokenWriter{broken}, nil), broken)
+	require.ErrorIs(t, m.Snapshot()(testenv.BrokenWriter{Err: broken}, nil), broken)
 	require.Zero(t, m.rules.View().Captures())
 }
-
-type brokenWriter struct{ err error }
-
-func (w brokenWriter) Write([]byte) (int, error) { return 0, w.err }

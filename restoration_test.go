@@ -10,13 +10,15 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // Clusters are restored one after the other, each from any backup of any before it, and
 // each grants as fast as can be. Whatever a restored one grants is above all before.
 func TestRestoredTokensExceedAll(t *testing.T) {
-	for _, seed := range seeds(t, 200) {
+	for _, seed := range simlog.Seeds(t, 200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		now := time.Unix(1_796_000_000+rng.Int64N(1_000), 0)
 		backups := []*restoration{{info: BackupInfo{At: now}, token: fencing.Token(rng.Int64N(1 << 30))}}
@@ -34,7 +36,7 @@ func TestRestoredTokensExceedAll(t *testing.T) {
 		for range 20 {
 			r := backups[rng.IntN(len(backups))]
 			token := r.part(0, now).Token
-			require.GreaterOrEqual(t, token, highest, "%s=%d", seedVar, seed) // its grants begin above that
+			require.GreaterOrEqual(t, token, highest, "%s=%d", testenv.SeedVar, seed) // its grants begin above that
 			require.Zero(t, r.part(1, now).Token, "only the first part says it")
 			token = pass(token)
 			backups = append(backups, &restoration{info: BackupInfo{At: now}, token: token})

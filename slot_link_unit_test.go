@@ -7,11 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/sessions"
-
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A link to a slot passes a welcome only from the client's own cluster.

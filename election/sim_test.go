@@ -473,7 +473,7 @@ func TestElectionMistakes(t *testing.T) {
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 		require.NoError(t, n.Close())
 		require.ErrorIs(t, <-p.done, quorumlock.ErrClosed)
-		x.Open(1)
+		x.Reopen(1)
 	})
 }
 

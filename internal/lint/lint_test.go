@@ -30,14 +30,16 @@ var mayImport = map[string][]string{
 	"queue":                        {"sessions", "fencing"},
 	"internal/wire":                {"queue", "sessions", "fencing"},
 	"internal/lockfsm":             {"internal/wire", "queue", "sessions", "fencing"},
-	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},    // for tests only
-	"internal/proctest":            {},                                                                       // tests only
-	"internal/simulation":          {},                                                                       // tests only
-	"internal/upgradetest":         {},                                                                       // tests only
-	"internal/upgradetest/...":     {},                                                                       // compiled into earlier releases too
-	"internal/ports":               {},                                                                       // for tests and examples only
-	"internal/testenv":             {"internal/raft", "internal/ports"},                                      // for tests only
-	"internal/testcluster":         {".", "locktest", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
+	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},                                                                                               // for tests only
+	"internal/scenarios":           {},                                                                                                                                                                  // tests only
+	"internal/clustertest":         {},                                                                                                                                                                  // tests only
+	"internal/proctest":            {},                                                                                                                                                                  // tests only
+	"internal/simulation":          {},                                                                                                                                                                  // tests only
+	"internal/upgradetest":         {},                                                                                                                                                                  // tests only
+	"internal/upgradetest/...":     {},                                                                                                                                                                  // compiled into earlier releases too
+	"internal/ports":               {},                                                                                                                                                                  // for tests and examples only
+	"internal/testenv":             {"internal/raft", "internal/ports"},                                                                                                                                 // for tests only
+	"internal/testcluster":         {".", "locktest", "internal/simtest", "internal/peer", "internal/raft", "internal/replica", "internal/wire", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
 	"internal/peer":                {"internal/typed"},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
@@ -55,8 +57,8 @@ var mayImport = map[string][]string{
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
 	"internal/memlog":              {"internal/raft", "internal/link"},
-	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"}, // for tests only
-	"internal/simtest":             {".", "internal/testenv", "internal/lab", "internal/simlog"},               // for tests only
+	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                    // for tests only
+	"internal/simtest":             {".", "fencing", "internal/link", "internal/lockfsm", "internal/raft", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
 	".":                            {"internal/boottime", "internal/topk", "internal/lockfsm", "internal/raft", "internal/replica", "internal/lab", "internal/wire", "internal/peer", "internal/logqueue", "internal/link", "internal/memlog", "queue", "sessions", "fencing", "internal/typed"},
 	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
 	"app":                          {".", "fencing", "internal/typed"},                // only what any user has

@@ -26,7 +26,7 @@ func main() {
 	span := flag.Duration("for", time.Minute, "how long")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano())>>20<<20, "the first seed")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "processes beside each other")
-	of := flag.String("of", "simulation", "what is played: simulation, setback, or the name of another test of the root package that plays seeds")
+	of := flag.String("of", "simulation", "what is played: simulation, setback, or the name of another test of internal/clustertest that plays seeds")
 	flag.Parse()
 	test, ok := map[string]string{"simulation": "TestSimulation", "setback": "TestSetBackAtRandom"}[*of]
 	if strings.HasPrefix(*of, "Test") {
@@ -74,9 +74,9 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 	}
 	defer os.RemoveAll(dir)
 	binary := filepath.Join(dir, "quorumlock.test")
-	pkg := "github.com/quorumlock/quorumlock"
+	pkg := "github.com/quorumlock/quorumlock/internal/clustertest"
 	if test == "TestSimulation" {
-		pkg += "/internal/simulation"
+		pkg = "github.com/quorumlock/quorumlock/internal/simulation"
 	}
 	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, pkg)
 	build.Stderr = os.Stderr

@@ -1,5 +1,6 @@
-// Package testcluster opens real replicas for the tests of packages that build on the public API. The test has the
-// machine to itself (see testenv.Exclusive), and gets a cluster whose features are all in force.
+// Package testcluster opens real replicas for tests: New on the simulated hardware of locktest, Open and Single on
+// loopback and the real disk. The test has the machine to itself (see testenv.Exclusive), and gets a cluster whose
+// features are all in force.
 package testcluster
 
 import (

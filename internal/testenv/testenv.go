@@ -33,3 +33,13 @@ func Sized(full, short int) int {
 	}
 	return full
 }
+
+// IsClosed reports whether c is closed. Nothing may be sent on it.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

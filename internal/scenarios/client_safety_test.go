@@ -1,0 +1,319 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// A forger speaks over a link without the library.
+type forger struct {
+	t *testing.T
+	link.Stream
+	entry wire.Entry // the last one
+}
+
+// forge begins a link, with some frames before the hello.
+func forge(l *simtest.Links, t *testing.T, first ...[]byte) *forger {
+	s, err := l.Dial(simtest.Soon(t))
+	require.NoError(t, err)
+	return forgeOver(t, s, first...)
+}
+
+// forgeInSlot begins a link from a replica to the one that owns a slot, or is to own it.
+func forgeInSlot(t *testing.T, from *quorumlock.Node, owner uint64, slot int) *forger {
+	s, err := quorumlock.XHost(from).Connect(simtest.Soon(t), owner)
+	require.NoError(t, err)
+	return forgeOver(t, s, quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: slot}))
+}
+
+func forgeOver(t *testing.T, s link.Stream, first ...[]byte) *forger {
+	f, w := &forger{t: t, Stream: s}, quorumlock.XWelcome{}
+	for _, frame := range append(first, quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version})) {
+		require.NoError(t, s.Send(frame))
+	}
+	f.next(quorumlock.XFrameWelcome, &w)
+	require.Empty(t, w.Refused)
+	f.entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
+	return f
+}
+
+// next reads the next frame of a kind.
+func (f *forger) next(kind byte, v any) {
+	for {
+		frame, err := f.Receive()
+		require.NoError(f.t, err)
+		if frame[0] == kind {
+			require.NoError(f.t, quorumlock.XReadJSON(frame, v))
+			return
+		}
+	}
+}
+
+func (f *forger) ask(q quorumlock.XQuestion) (a quorumlock.XAnswer) {
+	require.NoError(f.t, f.Send(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)))
+	f.next(quorumlock.XFrameAnswer, &a)
+	return a
+}
+
+// Who may list one prefix does not see all sessions by naming that prefix.
+func TestPrefixOpensNothingElse(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		l.Caller = link.Caller{Authorize: func(_ context.Context, verb, name string) error {
+			if verb == link.VerbList && name != "mine/" && name != quorumlock.FastPrefix {
+				return errors.New("not for you")
+			}
+			return nil
+		}}
+		strict, fast := forge(l, t), forge(l, t, quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{}))
+		for _, what := range []string{quorumlock.XAskSessions, quorumlock.XAskClients, quorumlock.XAskMembers} {
+			for _, prefix := range []string{"mine/", quorumlock.FastPrefix} {
+				a := strict.ask(quorumlock.XQuestion{What: what, Prefix: prefix})
+				require.ErrorIs(t, quorumlock.XAnswerErr(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
+			}
+			a := fast.ask(quorumlock.XQuestion{What: what, Prefix: quorumlock.FastPrefix})
+			require.NoError(t, quorumlock.XAnswerErr(&a))
+		}
+		a := strict.ask(quorumlock.XQuestion{What: quorumlock.XAskJobs, Prefix: "mine/"})
+		require.NoError(t, quorumlock.XAnswerErr(&a))
+	})
+}
+
+// say sends the next batch, and lets it take effect.
+func (f *forger) say(group int, c ...wire.Command) {
+	f.entry.Batch++
+	f.entry.Commands = c
+	require.NoError(f.t, f.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, group, wire.AppendEntry(nil, &f.entry))))
+	simtest.Elapse(time.Second)
+	synctest.Wait()
+}
+
+var forgedOpen = wire.Command{Op: wire.Open, Session: 1, TTL: 60_000}
+
+func forgedAcquire(hold uint64, name string) wire.Command {
+	return wire.Command{Op: wire.Acquire, Session: 1, Hold: hold, Name: name, Mode: uint8(quorumlock.ModeExclusive)}
+}
+
+// A group grants a client no name that is granted elsewhere, and no slot.
+func TestClientsKeepToTheirGroup(t *testing.T) {
+	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), quorumlock.XSlotName(0): lab.GroupOf(quorumlock.XSlotName(0), 2)} {
+		t.Run(name, func(t *testing.T) {
+			inSimWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+				if name != quorumlock.XSlotName(0) {
+					_, err := client().Acquire(simtest.Soon(t), name)
+					require.NoError(t, err)
+				}
+				forge(l, t).say(group, forgedOpen, forgedAcquire(1, name))
+				granted := false
+				quorumlock.XView(l.Nodes[1], group, func(state lockfsm.View) { granted = state.Queue(name) != nil })
+				require.False(t, granted)
+			})
+		})
+	}
+}
+
+// A time that JSON cannot say does not keep others from reading.
+func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		for _, at := range []int64{1 << 50, -1 << 50} {
+			f := forge(l, t)
+			f.entry.At = at
+			f.say(0, forgedOpen, forgedAcquire(1, "job"))
+			for _, what := range []string{quorumlock.XAskSessions, quorumlock.XAskLock, quorumlock.XAskLocks} {
+				require.False(t, forge(l, t).ask(quorumlock.XQuestion{What: what, Name: "job"}).Failed, what)
+			}
+		}
+	})
+}
+
+// A wait counts for as long as it lasts, whatever its client does meanwhile.
+func TestWaitsOfAClientStayCounted(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
+		ctx, c := simtest.Soon(t), client()
+		h, err := l.Nodes[1].Acquire(ctx, "few/1")
+		require.NoError(t, err)
+		waited := make(chan *quorumlock.Hold, 1)
+		go func() {
+			h, _ := c.Acquire(ctx, "few/1")
+			waited <- h
+		}()
+		simtest.Elapse(time.Second)
+		other, err := c.Acquire(ctx, "other")
+		require.NoError(t, err)
+		_, err = c.Acquire(ctx, "few/2")
+		require.ErrorIs(t, err, quorumlock.ErrQuota)
+		require.NoError(t, errors.Join(h.Release(ctx), other.Release(ctx)))
+		require.NoError(t, (<-waited).Release(ctx))
+		synctest.Wait()
+		nothingCounted(l, t)
+	})
+}
+
+// The calls of a hosted session may come from several hosts, as they do through several proxies.
+func TestHostedSessionIsOneInASlot(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		ctx, from := simtest.Soon(t), func(host string) link.Hosting {
+			return link.HostSessions(l.Nodes[1], &link.Caller{Host: host, MaxClients: 10})
+		}
+		id, _, err := from("a").Open(ctx, "worker.py", 10*time.Second)
+		require.NoError(t, err)
+		g, err := from("a").Acquire(ctx, id, "fast/job", 0, plain)
+		require.NoError(t, err)
+		again, err := from("b").Acquire(ctx, id, "fast/job", 0, plain)
+		require.NoError(t, err)
+		require.Equal(t, g.Token, again.Token)
+		require.NoError(t, from("c").Release(ctx, id, "fast/job", g.Token))
+	})
+}
+
+// A slot shows a session when the renewal that came with its opening is too old to count. Nobody relies on it without end.
+func TestSessionInASlotNeedsARenewal(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		var cut atomic.Bool
+		o, slot := quorumlock.Options{SessionTTL: 20 * time.Minute}, lab.SlotOf("fast/job")
+		quorumlock.XSetChained(&o)
+		_, err := l.Nodes[1].Acquire(simtest.Soon(t), "fast/job") // so the slot stays
+		require.NoError(t, err)
+		synctest.Wait()
+		owner := slotOwner(l.Nodes[1], slot)
+		c, err := simtest.OpenClient(simtest.Soon(t), o, func(ctx context.Context) (link.Stream, error) {
+			if cut.Load() {
+				return nil, quorumlock.ErrNoQuorum
+			}
+			s, err := quorumlock.XHost(l.Nodes[owner%5+1]).Connect(ctx, owner)
+			if err != nil {
+				return nil, err
+			}
+			return &breaking{s, &cut}, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: slot}))
+		})
+		require.NoError(t, err)
+		defer c.Close()
+		opened := make(chan error, 1)
+		go func() {
+			_, err := c.OpenSession(t.Context())
+			opened <- err
+		}()
+		simtest.Elapse(5 * time.Minute)
+		require.Empty(t, opened)
+		require.True(t, cut.Swap(false))
+		require.ErrorIs(t, <-opened, quorumlock.ErrSessionExpired)
+	})
+}
+
+// A breaking link loses renewals that come alone, and says nothing more once it has passed a batch on.
+type breaking struct {
+	link.Stream
+	cut *atomic.Bool
+}
+
+func (b *breaking) Send(frame []byte) error {
+	if e := new(wire.Entry); frame[0] == quorumlock.XFrameEntry && wire.DecodeEntry(frame[2:], e) == nil {
+		if e.Batch == 0 {
+			return nil
+		}
+		b.cut.Store(true)
+	}
+	return b.Stream.Send(frame)
+}
+
+func (b *breaking) Receive() ([]byte, error) {
+	frame, err := b.Stream.Receive()
+	if b.cut.Load() {
+		return nil, quorumlock.ErrClosed
+	}
+	return frame, err
+}
+
+// A client may have a thousand watches. A replica does not keep a whole frame for each.
+func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		l.Cut(1)
+		long := strings.Repeat("x", 1<<16)
+		for _, q := range []quorumlock.XQuestion{{Prefix: long}, {Name: long, After: long}, {Hosted: &quorumlock.XHostedQuestion{Value: long}}} {
+			q.What = quorumlock.XAskWatch
+			require.NoError(t, forge(l, t).Send(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)))
+		}
+		simtest.Elapse(time.Second)
+		synctest.Wait()
+		kept := quorumlock.XOpenQuestions(l.Nodes[1])
+		require.Len(t, kept, 2)
+		for _, q := range kept {
+			require.Less(t, len(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)), 4*quorumlock.MaxNameLen)
+		}
+		require.Equal(t, 2, l.Nodes[1].Stats().Links)
+	})
+}
+
+// A hold or a wait counts until it ends, whatever else is said under its number.
+func TestForgedEndFreesNoQuota(t *testing.T) {
+	for what, forged := range map[string]wire.Command{
+		"release of another lock": {Op: wire.Release, Session: 1, Hold: 1, Lock: lockfsm.Hash("other")},
+		"repeated number":         forgedAcquire(1, "few/1"),
+	} {
+		t.Run(what, func(t *testing.T) {
+			for _, taken := range []string{"other", "few/1"} {
+				inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+					l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
+					simtest.Acquired(t, l.Nodes[1], taken)
+					f, first := forge(l, t), forgedAcquire(1, "few/1")
+					first.Wait, first.Limit = true, 10
+					f.say(0, forgedOpen, first)
+					f.say(0, forged)
+					f.say(0, forgedAcquire(2, "few/2"))
+					_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
+					require.NoError(t, err)
+				})
+			}
+		})
+	}
+}
+
+// A number that was counted for one name lets no other name pass.
+func TestCountedNumberKeepsItsName(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
+		f := forge(l, t)
+		f.say(0, forgedOpen, forgedAcquire(1, "few/1"))
+		f.entry.Batch = 2 // after a gap, a batch is counted and not applied
+		f.say(0, forgedAcquire(2, "other"))
+		f.entry.Batch = 1
+		f.say(0, forgedAcquire(2, "few/2"))
+		_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
+		require.NoError(t, err)
+		f.say(0, forgedAcquire(2, "other")) // the same request may come again
+		_, err = l.Nodes[1].TryAcquire(simtest.Soon(t), "other")
+		require.ErrorAs(t, err, new(*quorumlock.HeldError))
+	})
+}
+
+// A grant that a replica did not expect counts with all its names.
+func TestUnexpectedGrantCountsAllNames(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
+		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
+		f := forge(l, t)
+		f.entry.Batch, f.entry.Commands = 1, []wire.Command{forgedOpen, take}
+		other := quorumlock.XEngine(l.Nodes[2], 0) // over a former link, whose replica has let it pass
+		require.NoError(t, other.Propose(simtest.Soon(t), wire.AppendEntry(nil, &f.entry)))
+		synctest.Wait()
+		f.say(0, forgedAcquire(2, "few/2"))
+		_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
+		require.NoError(t, err)
+		f.say(0, wire.Command{Op: wire.Close, Session: 1})
+		nothingCounted(l, t)
+	})
+}

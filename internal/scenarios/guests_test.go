@@ -1,0 +1,430 @@
+package scenarios
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A client that repeats itself, or numbers its batches as it likes, loses its link, and nobody else notices.
+func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx, honest := simtest.Soon(t), client()
+		h, err := honest.Acquire(ctx, "job")
+		require.NoError(t, err)
+		for what, number := range map[string]func(i int) uint64{
+			"the same batch again":    func(int) uint64 { return 1 },
+			"a batch from the future": func(i int) uint64 { return uint64(1e6 + i) },
+			"a batch that overflows":  func(int) uint64 { return 1<<64 - 1 },
+		} {
+			l.Mu.Lock()
+			l.Ends = nil
+			l.Mu.Unlock()
+			liar := client()
+			_, err := liar.Acquire(ctx, what)
+			require.NoError(t, err)
+			l.Mu.Lock()
+			end := l.Last
+			l.Mu.Unlock()
+			sent := 0
+			for ; sent < 10*quorumlock.XMaxIdle; sent++ {
+				e := wire.Entry{Replica: quorumlock.XSelf(liar).Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
+				if end.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
+					break
+				}
+			}
+			testenv.Eventually(t, what+" ends the link", func() bool {
+				l.Mu.Lock()
+				defer l.Mu.Unlock()
+				return errors.Is(errors.Join(l.Ends...), quorumlock.XErrIdle)
+			})
+			require.NoError(t, liar.Close())
+		}
+		require.NoError(t, h.Validate(ctx))
+		simtest.GoesOn(t, l.Nodes)
+	})
+}
+
+// What many clients say at once shares an entry of the log, unless that takes no time.
+func TestClientsShareEntries(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		l.Way.Reach(1)
+		var clients []*quorumlock.Node
+		for range 30 {
+			clients = append(clients, client())
+			require.NoError(t, clients[len(clients)-1].Ready(simtest.Soon(t)))
+		}
+		var most atomic.Int64 // batches in one entry
+		s.Alter(func() {
+			s.Committed = func(entry []byte) {
+				batches := int64(0)
+				for _, b := range wire.Unbundle(nil, entry) {
+					var e wire.Entry
+					if wire.DecodeEntry(b, &e) == nil && sessions.IsClient(e.Replica) {
+						batches++
+					}
+				}
+				most.Store(max(batches, most.Load()))
+			}
+		})
+		for range 50 {
+			var calls sync.WaitGroup
+			for i, c := range clients {
+				calls.Go(func() {
+					require.NoError(t, c.Do(simtest.Soon(t), fmt.Sprint(i), func(context.Context, fencing.Token) error { return nil }))
+				})
+			}
+			if calls.Wait(); most.Load() > 10 {
+				return
+			}
+		}
+		t.Errorf("no entry had more than %d batches", most.Load())
+	})
+}
+
+// A client that says it has no TTL to speak of is refused, and stays in no state for ever.
+func TestClientWithoutTTL(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		stream, err := l.Dial(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, stream.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: quorumlock.XClientLevel})))
+		_, _ = stream.Receive()
+		stream.Close()
+		simtest.Elapse(time.Hour)
+		quorumlock.XView(l.Nodes[1], 0, func(state lockfsm.View) {
+			for p := range state.Registry().Processes() {
+				require.False(t, sessions.IsClient(p.Replica))
+			}
+		})
+	})
+}
+
+// However many links end for the same reason, the log has a few lines about them.
+func TestComplaintsAboutClientsAreFew(t *testing.T) {
+	lines := new(lineCounter)
+	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Logger = slog.New(lines) }, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+		l := simtest.NewLinks(nodes)
+		l.Way.Reach(1)
+		for range 1000 {
+			stream, err := l.Dial(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, stream.Send([]byte("garbage")))
+			_, err = stream.Receive()
+			require.Error(t, err)
+		}
+		l.Served.Wait()
+		synctest.Wait()
+		require.Greater(t, int(lines.n.Load()), 1)
+		require.Less(t, int(lines.n.Load()), 20)
+	})
+}
+
+// A lineCounter counts what a log says of clients.
+type lineCounter struct{ n atomic.Int32 }
+
+func (c *lineCounter) Enabled(context.Context, slog.Level) bool { return true }
+func (c *lineCounter) WithAttrs([]slog.Attr) slog.Handler       { return c }
+func (c *lineCounter) WithGroup(string) slog.Handler            { return c }
+func (c *lineCounter) Handle(_ context.Context, r slog.Record) error {
+	if strings.Contains(r.Message, "client") {
+		c.n.Add(1)
+	}
+	return nil
+}
+
+// A replica that is full sends clients of whoever has most of them elsewhere. These keep what they hold.
+func TestFullReplicaIsShared(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		ctx := simtest.Soon(t)
+		var ways []*lab.Way
+		as := func(ctx context.Context, name string) (*quorumlock.Node, error) {
+			own := simtest.NewLinks(l.Nodes)
+			own.Caller = link.Caller{Name: name, MaxClients: 4}
+			own.Way.Reach(1)
+			ways = append(ways, own.Way)
+			c, err := simtest.OpenClient(ctx, quorumlock.Options{}, own.Dial)
+			if err == nil {
+				t.Cleanup(func() { require.NoError(t, c.Close()) })
+			}
+			return c, err
+		}
+		var holds []*quorumlock.Hold
+		acquire := func(name, lock string) {
+			c, err := as(ctx, name)
+			require.NoError(t, err)
+			h, err := c.Acquire(ctx, lock)
+			require.NoError(t, err)
+			holds = append(holds, h)
+		}
+		for i := range 4 {
+			acquire("greedy", fmt.Sprint(i))
+		}
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := as(short, "greedy")
+		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
+		require.ErrorContains(t, err, quorumlock.XErrFull.Error())
+
+		acquire("modest", "modest")
+		for _, way := range ways {
+			way.Reach(2, 3) // for the one that had to go
+		}
+		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
+		for _, h := range holds {
+			require.NoError(t, h.Validate(ctx))
+		}
+		require.Equal(t, 4, l.Nodes[1].Stats().Links)
+		require.Equal(t, 3, quorumlock.XGuests(l.Nodes[1])["greedy"].Links)
+	})
+}
+
+// The clients of one name share its quotas, also after their links have moved.
+func TestQuotasOfClients(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx := simtest.Soon(t)
+		l.Cut(1)
+		l.Caller = link.Caller{Name: "payouts", Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 3}, {Prefix: "slow/", Rate: 1, Burst: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}
+		a, b := client(), client()
+		refused := func(c *quorumlock.Node, bound string, names ...string) *quorumlock.QuotaError {
+			_, err := c.AcquireAll(ctx, names)
+			var over *quorumlock.QuotaError
+			require.ErrorAs(t, err, &over)
+			require.Equal(t, bound, over.Bound)
+			require.True(t, quorumlock.Retryable(err))
+			return over
+		}
+		first, err := a.AcquireAll(ctx, []string{"few/1", "few/2", "other"})
+		require.NoError(t, err)
+		second, err := b.Acquire(ctx, "few/3")
+		require.NoError(t, err)
+		refused(a, quorumlock.QuotaHolds, "few/4")
+		l.Cut(2)
+		require.NoError(t, first.Validate(ctx))
+		require.NoError(t, second.Validate(ctx))
+		refused(a, quorumlock.QuotaHolds, "few/4")
+		require.NoError(t, second.Release(ctx))
+		refused(a, quorumlock.QuotaHolds, "few/4", "few/5")
+		second, err = a.Acquire(ctx, "few/4")
+		require.NoError(t, err)
+		require.NoError(t, first.Release(ctx))
+		require.NoError(t, second.Release(ctx))
+
+		for _, c := range []*quorumlock.Node{a, b} {
+			h, err := c.Acquire(ctx, "own/"+quorumlock.XOptions(c).Owner)
+			require.NoError(t, err)
+			refused(c, quorumlock.QuotaHolds, "own/x")
+			require.NoError(t, h.Release(ctx))
+			require.NoError(t, c.Do(ctx, "slow/1", func(context.Context, fencing.Token) error { return nil }))
+		}
+		over := refused(a, quorumlock.QuotaRate, "slow/1")
+		simtest.Elapse(over.RetryAfter)
+		require.NoError(t, a.Do(ctx, "slow/1", func(context.Context, fencing.Token) error { return nil }))
+		synctest.Wait()
+		nothingCounted(l, t)
+	})
+}
+
+// Who has very many locks or sessions gets no more of them, and keeps what it has.
+func TestClientsWithoutQuotasAreBounded(t *testing.T) {
+	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx := simtest.Soon(t)
+		l.Cut(1)
+		a, b := client(), client()
+		first, err := a.Acquire(ctx, "first")
+		require.NoError(t, err)
+		n := l.Nodes[1]
+		quorumlock.XBoundGuests(n, 8)
+		var holds []*quorumlock.Hold
+		for i := 0; err == nil; i++ { // beside the session of each
+			var h *quorumlock.Hold
+			if h, err = b.Acquire(ctx, fmt.Sprint(i)); err == nil {
+				holds = append(holds, h)
+			}
+		}
+		var over *quorumlock.QuotaError
+		require.ErrorAs(t, err, &over)
+		require.Equal(t, quorumlock.QuotaHolds, over.Bound)
+		require.Len(t, holds, 5)
+		_, err = a.AcquireAll(ctx, []string{"x", "y"})
+		require.ErrorIs(t, err, quorumlock.ErrQuota)
+		for _, h := range holds {
+			require.NoError(t, h.Release(ctx))
+		}
+		simtest.Elapse(time.Second)
+		_, err = a.AcquireAll(ctx, []string{"x", "y"})
+		require.NoError(t, err)
+
+		// Who is at its bound may still open a few sessions, and loses its link with more.
+		quorumlock.XBoundGuests(n, 1)
+		liar := forge(l, t)
+		liar.open(1, 1)
+		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
+		liar.open(2, quorumlock.XFewSessions+1)
+		require.ErrorIs(t, l.WhyEnded(), quorumlock.XErrFull)
+
+		require.NoError(t, first.Validate(ctx))
+	})
+}
+
+func TestSessionsOfAClientAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := simtest.Soon(t), simtest.NewLog(1, 1) // one replica, since each would keep all the sessions
+		nodes := s.OpenAll(t)
+		l := simtest.NewLinks(nodes)
+		defer l.Served.Wait()
+		defer nodes[1].Close()
+		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		l.Way.Reach(1)
+		b, err := simtest.OpenClient(ctx, quorumlock.Options{}, l.Dial)
+		require.NoError(t, err)
+		defer b.Close()
+		first, err := nodes[1].Acquire(ctx, "first")
+		require.NoError(t, err)
+
+		// A client counts its sessions itself.
+		var opening sync.WaitGroup
+		var last atomic.Pointer[quorumlock.Session]
+		var opened atomic.Int64
+		for range quorumlock.XMaxBatchCommands { // each batch renews all sessions, so there are few
+			opening.Go(func() {
+				for {
+					s, err := b.OpenSession(ctx)
+					if err != nil {
+						require.ErrorIs(t, err, quorumlock.ErrBusy)
+						return
+					}
+					last.Store(s)
+					opened.Add(1)
+				}
+			})
+		}
+		opening.Wait()
+		require.EqualValues(t, quorumlock.XMaxClientSessions, opened.Load())
+		require.NoError(t, last.Load().Close(ctx))
+		_, err = b.OpenSession(ctx)
+		require.NoError(t, err)
+
+		// One that does not loses its link.
+		liar := forge(l, t)
+		liar.open(1, 2*quorumlock.XMaxClientSessions)
+		require.NotErrorIs(t, l.WhyEnded(), quorumlock.XErrLink)
+		liar.open(2*quorumlock.XMaxClientSessions+1, 2*quorumlock.XMaxClientSessions+1)
+		require.ErrorIs(t, l.WhyEnded(), quorumlock.XErrLink)
+		require.NoError(t, first.Validate(ctx))
+	})
+}
+
+// open opens the sessions with the numbers from first to last.
+func (f *forger) open(first, last uint64) {
+	var opens []wire.Command
+	for number := first; number <= last; number++ {
+		opens = append(opens, wire.Command{Op: wire.Open, Session: number, TTL: 60_000})
+	}
+	for some := range slices.Chunk(opens, quorumlock.XMaxBatchCommands) {
+		f.entry.Batch++
+		f.entry.Commands = some
+		require.NoError(f.t, f.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
+		synctest.Wait()
+	}
+}
+
+// nothingCounted requires that no quota is in use.
+func nothingCounted(l *simtest.Links, t *testing.T) {
+	for id, n := range l.Nodes {
+		for name, g := range quorumlock.XGuests(n) {
+			for _, u := range g.Quotas {
+				require.Zero(t, u, "%d %s", id, name)
+			}
+		}
+	}
+}
+
+// Whatever a client sends, what comes into the log speaks for that client alone, and of what it may do.
+func FuzzFrames(f *testing.F) {
+	self := sessions.ID{Replica: sessions.FirstClient, Epoch: 1}
+	entry := func(group int, batch uint64, c ...wire.Command) []byte {
+		return quorumlock.XGroupFrame(quorumlock.XFrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
+	}
+	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: uint8(quorumlock.ModeExclusive)})
+	for _, frame := range [][]byte{
+		nil, {quorumlock.XFrameEntry}, {quorumlock.XFrameQuestion}, quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{}), quorumlock.XJSONFrame(quorumlock.XFrameQuestion, quorumlock.XQuestion{What: quorumlock.XAskLock, Name: "a"}),
+		quorumlock.XJSONFrame(quorumlock.XFrameQuestion, quorumlock.XQuestion{What: quorumlock.XAskLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
+		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
+		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
+		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, More: &wire.More{Names: []string{"a", "secret"}}}),
+		entry(0, 2, wire.Command{Op: wire.Claim, Name: "a", More: &wire.More{Tick: 1, Call: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
+	} {
+		f.Add(frame)
+	}
+	caller := &link.Caller{Name: "fuzz", MaxClients: 10, Quotas: []quorumlock.Quota{{Holds: 5}}, Authorize: func(_ context.Context, _, name string) error {
+		if strings.Contains(name, "secret") {
+			return errors.New("no")
+		}
+		return nil
+	}}
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			s := simtest.NewLog(1, 1)
+			o := s.Options(1)
+			o.Logger = slog.New(slog.DiscardHandler)
+			n := s.Open(t, o)
+			defer n.Close()
+			require.NoError(t, n.Ready(simtest.Soon(t)))
+			simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: n}, wire.Version)
+			mine, theirs := link.Pipe()
+			var serving sync.WaitGroup
+			defer serving.Wait()
+			defer mine.Close()
+			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
+			client := forgeOver(t, mine)
+			require.Equal(t, self, sessions.ID{Replica: client.entry.Replica, Epoch: client.entry.Epoch})
+			synctest.Wait()
+			before := len(s.Entries())
+			hangUpAfter(mine, entry(0, 1, forgedOpen), frame)
+			simtest.Elapse(quorumlock.DefaultElectionTimeout) // renewals are passed on in rounds
+			synctest.Wait()
+			for _, bundle := range s.Entries()[before:] {
+				for _, one := range wire.Unbundle(nil, bundle) {
+					var e wire.Entry
+					require.NoError(t, wire.DecodeEntry(one, &e))
+					if e.Replica != 1 {
+						require.Equal(t, self, sessions.ID{Replica: e.Replica, Epoch: e.Epoch})
+					}
+					for i := range e.Commands {
+						c := &e.Commands[i]
+						require.Equal(t, e.Replica != 1, quorumlock.XOfClient(e.Replica, c), "%v", c.Op)
+						_, names := quorumlock.XAccesses(c)
+						for _, name := range names {
+							require.NotContains(t, name, "secret")
+						}
+					}
+				}
+			}
+			if bytes.Equal(frame, acquire) {
+				_, err := n.TryAcquire(simtest.Soon(t), "a")
+				require.ErrorIs(t, err, quorumlock.ErrHeld, "the frame does not reach the log")
+			}
+		})
+	})
+}

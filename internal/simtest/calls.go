@@ -1,0 +1,108 @@
+package simtest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+)
+
+// ListOf is all that List yields, or its error.
+func ListOf(n *quorumlock.Node, ctx context.Context, prefix string) (all []quorumlock.LockInfo, err error) {
+	for info, err := range n.List(ctx, prefix) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, info)
+	}
+	return all, nil
+}
+
+// BackupOf is a node's backup, and what is in it.
+func BackupOf(t testing.TB, n *quorumlock.Node) ([]byte, quorumlock.BackupInfo) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
+	defer cancel()
+	var b bytes.Buffer
+	require.NoError(t, n.Admin().Backup(ctx, &b))
+	info, err := quorumlock.InspectBackup(bytes.NewReader(b.Bytes()))
+	require.NoError(t, err)
+	return b.Bytes(), info
+}
+
+// A Locker is what a caller needs: a Node, or a Session.
+type Locker interface {
+	Acquire(ctx context.Context, name string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error)
+	TryAcquire(ctx context.Context, name string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error)
+}
+
+// Acquired returns a hold that is had at once, and gives its token.
+func Acquired(t *testing.T, n *quorumlock.Node, name string, opts ...quorumlock.AcquireOption) *quorumlock.Hold {
+	t.Helper()
+	h, err := n.Acquire(Soon(t), name, opts...)
+	require.NoError(t, err)
+	require.NoError(t, h.Err())
+	return h
+}
+
+// Membership asks a group for its members until a majority answers.
+func Membership(ctx context.Context, n *quorumlock.Node, group int) (raft.Membership, error) {
+	for {
+		try, cancel := context.WithTimeout(ctx, quorumlock.XOptions(n).ElectionTimeout)
+		m, err := quorumlock.XEngine(n, group).Membership(try)
+		cancel()
+		if err == nil || errors.Is(err, raft.ErrLeft) || quorumlock.XErr(n) != nil {
+			return m, err
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return m, err
+		}
+	}
+}
+
+// PairedIn returns the storages that the log names, as a node has applied it in all its groups.
+func PairedIn(n *quorumlock.Node) map[uint64][16]byte {
+	var all map[uint64][16]byte
+	for group := range quorumlock.XOptions(n).Groups {
+		quorumlock.XView(n, group, func(state lockfsm.View) {
+			own := state.Storages()
+			if all == nil {
+				all = own
+			}
+			maps.DeleteFunc(all, func(id uint64, s [16]byte) bool { return own[id] != s })
+		})
+	}
+	return all
+}
+
+// EveryCall is every kind of call that asks the cluster.
+func EveryCall(n *quorumlock.Node, h *quorumlock.Hold) map[string]func(ctx context.Context) error {
+	return map[string]func(ctx context.Context) error{
+		"Acquire":    func(ctx context.Context) error { _, err := n.Acquire(ctx, "new"); return err },
+		"TryAcquire": func(ctx context.Context) error { _, err := n.TryAcquire(ctx, "new"); return err },
+		"Do": func(ctx context.Context) error {
+			return n.Do(ctx, "new", func(context.Context, fencing.Token) error { panic("it was granted") })
+		},
+		"OpenSession": func(ctx context.Context) error { _, err := n.OpenSession(ctx); return err },
+		"Describe":    func(ctx context.Context) error { _, err := n.Describe(ctx, "new"); return err },
+		"List":        func(ctx context.Context) error { _, err := ListOf(n, ctx, ""); return err },
+		"Validate and Release": func(ctx context.Context) error {
+			if err := h.Validate(ctx); err == nil {
+				return err
+			}
+			return h.Release(ctx)
+		},
+	}
+}
