@@ -28,11 +28,6 @@ func (n *Node) trustLeft() time.Duration {
 	return until - n.trust()
 }
 
-// trustEndLocked is when a client's shortest session in the group ends unless it is renewed, by the trust clock. n.mu is held.
-func (g *group) trustEndLocked() time.Duration {
-	return g.heartbeat.since + g.trustLocked(g.shortestTTLLocked())
-}
-
 // greetTimeout is how long an attempt to link may take, after so many that failed, and so many of these that timed out.
 func (u *uplink) greetTimeout(tries, timeouts int) time.Duration {
 	n := u.n
@@ -104,4 +99,15 @@ func welcomeError(reason string) error {
 		return outageRefusal(missing)
 	}
 	return errors.New(reason)
+}
+
+// shortestTTL is that of the client and its sessions.
+func (n *Node) shortestTTL() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	shortest := n.up.hello.TTL
+	for _, g := range n.groups {
+		shortest = min(shortest, g.shortestTTLLocked())
+	}
+	return shortest
 }

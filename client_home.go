@@ -230,24 +230,6 @@ func (u *uplink) settle(cluster clusterRef) {
 	}
 }
 
-// loseAll ends every session of a client, those in slots of the fast tier too.
-func (n *Node) loseAll() {
-	if n.fast != nil {
-		for slot := range n.fast.using {
-			if c := n.fast.using[slot].Load(); c != nil {
-				c.loseAll()
-			}
-		}
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, s := range n.sessions {
-		if s.state == sessionOpen {
-			n.endSessionLocked(s, errAnew)
-		}
-	}
-}
-
 // A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
 type slotLink struct {
 	link.Stream

@@ -1,22 +1,17 @@
 package quorumlock
 
-// This file keeps programs written for earlier releases working. Nothing else builds on it.
-
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"maps"
-	"strconv"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// This file keeps programs written for earlier releases working. Nothing else builds on it.
 
 // Exclusive is the former name of ModeExclusive.
 //
@@ -57,83 +52,6 @@ func WithOwner(name string) SessionOption { return Owner(name) }
 //
 // Deprecated: Use [TTL].
 func WithTTL(ttl time.Duration) SessionOption { return TTL(ttl) }
-
-var (
-	// ErrName matches the error for an invalid name or set of names.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrName = errors.New("quorumlock: bad name")
-	// ErrNameTwice matches the error for a set with a duplicate name.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrNameTwice = fmt.Errorf("%w: given twice", ErrName)
-	// ErrTooManyNames matches the error for more than MaxNames names.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrTooManyNames = fmt.Errorf("%w: too many names", ErrName)
-	// ErrDuration matches the error for an invalid MaxHold, MinHold or LockDelay.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrDuration = errors.New("quorumlock: bad duration")
-	// ErrReason matches the error for an invalid Audit.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrReason = errors.New("quorumlock: who wants it, and why?")
-	// ErrValue matches the error for an invalid Value.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrValue = errors.New("quorumlock: bad value")
-	// ErrNilContext matches the error for a nil context.
-	//
-	// Deprecated: Use [ErrInvalid] or [InvalidError].
-	ErrNilContext = errors.New("quorumlock: nil context")
-	// ErrUpgrade is returned by Hold.Upgrade. It matches ErrMode.
-	//
-	// Deprecated: Release the hold, and acquire the lock exclusively.
-	ErrUpgrade = fmt.Errorf("%w: a shared hold cannot become exclusive, since two that try would wait for each other: "+
-		"release it and acquire", ErrMode)
-)
-
-// deprecatedSentinel returns the error that stood for this mistake before ErrInvalid, or nil.
-func (e *InvalidError) deprecatedSentinel() error {
-	switch e.What {
-	case "ctx":
-		return ErrNilContext
-	case "name":
-		return ErrName
-	case "names":
-		// Only Value tells these apart: another field would break unkeyed literals of InvalidError.
-		if strings.HasSuffix(e.Value, " twice") {
-			return ErrNameTwice
-		}
-		if count, err := strconv.Atoi(strings.TrimSuffix(e.Value, " names")); err == nil && count > MaxNames {
-			return ErrTooManyNames
-		}
-		return ErrName
-	case "MaxHold", "MinHold", "LockDelay":
-		return ErrDuration
-	case "Audit.By", "Audit.Reason":
-		return ErrReason
-	case "Value":
-		return ErrValue
-	}
-	return nil
-}
-
-// matchesDeprecated reports whether target is a deprecated sentinel for this mistake.
-func (e *InvalidError) matchesDeprecated(target error) bool {
-	return target != nil && errors.Is(e.deprecatedSentinel(), target)
-}
-
-// fillDeprecated derives the deprecated fields from Groups and Voters.
-func (s *Status) fillDeprecated() {
-	first := s.Groups[0]
-	s.Leader, s.Term, s.Applied, s.Members = first.Leader, first.Term, first.Applied, maps.Clone(s.Voters)
-	for _, g := range s.Groups {
-		s.Locks += g.Locks
-		s.Token = max(s.Token, g.Token)
-	}
-}
 
 // Backup calls Admin.Backup.
 //
@@ -277,20 +195,6 @@ func (n *Node) ReplaceReplica(ctx context.Context, dead, id uint64, address stri
 	}})
 }
 
-// Upgrade always fails: with Err if the hold is over, and otherwise with ErrUpgrade, since two
-// readers that both wait to write would deadlock.
-//
-// Deprecated: Release the hold, and acquire the lock exclusively.
-func (h *Hold) Upgrade(ctx context.Context) error {
-	if err := checkCtx(ctx); err != nil {
-		return err
-	}
-	if err := h.Err(); err != nil {
-		return err
-	}
-	return ErrUpgrade
-}
-
 // Locker returns the lock of a name as a sync.Locker, which goroutines may share.
 //
 // Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
@@ -302,51 +206,4 @@ func (h *Hold) Upgrade(ctx context.Context) error {
 // keeps running after the lock is lost.
 func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
 	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
-}
-
-type syncLocker struct {
-	n    *Node
-	name string
-	lost func(error)
-	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
-	hold atomic.Pointer[Hold]
-}
-
-// Lock implements sync.Locker.
-func (l *syncLocker) Lock() {
-	l.turn <- struct{}{}
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
-		hold, err := l.n.Acquire(context.Background(), l.name)
-		if err == nil {
-			l.hold.Store(hold)
-			return
-		}
-		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
-		upgrading := errors.Is(err, ErrFormat) && l.n.err() == nil
-		if !Retryable(err) && !upgrading {
-			<-l.turn
-			panic(err)
-		}
-		l.n.later(backoff)
-	}
-}
-
-// Unlock implements sync.Locker.
-func (l *syncLocker) Unlock() {
-	hold := l.hold.Swap(nil)
-	if hold == nil {
-		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
-	}
-	defer func() { <-l.turn }()
-	n := hold.session.n // not l.n for a fast name
-	n.mu.Lock()
-	err := hold.releaseLocked()
-	n.mu.Unlock()
-	if err == nil {
-		return
-	}
-	if l.lost == nil {
-		panic(err)
-	}
-	l.lost(err)
 }

@@ -5,38 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/sessions"
 )
-
-// MaxVoters is how many replicas are given a vote automatically. Replicas beyond that have
-// none: each further vote would make a grant wait for more disks and gain little.
-const MaxVoters = 5
-
-// A Step is a completed step of Admin.ReplaceReplica.
-type Step string
-
-// The steps of ReplaceReplica, in order.
-const (
-	StepRemoved Step = "removed"  // the dead replica no longer counts for a majority
-	StepAdded   Step = "added"    // the new replica is a member without a vote: start it now, with Options.Join
-	StepStarted Step = "started"  // the new replica was heard, and is catching up
-	StepVotes   Step = "has vote" // the new replica has caught up, and has a vote
-)
-
-// A Replacement has the arguments of Admin.ReplaceReplica.
-type Replacement struct {
-	Dead    uint64 // the member to be replaced
-	ID      uint64 // of the new replica; never used before
-	Address string // the host:port at which the others dial the new replica
-
-	// OnStep, if not nil, is called once for each step, including steps that an earlier
-	// call has completed. It runs in the goroutine of the call.
-	OnStep func(Step)
-}
 
 func checkMember(id uint64, address string) error {
 	var faults []error
@@ -367,52 +340,4 @@ func (c *memberChange) awaitVote(ctx context.Context, id uint64) error {
 		}
 		return nil, false, nil
 	})
-}
-
-// memberPause is how often the members are looked at though nothing happened: what a
-// replica says of itself makes no event.
-const memberPause = 10 * time.Second
-
-// takeVotes reports whether this replica votes in all groups. Who votes in the first one
-// is who votes in the others.
-func (n *Node) takeVotes() (done bool, err error) {
-	for _, g := range n.groups {
-		if done, err := g.takeVote(); err != nil || !done {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// takeVote reports whether this replica has a vote in the group, and tries to get one if
-// there is one to be had. It is up to date: it has just read the membership through its
-// own log. Two that try at once cannot both have the last vote, as each change is
-// conditional.
-func (g *group) takeVote() (done bool, err error) {
-	n, id := g.n, g.n.opts.ReplicaID
-	try, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
-	defer cancel()
-	m, err := g.engine.Membership(try)
-	if err != nil {
-		return false, err
-	}
-	self := m.Member(id)
-	switch {
-	case self == nil:
-		return false, fmt.Errorf("%w: %d", ErrNotMember, id)
-	case self.Voting:
-		return true, nil
-	case len(m.Voters()) >= MaxVoters:
-		return false, nil
-	}
-	if err := g.mayVote(); err != nil {
-		return false, err
-	}
-	if err := g.engine.Change(try, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
-		return false, err
-	}
-	if g.index == 0 {
-		n.log.Info("membership change", "replica", id, "step", string(StepVotes))
-	}
-	return true, nil
 }

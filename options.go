@@ -10,19 +10,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/benbjohnson/clock"
 
-	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -335,33 +331,6 @@ func (o *Options) checkContacts(fault func(string, ...any)) {
 	}
 }
 
-// checkTTL reports a TTL that could not outlive a change of leader.
-func checkTTL(ttl, election time.Duration) error {
-	switch {
-	case ttl < ttlElections*election:
-		return fmt.Errorf("%v: must be at least %d times the election timeout of %v, so that a session outlives a change of leader", ttl, ttlElections, election)
-	case ttl > maxTTL:
-		return fmt.Errorf("%v: must be at most %v", ttl, maxTTL)
-	}
-	return nil
-}
-
-// checkName reports a name that cannot be locked.
-func checkName(name string) error {
-	if name == "" || len(name) > MaxNameLen || !utf8.ValidString(name) {
-		return &InvalidError{"name", shortened(name), fmt.Sprintf("must be 1 to %d bytes of UTF-8", MaxNameLen)}
-	}
-	return nil
-}
-
-// shortened quotes what is too long for an error by its beginning.
-func shortened(text string) string {
-	if len(text) <= 64 {
-		return strconv.Quote(text)
-	}
-	return fmt.Sprintf("%q... of %d bytes", text[:32], len(text))
-}
-
 // TLSFiles name the PEM files by which replicas prove their identity to each other, over
 // TLS 1.3. The node checks them twice a second. New connections use new files, and existing
 // ones go on. Files that cannot be used cause a warning in the log, and the previous ones
@@ -398,21 +367,6 @@ func (o *Options) loadTLS() (err error) {
 	return err
 }
 
-// A trustClock is the clock for a holder's own lease: only differences count, and it must
-// go on while the machine is suspended.
-type trustClock func() time.Duration
-
-// trustClockFor returns the trust clock that goes with clk: with a clock that a
-// test moves, trust moves along.
-func trustClockFor(clk clock.Clock) trustClock {
-	mock, ok := clk.(*clock.Mock)
-	if !ok {
-		return boottime.Now
-	}
-	start := mock.Now()
-	return func() time.Duration { return mock.Now().Sub(start) }
-}
-
 // A Tracer observes every acquire of this process, as package tracing does for
 // OpenTelemetry. It is called in the caller's goroutine, without locks of the library.
 // Calls with invalid arguments are not traced.
@@ -436,65 +390,4 @@ type AcquireEnd struct {
 	Hold   *Hold // its Done and Context report its end
 	Queued bool  // the call waited in the queue
 	Err    error // as returned to the caller
-}
-
-// An opener makes the engine for the state machines of so many groups: openEngine,
-// or a simulated one in tests.
-type opener func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error)
-
-const (
-	// FastPrefix begins the names of the fast tier.
-	FastPrefix = "fast/"
-
-	// fastLevel is the lowest feature level that knows the tier.
-	fastLevel = 8
-	// fastSlots is how many slots there are. It can never change while a cluster runs.
-	fastSlots = 8
-	// slotPrefix begins the names of the strict locks of slots.
-	slotPrefix = "fast tier/"
-	// fastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
-	// the owner a slot that nobody uses.
-	fastIdle = 30
-)
-
-// A slotTerm is what the owner of a slot can promise.
-type slotTerm struct {
-	slot   int
-	left   func() time.Duration // for how long it certainly owns the slot
-	tokens fencing.Token        // the last one that it reserved; guarded by the state machine's lock
-	legacy *legacyLocks
-}
-
-func isFast(name string) bool { return strings.HasPrefix(name, FastPrefix) }
-
-// A Quota limits what the callers of this process may ask for, so that a faulty caller does
-// not starve the rest of the cluster. An acquire must satisfy every quota whose prefix its
-// name begins with. Otherwise it is refused at once with a *QuotaError, before it reaches
-// the log, and counts for none of them. Renewals, releases and all other calls are never
-// limited.
-//
-// An acquire of several names counts once for each name that a quota applies to. If the
-// names are in several groups, it is admitted group by group: when a later group is
-// refused, the earlier names are released, but stay counted in Rate. A bound of 0 is no
-// bound; a quota without any bound is an error in the options.
-type Quota struct {
-	// Prefix selects the names by their beginning. Default: all names.
-	Prefix string
-	// PerSession applies the quota to each session on its own. Default: to all sessions of
-	// this process together.
-	PerSession bool
-
-	// Rate is the long-term maximum of acquires a second, granted or not.
-	Rate float64
-	// Burst is how many acquires may come at once after a quiet time. Default: those of one
-	// second, and at least 1.
-	Burst int
-	// Holds is the maximum number of locks held at once. An acquire counts from the call
-	// on, until the cluster has freed the lock. So a lock that lingers (Linger) counts until
-	// this process gives it back, also while it is idle.
-	Holds int
-	// Waiters is the maximum number of acquires that wait at once. An acquire counts from
-	// the call until its answer, for a free lock the few milliseconds that the cluster
-	// takes. TryAcquire does not count.
-	Waiters int
 }

@@ -1,0 +1,193 @@
+package quorumlock
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+func (o *ownedSlot) leave(ctx context.Context) {
+	for _, id := range o.t.order(o.slot) {
+		if id == o.t.n.opts.ReplicaID || ctx.Err() != nil {
+			continue
+		}
+		err := o.handOver(ctx, id)
+		if err == nil || o.hold.Err() != nil {
+			return
+		}
+		o.t.n.log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)
+	}
+}
+
+// rebalance hands the slot to a replica that comes before this one in the order of the slot, if that ran at the last look already. One
+// that was just started may be about to be stopped again. Slots are moved one at a time.
+func (o *ownedSlot) rebalance() {
+	t, n, before := o.t, o.t.n, o.better
+	ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	defer cancel()
+	if o.better = o.first(ctx); o.better.IsZero() || o.better != before || !t.moving.CompareAndSwap(false, true) {
+		return
+	}
+	defer t.moving.Store(false)
+	if err := o.handOver(ctx, o.better.Replica); err != nil {
+		n.log.Info("slot of the fast tier not handed back", "slot", o.slot, "to", o.better.Replica, "err", err)
+	}
+}
+
+// first returns the present incarnation of the first replica in the order of the slot that is alive, if that comes before this one.
+func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
+	n := o.t.n
+	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool { return compareOwners(o.slot, id, n.opts.ReplicaID) >= 0 })
+	if len(before) == 0 { // as a rule
+		return p
+	}
+	alive := n.host.Alive(ctx, before)
+	if i := slices.IndexFunc(before, func(id uint64) bool { return alive[id] }); i >= 0 {
+		n.groups[0].fsm.view(func(state lockfsm.View) { p = state.Registry().Present(before[i]) })
+	}
+	return p
+}
+
+// handOver gives the slot with its table to another replica. If that does not get so far that it could have the slot, this one goes on.
+func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
+	n := o.t.n
+	some, done := n.clk.WithTimeout(ctx, n.opts.ElectionTimeout/2) // if it does not answer, there is time for another one
+	s, err := n.host.Connect(some, to)
+	done()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	inTime := context.AfterFunc(ctx, s.Close)
+	defer inTime()
+	var heir sessions.ID
+	if err := s.Send(binary.AppendUvarint([]byte{frameOffer, byte(o.slot)}, uint64(o.delay))); err != nil {
+		return err
+	}
+	frame, err := s.Receive()
+	if err == nil {
+		err = json.Unmarshal(frame, &heir)
+	}
+	for err == nil && !o.awaits(heir) {
+		n.later(time.Millisecond, ctx.Done())
+		err = cmp.Or(ctx.Err(), n.ctx.Err())
+	}
+	if err != nil {
+		return err
+	}
+	if !o.stop(ctx) {
+		return cmp.Or(o.hold.Err(), ctx.Err())
+	}
+	defer o.goOn()
+	if err := s.Send([]byte(o.node.opts.Cluster)); err != nil {
+		return err
+	}
+	if err := o.node.groups[0].fsm.Snapshot()(link.Writer{Stream: s}, ctx.Done()); err != nil {
+		return err
+	}
+	if err := s.Send(nil); err != nil {
+		return err
+	}
+	if err := o.hold.session.g.consult(ctx); err != nil { // nobody could hand the lock over
+		return err
+	}
+	if !inTime() || !o.awaits(heir) {
+		return cmp.Or(ctx.Err(), ErrNoWaiter)
+	}
+	// From here on there is no way back. If the next owner is not told, all is lost: so there is time for as long as anybody relies on
+	// the slot.
+	ctx, cancel := n.clk.WithTimeout(n.ctx, o.hold.Remaining())
+	defer cancel()
+	defer context.AfterFunc(ctx, s.Close)()
+	if err := o.hold.giveTo(ctx, heir); err != nil {
+		return err
+	}
+	if err := s.Send([]byte{frameOffer}); err != nil {
+		return err
+	}
+	_, _ = s.Receive() // until the heir has heard it
+	return nil
+}
+
+// awaits reports whether a session waits for the slot.
+func (o *ownedSlot) awaits(heir sessions.ID) (yes bool) {
+	o.hold.session.g.fsm.view(func(state lockfsm.View) {
+		if l := state.Queue(o.hold.name); l != nil {
+			for c := range l.Waiters() {
+				yes = yes || c.Session == heir
+			}
+		}
+	})
+	return yes
+}
+
+// inherit becomes the owner in the place of the present one, with its table. The lock delay is at least that of the present one.
+func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
+	n := o.t.n
+	ctx, cancel := n.clk.WithTimeout(n.ctx, ttlElections*n.opts.ElectionTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, s.Close)()
+	if err := o.t.legacy.prepareHandOver(ctx, o.slot); err != nil {
+		return err
+	}
+	o.delay = delay
+	r, err := o.enter(ctx)
+	if err != nil {
+		return err
+	}
+	// The wait ends with the session, and not by itself. Were it given up at the moment at which the slot is handed over, the
+	// slot would be free at once, and others would begin an empty table.
+	defer context.AfterFunc(ctx, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.endSessionLocked(o.session, ErrSessionClosed)
+	})()
+	granted := make(chan error, 1)
+	go func() {
+		var err error
+		o.hold, _, err = o.session.acquireIn(context.Background(), r, true)
+		granted <- err
+	}()
+	heir, _ := json.Marshal(o.session.id)
+	cluster, table, err := receiveTable(s, heir)
+	if err != nil { // at once: granted the slot later, like anybody who waits, it would have to lose it, with another lock delay
+		cancel()
+		<-granted
+		return err
+	}
+	if err := <-granted; err != nil {
+		return err
+	}
+	return o.open(ctx, cluster, table)
+}
+
+// receiveTable returns the table once the former owner has handed the slot over. Only that one knows that nobody came between.
+func receiveTable(s link.Stream, heir []byte) (cluster string, table *bytes.Buffer, err error) {
+	if err := s.Send(heir); err != nil {
+		return "", nil, err
+	}
+	name, err := s.Receive()
+	table = new(bytes.Buffer)
+	for err == nil {
+		var frame []byte
+		if frame, err = s.Receive(); len(frame) == 0 {
+			break
+		}
+		table.Write(frame)
+	}
+	if err == nil {
+		var frame []byte
+		if frame, err = s.Receive(); err == nil && !bytes.Equal(frame, []byte{frameOffer}) {
+			err = errNotOwner
+		}
+	}
+	return string(name), table, err
+}

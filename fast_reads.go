@@ -1,0 +1,195 @@
+package quorumlock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// describe is Node.Describe for a name of the tier.
+func (t *fastTier) describe(ctx context.Context, name string) (info LockInfo, err error) {
+	if stale(ctx) && t.n.up == nil {
+		return info, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, t.n.lastOutage())
+	}
+	err = t.ask(ctx, slotOf(name), func(c *Node) error {
+		info, err = c.Describe(ctx, name)
+		return err
+	})
+	return info, err
+}
+
+// list is Node.List where names of the tier may be among the locks.
+func (t *fastTier) list(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+	return func(yield func(LockInfo, error) bool) {
+		var sources []iter.Seq2[LockInfo, error]
+		switch {
+		case isFast(prefix):
+		case t.n.up != nil:
+			sources = append(sources, t.n.up.list(ctx, prefix, after))
+		default:
+			sources = append(sources, t.n.listHere(ctx, prefix, after))
+		}
+		slots, err := t.n.slotOwners(ctx)
+		for _, s := range slots {
+			if s.Owner == 0 { // then nothing is held in it
+				continue
+			}
+			sources = append(sources, t.listSlot(ctx, s.Slot, prefix, after))
+		}
+		if err != nil {
+			yield(LockInfo{}, err)
+			return
+		}
+		merge(sources, yield)
+	}
+}
+
+// listSlot is ListAfter for one slot. If the slot's client is retired for idleness just then, the next one goes on.
+func (t *fastTier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[LockInfo, error] {
+	return func(yield func(LockInfo, error) bool) {
+		last := after
+		err := t.ask(ctx, slot, func(c *Node) error {
+			for l, err := range c.ListAfter(ctx, prefix, last) {
+				if err != nil || !yield(l, nil) {
+					return err
+				}
+				last = l.Name
+			}
+			return nil
+		})
+		if err != nil {
+			yield(LockInfo{}, err)
+		}
+	}
+}
+
+// merge yields the locks of several lists in the order of their names.
+func merge(sources []iter.Seq2[LockInfo, error], yield func(LockInfo, error) bool) {
+	type source struct {
+		first LockInfo
+		next  func() (LockInfo, error, bool)
+	}
+	var all []source
+	pull := func(s source) (err error) {
+		var ok bool
+		if s.first, err, ok = s.next(); ok && err == nil {
+			all = append(all, s)
+		}
+		return err
+	}
+	var err error
+	for _, list := range sources {
+		next, stop := iter.Pull2(list)
+		defer stop()
+		err = cmp.Or(err, pull(source{next: next}))
+	}
+	for err == nil && len(all) > 0 {
+		i := 0
+		for k := range all {
+			if all[k].first.Name < all[i].first.Name {
+				i = k
+			}
+		}
+		least := all[i]
+		all = slices.Delete(all, i, i+1)
+		if !yield(least.first, nil) {
+			return
+		}
+		err = pull(least)
+	}
+	if err != nil {
+		yield(LockInfo{}, err)
+	}
+}
+
+// watch is Node.Watch for names of the tier. It returns true if all is to be shown anew.
+func (t *fastTier) watch(ctx context.Context, prefix string, yield func(Event, error) bool) (anew bool) {
+	type told struct {
+		Event
+		err error
+	}
+	events := make(chan told)
+	inner, cancel := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	for slot := range fastSlots {
+		all.Go(func() {
+			tell := func(e told) bool {
+				select {
+				case events <- e:
+				case <-inner.Done():
+				}
+				return inner.Err() == nil
+			}
+			c, err := t.client(inner, slot)
+			if err != nil {
+				tell(told{err: err})
+				return
+			}
+			for e, err := range c.Watch(inner, prefix) {
+				if !tell(told{e, err}) {
+					return
+				}
+			}
+		})
+	}
+	for synced := 0; ; {
+		var e told
+		select {
+		case e = <-events:
+		case <-ctx.Done():
+			yield(Event{}, ctx.Err())
+			return false
+		}
+		switch {
+		case e.err != nil:
+			yield(Event{}, e.err)
+			return false
+		case e.Kind == EventSynced:
+			if synced++; synced < fastSlots {
+				continue
+			}
+		}
+		if !yield(e.Event, nil) {
+			return false
+		}
+		if e.Kind == EventMissed {
+			return true
+		}
+	}
+}
+
+// askOwner asks the owner of a slot something. It has an election timeout to answer.
+func askOwner[T any](ctx context.Context, t *fastTier, slot int, q question) (v T, err error) {
+	ctx, cancel := t.n.clk.WithTimeout(ctx, t.n.opts.ElectionTimeout)
+	defer cancel()
+	err = t.ask(ctx, slot, func(c *Node) (err error) {
+		v, err = fetch[T](ctx, c, q, c.groups...)
+		return err
+	})
+	return v, err
+}
+
+// slotOwners returns who owns the slots.
+func (n *Node) slotOwners(ctx context.Context) ([]SlotInfo, error) {
+	all := make([]SlotInfo, fastSlots)
+	for slot := range all {
+		all[slot].Slot = slot
+	}
+	for l, err := range n.ListAfter(ctx, slotPrefix, "") {
+		if err != nil {
+			return nil, err
+		}
+		slot, err := strconv.Atoi(strings.TrimPrefix(l.Name, slotPrefix))
+		if err == nil && slot >= 0 && slot < fastSlots && len(l.Holders) > 0 {
+			all[slot].Owner, all[slot].Since = l.Holders[0].Replica, l.Holders[0].AcquiredAt
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,62 @@
+package quorumlock
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// closeSessions closes every session and waits until the cluster has ended them, or none
+// is left that could.
+func (n *Node) closeSessions(ctx context.Context) (deserted bool, err error) {
+	n.mu.Lock()
+	n.draining = true
+	var open []*Session
+	for _, s := range n.sessions {
+		n.endSessionLocked(s, ErrClosed)
+		open = append(open, s)
+	}
+	n.mu.Unlock()
+	waiting, stop := context.WithCancelCause(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer stop(nil)
+	watch.Go(func() {
+		if n.awaitDesertion(waiting, open) {
+			stop(errDeserted)
+		}
+	})
+	for _, s := range open {
+		if err := n.await(waiting, s); err != nil {
+			if context.Cause(waiting) == errDeserted {
+				n.log.Warn("shutdown: no majority is left to free the locks of this node: "+
+					"they are free once replicas run again, at the latest after the TTL", "err", err)
+				return true, nil
+			}
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+var errDeserted = errors.New("quorumlock: no majority is left")
+
+// lapsed reports whether the cluster has ended some sessions without this node's doing, if
+// it is there: it has heard of no renewal of theirs for longer than they last.
+func (n *Node) lapsed(open []*Session, begun time.Duration) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	lapsed, pending := true, false
+	for _, s := range open {
+		s.eachLocked(func(p *groupSession) {
+			pending = true
+			since := p.g.heartbeat.since
+			if since == 0 {
+				since = begun
+			}
+			lapsed = lapsed && n.trust() >= since+p.ttl+n.opts.ElectionTimeout
+		})
+	}
+	return lapsed && pending
+}

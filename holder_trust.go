@@ -1,0 +1,154 @@
+package quorumlock
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// alive reports whether the session can be trusted by the clock. One that is still
+// being opened has nothing to lose.
+func (s *Session) alive() bool {
+	until := s.trusted.Load()
+	return until == 0 || s.n.trust() < time.Duration(until)
+}
+
+// remaining is how long the session can be trusted without another renewal.
+func (s *Session) remaining() time.Duration {
+	return time.Duration(s.trusted.Load()) - s.n.trust()
+}
+
+// distrustLocked ends a session that can no longer be trusted by the clock. n.mu is held.
+func (n *Node) distrustLocked(s *Session) {
+	if s.state != sessionOpen || s.alive() {
+		return
+	}
+	n.log.Warn("session lost: it could not be renewed in time", "session", s.id.String())
+	why := n.lastOutage()
+	if n.opts.chained && n.groups[0].heartbeat.span > n.opts.ElectionTimeout { // else the owner was about to lose the slot, and said so
+		why = ownerLost{}
+	}
+	n.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", ErrSessionExpired, why))
+}
+
+// extendLocked counts the trust in a session's part from the last renewal that its group has
+// acknowledged. n.mu is held.
+func (n *Node) extendLocked(p *groupSession) {
+	until := max(p.g.heartbeat.since+p.g.trustLocked(p.ttl), 1) // 0 would have no end: see alive
+	if !p.opened || p.state != sessionOpen || until <= p.until {
+		return
+	}
+	if !p.alive() {
+		n.distrustLocked(p.Session) // what was once given up stays so
+		return
+	}
+	p.until = until
+	n.relyLocked(p.Session)
+}
+
+// relyLocked counts the trust in a session: that in the part which can be trusted least. The
+// session is one, so it is lost in all groups when it is in one. n.mu is held.
+func (n *Node) relyLocked(s *Session) {
+	until := time.Duration(math.MaxInt64)
+	s.eachLocked(func(p *groupSession) {
+		if p.opened {
+			until = min(until, p.until)
+		}
+	})
+	before := time.Duration(s.trusted.Load())
+	s.trusted.Store(int64(until))
+	if until > before {
+		s.troubled = false
+	}
+	if s.timer == nil {
+		s.timer = n.clk.AfterFunc(n.doubtIn(s), func() { n.doubt(s) })
+	} else if until < before { // a group that was slow to open it
+		s.timer.Reset(max(n.doubtIn(s), time.Millisecond))
+	}
+}
+
+// doubtIn tells how long it is until trust in a session may be in doubt: half of
+// its trust is gone, or, when that was noticed, all of it.
+func (n *Node) doubtIn(s *Session) time.Duration {
+	if s.troubled {
+		return s.remaining()
+	}
+	trust := sessions.Trust(s.ttl)
+	if n.opts.chained {
+		trust = n.groups[0].trustLocked(s.ttl)
+	}
+	return s.remaining() - trust/2
+}
+
+// doubt is called when trust in a session may be in doubt.
+func (n *Node) doubt(s *Session) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distrustLocked(s)
+	if s.state != sessionOpen {
+		return
+	}
+	if n.doubtIn(s) <= 0 && !s.troubled {
+		s.troubled = true
+		n.stats.lateRenewal()
+		until := n.clk.Now().Add(s.remaining())
+		if !n.opts.chained { // trust in a slot runs out in many small steps
+			n.log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
+		}
+		n.warnLocked(s, until)
+	}
+	s.timer.Reset(max(n.doubtIn(s), time.Millisecond))
+}
+
+// warnLocked has OnJeopardy called, after the call that is under way for the session. n.mu is
+// held.
+func (n *Node) warnLocked(s *Session, until time.Time) {
+	f := n.opts.OnJeopardy
+	if f == nil {
+		return
+	}
+	if s.warned {
+		s.warnFor = until
+		return
+	}
+	s.warned = true
+	go func() {
+		for goesOn := true; goesOn; until, goesOn = n.nextWarning(s) {
+			f(s, until)
+		}
+	}()
+}
+
+// nextWarning returns what became due while OnJeopardy was called, and is still true.
+func (n *Node) nextWarning(s *Session) (until time.Time, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	until, s.warnFor = s.warnFor, time.Time{}
+	s.warned = !until.IsZero() && s.troubled && s.state == sessionOpen
+	return until, s.warned
+}
+
+// trustLocked is for how long a session can be relied on from the last renewal. n.mu is held.
+func (g *group) trustLocked(ttl time.Duration) time.Duration {
+	if g.n.opts.chained {
+		return min(sessions.Trust(ttl), g.heartbeat.span)
+	}
+	return sessions.Trust(ttl)
+}
+
+// trustEndLocked is when a client's shortest session in the group ends unless it is renewed, by the trust clock. n.mu is held.
+func (g *group) trustEndLocked() time.Duration {
+	return g.heartbeat.since + g.trustLocked(g.shortestTTLLocked())
+}
+
+// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
+type ownerLost struct{}
+
+func (ownerLost) Error() string {
+	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
+		"or use a name without \"" + FastPrefix + "\" if the lock must outlast a replica"
+}
+
+func (ownerLost) Unwrap() error { return ErrNoQuorum }

@@ -1,0 +1,109 @@
+package quorumlock
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+)
+
+// listChunk is how many locks of a list are described at a time.
+const listChunk = 100
+
+// listHere is ListAfter for the locks that this replica has.
+func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+	return func(yield func(LockInfo, error) bool) {
+		if err := n.consultFor(ctx); err != nil {
+			yield(LockInfo{}, err)
+			return
+		}
+		if len(prefix) > MaxNameLen { // no name has it, and an index would keep it
+			return
+		}
+		// The trackers of an index identify it without keeping its names in memory.
+		var refreshed *lockfsm.Tracker
+		for start := max(prefix, successor(after)); start != ""; {
+			if n.ctx.Err() != nil {
+				yield(LockInfo{}, n.err())
+				return
+			}
+			if ctx.Err() != nil {
+				yield(LockInfo{}, ctx.Err())
+				return
+			}
+			// One refresh for each index is enough. With more, a list might chase new names for ever.
+			x := n.indexes.acquire(n, prefix)
+			infos, next, err := x.read(ctx, prefix, start, x.trackers[0] != refreshed)
+			n.indexes.release(x, prefix, err == errIndexOutdated)
+			if err == errIndexOutdated {
+				continue
+			}
+			if err != nil {
+				yield(LockInfo{}, err)
+				return
+			}
+			refreshed, start = x.trackers[0], next
+			for _, info := range infos {
+				if !yield(info, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// describeChunk describes those of some names that are in use, in order.
+func (n *Node) describeChunk(names []string) []LockInfo {
+	infos := make([]LockInfo, 0, len(names))
+	for _, g := range n.groups {
+		infos = g.describeAll(infos, names)
+	}
+	slices.SortFunc(infos, func(a, b LockInfo) int { return strings.Compare(a.Name, b.Name) })
+	return infos
+}
+
+// describeAll appends those of some names that are the group's and in use.
+func (g *group) describeAll(infos []LockInfo, names []string) []LockInfo {
+	g.fsm.view(func(state lockfsm.View) {
+		for _, name := range names {
+			if g.n.groupOf(name) != g {
+				continue
+			}
+			if l := state.Queue(name); l != nil {
+				infos = append(infos, g.describeLocked(state, l))
+			}
+		}
+	})
+	return infos
+}
+
+// names returns the names in use that begin with prefix, in order.
+func (n *Node) names(ctx context.Context, prefix string) ([]string, error) {
+	return new(nameScan).finish(ctx, n, prefix)
+}
+
+// A nameScan is a scan of the tables of all groups, which can be interrupted and resumed.
+type nameScan struct {
+	pages int // that were read
+	names []string
+}
+
+// finish reads the remaining pages, taking the lock once for each, and returns the names with the prefix in order.
+func (s *nameScan) finish(ctx context.Context, n *Node, prefix string) ([]string, error) {
+	for ; s.pages < len(n.groups)*lockfsm.Pages; s.pages++ {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		n.groups[s.pages/lockfsm.Pages].fsm.view(func(state lockfsm.View) {
+			for _, name := range state.Names(s.pages % lockfsm.Pages) {
+				if strings.HasPrefix(name, prefix) {
+					s.names = append(s.names, strings.Clone(name))
+				}
+			}
+		})
+	}
+	slices.Sort(s.names)
+	return s.names, nil
+}

@@ -1,0 +1,34 @@
+package quorumlock
+
+import "time"
+
+// A stopwatch measures how long applying takes. The state machine's lock guards it.
+// A nil one measures nothing.
+type stopwatch struct {
+	now   func() time.Time
+	taken Histogram
+}
+
+func (w *stopwatch) begin() (t time.Time) {
+	if w != nil {
+		t = w.now()
+	}
+	return t
+}
+
+func (w *stopwatch) end(begun time.Time) {
+	if w != nil {
+		w.taken.observeTime(w.now().Sub(begun))
+	}
+}
+
+// applies returns what it took to apply entries since it was first called.
+func (m *lockFSM) applies(now func() time.Time) *Histogram {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stopwatch == nil {
+		m.stopwatch = &stopwatch{now: now}
+	}
+	taken := m.stopwatch.taken
+	return &taken
+}

@@ -1,0 +1,127 @@
+package quorumlock
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// takeVotes reports whether this replica votes in all groups. Who votes in the first one
+// is who votes in the others.
+func (n *Node) takeVotes() (done bool, err error) {
+	for _, g := range n.groups {
+		if done, err := g.takeVote(); err != nil || !done {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// takeVote reports whether this replica has a vote in the group, and tries to get one if
+// there is one to be had. It is up to date: it has just read the membership through its
+// own log. Two that try at once cannot both have the last vote, as each change is
+// conditional.
+func (g *group) takeVote() (done bool, err error) {
+	n, id := g.n, g.n.opts.ReplicaID
+	try, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	defer cancel()
+	m, err := g.engine.Membership(try)
+	if err != nil {
+		return false, err
+	}
+	self := m.Member(id)
+	switch {
+	case self == nil:
+		return false, fmt.Errorf("%w: %d", ErrNotMember, id)
+	case self.Voting:
+		return true, nil
+	case len(m.Voters()) >= MaxVoters:
+		return false, nil
+	}
+	if err := g.mayVote(); err != nil {
+		return false, err
+	}
+	if err := g.engine.Change(try, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
+		return false, err
+	}
+	if g.index == 0 {
+		n.log.Info("membership change", "replica", id, "step", string(StepVotes))
+	}
+	return true, nil
+}
+
+// mayVote returns an error unless the group's log names the storage of this replica, or is of a
+// level at which it names none. Whoever counts the vote has applied that entry before.
+func (g *group) mayVote() (err error) {
+	g.fsm.view(func(state lockfsm.View) {
+		switch storage, paired := state.Storages()[g.n.opts.ReplicaID]; {
+		case state.Level() < pairLevel:
+		case !paired:
+			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.n.opts.ReplicaID)
+		case storage != g.n.storage:
+			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x", ErrWiped, g.n.opts.ReplicaID, storage, g.n.storage)
+		}
+	})
+	return err
+}
+
+// pairLevel is the feature level from which the log says to which storage a replica id belongs.
+const pairLevel = 4
+
+// unpaired returns the pairs that the group's log could have, and has not: a member without a vote
+// receives nothing before the log says to which storage its id belongs. The first group
+// decides, by whom its leader has met, and the others follow it: the log of each must have the
+// pair before it gives the vote, and two leaders may have met two storages.
+func (g *group) unpaired() (missing []wire.Paired) {
+	seen, paired := g.n.host.Storages()
+	if g.index > 0 {
+		seen = paired
+	}
+	g.fsm.view(func(state lockfsm.View) {
+		if state.Level() < pairLevel {
+			return
+		}
+		named := state.Storages()
+		for id, storage := range seen {
+			if _, ok := named[id]; !ok {
+				missing = append(missing, wire.Paired{Replica: id, Storage: storage})
+			}
+		}
+	})
+	return missing
+}
+
+// pair proposes the pairs of members that the log has not. This replica comes first: who joins listens
+// to nobody whom it does not know by a pair.
+func (g *group) pair() {
+	n, missing := g.n, g.unpaired()
+	if len(missing) == 0 {
+		return
+	}
+	ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	defer cancel()
+	m, err := g.engine.Membership(ctx)
+	if err != nil {
+		n.log.Debug("members unknown", "err", err)
+		return
+	}
+	missing = slices.DeleteFunc(missing, func(p wire.Paired) bool { return m.Member(p.Replica) == nil })
+	own := func(p wire.Paired) int {
+		if p.Replica == n.opts.ReplicaID {
+			return 0
+		}
+		return 1
+	}
+	slices.SortFunc(missing, func(a, b wire.Paired) int { return cmp.Or(own(a)-own(b), cmp.Compare(a.Replica, b.Replica)) })
+	var e wire.Entry
+	for _, p := range missing {
+		e.Commands = append(e.Commands, wire.Command{Op: wire.Pair, Replica: p.Replica, More: &wire.More{Storage: p.Storage}})
+	}
+	if len(e.Commands) > 0 {
+		g.propose(g.termNow(), n.encode(e))
+	}
+}

@@ -1,0 +1,23 @@
+package quorumlock
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+// A jitter is a seeded source for a node's random pauses. A nil one uses the runtime's source.
+type jitter struct {
+	mu     sync.Mutex
+	source *rand.Rand
+}
+
+// around returns a pause from half of d to one and a half times d.
+func (j *jitter) around(d time.Duration) time.Duration {
+	if j == nil {
+		return d/2 + rand.N(d)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return d/2 + time.Duration(j.source.Int64N(int64(d)))
+}

@@ -1,0 +1,138 @@
+package quorumlock
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. n.mu guards all of it.
+type hostedUse struct {
+	tally
+	opened bool                     // here
+	over   bool                     // it has ended
+	calls  map[string][]*hostedCall // that are under way here, by the name that they want
+}
+
+// enter finds a place for a new session. A guest may have as many as it leaves to the others, so these always find one.
+func (h hosting) enter(ctx context.Context) error {
+	n := h.n
+	n.mu.Lock()
+	guest, left := n.guestLocked(h.caller), h.caller.MaxClients
+	for _, g := range n.guests {
+		left -= g.opened
+	}
+	full := guest.opened >= left
+	if !full {
+		guest.opened++
+	}
+	n.mu.Unlock()
+	if full {
+		n.complaints.Do(func() { n.log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
+		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", ErrBusy)
+	}
+	patience, cancel := context.WithTimeout(ctx, n.opts.ElectionTimeout)
+	defer cancel()
+	if guest.enrolments.Wait(patience) == nil {
+		return nil
+	}
+	h.use(hostedSession{}, true)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: this caller opens more than %d sessions a second", ErrBusy, maxEnrolments)
+}
+
+// count admits the call to the bounds of its guest, unless it asks again for what the session has.
+func (x *hostedCall) count() error {
+	if x.look().seq != 0 {
+		return nil
+	}
+	if err := x.n.spend(x.use.guest, 1); err != nil {
+		return err
+	}
+	x.n.mu.Lock()
+	defer x.n.mu.Unlock()
+	q := x.use.quotas
+	if q == nil || x.counted != nil {
+		return nil
+	}
+	c := &claim{session: x.use.own, name: x.request.name, wait: x.until > x.begun, rule: q.ruleOf(&x.request)}
+	if err := q.admit(c.session.Session, &x.request, c.rule, c.wait); err != nil {
+		return err
+	}
+	x.counted = c
+	return nil
+}
+
+// tellHostedLocked has calls look again that an effect concerns, and keeps count of what it changes. n.mu is held.
+func (g *group) tellHostedLocked(e *lockfsm.Effect) {
+	u := g.n.hosted[e.Session.Replica]
+	if u == nil {
+		return
+	}
+	for _, x := range u.calls[e.Name] {
+		nudge(x.news)
+		if (e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued) && (x.number == 0 || x.number == e.Hold) { // and so counts from now on as what it is
+			x.uncountLocked()
+		}
+	}
+	if e.Kind == lockfsm.Timed && e.What == lockfsm.Grace { // a call that still waits is to rejoin the claim
+		u.wakeLocked()
+	}
+	u.follow(g.index, e)
+	if e.Kind == lockfsm.Ended {
+		g.recountHostedLocked(e.Session.Replica)
+	}
+}
+
+// recountHostedLocked counts what a session has by what the state shows, and has its calls look again. The state machine's
+// lock and n.mu are held.
+func (g *group) recountHostedLocked(client uint64) {
+	u := g.n.hosted[client]
+	if u == nil {
+		return
+	}
+	u.wakeLocked()
+	p := g.fsm.viewLocked().Registry().Process(client, wire.HostedEpoch)
+	if p == nil {
+		p = new(sessions.Process)
+	}
+	u.recount(g.index, g.fsm.viewLocked(), p)
+	u.over = u.over || g.index == 0 && p.Len() == 0
+	g.n.forgetHostedLocked(client)
+}
+
+// forgetHostedLocked forgets a session that has ended, once no call looks for it. n.mu is held.
+func (n *Node) forgetHostedLocked(client uint64) {
+	u := n.hosted[client]
+	if u == nil || !u.over || len(u.calls) > 0 {
+		return
+	}
+	delete(n.hosted, client)
+	u.clear()
+	u.guest.served--
+	if u.opened {
+		u.guest.opened--
+	}
+	n.forgetGuestLocked(u.guest)
+}
+
+func (x *hostedCall) uncountLocked() {
+	if x.counted != nil {
+		x.use.quotas.forgotten(x.counted)
+		x.counted = nil
+	}
+}
+
+// wakeLocked has all calls of the session look again. n.mu is held.
+func (u *hostedUse) wakeLocked() {
+	for _, calls := range u.calls {
+		for _, x := range calls {
+			nudge(x.news)
+		}
+	}
+}

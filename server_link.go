@@ -1,0 +1,167 @@
+package quorumlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/memlog"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A served is a client that has its link to this replica.
+type served struct {
+	n         *Node
+	caller    *link.Caller
+	gate      *link.Gate // nil if it may do everything
+	id        sessions.ID
+	hello     hello
+	first     uint64 // from where its incarnation counts, if it can be resumed
+	stream    link.Stream
+	ahead     chan []byte // gets the frame after the hello; nil unless that is being read
+	ctx       context.Context
+	end       context.CancelCauseFunc
+	under     chan struct{}         // has a token for each proposal under way
+	questions chan struct{}         // and for each question
+	late      chan struct{}         // and for each request that waits for a decision
+	streams   map[uint64]*answering // questions with many answers, by number; of who reads alone, as the next one
+	passed    time.Duration         // when a renewal was passed on last
+	listing   sync.Mutex            // held while a list is read for it
+	work      sync.WaitGroup
+	body      []byte // of whoever sends: room for notices
+	near      bool   // it is in this process
+
+	// guarded by n.mu
+	out      []outgoing
+	sent     []outgoing      // room for the next ones
+	spare    outgoing        // room for the next notices
+	writing  bool            // somebody sends them
+	size     int             // about how many bytes wait in out
+	shown    []bool          // by group: it was shown the state, and is told what follows
+	batch    []uint64        // by group: the last one that was applied, as it was told
+	renewals []passedRenewal // by group
+	idle     int             // how many of its batches had no effect since the last one that had
+	tally
+}
+
+// serve serves a client until its link or this node ends.
+func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+	if n.up != nil || !n.enter() {
+		return cmp.Or(n.err(), ErrNotReplica)
+	}
+	defer n.loops.Done()
+
+	s := n.newServed(ctx, caller, n.metered.Stream(stream))
+	defer s.work.Wait()
+	defer s.leave()
+	defer s.end(nil)
+	defer context.AfterFunc(n.ctx, func() { s.end(n.err()) })()
+	closed := make(chan struct{})
+	context.AfterFunc(s.ctx, func() {
+		defer close(closed)
+		stream.Close()
+	})
+	defer func() {
+		s.end(nil)
+		<-closed
+	}()
+
+	late := n.clk.AfterFunc(greetTime, func() { s.end(errSlow) })
+	err := s.welcome(late)
+	late.Stop()
+	if err == nil {
+		defer s.endWithQuorum()()
+	}
+	if caller.Replica {
+		link.Direct(stream, s.hearEntry, s)
+	}
+	for pace := rate.NewLimiter(maxFrames, maxFrames); err == nil; {
+		var frame []byte
+		if frame, err = s.receive(); err == nil {
+			err = s.hear(frame)
+		}
+		if err == nil && !caller.Replica {
+			err = pace.Wait(s.ctx)
+		}
+	}
+	s.end(err)
+	if err = context.Cause(s.ctx); errors.Is(err, errLink) || errors.Is(err, errSlow) {
+		n.complaints.Do(func() {
+			n.log.Warn("link of a client closed", "client", s.id.Replica, "name", caller.Name, "host", caller.Host, "err", err)
+		})
+	}
+	return err
+}
+
+func (n *Node) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
+	s := &served{n: n, caller: caller, stream: stream, shown: make([]bool, len(n.groups)), renewals: make([]passedRenewal, len(n.groups)),
+		under: make(chan struct{}, 2*window*len(n.groups)), questions: make(chan struct{}, maxQuestions),
+		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream), streams: make(map[uint64]*answering), batch: make([]uint64, len(n.groups))}
+	s.ctx, s.end = context.WithCancelCause(ctx)
+	if caller.Authorize != nil {
+		s.gate = link.NewGate(s.ctx, caller)
+	}
+	return s
+}
+
+// hear acts on a frame of the client.
+func (s *served) hear(frame []byte) error {
+	if len(frame) > 0 {
+		switch frame[0] {
+		case frameEntry:
+			g, entry, err := s.n.splitGroup(frame)
+			if err != nil {
+				return err
+			}
+			return s.propose(g, entry)
+		case frameQuestion:
+			var q question
+			if err := readJSON(frame, &q); err != nil {
+				return err
+			}
+			return s.hearQuestion(q.clipped())
+		}
+	}
+	return fmt.Errorf("%w: unknown", errLink)
+}
+
+// hearEntry is hear in the goroutine of who sends the frame, if that is in this process. It leaves questions to the link's own.
+func (s *served) hearEntry(frame []byte) bool {
+	if len(frame) == 0 || frame[0] != frameEntry {
+		return false
+	}
+	if err := s.hear(frame); err != nil {
+		s.end(err)
+	}
+	return true
+}
+
+// hearDecoded is hearEntry for an entry that was not made a frame.
+func (s *served) hearDecoded(group int, e *wire.Entry) {
+	err := s.here(func() error {
+		return s.n.host.(*memlog.Log).Apply(s.ctx, func(index uint64) { s.n.groups[group].fsm.applyDecoded(index, e) })
+	})
+	if err != nil {
+		s.end(err)
+	}
+}
+
+// endWithQuorum has a link end when this replica loses its quorum, after a notice that says who is missing.
+func (s *served) endWithQuorum() (stop func() bool) {
+	quorum := s.n.quorumContext()
+	return context.AfterFunc(quorum, func() {
+		why := context.Cause(quorum)
+		outage, _ := errors.AsType[*NoQuorumError](why)
+		s.n.mu.Lock()
+		defer s.n.mu.Unlock()
+		notice := leaderNotice{Term: s.n.groups[0].term, Missing: outage.Health.Summary}
+		s.putLocked(outgoing{frame: jsonFrame(frameLeader, notice), last: why})
+	})
+}
