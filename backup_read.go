@@ -10,6 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// inspectBackup reads a backup to its end, and describes it.
+func inspectBackup(r io.Reader) (BackupInfo, error) {
+	return readBackup(r, func(wire.Head) {}, func(*queue.Queue) {})
+}
+
 // readBackup shows each group's head, and then its lines. What it shows is to be
 // believed only once it has returned no error.
 func readBackup(r io.Reader, head func(wire.Head), line func(*queue.Queue)) (BackupInfo, error) {

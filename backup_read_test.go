@@ -53,7 +53,7 @@ func goldenContents(t testing.TB) map[byte][]byte {
 func FuzzBackupFile(f *testing.F) {
 	for level, content := range goldenContents(f) {
 		file := sealedBackup(f, level, content)
-		_, err := InspectBackup(bytes.NewReader(file))
+		_, err := inspectBackup(bytes.NewReader(file))
 		require.NoError(f, err)
 		f.Add(content, level, true)
 		f.Add(content[:len(content)/2], level, true)
@@ -64,7 +64,7 @@ func FuzzBackupFile(f *testing.F) {
 		if seal {
 			file = sealedBackup(t, level, file)
 		}
-		info, inspected := InspectBackup(bytes.NewReader(file))
+		info, inspected := inspectBackup(bytes.NewReader(file))
 		require.NoError(t, os.WriteFile(path, file, 0o600))
 		r, err := readRestoration(path, 1)
 		if err != nil {

@@ -3,9 +3,10 @@ package quorumlock
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"os"
 	"time"
+
+	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -18,9 +19,6 @@ const (
 	// the clock is wrong, as it is before the time of the backup: twelve days of a million
 	// grants a second, or years of what is likely.
 	tokenJump = 1 << 40
-	// maxRestoredToken leaves room for as many again in the signed columns of stores.
-	maxRestoredToken = math.MaxInt64 / 2
-
 	// partItems is how many ticks or names are restored by one entry.
 	partItems = 500
 )
@@ -55,6 +53,9 @@ func readRestoration(path string, groups int) (*restoration, error) {
 	return r, nil
 }
 
+// sum identifies the backup.
+func (r *restoration) sum() string { return r.info.Sum }
+
 // fits returns an error if so many groups cannot take all: a tick that was left out could be
 // claimed once more, and a name that was left out be granted too soon. It takes the backup of
 // more groups than there are to be, or of names that were chosen to fill one page.
@@ -62,8 +63,8 @@ func (r *restoration) fits(groups int) error {
 	jobs := make([]int, groups)
 	for _, t := range r.ticks {
 		g := groupOf(t.Job, groups)
-		if jobs[g]++; jobs[g] > MaxJobs {
-			return fmt.Errorf("%w: one of %d groups would have more than %d of its %d jobs", ErrBackup, groups, MaxJobs, len(r.ticks))
+		if jobs[g]++; jobs[g] > wire.MaxJobs {
+			return fmt.Errorf("%w: one of %d groups would have more than %d of its %d jobs", ErrBackup, groups, wire.MaxJobs, len(r.ticks))
 		}
 	}
 	type place struct{ group, page int }
@@ -158,39 +159,40 @@ func slicePart[T any](all []T, i uint64) []T {
 
 // restoreLoop restores the backup part by part in the groups that this replica leads. It
 // begins only when no holder of the lost cluster can believe in its lock any more, since
-// that cluster has committed nothing after this process began.
-func (n *Node) restoreLoop(r *restoration) {
-	wait := max(r.grace, n.opts.SessionTTL)
-	n.log.Info("backup will be restored after a grace period", "backup", n.restored, "ttl", wait)
+// that cluster has committed nothing after this process began. sum identifies the backup that the directory was
+// bootstrapped with.
+func (r *restoration) restoreLoop(n *localState, sum string) {
+	wait := max(r.grace, n.SessionTTL)
+	n.log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)
 	shares := make([]*restoration, len(n.groups))
 	for i, g := range n.groups {
 		shares[i] = r.of(func(name string) bool { return n.groupOf(name) == g })
 	}
-	for ok := n.later(wait); ok && !n.ready(); ok = n.later(maxBackoff) {
+	for ok := n.later(wait); ok && !n.holder.ready(); ok = n.later(maxBackoff) {
 		for _, g := range n.leading() {
-			g.restore(shares[g.index])
+			shares[g.index].restore(g, n.clk)
 		}
 	}
 }
 
 // restore restores what is missing, as long as that goes on.
-func (g *group) restore(r *restoration) {
+func (r *restoration) restore(g *localGroup, clk clock.Clock) {
 	var last *wire.Part
-	for p := g.nextPart(r); p != nil && (last == nil || p.Done != last.Done); p = g.nextPart(r) {
+	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: p}}}}
 		if g.index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before any replica is ready, and proposes an id without a parent
 			e.Commands = append(e.Commands, identifyCommand(r.parent))
 		}
-		g.propose(g.termNow(), g.n.encodeOf(byte(r.info.Level), e))
+		g.proposeOnce(byte(r.info.Level), e)
 		last = p
 	}
 }
 
 // nextPart returns what is to be restored next, or nil if all is.
-func (g *group) nextPart(r *restoration) (p *wire.Part) {
+func (r *restoration) nextPart(g *localGroup, clk clock.Clock) (p *wire.Part) {
 	g.fsm.view(func(state lockfsm.View) {
 		if g.awaitsLocked() {
-			p = r.part(state.Origin().Done, g.n.clk.Now())
+			p = r.part(state.Origin().Done, clk.Now())
 		}
 	})
 	return p

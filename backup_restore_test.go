@@ -58,7 +58,7 @@ func TestRestoredTokensExceedAll(t *testing.T) {
 // Jobs of several groups may be too many for fewer: none is left out without a word.
 func TestRestoreOfTooManyJobs(t *testing.T) {
 	r := new(restoration)
-	for i := range MaxJobs + 1 {
+	for i := range wire.MaxJobs + 1 {
 		r.ticks = append(r.ticks, wire.Tick{Job: fmt.Sprint("job ", i)})
 	}
 	require.ErrorIs(t, r.fits(1), ErrBackup)

@@ -5,18 +5,43 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
+// writeBackup writes a backup to w, by way of an unnamed file in dir, so that a slow w delays nothing.
+func writeBackup(ctx context.Context, n *localState, dir string, w io.Writer) error {
+	if err := n.consult(ctx); err != nil {
+		return err
+	}
+	spool, err := os.CreateTemp(dir, peer.TempPrefix+"*")
+	if err != nil {
+		return fmt.Errorf("quorumlock: backup: %w", err)
+	}
+	defer func() {
+		_ = spool.Close()
+		_ = os.Remove(spool.Name()) // where a file that is open keeps its name
+	}()
+	_ = os.Remove(spool.Name())
+	if err := capture(ctx, n, spool); err != nil {
+		return err
+	}
+	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+		return fmt.Errorf("quorumlock: backup: %w", err)
+	}
+	_, err = io.Copy(untilDone{ctx, w}, spool)
+	return err
+}
+
 // capture writes a backup to w. What changes while it does is kept in memory as it was, so w
 // must not be slow.
-func (n *Node) capture(ctx context.Context, w io.Writer) error {
-	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: n.opts.Cluster, At: n.clk.Now().UnixMilli(), Groups: len(n.groups)})
+func capture(ctx context.Context, n *localState, w io.Writer) error {
+	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: n.Cluster, At: n.clk.Now().UnixMilli(), Groups: len(n.groups)})
 	for _, g := range n.groups {
 		_, term := g.engine.Leader()
 		index, save := g.fsm.mark()
@@ -34,7 +59,7 @@ func (n *Node) capture(ctx context.Context, w io.Writer) error {
 }
 
 func givenUp(ctx context.Context) error {
-	return &ctxError{fmt.Errorf("%w: incomplete", ErrBackup), ctx.Err()}
+	return withCtx(fmt.Errorf("%w: incomplete", ErrBackup), ctx.Err())
 }
 
 // untilDone writes to w until ctx ends.
@@ -50,6 +75,7 @@ func (u untilDone) Write(p []byte) (int, error) {
 	return u.w.Write(p)
 }
 
+// backupStopped writes a backup from the directory of a stopped replica.
 func backupStopped(s *replica.Stopped, w io.Writer) error {
 	if s.Groups() == 0 {
 		return fmt.Errorf("%w: the log is empty", ErrDirectory)
@@ -57,7 +83,6 @@ func backupStopped(s *replica.Stopped, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: s.Cluster(), At: time.Now().UnixMilli(), Groups: s.Groups()})
 	for i := range s.Groups() {
 		m := newLockFSM(wire.Version)
-		m.onEffects, m.restored = func([]lockfsm.Effect) {}, func() {}
 		index, term, err := s.Replay(i, m)
 		if err != nil {
 			return err

@@ -6,8 +6,6 @@ import (
 	"io"
 
 	"github.com/quorumlock/quorumlock/internal/replica"
-	"github.com/quorumlock/quorumlock/internal/wire"
-	"github.com/quorumlock/quorumlock/queue"
 )
 
 // InspectBackup reads a backup to its end and describes it. It returns an error matching
@@ -17,7 +15,7 @@ func InspectBackup(r io.Reader) (BackupInfo, error) {
 	if r == nil {
 		return BackupInfo{}, fmt.Errorf("%w: nil reader", ErrBackup)
 	}
-	return readBackup(r, func(wire.Head) {}, func(*queue.Queue) {})
+	return inspectBackup(r)
 }
 
 // A DirectoryInfo describes the directory of a replica.

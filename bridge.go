@@ -2,21 +2,13 @@ package quorumlock
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/memlog"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/replica"
-	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -27,60 +19,64 @@ import (
 const XWindow = window
 
 // XEngine is the engine of one of a node's groups.
-func XEngine(n *Node, group int) raft.Engine { return n.groups[group].engine }
+func XEngine(n *Node, group int) raft.Engine { return n.parts().local.groups[group].engine }
 
 // XHost is what a node's engines run in.
-func XHost(n *Node) raft.Host { return n.host }
+func XHost(n *Node) raft.Host { return n.parts().local.host }
 
 // XView calls f with the state of a group, which does not change meanwhile.
-func XView(n *Node, group int, f func(lockfsm.View)) { n.groups[group].fsm.view(f) }
+func XView(n *Node, group int, f func(lockfsm.View)) { n.parts().holder.allGroups()[group].fsm.view(f) }
 
 // XErr is why a node has failed, or nil.
-func XErr(n *Node) error { return n.err() }
+func XErr(n *Node) error { return n.parts().holder.err() }
 
 // XSelf is the replica and epoch of a node's incarnation.
-func XSelf(n *Node) sessions.ID { return n.self }
+func XSelf(n *Node) sessions.ID { return n.parts().holder.id() }
 
-// XOptions are a node's options, with their defaults.
-func XOptions(n *Node) Options { return n.opts }
+// XSettings are a node's options, with their defaults.
+type XSettings struct {
+	Groups          int
+	ElectionTimeout time.Duration
+	Dir, Owner      string
+	Level           byte
+	Trust           func() time.Duration
+}
+
+// XOptions returns the settings of a node.
+func XOptions(n *Node) XSettings {
+	p := n.parts()
+	c := p.holder.procConfig
+	return XSettings{len(p.holder.allGroups()), c.ElectionTimeout, p.dir, c.Owner, c.maxLevel, c.trust}
+}
 
 // XClaims is the number of a node's claims of which anything is left.
-func XClaims(n *Node) (claims int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, g := range n.groups {
-		for _, p := range g.sessions {
-			claims += p.claims.len()
-		}
-	}
-	return claims
-}
+func XClaims(n *Node) (claims int) { return probeClaims(n.parts().holder) }
 
 // XTrust is the clock by which a node with these options judges its leases.
-func XTrust(o Options) func() time.Duration { return o.trust }
+func XTrust(o Options) func() time.Duration { return *seamsOf(&o).trust }
 
 // XSetTrust sets that clock.
-func XSetTrust(o *Options, trust func() time.Duration) { o.trust = trust }
+func XSetTrust(o *Options, trust func() time.Duration) { *seamsOf(o).trust = trust }
 
 // XSetFaults sets what the network does to a replica's messages.
-func XSetFaults(o *Options, faults *peer.Faults) { o.faults = faults }
+func XSetFaults(o *Options, faults *peer.Faults) { *seamsOf(o).faults = faults }
 
 // XSetOpener has Open start a replica's engines with open instead of Raft.
-func XSetOpener(o *Options, open func(Options, []raft.StateMachine, raft.Events) (raft.Host, raft.Identity, error)) {
-	o.start = open
-}
+func XSetOpener(o *Options, open opener) { *seamsOf(o).open = open }
 
-// XConfig is what a replica's engine is given of the options.
-func XConfig(o Options) replica.Config { return o.config() }
+// XLevel is the highest feature level that options ask for, or 0 for that of this version.
+func XLevel(o Options) byte { return *seamsOf(&o).level }
 
 // XCapture writes a backup straight to w, without the spool file of Admin.Backup.
-func XCapture(ctx context.Context, n *Node, w io.Writer) error { return n.capture(ctx, w) }
+func XCapture(ctx context.Context, n *Node, w io.Writer) error {
+	return capture(ctx, n.parts().local, w)
+}
 
 // XMayVote is why a replica may not take a vote in a group, or nil.
-func XMayVote(n *Node, group int) error { return n.groups[group].mayVote() }
+func XMayVote(n *Node, group int) error { return probeMayVote(n.parts().roster, group) }
 
 // XTrustedUntil is when a session's lease ends, by the clock of XTrust.
-func XTrustedUntil(s *Session) time.Duration { return time.Duration(s.trusted.Load()) }
+func XTrustedUntil(s *Session) time.Duration { return probeTrustedUntil(s) }
 
 // Limits and periods that scenarios run up to.
 const (
@@ -118,147 +114,30 @@ var (
 	XTokenAt    = tokenAt
 )
 
-// XCounts are the lengths of a process's tables and queues, with the entries that are no longer wanted.
-type XCounts struct {
-	Calls, Urgent, Asks, Acquires, GroupSessions, Claims int // of one group
-	Sessions, Lingering                                  int // of the node
-}
-
 // XRetained is what a node keeps in memory for its own callers.
-func XRetained(n *Node, group int) XCounts {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	g := n.groups[group]
-	c := XCounts{Calls: len(g.calls.under), Urgent: len(g.proposer.urgent), Asks: len(g.proposer.asks), Acquires: len(g.proposer.acquires),
-		GroupSessions: len(g.sessions), Sessions: len(n.sessions), Lingering: len(n.kept.order)}
-	for _, p := range g.sessions {
-		c.Claims += p.claims.len()
-	}
-	return c
-}
+func XRetained(n *Node, group int) retainedCounts { return probeRetained(n.parts().holder, group) }
 
 // XFillAcquires fills the queue of unsent acquires of a hold's group to its limit, with entries that are never sent.
-func XFillAcquires(h *Hold) {
-	g := h.session.g
-	g.n.mu.Lock()
-	defer g.n.mu.Unlock()
-	for range maxPending {
-		g.proposer.acquires = append(g.proposer.acquires, &claim{session: h.session})
-	}
-}
+func XFillAcquires(h *Hold) { probeFillAcquires(h) }
 
 // XFillCalls does the same to the queue of other calls, in group 0.
-func XFillCalls(n *Node) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for range maxPending {
-		n.groups[0].proposer.asks = append(n.groups[0].proposer.asks, wire.Command{Op: wire.Claim, More: &wire.More{Call: 1 << 60}})
-	}
-}
+func XFillCalls(n *Node) { probeFillCalls(n.parts().holder) }
 
 // XTimers is how many times of holds a replica counts in a group, and how many entries their heap has.
-func XTimers(n *Node, group int) (noted, queued int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return len(n.groups[group].timers.at), len(n.groups[group].timers.next)
-}
+func XTimers(n *Node, group int) (noted, queued int) { return probeTimers(n.parts().local, group) }
 
 // XKeptChangesIn is how many changes a group keeps for watchers that lag.
-func XKeptChangesIn(n *Node, group int) uint64 { return n.groups[group].changes.kept }
+func XKeptChangesIn(n *Node, group int) uint64 { return probeKeptChanges(n.parts().local, group) }
 
-// XWatch is what a group does for watchers. It is zero while there are none.
-type XWatch struct {
-	Watchers int
-	Ring     bool // changes are kept
-	Effects  bool // the state machine reports what only watchers need
-}
-
-// XWatching is the XWatch of a group.
-func XWatching(n *Node, group int) (w XWatch) {
-	g := n.groups[group]
-	g.fsm.view(func(lockfsm.View) {
-		w = XWatch{int(g.changes.watchers.Load()), g.changes.ring != nil, g.fsm.watchedLocked()}
-	})
-	return w
-}
-
-// An XIndex is a sorted index of names that lists share.
-type XIndex struct {
-	Names   int
-	Tracked func() bool // whether group 0 still notes new names for this very index; it discards them
-}
+// XWatching is the watchState of a group.
+func XWatching(n *Node, group int) (w watchState) { return probeWatching(n.parts().local, group) }
 
 // XIndexes are a node's indexes, by prefix.
-func XIndexes(n *Node) map[string]XIndex {
-	n.indexes.mu.Lock()
-	defer n.indexes.mu.Unlock()
-	all := make(map[string]XIndex)
-	for _, x := range n.indexes.all {
-		all[x.prefix] = XIndex{x.names.len, func() (ok bool) {
-			m := n.groups[0].fsm
-			m.change(func() { _, ok = m.rules.Drain(x.trackers[0]) })
-			return ok
-		}}
-	}
-	return all
-}
+func XIndexes(n *Node) map[string]indexState { return probeIndexes(n.parts().local) }
 
 // XMiscounted tells in which quota more or less is counted than there is: the claims of
 // all sessions of the node, those that the cluster has still to end too.
-func XMiscounted(n *Node) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.quotas == nil {
-		return ""
-	}
-	for i := range n.quotas.rules {
-		r := &n.quotas.rules[i]
-		all, own := usage{}, map[*Session]usage{}
-		for _, g := range n.groups {
-			for _, p := range g.sessions {
-				sum := own[p.Session]
-				for h := range p.claims.all() {
-					if h.state() == claimReleasing && h.rule == 0 && len(h.names()) == 1 {
-						continue // a lock that lay idle counts until it is given back, and not until it is free
-					}
-					k := 0
-					for _, name := range h.names() {
-						if strings.HasPrefix(name, r.Prefix) {
-							k++
-						}
-					}
-					sum.claims, all.claims = sum.claims+k, all.claims+k
-					if h.wait && !h.granted() {
-						sum.waiters, all.waiters = sum.waiters+k, all.waiters+k
-					}
-				}
-				own[p.Session] = sum
-			}
-		}
-		if !r.PerSession {
-			if wrong := r.differs(all, n.quotas.shared[r.slot]); wrong != "" {
-				return wrong
-			}
-			continue
-		}
-		for s, sum := range own {
-			if wrong := r.differs(sum, s.quota[r.slot]); wrong != "" {
-				return fmt.Sprintf("session %s: %s", s.id, wrong)
-			}
-		}
-	}
-	return ""
-}
-
-func (r *quotaRule) differs(want, got usage) string {
-	if got.tokens, got.credit = nil, 0; got != want {
-		return fmt.Sprintf("quota for %s: counted %+v, there are %+v", r.covers(), got, want)
-	}
-	if r.Holds > 0 && got.claims > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters {
-		return fmt.Sprintf("quota for %s: %+v are too many", r.covers(), got)
-	}
-	return ""
-}
+func XMiscounted(n *Node) string { return probeMiscounted(n.parts().holder) }
 
 // Feature levels.
 const (
@@ -349,20 +228,23 @@ var (
 	XHeldError     = heldError
 )
 
-// XSetChained makes a client one of a slot, as a node opens for the fast tier.
-func XSetChained(o *Options) { o.chained = true }
-
-// XCheckOptions returns what Open would refuse in options, without opening anything.
-func XCheckOptions(o Options) error {
-	_, err := o.complete()
-	return err
+// XOpenSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
+func XOpenSlotOver(n *Node, slot int, dial link.Dial) (*holder, error) {
+	c, err := openSlotClient(n.parts().holder, slot, dial, nil)
+	if err != nil {
+		return nil, err
+	}
+	return c.n, nil
 }
 
+// XCheckOptions returns what Open would refuse in options, without opening anything.
+func XCheckOptions(o Options) error { return seamsOf(&o).check() }
+
 // XStorage is the id of a replica's storage.
-func XStorage(n *Node) [16]byte { return n.storage }
+func XStorage(n *Node) [16]byte { return probeStorage(n.parts().roster) }
 
 // XUsesCertificate reports whether a replica has loaded a certificate, given in PEM.
-func XUsesCertificate(n *Node, pem []byte) bool { return n.opts.certificates.Holds(pem) }
+func XUsesCertificate(n *Node, pem []byte) bool { return n.parts().certificates.Holds(pem) }
 
 // XTryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
 func XTryStrict(ctx context.Context, s *Session, name string, options ...AcquireOption) (*Hold, error) {
@@ -373,130 +255,35 @@ func XTryStrict(ctx context.Context, s *Session, name string, options ...Acquire
 // XOwnState is what a client has in a group: the sum that its next hello would carry, and a sorted description of its sessions
 // and claims, as far as an excerpt can change them.
 func XOwnState(n *Node, group int) (known lockfsm.Sum, has []string) {
-	g := n.groups[group]
-	known = g.known()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, p := range g.sessions {
-		has = append(has, fmt.Sprint(p.id, p.opened, p.state))
-		for c := range p.claims.all() {
-			mode := ModeExclusive
-			if m := c.more.Load(); m != nil {
-				mode = m.mode
-			}
-			has = append(has, fmt.Sprint(p.id, c.names(), c.seq, claimState(c.now.Load()), mode, c.token, c.batch))
-		}
-	}
-	slices.Sort(has)
-	return known, has
-}
-
-// An XGuest is what a replica counts for the clients and hosted sessions of one name.
-type XGuest struct {
-	Links      int
-	Quotas     []struct{ Claims, Waiters int } // the use of each quota that they share
-	Enrolments *rate.Limiter
+	return probeOwnState(n.parts().holder, group)
 }
 
 // XGuests are the guests of a replica, by name.
-func XGuests(n *Node) map[string]XGuest {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	all := make(map[string]XGuest)
-	for name, g := range n.guests {
-		x := XGuest{Links: g.links, Enrolments: g.enrolments}
-		if g.quotas != nil {
-			for _, u := range g.quotas.shared {
-				x.Quotas = append(x.Quotas, struct{ Claims, Waiters int }{u.claims, u.waiters})
-			}
-		}
-		all[name] = x
-	}
-	return all
-}
+func XGuests(n *Node) map[string]guestUse { return probeGuests(n.parts().server) }
 
 // XBoundGuests sets how many locks, waits and sessions each present guest of a replica may have, in place of maxGuestUse.
-func XBoundGuests(n *Node, most int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, g := range n.guests {
-		g.most, g.spare, g.again = most, 0, 0
-	}
-}
+func XBoundGuests(n *Node, most int) { probeBoundGuests(n.parts().server, most) }
 
 // XOpenQuestions are the questions with many answers that a replica keeps for its clients.
-func XOpenQuestions(n *Node) (kept []XQuestion) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, s := range n.served {
-		for _, a := range s.streams {
-			kept = append(kept, a.question)
-		}
-	}
-	return kept
-}
+func XOpenQuestions(n *Node) (kept []question) { return probeOpenQuestions(n.parts().server) }
 
 // XLeaveFastTier takes the first step of Shutdown.
-func XLeaveFastTier(ctx context.Context, n *Node) { n.fast.leave(ctx) }
+func XLeaveFastTier(ctx context.Context, n *Node) {
+	if p := n.parts(); p.owner != nil {
+		p.owner.leave(ctx)
+	} else {
+		p.tier.leave(ctx)
+	}
+}
 
 // XOpenSlotClient does what a call does that has found no client of a slot.
-func XOpenSlotClient(n *Node, slot int) { <-n.fast.open(slot).done }
+func XOpenSlotClient(n *Node, slot int) { probeOpenSlotClient(n.parts().tier, slot) }
 
 // XBreakSlotLink closes the present link of a node to a slot.
-func XBreakSlotLink(n *Node, slot int) { n.fast.using[slot].Load().up.current().Close() }
-
-// An XSlot is a slot that a replica owns, or tries to.
-type XSlot struct{ o *ownedSlot }
+func XBreakSlotLink(n *Node, slot int) { probeBreakSlotLink(n.parts().tier, slot) }
 
 // XSlotAt returns a slot of a replica, which must own it or try to.
-func XSlotAt(n *Node, slot int) XSlot {
-	n.fast.mu.Lock()
-	defer n.fast.mu.Unlock()
-	return XSlot{n.fast.owned[slot]}
-}
+func XSlotAt(n *Node, slot int) slotProbe { return probeSlotAt(n.parts().owner, slot) }
 
-// Settled waits until it is known whether the replica owns the slot, and returns why it does not.
-func (s XSlot) Settled() error {
-	<-s.o.settled
-	return s.o.err
-}
-
-// Hold is the strict lock of the slot; nil if it was never granted.
-func (s XSlot) Hold() *Hold { return s.o.hold }
-
-// Log is the log of the slot's table.
-func (s XSlot) Log() *memlog.Log { return s.o.log }
-
-// View is XView for the slot's table.
-func (s XSlot) View(f func(lockfsm.View)) { s.o.node.groups[0].fsm.view(f) }
-
-// Stop stops the slot until GoOn. A hand-over waits for that before it sends the table.
-func (s XSlot) Stop(ctx context.Context) bool { return s.o.stop(ctx) }
-
-// GoOn undoes Stop.
-func (s XSlot) GoOn() { s.o.goOn() }
-
-// HandOver gives the slot with its table to another replica.
-func (s XSlot) HandOver(ctx context.Context, to uint64) error { return s.o.handOver(ctx, to) }
-
-// SendTable is a step of HandOver: it sends the name of the table and its snapshot, but not the frame that ends them.
-func (s XSlot) SendTable(to link.Stream) error {
-	if err := to.Send([]byte(s.o.node.opts.Cluster)); err != nil {
-		return err
-	}
-	return s.o.node.groups[0].fsm.Snapshot()(link.Writer{Stream: to}, nil)
-}
-
-// GiveTo is a step of HandOver: it hands the strict lock over without reading first whether the heir waits.
-func (s XSlot) GiveTo(ctx context.Context, heir sessions.ID) error { return s.o.hold.giveTo(ctx, heir) }
-
-// DropSpareTokens lowers the ceiling of the slot's tokens to what the next entry needs.
-func (s XSlot) DropSpareTokens() {
-	fsm := s.o.node.groups[0].fsm
-	fsm.change(func() { s.o.term.tokens = s.o.supply.needed(fsm.viewLocked()) })
-}
-
-// OpenHosted does what a call does that has found its hosted session unknown in the slot.
-func (s XSlot) OpenHosted(ctx context.Context, q *XHostedQuestion) error {
-	return hosting{s.o.node, &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
-}
+// An XSlot is a slot that a replica owns, or tries to.
+type XSlot = slotProbe

@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -112,3 +113,8 @@ func MaxWaits(places int) SessionOption {
 // Node.Shutdown too. It does not apply after Hold.Release. See
 // docs/design/outside-clients.md.
 func RemoteClient() SessionOption { return func(o *sessionOptions) { o.remote = true } }
+
+// AllowStale returns a context with which Describe, List, Watch, Sessions, Clients, Jobs and Admin.Members ask nobody on a
+// replica. They show what it has applied, which may be out of date, and nothing of the fast tier. It is for people who look
+// at a cluster that has no majority, to see who held what. A program must decide nothing by it.
+func AllowStale(ctx context.Context) context.Context { return allowStale(ctx) }

@@ -132,35 +132,22 @@ func (u *uplink) renewed() (last time.Duration) {
 	if u.n == nil {
 		return 0
 	}
-	u.n.mu.Lock()
-	defer u.n.mu.Unlock()
-	for _, g := range u.n.groups {
-		last = max(last, g.heartbeat.since)
+	for _, g := range u.n.allGroups() {
+		last = max(last, g.lease().renewed)
 	}
 	return last
 }
 
 // trusts reports whether the client may still rely on its cluster, for itself or for a session.
 func (u *uplink) trusts() bool {
-	n := u.n
-	if n == nil {
-		return false
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, s := range n.sessions {
-		if s.state == sessionOpen && n.trust() < time.Duration(s.trusted.Load()) {
-			return true
-		}
-	}
-	return n.trust() < u.home.since+sessions.Trust(u.hello.TTL)
+	return u.n != nil && (u.n.trustsSessions() || u.n.trust() < u.home.since+sessions.Trust(u.hello.TTL))
 }
 
 // isHome reports whether a welcome is of the client's cluster.
 func (u *uplink) isHome(w *welcome) bool {
 	n, own := u.n, u.home.now.Load().cluster
 	switch {
-	case w.Stranger, own.Name != "" && w.Cluster != own.Name, n != nil && w.Groups != len(n.groups):
+	case w.Stranger, own.Name != "" && w.Cluster != own.Name, n != nil && w.Groups != len(n.allGroups()):
 		return false
 	case own.ID != "":
 		return w.ID == own.ID
@@ -169,17 +156,16 @@ func (u *uplink) isHome(w *welcome) bool {
 	}
 	// A replica of an older version enrols anybody. The client's own cluster never lowers its number, and does not forget it
 	// within its trust.
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	known := n.groups[0].heartbeat.acked != 0 && n.trust() < n.groups[0].heartbeat.since+sessions.Trust(u.hello.TTL)
-	return w.Client == n.self || w.Client.Replica > n.self.Replica && !known
+	l, self := n.allGroups()[0].lease(), n.id()
+	known := l.acked && n.trust() < l.renewed+sessions.Trust(u.hello.TTL)
+	return w.Client == self || w.Client.Replica > self.Replica && !known
 }
 
 // checkHome returns an error unless a welcome is of the client's cluster. If another one has taken its place, the next
 // hello asks for that.
 func (u *uplink) checkHome(w *welcome) error {
 	h, n := u.home, u.n
-	seen, own, other := &h.survey[len(h.survey)-1], h.now.Load().cluster, clusterRef{w.Cluster, w.ID}
+	seen, own, other := &h.survey[len(h.survey)-1], h.now.Load().cluster, clusterRef{Name: w.Cluster, ID: w.ID}
 	if seen.own = u.isHome(w); seen.own {
 		return nil
 	}
@@ -195,8 +181,8 @@ func (u *uplink) checkHome(w *welcome) error {
 		}
 		return err
 	}
-	if n != nil && w.Groups != len(n.groups) { // names would be looked for in the wrong groups
-		n.fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", ErrGroups, w.Groups, len(n.groups)))
+	if n != nil && w.Groups != len(n.allGroups()) { // names would be looked for in the wrong groups
+		n.fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", ErrGroups, w.Groups, len(n.allGroups())))
 		return ErrGroups
 	}
 	u.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
@@ -207,6 +193,7 @@ func (u *uplink) checkHome(w *welcome) error {
 	h.moveIn(other, u.hello.Secret)
 	if n != nil {
 		u.moved, h.since = true, n.trust()
+		u.onMove()
 		n.loseAll()
 	}
 	return errMoved
@@ -281,4 +268,9 @@ func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.o
 func (l *slotLink) Close() {
 	l.stop()
 	l.Stream.Close()
+}
+
+// slotDialer returns the way to the owner of a slot: any replica knows it.
+func (u *uplink) slotDialer(h slotHello) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
 }

@@ -19,7 +19,7 @@ func FuzzSlotLink(f *testing.F) {
 		w := jsonFrame(frameWelcome, welcome{Client: sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}, Cluster: cluster, Replica: 1, Groups: 1, ElectionTimeout: time.Second})
 		f.Add(w, []byte{}, "")
 		f.Add(w, []byte{}, "id")
-		f.Add(jsonFrame(frameCluster, clusterRef{"fuzz", "id"}), w, "id")
+		f.Add(jsonFrame(frameCluster, clusterRef{Name: "fuzz", ID: "id"}), w, "id")
 	}
 	f.Add([]byte{}, []byte{}, "")
 	f.Fuzz(func(t *testing.T, first, second []byte, id string) {
@@ -33,7 +33,7 @@ func FuzzSlotLink(f *testing.F) {
 				_, _ = theirs.Send(first), theirs.Send(second) // the other end may have hung up
 				synctest.Wait()
 			})
-			l := &slotLink{Stream: mine, of: &residence{cluster: clusterRef{"fuzz", id}, left: t.Context()}}
+			l := &slotLink{Stream: mine, of: &residence{cluster: clusterRef{Name: "fuzz", ID: id}, left: t.Context()}}
 			frame, err := l.Receive()
 			if err != nil || len(first) > 0 && first[0] == frameCluster {
 				return

@@ -11,14 +11,44 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 )
 
+// Describe implements protocol.Reader and holder.Backend.
+func (u *uplink) Describe(ctx context.Context, name string) (LockInfo, error) {
+	return fetch[LockInfo](ctx, u, question{What: askLock, Name: name}, u.n.groupOf(name))
+}
+
+// Sessions implements protocol.Reader.
+func (u *uplink) Sessions(ctx context.Context) ([]SessionInfo, error) {
+	return fetchAll[[]SessionInfo](ctx, u, question{What: askSessions})
+}
+
+// Jobs implements protocol.Reader.
+func (u *uplink) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
+	return fetchAll[[]JobInfo](ctx, u, question{What: askJobs, Prefix: prefix})
+}
+
+// Clients returns the clients that the cluster knows.
+func (u *uplink) Clients(ctx context.Context) ([]ClientInfo, error) {
+	return fetchAll[[]ClientInfo](ctx, u, question{What: askClients})
+}
+
+// Members returns the replicas of the cluster.
+func (u *uplink) Members(ctx context.Context) ([]Member, error) {
+	return fetch[[]Member](ctx, u, question{What: askMembers})
+}
+
+// fetchAll is fetch for a question about all groups.
+func fetchAll[T any](ctx context.Context, u *uplink, q question) (T, error) {
+	return fetch[T](ctx, u, q, u.n.allGroups()...)
+}
+
 // fetch has the replica behind the link of a client answer, once what calls of this process left to be done in some
 // groups is done.
-func fetch[T any](ctx context.Context, n *Node, q question, groups ...*group) (v T, err error) {
+func fetch[T any](ctx context.Context, u *uplink, q question, groups ...*group) (v T, err error) {
 	if err = checkCtx(ctx); err != nil {
 		return v, err
 	}
 	if err = atOnce(groups, func(g *group) error { return g.settleDebts(ctx) }); err == nil {
-		err = n.up.ask(ctx, q, &v)
+		err = u.ask(ctx, q, &v)
 	}
 	return v, err
 }
@@ -39,10 +69,10 @@ func (u *uplink) ask(ctx context.Context, q question, v any) error {
 		switch {
 		case n.err() != nil:
 			return n.err()
-		case ctx.Err() != nil && n.age()-begun >= n.opts.ElectionTimeout:
-			return &ctxError{n.noQuorum(), ctx.Err()}
+		case ctx.Err() != nil && n.age()-begun >= n.ElectionTimeout:
+			return withCtx(u.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
-			return noAnswer(ctx.Err(), n.groups)
+			return n.noAnswer(ctx.Err())
 		}
 	}
 }
@@ -118,8 +148,8 @@ func (u *uplink) answered(a answer) error {
 	}
 }
 
-// list is Node.List over the link. When the link ends, another replica goes on after the last name.
-func (u *uplink) list(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+// ListAfter implements protocol.Reader. When the link ends, another replica goes on after the last name.
+func (u *uplink) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		q, over := question{What: askLocks, Prefix: prefix, After: after}, false
 		err := eachAnswer(ctx, u, func() *question {
@@ -143,9 +173,9 @@ func (u *uplink) list(ctx context.Context, prefix, after string) iter.Seq2[LockI
 	}
 }
 
-// watchOver is Watch on a client. When the link ends, another replica begins anew, after EventMissed: it has applied
+// Watch implements protocol.Reader. When the link ends, another replica begins anew, after EventMissed: it has applied
 // all that the former one has told.
-func (u *uplink) watchOver(ctx context.Context, prefix string, yield func(Event, error) bool) {
+func (u *uplink) Watch(ctx context.Context, prefix string, yield func(Event, error) bool) {
 	begun, over := false, false
 	err := eachAnswer(ctx, u, func() *question {
 		if over || begun && !yield(Event{Kind: EventMissed}, nil) {
@@ -177,7 +207,7 @@ func (u *uplink) watchOver(ctx context.Context, prefix string, yield func(Event,
 func eachAnswer[T any](ctx context.Context, u *uplink, next func() *question, each func(T) bool) error {
 	n, err := u.n, checkCtx(ctx)
 	for err == nil {
-		if err = atOnce(n.groups, func(g *group) error { return g.settleDebts(ctx) }); err != nil {
+		if err = n.settleDebts(ctx); err != nil {
 			break
 		}
 		q, linked := next(), n.bell.hear()
@@ -195,7 +225,7 @@ func eachAnswer[T any](ctx context.Context, u *uplink, next func() *question, ea
 		case n.err() != nil:
 			err = n.err()
 		case ctx.Err() != nil:
-			err = noAnswer(ctx.Err(), n.groups)
+			err = n.noAnswer(ctx.Err())
 		default:
 			n.later(maxBackoff, ctx.Done(), linked)
 		}

@@ -14,15 +14,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// run keeps the client linked until the node ends.
-func (u *uplink) run() {
+// reconnectLoop keeps the client linked until the node ends.
+func (u *uplink) reconnectLoop() {
 	n := u.n
-	stream, client := u.begun, u.client
+	stream, client := u.begun, n.id()
 	for {
 		begun, replica := n.age(), u.replica // nobody else changes it
-		n.log.Log(n.ctx, n.news(slog.LevelInfo), "linked to a replica", "replica", replica)
-		if err := u.follow(n.metered.Stream(stream), client); n.ctx.Err() == nil {
-			n.log.Log(n.ctx, n.news(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
+		n.log.Log(n.ctx, u.news(slog.LevelInfo), "linked to a replica", "replica", replica)
+		if err := u.follow(u.metered.Stream(stream), client); n.ctx.Err() == nil {
+			n.log.Log(n.ctx, u.news(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
 			n.unlinked()
 		}
 		if n.age()-begun < maxBackoff { // whatever ends it at once is not to be met again and again without a pause
@@ -41,12 +41,11 @@ func (u *uplink) follow(stream link.Stream, client sessions.ID) error {
 	n := u.n
 	defer stream.Close()
 	defer context.AfterFunc(n.ctx, stream.Close)()
-	n.mu.Lock()
-	if client != n.self || u.moved {
+	if client != n.id() || u.moved {
 		u.moved = false
-		n.beginAnewLocked(client)
+		u.log.Warn("the cluster has forgotten this client: it begins anew", "client", client.Replica)
+		n.beginAnew(client, u.hello.First)
 	}
-	n.mu.Unlock()
 	u.use(stream)
 	defer u.use(nil)
 	link.Direct(stream, func(frame []byte) bool { return u.hear(frame) == nil }, u)
@@ -85,14 +84,14 @@ func (u *uplink) use(stream link.Stream) {
 // link swallow what is sent. Enough of the trust in the sessions is left then to try others.
 func (u *uplink) watch(stream link.Stream, over <-chan struct{}) {
 	n := u.n
-	often := n.opts.ElectionTimeout // a session that is opened meanwhile lives for five of them at least
+	often := n.ElectionTimeout // a session that is opened meanwhile lives for five of them at least
 	for wait := time.Duration(0); n.later(wait, over) && !isClosed(over); {
 		wait = often
-		for _, g := range n.groups {
-			wait = min(wait, g.patience())
+		for _, g := range n.allGroups() {
+			wait = min(wait, u.patience(g))
 		}
 		if wait <= 0 {
-			n.log.Log(n.ctx, n.news(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+			n.log.Log(n.ctx, u.news(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
 			stream.Close()
 			return
 		}
@@ -101,8 +100,8 @@ func (u *uplink) watch(stream link.Stream, over <-chan struct{}) {
 
 // news is the level at which a client logs that its link changes. Without a majority no link lasts, and healthLoop says why.
 // Links to slots are many, and their end matters only if a session is lost.
-func (n *Node) news(level slog.Level) slog.Level {
-	if n.opts.chained || n.silence() >= n.patience() {
+func (u *uplink) news(level slog.Level) slog.Level {
+	if u.inSlot || u.n.silence() >= u.n.patience() {
 		return slog.LevelDebug
 	}
 	return level
@@ -113,8 +112,8 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 	var why error
 	keepUntil := 0 // that a quorum is missing says more than the failures of the next attempts, at the replicas that are missing
 	if u.n != nil {
-		if told := u.n.outage.Load(); told != nil { // over the link that has just ended
-			why, keepUntil = outageRefusal(told.Health.Summary), assumedAddresses
+		if told := u.n.missing(); told != "" { // over the link that has just ended
+			why, keepUntil = outageRefusal(told), assumedAddresses
 		}
 	}
 	timeouts := 0
@@ -131,14 +130,14 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 			why, keepUntil, wait = err, tries+assumedAddresses, max(wait, u.outagePause(tries))
 			timeouts = 0 // it has answered in time, so the silent ones are ill, and not far away
 			if u.n != nil {
-				u.n.miss(string(missing))
+				u.miss(string(missing))
 			}
 		} else if tries >= keepUntil {
 			if why == nil || ctx.Err() == nil { // else ctx ended the attempt, which is no reason
 				why = err
 			}
 			if u.n != nil && tries > 0 {
-				u.n.miss(fmt.Sprintf("no replica answers this client: %v", why))
+				u.miss(fmt.Sprintf("no replica answers this client: %v", why))
 			}
 		}
 		if backoff < 4*maxBackoff && 2*backoff >= 4*maxBackoff { // once: the first attempts may meet a restart
@@ -150,7 +149,7 @@ func (u *uplink) connect(ctx context.Context) (link.Stream, welcome, error) {
 		case <-pause.C:
 		case <-ctx.Done():
 			pause.Stop()
-			return nil, w, &ctxError{fmt.Errorf("%w: %w", ErrNoQuorum, why), ctx.Err()}
+			return nil, w, withCtx(fmt.Errorf("%w: %w", ErrNoQuorum, why), ctx.Err())
 		}
 	}
 }
@@ -193,7 +192,7 @@ var errNoIdentity = fmt.Errorf("%w: replica is of an older version, which knows 
 func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 	u.hello.Known = nil
 	if u.n != nil && !u.moved {
-		for _, g := range u.n.groups {
+		for _, g := range u.n.allGroups() {
 			u.hello.Known = append(u.hello.Known, g.known())
 		}
 	}
@@ -225,8 +224,8 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 		}
 	case w.Refused != "":
 		err = welcomeError(w.Refused)
-	case w.Groups < 1 || w.Groups > MaxGroups:
-		err = fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", errLink, w.Groups, MaxGroups)
+	case w.Groups < 1 || w.Groups > maxGroups:
+		err = fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", errLink, w.Groups, maxGroups)
 	case u.resumable() && w.First == 0:
 		err = errNoIdentity
 	default:
@@ -236,7 +235,7 @@ func (u *uplink) exchange(stream link.Stream) (w welcome, err error) {
 		u.hello.Client, u.hello.First = w.Client.Replica, w.First
 		if u.home != nil {
 			u.home.warned = false
-			u.settle(clusterRef{w.Cluster, w.ID})
+			u.settle(clusterRef{Name: w.Cluster, ID: w.ID})
 		}
 	}
 	u.mu.Lock()
@@ -254,7 +253,7 @@ func (u *uplink) recognize(w *welcome) error {
 	case u.home == nil && w.Cluster != u.cluster:
 		u.cluster, u.moved, u.hello.Client, u.hello.Secret = w.Cluster, true, 0, newSecret()
 		return errMoved
-	case !u.moved && n.outgrew(w.Client):
+	case !u.moved && w.Client.Replica < n.id().Replica:
 		return errBehind
 	}
 	return nil

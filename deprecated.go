@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -124,7 +123,7 @@ func (e alsoErrPermits) Unwrap() []error { return []error{e.error, ErrPermits} }
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	// Admin.Members leaves both unset, so that its results stay equal across an election.
 	members, err := n.Admin().Members(ctx)
-	leader, _ := n.groups[0].engine.Leader()
+	leader := n.firstLeader()
 	for i := range members {
 		m := &members[i]
 		m.Leader, m.NoVote = m.ID == leader, m.NonVoting
@@ -193,17 +192,4 @@ func (n *Node) ReplaceReplica(ctx context.Context, dead, id uint64, address stri
 			reportProgress(opts, id, step)
 		}
 	}})
-}
-
-// Locker returns the lock of a name as a sync.Locker, which goroutines may share.
-//
-// Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
-// can never be granted, as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the
-// cluster. If the lock was lost, Unlock calls lost with the *LostError, or panics with it if
-// lost is nil. Unlock of an unlocked Locker panics.
-//
-// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
-// keeps running after the lock is lost.
-func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
-	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
 }

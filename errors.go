@@ -1,11 +1,5 @@
 package quorumlock
 
-import (
-	"context"
-	"errors"
-	"slices"
-)
-
 // Retryable reports whether the call that returned err may succeed if it is repeated with
 // the same arguments, on the same node. It is for loops that retry an acquire, a claim of a
 // tick or a change of the members.
@@ -27,19 +21,4 @@ import (
 //
 // After an error that matches ErrNoQuorum or a ctx error it is unknown whether the call
 // took effect: see ErrNoQuorum. Wait between retries, with jitter.
-func Retryable(err error) bool {
-	is := func(target error) bool { return errors.Is(err, target) }
-	return !slices.ContainsFunc(final, is) && slices.ContainsFunc(passing, is)
-}
-
-var (
-	// final are errors after which what else an error matches does not count.
-	final = []error{ErrClosed, ErrTakenOver, ErrRemoved, ErrWiped, ErrFormat, ErrDirectory, context.Canceled}
-
-	passing = []error{
-		ErrNoQuorum, ErrBusy, ErrQuota, ErrHeld, ErrQueueFull,
-		ErrTransfer, ErrReplicaAlive, ErrMajority, ErrUnfinished, ErrTickAhead,
-		ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired, ErrSessionClosed,
-		context.DeadlineExceeded,
-	}
-)
+func Retryable(err error) bool { return retryable(err) }

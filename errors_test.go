@@ -29,26 +29,24 @@ func requirePrintable(t *testing.T, err error) {
 	require.Negative(t, strings.IndexFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", text)
 }
 
-// Every type of error of this package shows names, owners and reasons of others quoted, invalid
+// Every type of error of the API shows names, owners and reasons of others quoted, invalid
 // UTF-8 and long ones too.
 func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 	for _, s := range []string{unruly, "a\xff\xc3\x28\xed\xa0\x80", strings.Repeat(unruly, 1000)} {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
-		revoked := &RevokedError{Audit{By: s, Reason: s}}
-		errs := map[string]error{
-			"HeldError":     &HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1, ctxErr: context.Canceled},
+		revoked := &RevokedError{Audit: Audit{By: s, Reason: s}}
+		all := map[string]error{
+			"HeldError":     WithContextError(HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
 			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
 			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
 			"RevokedError":  revoked,
 			"QuotaError":    &QuotaError{Quota: Quota{Prefix: s, Rate: 1}, Bound: QuotaRate, RetryAfter: time.Second},
 			"TickError":     &TickError{Job: s, Last: JobInfo{Name: s, Tick: 1}},
 			"InvalidError":  invalidValue(s),
-			"ctxError":      &ctxError{ErrNoQuorum, context.Canceled},
-			"NoQuorumError": &NoQuorumError{assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
-
-			"hostedRefusal": &hostedRefusal{lockfsm.CauseHeld},
+			"ctxError":      withCtx(ErrNoQuorum, context.Canceled),
+			"NoQuorumError": &NoQuorumError{Health: assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
 		}
-		for what, err := range errs {
+		for what, err := range all {
 			t.Log(what)
 			requirePrintable(t, err)
 		}
@@ -56,14 +54,14 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		requirePrintable(t, &peer.Refusal{By: 1, Text: s})
 		require.NotContains(t, lockfsm.Effect{Kind: lockfsm.Lost, Name: s, Note: s + "\x00" + s}.String(), "\x1b")
 		for _, name := range errorTypes(t) {
-			require.Contains(t, errs, name, "add it here")
+			require.Contains(t, all, name, "add it here")
 		}
 	}
 }
 
-// errorTypes are the types of this package that are errors.
+// errorTypes are the types of the API that are errors.
 func errorTypes(t *testing.T) (names []string) {
-	files, err := filepath.Glob("*.go")
+	files, err := filepath.Glob("locktype_*.go")
 	require.NoError(t, err)
 	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") {

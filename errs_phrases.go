@@ -13,3 +13,15 @@ func processName(replica uint64) string {
 	}
 	return fmt.Sprintf("replica %d", replica)
 }
+
+// quotaScope says what a quota applies to.
+func quotaScope(prefix string, perSession bool) string {
+	of := "all names"
+	if prefix != "" {
+		of = fmt.Sprintf("names that begin with %q", prefix)
+	}
+	if perSession {
+		of += ", per session"
+	}
+	return of
+}

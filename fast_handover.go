@@ -16,7 +16,7 @@ import (
 
 func (o *ownedSlot) leave(ctx context.Context) {
 	for _, id := range o.t.order(o.slot) {
-		if id == o.t.n.opts.ReplicaID || ctx.Err() != nil {
+		if id == o.t.n.ReplicaID || ctx.Err() != nil {
 			continue
 		}
 		err := o.handOver(ctx, id)
@@ -31,7 +31,7 @@ func (o *ownedSlot) leave(ctx context.Context) {
 // that was just started may be about to be stopped again. Slots are moved one at a time.
 func (o *ownedSlot) rebalance() {
 	t, n, before := o.t, o.t.n, o.better
-	ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	ctx, cancel := n.clk.WithTimeout(n.ctx, n.ElectionTimeout)
 	defer cancel()
 	if o.better = o.first(ctx); o.better.IsZero() || o.better != before || !t.moving.CompareAndSwap(false, true) {
 		return
@@ -45,7 +45,7 @@ func (o *ownedSlot) rebalance() {
 // first returns the present incarnation of the first replica in the order of the slot that is alive, if that comes before this one.
 func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 	n := o.t.n
-	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool { return compareOwners(o.slot, id, n.opts.ReplicaID) >= 0 })
+	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool { return compareOwners(o.slot, id, n.ReplicaID) >= 0 })
 	if len(before) == 0 { // as a rule
 		return p
 	}
@@ -59,7 +59,7 @@ func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 // handOver gives the slot with its table to another replica. If that does not get so far that it could have the slot, this one goes on.
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	n := o.t.n
-	some, done := n.clk.WithTimeout(ctx, n.opts.ElectionTimeout/2) // if it does not answer, there is time for another one
+	some, done := n.clk.WithTimeout(ctx, n.ElectionTimeout/2) // if it does not answer, there is time for another one
 	s, err := n.host.Connect(some, to)
 	done()
 	if err != nil {
@@ -87,16 +87,16 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 		return cmp.Or(o.hold.Err(), ctx.Err())
 	}
 	defer o.goOn()
-	if err := s.Send([]byte(o.node.opts.Cluster)); err != nil {
+	if err := s.Send([]byte(o.table.Cluster)); err != nil {
 		return err
 	}
-	if err := o.node.groups[0].fsm.Snapshot()(link.Writer{Stream: s}, ctx.Done()); err != nil {
+	if err := o.table.groups[0].fsm.Snapshot()(link.Writer{Stream: s}, ctx.Done()); err != nil {
 		return err
 	}
 	if err := s.Send(nil); err != nil {
 		return err
 	}
-	if err := o.hold.session.g.consult(ctx); err != nil { // nobody could hand the lock over
+	if err := o.group().consult(ctx); err != nil { // nobody could hand the lock over
 		return err
 	}
 	if !inTime() || !o.awaits(heir) {
@@ -119,8 +119,8 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 
 // awaits reports whether a session waits for the slot.
 func (o *ownedSlot) awaits(heir sessions.ID) (yes bool) {
-	o.hold.session.g.fsm.view(func(state lockfsm.View) {
-		if l := state.Queue(o.hold.name); l != nil {
+	o.group().fsm.view(func(state lockfsm.View) {
+		if l := state.Queue(o.hold.Name()); l != nil {
 			for c := range l.Waiters() {
 				yes = yes || c.Session == heir
 			}
@@ -132,7 +132,7 @@ func (o *ownedSlot) awaits(heir sessions.ID) (yes bool) {
 // inherit becomes the owner in the place of the present one, with its table. The lock delay is at least that of the present one.
 func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 	n := o.t.n
-	ctx, cancel := n.clk.WithTimeout(n.ctx, ttlElections*n.opts.ElectionTimeout)
+	ctx, cancel := n.clk.WithTimeout(n.ctx, ttlElections*n.ElectionTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := o.t.legacy.prepareHandOver(ctx, o.slot); err != nil {
@@ -145,18 +145,14 @@ func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 	}
 	// The wait ends with the session, and not by itself. Were it given up at the moment at which the slot is handed over, the
 	// slot would be free at once, and others would begin an empty table.
-	defer context.AfterFunc(ctx, func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.endSessionLocked(o.session, ErrSessionClosed)
-	})()
+	defer context.AfterFunc(ctx, func() { o.session.end(ErrSessionClosed) })()
 	granted := make(chan error, 1)
 	go func() {
 		var err error
 		o.hold, _, err = o.session.acquireIn(context.Background(), r, true)
 		granted <- err
 	}()
-	heir, _ := json.Marshal(o.session.id)
+	heir, _ := json.Marshal(o.session.ID())
 	cluster, table, err := receiveTable(s, heir)
 	if err != nil { // at once: granted the slot later, like anybody who waits, it would have to lose it, with another lock delay
 		cancel()

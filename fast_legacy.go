@@ -18,7 +18,7 @@ const advanceLevel = 9
 // legacyLocks carries over what the strict tier has of names under FastPrefix, which were ordinary names before
 // fastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
-	n       *Node
+	n       *localState
 	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
 	drained atomic.Bool // and none of them is left
 }
@@ -28,8 +28,8 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 	if l.sealed.Load() {
 		return nil
 	}
-	err := atOnce(l.n.groups, func(g *group) error {
-		_, err := g.exchange(ctx, FastPrefix, wire.Command{Op: wire.Reserve, More: &wire.More{}})
+	err := atOnce(l.n.groups, func(g *localGroup) error {
+		_, err := g.exchange(ctx, fastPrefix, wire.Command{Op: wire.Reserve, More: &wire.More{}})
 		return err
 	})
 	if err == nil {
@@ -56,7 +56,7 @@ func (l *legacyLocks) firstTable(ctx context.Context, slot int) (io.Reader, erro
 	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.Block+len(names))); err != nil {
 		return nil, err
 	}
-	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.n.opts.ElectionTimeout)), nil
+	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.n.ElectionTimeout)), nil
 }
 
 // prepareHandOver is firstTable for a slot that inherits its table, and the lock delays with it.
@@ -72,7 +72,7 @@ func (l *legacyLocks) names(ctx context.Context, slot int) ([]string, error) {
 	if l.drained.Load() { // the scan reads the name of every strict lock
 		return nil, nil
 	}
-	names, err := l.n.names(ctx, FastPrefix)
+	names, err := l.n.names(ctx, fastPrefix)
 	if err == nil && len(names) == 0 {
 		l.drained.Store(true)
 	}
@@ -107,16 +107,14 @@ func (l *legacyLocks) inUse(name string) (used bool) {
 }
 
 // extendDelays postpones the lock delays of a slot on names that the strict tier still has, and returns the rest of due.
-func (l *legacyLocks) extendDelays(slot *group, due []lockfsm.TimeID) []lockfsm.TimeID {
+func (l *legacyLocks) extendDelays(slot *localGroup, due []lockfsm.TimeID) []lockfsm.TimeID {
 	return slices.DeleteFunc(due, func(id lockfsm.TimeID) bool {
 		var name string
 		slot.fsm.view(func(state lockfsm.View) { name = state.DelayedName(id) })
 		if name == "" || !l.inUse(name) {
 			return false
 		}
-		slot.n.mu.Lock()
-		defer slot.n.mu.Unlock()
-		slot.timers.postpone(id, slot.n.clk.Now().Add(slot.n.opts.ElectionTimeout))
+		slot.postpone(id, l.n.ElectionTimeout)
 		return true
 	})
 }

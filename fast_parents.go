@@ -11,20 +11,20 @@ import (
 // bindLevel is the lowest feature level that knows wire.Bind.
 const bindLevel = 10
 
-// noteLevelLocked notes the feature level for bindLocked, which may not take the state machine's lock. That lock and n.mu are held.
-func (g *group) noteLevelLocked() {
-	if t := g.n.fast; t != nil && g.fsm.viewLocked().Level() >= bindLevel && !t.binds.Swap(true) {
-		for slot := range t.using { // their sessions were opened before an upgrade
-			if c := t.using[slot].Load(); c != nil && g.n.failed == nil {
-				g.n.loops.Go(c.groups[0].bind)
-			}
-		}
+// noteLevelLocked has the clients of slots bind themselves to this incarnation, once the cluster has the feature level. They may
+// not take the state machine's lock to see that. That lock and n.mu are held.
+func (t *slotOwner) noteLevelLocked(level byte) {
+	if level < bindLevel || t.binds.Swap(true) || t.n.errLocked() != nil {
+		return
+	}
+	for c := range t.clients { // their sessions were opened before an upgrade
+		t.n.loops.Go(c.n.allGroups()[0].bind)
 	}
 }
 
 // orphans returns the expiries of those clients of a slot whose replica has started again. The directory is locked, so the
 // former process is gone, and relies on nothing.
-func (g *group) orphans(strict *group) (over []sessions.Expiry) {
+func orphans(g, strict *localGroup) (over []sessions.Expiry) {
 	var bound []wire.Binding
 	g.fsm.view(func(state lockfsm.View) { bound = state.Bindings() })
 	strict.fsm.view(func(state lockfsm.View) {

@@ -3,7 +3,6 @@ package quorumlock
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"strconv"
@@ -11,30 +10,57 @@ import (
 	"sync"
 )
 
-// describe is Node.Describe for a name of the tier.
-func (t *fastTier) describe(ctx context.Context, name string) (info LockInfo, err error) {
-	if stale(ctx) && t.n.up == nil {
-		return info, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, t.n.lastOutage())
+// Describe implements protocol.Reader.
+func (t *fastTier) Describe(ctx context.Context, name string) (info LockInfo, err error) {
+	if err := checkCall(ctx, name); err != nil {
+		return info, err
 	}
-	err = t.ask(ctx, slotOf(name), func(c *Node) error {
+	if !isFast(name) {
+		return t.strict.Describe(ctx, name)
+	}
+	err = t.ask(ctx, slotOf(name), func(c *uplink) error {
 		info, err = c.Describe(ctx, name)
 		return err
 	})
 	return info, err
 }
 
-// list is Node.List where names of the tier may be among the locks.
+// Sessions implements protocol.Reader. The replica behind a client's link adds those of the tier.
+func (t *fastTier) Sessions(ctx context.Context) ([]SessionInfo, error) {
+	return t.strict.Sessions(ctx)
+}
+
+// Jobs implements protocol.Reader. Jobs are strict.
+func (t *fastTier) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
+	return t.strict.Jobs(ctx, prefix)
+}
+
+// ListAfter implements protocol.Reader.
+func (t *fastTier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+	if !stale(ctx) && (isFast(prefix) || strings.HasPrefix(fastPrefix, prefix)) {
+		return t.list(ctx, prefix, after)
+	}
+	return t.strict.ListAfter(ctx, prefix, after)
+}
+
+// Watch implements protocol.Reader.
+func (t *fastTier) Watch(ctx context.Context, prefix string, yield func(Event, error) bool) {
+	if !isFast(prefix) {
+		t.strict.Watch(ctx, prefix, yield)
+		return
+	}
+	for t.watch(ctx, prefix, yield) {
+	}
+}
+
+// list is ListAfter where names of the tier may be among the locks.
 func (t *fastTier) list(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		var sources []iter.Seq2[LockInfo, error]
-		switch {
-		case isFast(prefix):
-		case t.n.up != nil:
-			sources = append(sources, t.n.up.list(ctx, prefix, after))
-		default:
-			sources = append(sources, t.n.listHere(ctx, prefix, after))
+		if !isFast(prefix) {
+			sources = append(sources, t.strict.ListAfter(ctx, prefix, after))
 		}
-		slots, err := t.n.slotOwners(ctx)
+		slots, err := t.slotOwners(ctx)
 		for _, s := range slots {
 			if s.Owner == 0 { // then nothing is held in it
 				continue
@@ -53,7 +79,7 @@ func (t *fastTier) list(ctx context.Context, prefix, after string) iter.Seq2[Loc
 func (t *fastTier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		last := after
-		err := t.ask(ctx, slot, func(c *Node) error {
+		err := t.ask(ctx, slot, func(c *uplink) error {
 			for l, err := range c.ListAfter(ctx, prefix, last) {
 				if err != nil || !yield(l, nil) {
 					return err
@@ -107,7 +133,7 @@ func merge(sources []iter.Seq2[LockInfo, error], yield func(LockInfo, error) boo
 	}
 }
 
-// watch is Node.Watch for names of the tier. It returns true if all is to be shown anew.
+// watch is Watch for names of the tier. It returns true if all is to be shown anew.
 func (t *fastTier) watch(ctx context.Context, prefix string, yield func(Event, error) bool) (anew bool) {
 	type told struct {
 		Event
@@ -132,11 +158,7 @@ func (t *fastTier) watch(ctx context.Context, prefix string, yield func(Event, e
 				tell(told{err: err})
 				return
 			}
-			for e, err := range c.Watch(inner, prefix) {
-				if !tell(told{e, err}) {
-					return
-				}
-			}
+			c.Watch(inner, prefix, func(e Event, err error) bool { return tell(told{e, err}) })
 		})
 	}
 	for synced := 0; ; {
@@ -167,22 +189,42 @@ func (t *fastTier) watch(ctx context.Context, prefix string, yield func(Event, e
 
 // askOwner asks the owner of a slot something. It has an election timeout to answer.
 func askOwner[T any](ctx context.Context, t *fastTier, slot int, q question) (v T, err error) {
-	ctx, cancel := t.n.clk.WithTimeout(ctx, t.n.opts.ElectionTimeout)
+	ctx, cancel := t.n.clk.WithTimeout(ctx, t.n.ElectionTimeout)
 	defer cancel()
-	err = t.ask(ctx, slot, func(c *Node) (err error) {
-		v, err = fetch[T](ctx, c, q, c.groups...)
+	err = t.ask(ctx, slot, func(c *uplink) (err error) {
+		v, err = fetchAll[T](ctx, c, q)
 		return err
 	})
 	return v, err
 }
 
+// slots returns who owns the slots, and what the owners say of them.
+func (t *fastTier) slots(ctx context.Context) ([]SlotInfo, error) {
+	all, err := t.slotOwners(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var asked sync.WaitGroup
+	for i := range all {
+		if s := &all[i]; s.Owner != 0 {
+			asked.Go(func() {
+				var own SlotInfo
+				own, s.Err = askOwner[SlotInfo](ctx, t, s.Slot, question{What: askSlot, Prefix: fastPrefix})
+				s.Names, s.Holds, s.Waits = own.Names, own.Holds, own.Waits
+			})
+		}
+	}
+	asked.Wait()
+	return all, nil
+}
+
 // slotOwners returns who owns the slots.
-func (n *Node) slotOwners(ctx context.Context) ([]SlotInfo, error) {
+func (t *fastTier) slotOwners(ctx context.Context) ([]SlotInfo, error) {
 	all := make([]SlotInfo, fastSlots)
 	for slot := range all {
 		all[slot].Slot = slot
 	}
-	for l, err := range n.ListAfter(ctx, slotPrefix, "") {
+	for l, err := range t.strict.ListAfter(ctx, slotPrefix, "") {
 		if err != nil {
 			return nil, err
 		}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/memlog"
 	"github.com/quorumlock/quorumlock/internal/raft"
@@ -16,17 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A slotTerm is what the owner of a slot can promise.
-type slotTerm struct {
-	slot   int
-	left   func() time.Duration // for how long it certainly owns the slot
-	tokens fencing.Token        // the last one that it reserved; guarded by the state machine's lock
-	legacy *legacyLocks
-}
-
 // An ownedSlot is a slot that this replica owns, or tries to.
 type ownedSlot struct {
-	t       *fastTier
+	t       *slotOwner
 	slot    int
 	settled chan struct{} // closed once it is known whether this replica owns it
 	err     error
@@ -35,14 +26,17 @@ type ownedSlot struct {
 	session *Session
 	hold    *Hold
 	term    slotTerm
-	node    *Node
-	log     *memlog.Log
+	table   *localState // nil until it is open
+	server  *server
 
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
 
 	supply tokenSupply
 }
+
+// group returns the strict group of the slot's lock.
+func (o *ownedSlot) group() *localGroup { return o.t.n.groupOf(slotName(o.slot)) }
 
 // run owns the slot for as long as it can.
 func (o *ownedSlot) run(take func(*ownedSlot) error) {
@@ -54,16 +48,16 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 		t.owns.Add(1)
 		o.keep()
 		t.owns.Add(-1)
-		n.log.Info("owns the slot no more", "slot", o.slot, "err", cmp.Or(o.hold.Err(), o.node.err()))
+		n.log.Info("owns the slot no more", "slot", o.slot, "err", cmp.Or(o.hold.Err(), o.table.err()))
 	}
-	if o.node != nil {
-		_ = o.node.Close()
+	if o.table != nil {
+		_ = o.table.holder.Close()
 	}
 	t.mu.Lock()
 	t.owned[o.slot] = nil
 	t.mu.Unlock()
 	if o.session != nil { // if it still has the slot, that counts as a loss: see RemoteClient
-		ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+		ctx, cancel := n.clk.WithTimeout(n.ctx, n.ElectionTimeout)
 		defer cancel()
 		_ = o.session.Close(ctx)
 	}
@@ -72,12 +66,12 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 // keep returns once this replica owns the slot no more, or nobody needs it.
 func (o *ownedSlot) keep() {
 	n := o.t.n
-	idle := n.clk.Ticker(fastIdle * n.opts.ElectionTimeout)
+	idle := n.clk.Ticker(fastIdle * n.ElectionTimeout)
 	defer idle.Stop()
 	for {
 		select {
 		case <-o.hold.Done():
-		case <-o.node.ctx.Done():
+		case <-o.table.ctx.Done():
 		case <-n.ctx.Done():
 		case <-idle.C:
 			if !o.idle() {
@@ -106,36 +100,36 @@ func (o *ownedSlot) stop(ctx context.Context) bool {
 		<-o.stopping
 		return false
 	}
-	o.log.Stop()
+	o.term.log.Stop()
 	return true
 }
 
 // goOn has the slot go on, if this replica still has it.
 func (o *ownedSlot) goOn() {
 	if o.hold.Err() == nil {
-		o.log.Resume()
+		o.term.log.Resume()
 	} else {
-		o.node.fail(ErrClosed)
+		o.table.holder.fail(ErrClosed)
 	}
 	<-o.stopping
 }
 
 // idle reports whether nobody is linked to the slot, or holds or waits for a name in it.
 func (o *ownedSlot) idle() (idle bool) {
-	o.node.groups[0].fsm.view(func(state lockfsm.View) { idle = state.Locks() == 0 })
-	o.node.mu.Lock()
-	defer o.node.mu.Unlock()
-	return idle && o.node.linked == 0
+	o.table.groups[0].fsm.view(func(state lockfsm.View) { idle = state.Locks() == 0 })
+	return idle && o.server.links() == 0
 }
 
 // enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
 func (o *ownedSlot) enter(ctx context.Context) (r request, err error) {
-	so := o.t.n.sessionDefaults()
-	so.ttl, so.remote = ttlElections*o.t.n.opts.ElectionTimeout, true
-	so.first = o.t.n.groupOf(slotName(o.slot)) // else its end might be a close there, with no lock delay, after it has been granted the slot
-	o.session, err = o.t.n.openSession(ctx, so)
+	so := o.t.n.holder.sessionDefaults()
+	so.ttl, so.remote = ttlElections*o.t.n.ElectionTimeout, true
+	so.first = o.group().group // else its end might be a close there, with no lock delay, after it has been granted the slot
+	o.session, err = o.t.n.holder.openSession(ctx, so)
 	o.delay = max(o.delay, sessions.Lease(so.ttl))
-	return request{name: slotName(o.slot), options: optionsOf([]AcquireOption{LockDelay(o.delay)})}, err
+	r = request{name: slotName(o.slot), options: optionsOf(nil)}
+	r.options.delay = o.delay
+	return r, err
 }
 
 // take becomes the owner, with a table in which nothing is held.
@@ -143,7 +137,7 @@ func (o *ownedSlot) take() (err error) {
 	if o.t.ownerOf(o.slot) != 0 {
 		return errNotOwner
 	}
-	ctx, cancel := o.t.n.clk.WithTimeout(o.t.n.ctx, 2*ttlElections*o.t.n.opts.ElectionTimeout)
+	ctx, cancel := o.t.n.clk.WithTimeout(o.t.n.ctx, 2*ttlElections*o.t.n.ElectionTimeout)
 	defer cancel()
 	table, err := o.t.legacy.firstTable(ctx, o.slot)
 	if err != nil {
@@ -160,36 +154,56 @@ func (o *ownedSlot) take() (err error) {
 	if err != nil {
 		return err
 	}
-	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.n.opts.Cluster, r.name, o.hold.Token()), table)
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.n.Cluster, r.name, o.hold.Token()), table)
 }
 
-// open opens the node of the slot, with the table of the former owner or with an empty one.
+// open assembles the slot, with the table of the former owner or with an empty one: a state over a log in memory, and its server.
 func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
-	n := o.t.n
 	if err := o.reserveFirst(ctx); err != nil {
 		return err
 	}
-	o.term.slot, o.term.left, o.term.legacy = o.slot, o.hold.Remaining, &o.t.legacy
-	level := n.groupOf(o.hold.name).level()
-	opts := Options{ReplicaID: n.opts.ReplicaID, Cluster: cluster, Groups: 1, Owner: n.opts.Owner, SessionTTL: n.opts.SessionTTL,
-		ElectionTimeout: n.opts.ElectionTimeout, Logger: n.log.With("slot", o.slot), clock: n.opts.clock, trust: n.opts.trust, level: n.opts.level, slot: &o.term}
-	node, err := openNode(opts, func(_ Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-		fsm := m[0].(*lockFSM)
-		if table != nil {
-			if err := fsm.Restore(0, table, n.ctx.Done()); err != nil {
-				return nil, raft.Identity{}, err
-			}
-		}
-		o.provide(fsm)
-		ev.Leader(0, opts.ReplicaID, 1)
-		o.log = memlog.New(opts.ReplicaID, fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
-		id := raft.Identity{Epoch: uint64(o.hold.Token())}
-		begin := wire.AppendEntryOf(level, nil, &wire.Entry{Replica: opts.ReplicaID, Epoch: id.Epoch})
-		return o.log, id, o.log.Group(0).Propose(ctx, begin)
+	c := o.t.n.procConfig
+	c.Cluster, c.log = cluster, c.log.With("slot", o.slot)
+	ls := newLocal(newEnv(c), holderConfig{groups: 1}, localHooks{
+		noQuorum: func() error { return ErrNoQuorum }, guard: o.supply.guard, amend: o.amendOverdue,
 	})
-	if err != nil {
+	o.term.slot, o.term.left = o.slot, o.hold.Remaining
+	srv := newServer(ls, serverConfig{
+		reader: ls, quorum: context.Background, slot: &o.term,
+		members: func(context.Context) ([]Member, error) { return []Member{{ID: c.ReplicaID, Voting: true}}, nil },
+	})
+	id := raft.Identity{Epoch: uint64(o.hold.Token())}
+	if err := o.openLog(ctx, ls.groups[0], table, id.Epoch); err != nil {
+		ls.abort()
 		return err
 	}
-	o.node = node
-	return node.Ready(ctx)
+	ls.attach(o.term.log, id)
+	ls.start(false)
+	o.table, o.server = ls, srv
+	return ls.holder.Ready(ctx)
+}
+
+// openLog loads the table, and begins the log of this owner at the feature level of the cluster.
+func (o *ownedSlot) openLog(ctx context.Context, g *localGroup, table io.Reader, epoch uint64) error {
+	self, fsm, level := o.t.n.ReplicaID, g.fsm, o.group().level()
+	if table != nil {
+		if err := fsm.Restore(0, table, o.t.n.ctx.Done()); err != nil {
+			return err
+		}
+	}
+	o.provide(fsm)
+	g.onLeader(self, 1)
+	o.term.log = memlog.New(self, fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
+	return o.term.log.Group(0).Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+}
+
+// amendOverdue adds what the strict tier knows to what is over in the slot.
+func (o *ownedSlot) amendOverdue(g *localGroup, due overdue) overdue {
+	strict := o.group()
+	due.times = o.t.legacy.extendDelays(g, due.times)
+	due.sessions = append(due.sessions, orphans(g, strict)...)
+	if level := strict.level(); level > g.level() {
+		due.level = level
+	}
+	return due
 }

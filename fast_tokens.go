@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"context"
+	"errors"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -14,17 +15,16 @@ const (
 	// entryTokens is what one entry may need beside two tokens for each claim in a queue: two for each command, three blocks
 	// of lingering holds that end, and the block of one that begins.
 	entryTokens = 2*maxBatchCommands + 4*wire.Block
-	// tokenBlock is how many tokens an owner reserves beyond the needs of the next entry, if the clock has passed them.
-	tokenBlock = 1 << 17
-	// minTokenBlock is how many it reserves at first, and if the clock has not.
+	// minTokenBlock is how many tokens an owner reserves at first, and if the clock has not passed them.
 	minTokenBlock = 1 << 13
 )
 
-// A tokenSupply is what the owner of a slot knows of its tokens, beside the ceiling in its slotTerm.
+// A tokenSupply is what the owner of a slot knows of its tokens.
 type tokenSupply struct {
 	first   fencing.Token // the sequence begins after it
 	clients uint64        // the last number of a client at that time
 
+	ceiling  fencing.Token // the last one that it reserved; guarded by the state machine's lock
 	low      fencing.Token // the ceiling is raised when fewer are to spare; guarded by the state machine's lock
 	refilled chan struct{} // closed once it was raised; guarded by the slot's log
 }
@@ -66,14 +66,14 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 // reserveFirst reserves the tokens with which a new owner begins.
 func (o *ownedSlot) reserveFirst(ctx context.Context) error {
 	o.supply.first, o.supply.low = o.hold.Token(), minTokenBlock/2
-	o.term.tokens = o.supply.first + entryTokens + minTokenBlock
-	return o.reserve(ctx, o.term.tokens)
+	o.supply.ceiling = o.supply.first + entryTokens + minTokenBlock
+	return o.reserve(ctx, o.supply.ceiling)
 }
 
 // provide has the table of a new owner go on with these tokens.
 func (o *ownedSlot) provide(fsm *lockFSM) {
 	fsm.change(func() {
-		fsm.rules.Reach(o.slot, o.supply.first)
+		fsm.reachLocked(o.slot, o.supply.first)
 		o.supply.clients = fsm.viewLocked().Clients().Last
 	})
 }
@@ -86,7 +86,7 @@ func (o *ownedSlot) admit(fsm *lockFSM) (later <-chan struct{}, err error) {
 	}
 	s := &o.supply
 	var needed, ceiling, low fencing.Token
-	fsm.view(func(state lockfsm.View) { needed, ceiling, low = s.needed(state), o.term.tokens, s.low })
+	fsm.view(func(state lockfsm.View) { needed, ceiling, low = s.needed(state), o.supply.ceiling, s.low })
 	if needed+low > ceiling && (s.refilled == nil || isClosed(s.refilled)) {
 		refilled := make(chan struct{})
 		if s.refilled = refilled; !o.t.n.begin(func() {
@@ -110,9 +110,16 @@ func (o *ownedSlot) refill(fsm *lockFSM) {
 	fsm.view(func(state lockfsm.View) { needed = o.supply.needed(state) })
 	block := blockAfter(needed, tokenAt(o.t.n.clk.Now()))
 	if o.reserve(ctx, needed+block) == nil {
-		fsm.change(func() { o.term.tokens, o.supply.low = max(o.term.tokens, needed+block), block/2 })
+		fsm.change(func() { o.supply.ceiling, o.supply.low = max(o.supply.ceiling, needed+block), block/2 })
 	}
 }
 
-// overdrawn reports whether a grant in the slot could use a token that was not reserved.
-func (t *slotTerm) overdrawn(state lockfsm.View) bool { return state.Token()+wire.Block > t.tokens }
+var errTokens = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
+
+// guard returns an error if a grant in the slot could use a token that was not reserved.
+func (s *tokenSupply) guard(state lockfsm.View) error {
+	if state.Token()+wire.Block > s.ceiling {
+		return errTokens
+	}
+	return nil
+}

@@ -37,13 +37,13 @@ func assess(voters []ReplicaHealth, ready, silent bool, since, now time.Time) He
 	}
 	h.Summary += survives
 	for _, r := range lost {
-		h.Summary += "; " + r.describe(now)
+		h.Summary += "; " + describeLost(&r, now)
 	}
 	return h
 }
 
-// describe says what is wrong with a replica that is lost.
-func (r *ReplicaHealth) describe(now time.Time) string {
+// describeLost says what is wrong with a replica that is lost.
+func describeLost(r *ReplicaHealth, now time.Time) string {
 	text := fmt.Sprintf("replica %d at %s", r.ID, peer.Printable(r.Address))
 	switch ago := now.Sub(r.LastContact).Round(time.Second); {
 	case r.LastContact.IsZero() && r.Err == nil:
@@ -57,22 +57,29 @@ func (r *ReplicaHealth) describe(now time.Time) string {
 	return text
 }
 
+// A healthSource is what healthLoop observes: a replica or a client.
+type healthSource interface {
+	// poll returns the present health.
+	poll() Health
+	// warnNoMajority logs that nothing can be locked.
+	warnNoMajority(h *Health)
+	// available is called after each poll that found a quorum.
+	available()
+}
+
 // healthLoop logs which voters are lost and come back, and at growing intervals that there is no majority.
-func (n *Node) healthLoop() {
+func healthLoop(n *env, source healthSource) {
 	patience := n.patience()
-	lost, waiting := make(map[uint64]bool), make(map[uint64]bool)
+	lost := make(map[uint64]bool)
 	pause, next := patience, time.Duration(0)
 	for before := n.age(); n.later(patience / 3); before = n.age() {
-		if n.age()-before > patience && !n.later(n.opts.ElectionTimeout) { // this process was stopped, and the others could not be heard
+		if n.age()-before > patience && !n.later(n.ElectionTimeout) { // this process was stopped, and the others could not be heard
 			return
 		}
-		if n.up == nil {
-			n.noteOutage()
-		}
-		h := n.health()
+		h := source.poll()
 		if h.Level == HealthNoMajority || h.Level == HealthStarting && h.Voters == 0 && n.age() >= patience {
 			if n.age() >= next {
-				n.warnNoMajority(&h)
+				source.warnNoMajority(&h)
 				next, pause = n.age()+pause, min(2*pause, 10*time.Minute)
 			}
 			continue
@@ -93,6 +100,6 @@ func (n *Node) healthLoop() {
 			}
 			lost[r.ID] = !r.Reachable
 		}
-		n.tellWaiting(waiting)
+		source.available()
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -33,21 +32,18 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 	if err != nil {
 		return nil, err
 	}
-	if n := s.n.opts.whole; n != nil { // it is of a slot, which must not be asked for the names of others
+	if parent := s.n.cfg.parent; parent != nil { // it is of a slot, which must not be asked for the names of others
 		if err := s.Err(); err != nil {
 			return nil, r.refused(err)
 		}
-		return n.traced(ctx, s.whole, r, wait)
+		return parent.router.route(ctx, s.whole, r, wait)
 	}
-	return s.n.traced(ctx, s, r, wait)
+	return s.n.router.route(ctx, s, r, wait)
 }
 
 // acquire takes what is asked for, for a session or, if that is nil, the node's own. It
 // also tells whether a claim waited in the queue.
-func (n *Node) acquire(ctx context.Context, s *Session, r request, wait bool) (h *Hold, queued bool, err error) {
-	if n.fast != nil && r.isFast() {
-		return n.fast.acquire(ctx, s, r, wait)
-	}
+func (n *holder) acquire(ctx context.Context, s *Session, r request, wait bool) (h *Hold, queued bool, err error) {
 	if r.options.linger > 0 {
 		if h := n.fromMemory(ctx.Done(), s, &r); h != nil {
 			return h, false, nil
@@ -106,27 +102,27 @@ func (s *Session) acquireIn(ctx context.Context, r request, wait bool) (h *Hold,
 
 // beginClaim queues a claim to be sent, and returns what will have a token when it was
 // answered. What is to be sent to a slot for it is in next: see nextPushLocked.
-func (n *Node) beginClaim(s *Session, r request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
+func (n *holder) beginClaim(s *Session, r request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
 	g := n.groupOf(r.name)
-	if r.options.linger > 0 && (g.level() < lingerLevel || n.up != nil && n.up.resumable()) {
+	if r.options.linger > 0 && (g.level() < lingerLevel || n.cfg.resumable) {
 		r.options.linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
 	}
-	if r.options.linger > 0 && !n.opts.pacer.mayLinger() {
+	if r.options.linger > 0 && !n.pacer.mayLinger() {
 		r.options.linger = 0
 	}
 	// All that takes memory is made before the lock is taken: the garbage collector may
 	// have who takes some do part of its work first.
 	told = n.newAnswer()
 	h = &Hold{claim{name: r.name, wait: wait, limit: r.options.maxQueue, at: n.asked(), told: told,
-		rule: n.quotas.ruleOf(&r)}}
+		rule: n.quotas.ruleOf(r.name, r.names)}}
 	if !r.options.plain() || len(r.names) > 0 || s.maxWaits != anyNumber {
 		h.more.Store(newHoldMore(r))
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case n.failed != nil:
-		return nil, told, next, n.failed
+	case n.errLocked() != nil:
+		return nil, told, next, n.errLocked()
 	case s.state == sessionOver:
 		return nil, told, next, s.cause
 	case g.proposer.acquiring() >= maxPending:
@@ -134,7 +130,7 @@ func (n *Node) beginClaim(s *Session, r request, wait bool) (h *Hold, told chan 
 		return nil, told, next, ErrBusy
 	}
 	n.kept.vacateLocked(&r)
-	if err := n.quotas.admit(s, &r, h.rule, wait); err != nil {
+	if err := n.quotas.admit(ticket{account: s.quota, rule: h.rule, names: r.names}, wait); err != nil {
 		n.stats.refused(RefusalQuota)
 		return nil, told, next, err
 	}
@@ -147,26 +143,22 @@ func (n *Node) beginClaim(s *Session, r request, wait bool) (h *Hold, told chan 
 }
 
 // gaveUp tells a caller whose ctx ended what it had waited for, and whether in the queue.
-func (n *Node) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
+func (n *holder) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
 	if !h.waited || !h.wait { // neither changes any more; a try may have waited for word of a lock that lies idle
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.noAnswer(ctxErr))
 	}
-	held := new(HeldError)
-	if n.up != nil {
-		*held = *h.whenQueued()
-	} else {
-		h.session.g.fsm.view(func(state lockfsm.View) { held = heldError(state, h.inLog(state), firstBusy(state, &h.claim)) })
+	if held := h.whenQueued(); held != nil {
+		return true, WithContextError(*held, ctxErr)
 	}
-	held.ctxErr = ctxErr
-	return true, held
+	return true, WithContextError(n.backend.Blocker(h.ref()), ctxErr)
 }
 
-// whenQueued returns who had the lock when a claim of a client was queued.
+// whenQueued returns who had the lock when a claim was queued, if a notice said so.
 func (c *claim) whenQueued() *HeldError {
 	c.session.n.mu.Lock()
 	defer c.session.n.mu.Unlock()
-	if a := c.asides; a != nil && a.queued != nil {
-		return a.queued
+	if c.asides == nil {
+		return nil
 	}
-	return &HeldError{Name: c.name}
+	return c.asides.queued
 }

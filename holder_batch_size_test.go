@@ -12,11 +12,11 @@ import (
 
 // However long the names are that a client says, its batches are not too long for a replica, which would end each link again.
 func TestBatchIsNotTooLongForAReplica(t *testing.T) {
-	long := strings.Repeat("n", MaxNameLen)
+	long := strings.Repeat("n", wire.MaxName)
 	for _, c := range []wire.Command{
 		{Op: wire.Claim, Name: long, More: &wire.More{Tick: 1 << 62, Call: 1 << 62}},
-		{Op: wire.Open, Session: 1 << 62, TTL: 1 << 62, Owner: long[:MaxOwnerLen]},
-		{Op: wire.Ask, Name: long, More: &wire.More{Call: 1 << 62, By: long[:MaxOwnerLen], Reason: long[:MaxReasonLen]}},
+		{Op: wire.Open, Session: 1 << 62, TTL: 1 << 62, Owner: long[:wire.MaxOwner]},
+		{Op: wire.Ask, Name: long, More: &wire.More{Call: 1 << 62, By: long[:wire.MaxOwner], Reason: long[:wire.MaxReason]}},
 	} {
 		p := new(proposer)
 		p.prepare(func() {}, func(*wire.Command) bool { return false })

@@ -100,9 +100,9 @@ func (g *group) exchange(ctx context.Context, name string, c wire.Command) (r re
 func (g *group) sayCallLocked(name string, c wire.Command) (*pendingCall, error) {
 	lasting := c.Op == wire.HandOver // a release: it goes on though its caller has gone
 	switch {
-	case g.n.failed != nil:
-		return nil, g.n.failed
-	case g.n.up != nil && !ofClient(g.n.self.Replica, &c) && !(g.n.opts.chained && (c.Op == wire.Revoke || c.Op == wire.Evict)):
+	case g.n.errLocked() != nil:
+		return nil, g.n.errLocked()
+	case !g.n.backend.Accepts(g.n.self, c):
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	case g.proposer.asking() >= maxPending && !lasting:
 		return nil, fmt.Errorf("%s %q: %w", c.Op, name, ErrBusy)
@@ -175,13 +175,20 @@ func (g *group) outcome(name string, c wire.Command, why lockfsm.Cause) error {
 func (g *group) takeBack(c wire.Command) {
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
-	if g.n.failed == nil {
-		g.proposer.say(c)
+	if g.n.errLocked() == nil {
+		g.takeBackLocked(c)
 	}
 }
 
+// takeBackLocked is takeBack for those who hold n.mu.
+func (g *group) takeBackLocked(c wire.Command) { g.proposer.say(c) }
+
+// onAbandoned has undo called, with n.mu held, when a command for a hosted session is applied after its caller has gone.
+// hold is the claim that it made, if any.
+func (n *holder) onAbandoned(undo func(group int, c *wire.Command, hold uint64)) { n.undo = undo }
+
 // evict ends a session in every group where it is.
-func (n *Node) evict(ctx context.Context, c wire.Command) error {
+func (n *holder) evict(ctx context.Context, c wire.Command) error {
 	faults := make([]error, len(n.groups))
 	var all sync.WaitGroup
 	for i, g := range n.groups {

@@ -195,7 +195,7 @@ func (c *claim) standLocked() {
 // grantLocked hands the lock to the call that waits for it; of several names, the last one
 // does. The state machine's lock is held, too.
 func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
-	early := lingers && !c.session.n.opts.pacer.admitLinger(token)
+	early := lingers && !c.session.n.pacer.admitLinger(token)
 	if !c.unanswered() {
 		return
 	}
@@ -207,7 +207,9 @@ func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
 	n := c.session.n
 	n.stats.leavesQueue(c)
 	n.stats.granted(c)
-	n.quotas.granted(c)
+	if n.quotas != nil && c.wait {
+		n.quotas.granted(c.ticket())
+	}
 	c.to(claimGranted)
 	if lingers {
 		c.keepLocked()
@@ -374,7 +376,7 @@ func (c *claim) forgetLocked() {
 	}
 	n := c.session.n
 	n.stats.forgotten(c)
-	n.quotas.forgotten(c)
+	c.releaseQuota()
 	c.session.claims.remove(c.seq)
 	c.to(claimGone)
 	c.wakeLocked()
@@ -413,7 +415,7 @@ func (c *claim) partFreedLocked() {
 	if all {
 		c.to(claimGone)
 	}
-	if all || c.session.n.failed != nil {
+	if all || c.session.n.errLocked() != nil {
 		c.wakeLocked()
 	}
 }
@@ -454,7 +456,7 @@ func (c *claim) wakeLocked() {
 func (c *claim) freedLocked() chan struct{} {
 	n := c.session.n
 	switch {
-	case c.state() == claimGone || c.state() == claimReturned || n.failed != nil:
+	case c.state() == claimGone || c.state() == claimReturned || n.errLocked() != nil:
 		return alreadyClosed
 	case c.told == nil:
 		c.told = n.newAnswer() // nearly always there is just one who waits
@@ -489,7 +491,7 @@ func (c *claim) obtainLocked(m *holdMore, name string, token fencing.Token) (all
 	if m.missing > 0 {
 		return false
 	}
-	if m.mode == ModeCounted {
+	if m.mode == queue.Counted {
 		m.slots, _ = publicOf(c.session.g.fsm.viewLocked(), c.session.id, c.name, c.seq)
 		if told := c.session.g.told; told != nil {
 			m.slots = intsOf(told.Slots)
@@ -539,25 +541,31 @@ func (c *claim) inLog(state lockfsm.View) *queue.Claim {
 	return state.Claim(c.session.id, c.name, c.seq)
 }
 
+func (c *claim) ref() claimRef { return claimRef{session: c.session.id, name: c.name, seq: c.seq} }
+
+// ticket returns what the claim counts for in the quotas.
+func (c *claim) ticket() ticket {
+	t := ticket{account: c.session.quota, rule: c.rule}
+	if m := c.more.Load(); m != nil {
+		t.names = m.names
+	}
+	return t
+}
+
+// releaseQuota is called before a claim is forgotten.
+func (c *claim) releaseQuota() {
+	if q := c.session.n.quotas; q != nil {
+		q.release(c.ticket(), c.wait && !c.granted())
+	}
+}
+
 // newAnswer returns a channel on which one token is sent to one call, which then puts
 // it back: by then nobody else may send or receive on it.
-func (n *Node) newAnswer() chan struct{} {
+func (n *holder) newAnswer() chan struct{} {
 	if c := n.answers.Get(); c != nil {
 		return c.(chan struct{})
 	}
 	return make(chan struct{}, 1)
-}
-
-// forgotten is called before a claim is forgotten.
-func (q *quotas) forgotten(c *claim) {
-	if q == nil {
-		return
-	}
-	waiters := 0
-	if c.wait && !c.granted() {
-		waiters = 1
-	}
-	q.giveBack(c, 1, waiters)
 }
 
 func (c *claim) aside() *asides {
@@ -622,7 +630,7 @@ func (x *claim) command() wire.Command {
 		Name: x.name, Mode: uint8(queue.Exclusive), Wait: x.wait, Limit: uint64(x.limit)}
 	m := x.more.Load()
 	if m == nil || !m.asked {
-		if x.session.n.opts.chained { // its owner may see the command itself
+		if x.session.n.inSlot() { // its owner may see the command itself
 			c.Lock = lockfsm.Hash(c.Name)
 		}
 		return c

@@ -40,10 +40,19 @@ var claimSteps = []struct {
 		claimGranted: claimGone, claimLost: claimGone, claimReleasing: claimGone, claimAbandoned: claimGone}},
 }
 
+// newTestHolder returns a holder without groups, whose trust clock stands still.
+func newTestHolder(clk clock.Clock) *holder {
+	return newHolder(newEnv(procConfig{clk: clk, trust: func() time.Duration { return 0 }}), holderConfig{}, acceptsAll{})
+}
+
+// acceptsAll is a backend that is only asked whether a command may be proposed.
+type acceptsAll struct{ backend }
+
+func (acceptsAll) Accepts(sessions.ID, wire.Command) bool { return true }
+
 // newTestClaim returns a claim of a process that sends nothing.
 func newTestClaim() (c *claim, told chan struct{}) {
-	clk := clock.NewMock()
-	n := &Node{clk: clk, trust: trustClockFor(clk)}
+	n := newTestHolder(clock.NewMock())
 	g := &group{n: n}
 	n.groups = []*group{g}
 	g.proposer.prepare(func() {}, func(*wire.Command) bool { return false })
@@ -153,7 +162,6 @@ func TestClaimIsSmall(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Hold{
 func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 	h := newTestHold()
 	g := h.session.g
-	g.n.ctx = t.Context()
 	var over []error
 	g.proposer.wake = func() { // the node's mutex is held
 		over = append(over, h.over())

@@ -7,8 +7,25 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// beginEntryLocked is called before the effects of an entry, or a new state, are applied.
+func (g *group) beginEntryLocked() { g.n.stats.entered() }
+
+// applyLocked acts on an effect that the replica in this process has applied. The state machine's lock and n.mu are held.
+func (g *group) applyLocked(e *lockfsm.Effect) {
+	switch e.Kind {
+	case lockfsm.Restored:
+		g.restoredPartLocked(e)
+	case lockfsm.Ended:
+		g.n.stats.ended(e.Cause)
+	}
+	if e.Session.Replica == g.n.self.Replica && e.Session.Epoch == g.n.self.Epoch {
+		g.applyOwnLocked(e)
+	}
+}
 
 // applyOwnLocked acts on an effect of this process's own.
 func (g *group) applyOwnLocked(e *lockfsm.Effect) {
@@ -60,20 +77,20 @@ func (g *group) applyOwnLocked(e *lockfsm.Effect) {
 		}
 	case lockfsm.Downgraded:
 		if c := g.claimLocked(e); c != nil {
-			c.moreLocked().mode = ModeShared
+			c.moreLocked().mode = queue.Shared
 		}
 	case lockfsm.Asked:
 		if c := g.claimLocked(e); c != nil {
 			if c = c.settleLocked(); c.granted() {
 				audit, _ := auditOf(e.Note)
-				c.passOnLocked(YieldRequest{audit})
+				c.passOnLocked(YieldRequest{Audit: audit})
 			}
 		}
 	case lockfsm.Answered:
 		if x := g.calls.under[e.Hold]; x != nil && x.answer == nil {
-			g.undoLocked(&x.command, e.N)
+			g.n.undo(g.index, &x.command, e.N)
 		}
-		g.calls.answer(e.Hold, reply{e.Cause, e.N})
+		g.calls.answer(e.Hold, reply{why: e.Cause, hold: e.N})
 	}
 }
 
@@ -174,8 +191,8 @@ func (g *group) refuseLocked(c *claim, name string, why lockfsm.Cause) {
 }
 
 // modeError tells in which mode a name is in use.
-func modeError(c *claim, name string, mode Mode, limit int) error {
-	e := &ModeError{Name: strings.Clone(name), Mode: mode, Limit: limit, AskedMode: ModeExclusive}
+func modeError(c *claim, name string, mode queue.Mode, limit int) error {
+	e := &ModeError{Name: strings.Clone(name), Mode: mode, Limit: limit, AskedMode: queue.Exclusive}
 	if m := c.more.Load(); m != nil {
 		e.AskedMode, e.AskedLimit = m.mode, m.limit
 	}

@@ -5,66 +5,85 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A group is one Raft group of the cluster, as this process has it: a log with the
-// state that it makes, and what is under way to it from here. Each name belongs to
-// one group, for good, and so its tokens grow.
+// A group is this process's side of one Raft group: its sessions there, and what is under way to the log. Each name
+// belongs to one group, for good, and so its tokens grow.
 type group struct {
-	n       *Node
-	index   int
-	fsm     *lockFSM
-	engine  raft.Engine
-	changes changes       // for those who watch
-	booted  chan struct{} // closed once this incarnation has begun in the log
-	ready   chan struct{} // closed once it may ask for anything
+	index int
+	fsm   *lockFSM // a client's has only the feature level, and an excerpt while that is adopted
+
+	n      *holder
+	booted chan struct{} // closed once this incarnation has begun in the log
+	ready  chan struct{} // closed once it may ask for anything
 
 	// n.mu guards all below, and is taken after the state machine's lock.
 	leader, term uint64
 	termCtx      context.Context // ends when another leader is known
 	termStop     context.CancelFunc
-	monitor      sessions.Monitor
-	timers       timers
 	calls        calls
 	proposer     proposer
 	sessions     map[uint64]*groupSession // of this process's sessions, by number
 	senders      int                      // that are at work
 	pushes       bool                     // who holds n.mu calls push afterwards
 	heartbeat    heartbeat
-	told         *wire.Notice          // of a client: the effect that is applied
-	resending    bool                  // of a client: it is about to send again what is under way
-	verdicts     map[omitted]*verdict  // of a client: on what was left out of batches
-	inherited    bool                  // of a client: it has seen what a former incarnation has left
-	clients      relay                 // what it has to say for clients
-	blockers     map[string]*HeldError // what clients are told of locks that an entry did not give them
-	linked       map[uint64]linkedTo   // of the first group: through which replicas clients speak
-	renewing     <-chan struct{}       // closed by what acknowledges the renewal under way; nil if none is
-
-	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
-	// Of leaderLoop alone: closed when the last proposal of each kind has had its answer.
-	expiring, pairing chan struct{}
+	renewing     <-chan struct{} // closed by what acknowledges the renewal under way; nil if none is
+	inherited    bool            // it has seen what a former incarnation has left
+	noticeState
 }
 
-func newGroup(n *Node, index int) *group {
+func newGroup(n *holder, index int) *group {
 	g := &group{
 		n:        n,
 		index:    index,
-		fsm:      newLockFSM(n.opts.level),
+		fsm:      newLockFSM(n.maxLevel),
 		booted:   make(chan struct{}),
 		ready:    make(chan struct{}),
 		sessions: make(map[uint64]*groupSession),
-		monitor:  sessions.Monitor{Stall: n.opts.ElectionTimeout / 2},
 	}
 	g.proposer.prepare(g.dispatchLocked, g.unwantedLocked)
+	g.fsm.onRestore(g.reconcileExcerpt) // a replica, whose machine has the whole state, takes its place
 	g.heartbeat.news = make(chan struct{})
-	g.changes.bell, g.changes.kept = &n.bell, keeps(n.opts.Groups)
-	g.fsm.onEffects, g.fsm.restored = g.applyEffects, g.reconcile
 	g.termCtx, g.termStop = context.WithCancel(n.ctx)
 	return g
 }
+
+// leaderLocked returns who leads, as setLeaderLocked was told last.
+func (g *group) leaderLocked() (replica, term uint64) { return g.leader, g.term }
+
+// setLeaderLocked notes who leads, and reports whether that is news. Calls that wait for an answer of the former leader
+// try again at once.
+func (g *group) setLeaderLocked(replica, term uint64) bool {
+	if replica == g.leader && term == g.term {
+		return false
+	}
+	g.n.stats.led(g.leader, replica)
+	if g.leader, g.term = replica, term; replica != 0 {
+		g.resendLocked()
+	}
+	return true
+}
+
+// isReady reports whether this process may ask for something in the group.
+func (g *group) isReady() bool { return isClosed(g.ready) }
+
+// boot proposes the entry that begins this incarnation, until it is applied or the node ends.
+func (g *group) boot(commands []wire.Command) {
+	_ = g.deliver(g.booted, func() []byte { return g.n.encode(wire.Entry{Commands: commands}) })
+}
+
+// proposeOnce makes one attempt to append an entry of this process, of at least a version of the format. It ends when
+// another leader is known.
+func (g *group) proposeOnce(version byte, e wire.Entry) { g.proposeEncoded(g.n.encodeOf(version, e)) }
+
+// proposeCommands is proposeOnce for commands outside of a batch.
+func (g *group) proposeCommands(commands ...wire.Command) {
+	g.proposeOnce(1, wire.Entry{Commands: commands})
+}
+
+// proposeEncoded is proposeOnce for the entries of others.
+func (g *group) proposeEncoded(entry []byte) { g.n.backend.Propose(g.termNow(), g.index, entry) }
 
 // level returns the feature level in force, as this replica has applied it.
 func (g *group) level() (level byte) {
@@ -83,22 +102,17 @@ func (g *group) awaitLevel(ctx context.Context, need byte, feature string) error
 		case n.err() != nil:
 			return n.err()
 		case ctx.Err() != nil:
-			return noAnswer(ctx.Err(), n.groups)
-		case n.ready() && n.age() > 2*ttlElections*n.opts.ElectionTimeout:
+			return n.noAnswer(ctx.Err())
+		case n.ready() && n.age() > 2*ttlElections*n.ElectionTimeout:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down", ErrFormat, level, feature, need)
 		}
-		n.later(n.opts.ElectionTimeout/10, ctx.Done())
+		n.later(n.ElectionTimeout/10, ctx.Done())
 	}
 }
 
 // barrier waits until this replica, or that behind the link of a client, has applied everything that was committed in the
 // group when barrier was called.
-func (g *group) barrier(ctx context.Context) error {
-	if g.n.up != nil {
-		return g.n.up.ask(ctx, question{What: askQuorum, Group: g.index}, new(any))
-	}
-	return g.inquire(ctx, g.engine.Barrier)
-}
+func (g *group) barrier(ctx context.Context) error { return g.n.backend.Barrier(ctx, g.index) }
 
 // termNow returns the context that ends when another leader is known.
 func (g *group) termNow() context.Context {
@@ -122,12 +136,8 @@ func (g *group) settleReadyLocked() {
 		if !g.proposer.empty() {
 			g.dispatchLocked()
 		}
-		switch self := g.n.self; {
-		case g.n.opts.chained || g.n.opts.slot != nil: // a part of another node
-		case g.n.up != nil:
-			g.n.log.Info("ready", "client", self.Replica, "epoch", self.Epoch)
-		default:
-			g.n.log.Info("ready", "replica", self.Replica, "epoch", self.Epoch)
+		if f := g.n.cfg.onReady; f != nil {
+			f(g.n.self)
 		}
 	}
 }
@@ -146,4 +156,10 @@ func (g *group) restoredPartLocked(e *lockfsm.Effect) {
 		return
 	}
 	g.settleReadyLocked()
+}
+
+// resendLocked has everything that is under way sent again at once. n.mu is held.
+func (g *group) resendLocked() {
+	g.termStop()
+	g.termCtx, g.termStop = context.WithCancel(g.n.ctx)
 }

@@ -2,15 +2,14 @@ package quorumlock
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -138,7 +137,7 @@ func (h *Hold) Validate(ctx context.Context) error {
 	if h.parts() != nil {
 		return h.validateParts(ctx)
 	}
-	held, err := h.inCluster(ctx)
+	held, err := h.session.n.backend.Holds(ctx, h.ref())
 	if err != nil {
 		return err
 	}
@@ -146,23 +145,6 @@ func (h *Hold) Validate(ctx context.Context) error {
 		return err
 	}
 	return ErrNotHeld
-}
-
-// inCluster reports whether the log has the hold. There is never another claim of its number.
-func (h *Hold) inCluster(ctx context.Context) (held bool, err error) {
-	g := h.session.g
-	if g.n.up != nil {
-		info, err := g.n.Describe(ctx, h.name)
-		return slices.ContainsFunc(info.Holders, func(x Holder) bool { return x.Session == h.session.id && x.Hold == h.seq }), err
-	}
-	if err := g.barrier(ctx); err != nil {
-		return false, err
-	}
-	g.fsm.view(func(state lockfsm.View) {
-		c := h.inLog(state)
-		held = c != nil && c.Holds()
-	})
-	return held, nil
 }
 
 // Release releases the lock. The hold is over for this process at once, and Release returns
@@ -200,18 +182,21 @@ func (h *Hold) Release(ctx context.Context) error {
 	if ctx.Err() == nil {
 		return n.awaitFreed(ctx, h, freed)
 	}
-	bounded, cancel := n.clk.WithTimeout(context.WithoutCancel(ctx), n.opts.ElectionTimeout)
+	bounded, cancel := n.clk.WithTimeout(context.WithoutCancel(ctx), n.ElectionTimeout)
 	defer cancel()
-	err := n.awaitFreed(bounded, h, freed)
-	if late := (*ctxError)(nil); errors.As(err, &late) {
-		return &ctxError{late.err, ctx.Err()}
-	}
-	return err
+	return replaceCtx(n.awaitFreed(bounded, h, freed), ctx.Err())
+}
+
+// releaseNoWait is Release without a wait for the cluster.
+func (h *Hold) releaseNoWait() (lost error) {
+	h.session.n.mu.Lock()
+	defer h.session.n.mu.Unlock()
+	return h.releaseLocked()
 }
 
 // awaitFreed waits until a hold is free. It does not wait for the node's end beside
 // it: all callers would queue for that one channel. wake is called then.
-func (n *Node) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
+func (n *holder) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
 	var alone bool
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		_, alone = <-freed
@@ -233,7 +218,7 @@ func (n *Node) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) err
 	if h.state() == claimGone {
 		return nil
 	}
-	return n.failed
+	return n.errLocked()
 }
 
 // took takes a token if there is one, as after an answer from this process. A select with more channels takes longer.
@@ -280,14 +265,14 @@ func (h *Hold) TokenFor(name string) fencing.Token {
 }
 
 // Mode returns the mode in which the lock is held.
-func (h *Hold) Mode() Mode {
+func (h *Hold) Mode() queue.Mode {
 	n := h.session.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if m := h.more.Load(); m != nil {
 		return m.mode
 	}
-	return ModeExclusive
+	return queue.Exclusive
 }
 
 // Slots returns the permits of a counted lock that this hold has, in ascending order. No
@@ -326,7 +311,7 @@ func (h *Hold) Downgrade(ctx context.Context) error {
 // SetValue changes the value that the hold publishes: see Value. Errors are those of
 // Downgrade, and ErrInvalid.
 func (h *Hold) SetValue(ctx context.Context, value string) error {
-	if !wire.ValidText(value, MaxValueLen) {
+	if !wire.ValidText(value, wire.MaxValue) {
 		return invalidValue(value)
 	}
 	return h.change(ctx, wire.Command{Op: wire.Publish, More: &wire.More{Value: value}})
@@ -347,14 +332,14 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 		return err // also where the cluster cannot be asked
 	}
 	n := h.session.n
-	info, err := n.Describe(ctx, h.name)
+	info, err := n.backend.Describe(ctx, h.name)
 	if lost := h.Err(); lost != nil {
 		return lost
 	}
 	if err != nil {
 		return err
 	}
-	if len(h.names()) > 1 || h.Mode() != ModeExclusive {
+	if len(h.names()) > 1 || h.Mode() != queue.Exclusive {
 		return fmt.Errorf("hand over %q: %w", h.name, ErrMode)
 	}
 	if !slices.ContainsFunc(info.Waiters, func(w Waiter) bool { return w.Session == to }) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -16,10 +17,11 @@ import (
 // errAnew ends the sessions of an incarnation that the cluster has forgotten.
 var errAnew = fmt.Errorf("%w: the cluster has forgotten this client", ErrSessionExpired)
 
-// beginAnewLocked begins a new incarnation under the number that the cluster gave, since it has forgotten the former
-// one: nothing of that is left there, and nothing that it said will be applied. n.mu is held.
-func (n *Node) beginAnewLocked(client sessions.ID) {
-	n.up.log.Warn("the cluster has forgotten this client: it begins anew", "client", client.Replica)
+// beginAnew begins a new incarnation under the number that the cluster gave, since it has forgotten the former
+// one: nothing of that is left there, and nothing that it said will be applied. first is as for countFromLocked.
+func (n *holder) beginAnew(client sessions.ID, first uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	for _, s := range n.sessions {
 		n.endSessionLocked(s, errAnew)
 		s.eachLocked(func(p *groupSession) { n.forgetPartLocked(p, errAnew) })
@@ -41,18 +43,11 @@ func (n *Node) beginAnewLocked(client sessions.ID) {
 		}
 	}
 	n.self = client
-	n.countFromLocked(n.up.hello.First)
+	n.countFromLocked(first)
 }
 
-// loseAll ends every session of a client, those in slots of the fast tier too.
-func (n *Node) loseAll() {
-	if n.fast != nil {
-		for slot := range n.fast.using {
-			if c := n.fast.using[slot].Load(); c != nil {
-				c.loseAll()
-			}
-		}
-	}
+// loseAll ends every open session, since the client has left its cluster.
+func (n *holder) loseAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, s := range n.sessions {
@@ -64,7 +59,7 @@ func (n *Node) loseAll() {
 
 // countFromLocked begins the numbers of an incarnation that can be resumed: see sessions.Numbers. For any other client, first
 // is 0. n.mu is held.
-func (n *Node) countFromLocked(first uint64) {
+func (n *holder) countFromLocked(first uint64) {
 	if first == 0 {
 		return
 	}
@@ -80,7 +75,7 @@ func (n *Node) countFromLocked(first uint64) {
 // yet. n.mu is held.
 func (g *group) inheritLocked(state lockfsm.View, p *sessions.Process) {
 	n := g.n
-	if !n.up.resumable() || g.inherited {
+	if !n.cfg.resumable || g.inherited {
 		return
 	}
 	g.inherited = true
@@ -101,20 +96,20 @@ func (g *group) inheritLocked(state lockfsm.View, p *sessions.Process) {
 				c.more.Store(newHoldMore(r))
 				return
 			}
-			h := &Hold{claim{session: part, name: name, seq: x.Seq, batch: p.Batch, told: n.newAnswer(), rule: n.quotas.ruleOf(&request{name: name})}}
+			h := &Hold{claim{session: part, name: name, seq: x.Seq, batch: p.Batch, told: n.newAnswer(), rule: n.quotas.ruleOf(name, nil)}}
 			if !x.Plain() {
 				h.more.Store(newHoldMore(request{name: name, options: inheritedOptions(x)}))
 			}
 			h.to(claimSent)
 			part.claims.add(&h.claim)
 			if x.Terms != nil && x.Terms.MaxHold > 0 {
-				n.up.unsure = append(n.up.unsure, h)
+				n.unsure = append(n.unsure, h)
 				return
 			}
-			n.up.inherited = append(n.up.inherited, h)
+			n.inherited = append(n.inherited, h)
 		})
 		for c := range part.claims.all() {
-			n.quotas.inherited(c)
+			n.quotas.charge(c.ticket(), false)
 		}
 	}
 }
@@ -136,7 +131,7 @@ func inheritedOptions(x *queue.Claim) acquireOptions {
 // relies on a session until S + trust at most, where S is the moment before it sent a renewal that was applied before
 // this incarnation began. So a lease from now is enough, as it is for the leader. Until then, nothing that this
 // client does may free a lock. See docs/design/clients.md.
-func (n *Node) takeOver(ctx context.Context, relied bool) error {
+func (n *holder) takeOver(ctx context.Context, relied bool) error {
 	if err := n.Ready(ctx); err != nil {
 		return err
 	}
@@ -172,7 +167,7 @@ func (n *Node) takeOver(ctx context.Context, relied bool) error {
 		if wait > 0 {
 			why = fmt.Errorf("%w for %v: give ctx more time, as each attempt waits anew", why, wait)
 		}
-		return &ctxError{why, ctx.Err()}
+		return withCtx(why, ctx.Err())
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -186,9 +181,37 @@ func (n *Node) takeOver(ctx context.Context, relied bool) error {
 			n.endSessionLocked(s, ErrSessionClosed)
 		}
 	}
-	for _, h := range n.up.unsure {
+	for _, h := range n.unsure {
 		_ = h.releaseLocked()
 	}
-	n.up.inherited = slices.DeleteFunc(n.up.inherited, func(h *Hold) bool { return h.over() != nil })
+	n.inherited = slices.DeleteFunc(n.inherited, func(h *Hold) bool { return h.over() != nil })
 	return nil
+}
+
+// resumed returns the holds that takeOver has taken over.
+func (n *holder) resumed() []*Hold { return slices.Clone(n.inherited) }
+
+// detach ends all sessions for this process without telling the cluster, so that the next incarnation finds them. Waits end.
+func (n *holder) detach(ctx context.Context) error {
+	n.mu.Lock()
+	n.draining = true
+	for _, s := range n.sessions {
+		if s.state == sessionOver {
+			continue
+		}
+		s.eachLocked(func(p *groupSession) {
+			for c := range p.claims.all() {
+				if c.unanswered() {
+					c.sayLocked(wire.Cancel)
+				}
+			}
+		})
+		s.former = true // so its end is not told
+		n.endSessionLocked(s, ErrClosed)
+	}
+	for _, g := range n.groups {
+		g.proposer.owe()
+	}
+	n.mu.Unlock()
+	return n.settleDebts(ctx) // what was released before is to be free
 }

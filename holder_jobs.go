@@ -7,16 +7,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// claimTick is ClaimTick, and tells of a lost claim what was claimed last.
-func (n *Node) claimTick(ctx context.Context, job string, tick int64) (won bool, last JobInfo, err error) {
+// claimTick claims a tick, and tells of a lost claim what was claimed last.
+func (n *holder) claimTick(ctx context.Context, job string, tick int64) (won bool, last JobInfo, err error) {
 	if won, err = n.claim(ctx, job, tick); err == nil && !won {
-		last = n.lastTick(ctx, job)
+		last = n.backend.LastTick(ctx, job)
 		n.warnOfTick(last)
 	}
 	return won, last, err
 }
 
-func (n *Node) claim(ctx context.Context, job string, tick int64) (bool, error) {
+func (n *holder) claim(ctx context.Context, job string, tick int64) (bool, error) {
 	if err := checkCall(ctx, job); err != nil {
 		return false, err
 	}
@@ -29,10 +29,10 @@ func (n *Node) claim(ctx context.Context, job string, tick int64) (bool, error) 
 }
 
 // warnOfTick says once that a job's claims fail since a clock was ahead.
-func (n *Node) warnOfTick(last JobInfo) {
+func (n *holder) warnOfTick(last JobInfo) {
 	job, now := last.Name, n.clk.Now()
 	ahead := last.Ahead(now)
-	if ahead <= MaxTickAhead {
+	if ahead <= maxTickAhead {
 		return
 	}
 	if warned, again := n.starved.Swap(job, last.Tick); again && warned == last.Tick {

@@ -115,7 +115,7 @@ func (s *Session) again(r *request) (h *Hold, early time.Duration) {
 }
 
 // fromMemory is again for a session or the node's own, and waits where it must.
-func (n *Node) fromMemory(done <-chan struct{}, s *Session, r *request) *Hold {
+func (n *holder) fromMemory(done <-chan struct{}, s *Session, r *request) *Hold {
 	if s == nil {
 		if s = n.own.Load(); s == nil {
 			return nil
@@ -228,7 +228,7 @@ func (k *keptLock) endLocked() *claim {
 	if !c.firm() {
 		c = &claim{session: k.session, name: k.name, seq: k.seq, batch: c.batch, rule: k.rule, token: c.token, given: true}
 		c.to(claimReleasing)
-		n.quotas.forgotten(c) // now, since the same name may be asked for again in the same breath
+		c.releaseQuota() // now, since the same name may be asked for again in the same breath
 		c.rule = 0
 	} else if k.options.delay > 0 {
 		c.moreLocked().acquireOptions = k.options // the end of its session looks for it
@@ -301,7 +301,7 @@ func (l *keptLocks) removeLocked(k *keptLock) {
 	at.Store(k.next.Load()) // whoever stands at k still finds those behind it
 }
 
-func (l *keptLocks) againIn(n *Node, d time.Duration) {
+func (l *keptLocks) againIn(n *holder, d time.Duration) {
 	if l.timer == nil {
 		l.looked = n.trust()
 		l.timer = n.clk.AfterFunc(d, n.lookAfterKept)
@@ -312,7 +312,7 @@ func (l *keptLocks) againIn(n *Node, d time.Duration) {
 
 // lookAfterKept gives back what has been idle for long enough. It knows of the time only what it saw at its
 // last looks, so that a release need not note it, and gives back too early rather than too late.
-func (n *Node) lookAfterKept() {
+func (n *holder) lookAfterKept() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l, now := &n.kept, n.trust()
@@ -337,7 +337,7 @@ func (n *Node) lookAfterKept() {
 	})
 	l.order = append(l.order, used...)
 	l.looked = now
-	if l.n == 0 || n.failed != nil {
+	if l.n == 0 || n.errLocked() != nil {
 		l.timer = nil
 		return
 	}

@@ -1,12 +1,18 @@
 package quorumlock
 
 import (
-	"context"
 	"encoding/json"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
+
+// noticeState is the state of a group whose effects come over a link.
+type noticeState struct {
+	told      *wire.Notice         // the effect that is applied; nil for one of the replica in this process
+	resending bool                 // it is about to send again what is under way
+	verdicts  map[omitted]*verdict // on what was left out of batches
+}
 
 // adopt settles what is under way from what a replica shows of its state, as after a snapshot, and sends the rest
 // again. The replica shows nothing if it has just what the client said that it knows. The replica may be behind the one before. That does no harm: what it shows or tells a second time is
@@ -33,12 +39,6 @@ func (g *group) adopt(excerpt []byte) error {
 	return nil
 }
 
-// resendLocked has everything that is under way sent again at once. n.mu is held.
-func (g *group) resendLocked() {
-	g.termStop()
-	g.termCtx, g.termStop = context.WithCancel(g.n.ctx)
-}
-
 // resendSoonLocked is resendLocked after a pause, since what is missing may be under way. n.mu is held.
 func (g *group) resendSoonLocked() {
 	if g.resending {
@@ -53,9 +53,9 @@ func (g *group) resendSoonLocked() {
 	})
 }
 
-// applyNotices acts on effects that a replica tells of, in the order of the log. It returns what is to be sent to a slot
-// then: see nextPushLocked.
-func (g *group) applyNotices(notices []wire.Notice) (next wire.Entry) {
+// applyNotices acts on effects that a replica tells of, in the order of the log. In a slot it then sends the next batch.
+func (g *group) applyNotices(notices []wire.Notice) {
+	var next wire.Entry
 	g.fsm.change(func() {
 		n := g.n
 		n.mu.Lock()
@@ -80,7 +80,7 @@ func (g *group) applyNotices(notices []wire.Notice) (next wire.Entry) {
 		}
 		next = g.nextPushLocked()
 	})
-	return next
+	g.sendEntry(&next)
 }
 
 // missLocked finds what a replica took out of a batch before it was applied: it had no effect, and never will

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
 )
 
 // An AcquireOption sets one option of an acquire. A nil one is ignored.
@@ -15,7 +16,7 @@ type AcquireOption func(*acquireOptions)
 // acquireOptions are what an acquire asks for beside its names.
 type acquireOptions struct {
 	maxQueue uint32
-	mode     Mode
+	mode     queue.Mode
 	permits  int
 	limit    int // of permits
 	maxHold  time.Duration
@@ -25,8 +26,9 @@ type acquireOptions struct {
 	linger   time.Duration
 }
 
+// optionsOf returns the defaults with opts applied.
 func optionsOf(opts []AcquireOption) acquireOptions {
-	o := acquireOptions{maxQueue: math.MaxUint32, mode: ModeExclusive}
+	o := acquireOptions{maxQueue: math.MaxUint32, mode: queue.Exclusive}
 	if len(opts) > 0 {
 		return o.with(opts) // apart, since it takes memory for them
 	}
@@ -50,12 +52,12 @@ func (o acquireOptions) with(opts []AcquireOption) acquireOptions {
 
 // plain reports whether nothing is asked for that a plain acquire cannot say.
 func (o *acquireOptions) plain() bool {
-	return o.mode == ModeExclusive && o.permits == 0 && o.limit == 0 && o.maxHold == 0 && o.minHold == 0 && o.delay == 0 && o.value == "" && o.linger == 0
+	return o.mode == queue.Exclusive && o.permits == 0 && o.limit == 0 && o.maxHold == 0 && o.minHold == 0 && o.delay == 0 && o.value == "" && o.linger == 0
 }
 
 // be sets the mode. Two different ones make none, which check refuses.
-func (o *acquireOptions) be(m Mode) {
-	if o.mode != ModeExclusive && o.mode != m {
+func (o *acquireOptions) be(m queue.Mode) {
+	if o.mode != queue.Exclusive && o.mode != m {
 		m = 0
 	}
 	o.mode = m
@@ -66,20 +68,20 @@ func (o *acquireOptions) check(electionTimeout time.Duration) error {
 	if o.plain() {
 		return nil
 	}
-	if !wire.ValidText(o.value, MaxValueLen) {
+	if !wire.ValidText(o.value, wire.MaxValue) {
 		return invalidValue(o.value)
 	}
 	if !o.mode.Valid() {
 		return fmt.Errorf("%w: Shared and Limit cannot be combined", ErrMode)
 	}
-	if o.mode == ModeCounted && o.limit == 0 {
-		return &InvalidError{"Limit", "0", fmt.Sprintf("must be 1 to %d, and given with Permits", MaxPermits)}
+	if o.mode == queue.Counted && o.limit == 0 {
+		return newInvalid("Limit", "0", fmt.Sprintf("must be 1 to %d, and given with Permits", wire.MaxPermits))
 	}
-	if o.mode == ModeCounted && (o.limit < 1 || o.limit > MaxPermits) {
+	if o.mode == queue.Counted && (o.limit < 1 || o.limit > wire.MaxPermits) {
 		return invalidLimit(o.limit)
 	}
-	if o.mode == ModeCounted && (o.permits < 1 || o.permits > o.limit) {
-		return &InvalidError{"Permits", fmt.Sprintf("%d permits of %d", o.permits, o.limit), "must be 1 to the limit"}
+	if o.mode == queue.Counted && (o.permits < 1 || o.permits > o.limit) {
+		return newInvalid("Permits", fmt.Sprintf("%d permits of %d", o.permits, o.limit), "must be 1 to the limit")
 	}
 	for _, x := range []struct {
 		what string
@@ -87,16 +89,16 @@ func (o *acquireOptions) check(electionTimeout time.Duration) error {
 	}{{"MaxHold", o.maxHold}, {"MinHold", o.minHold}, {"LockDelay", o.delay}} {
 		switch {
 		case x.d < 0 || x.d > wire.MaxTerm:
-			return &InvalidError{x.what, x.d.String(), fmt.Sprintf("must be 0 to %v", wire.MaxTerm)}
+			return newInvalid(x.what, x.d.String(), fmt.Sprintf("must be 0 to %v", wire.MaxTerm))
 		case x.d > 0 && x.d < electionTimeout:
-			return &InvalidError{x.what, x.d.String(), fmt.Sprintf("must be at least the election timeout, %v", electionTimeout)}
+			return newInvalid(x.what, x.d.String(), fmt.Sprintf("must be at least the election timeout, %v", electionTimeout))
 		}
 	}
 	if err := o.checkLinger(); err != nil {
 		return err
 	}
 	if o.maxHold > 0 && o.minHold > trusted(o.maxHold) {
-		return &InvalidError{"MinHold", o.minHold.String(), fmt.Sprintf("must be at most seven eighths of MaxHold, %v", o.maxHold)}
+		return newInvalid("MinHold", o.minHold.String(), fmt.Sprintf("must be at most seven eighths of MaxHold, %v", o.maxHold))
 	}
 	return nil
 }
@@ -107,11 +109,11 @@ func (o *acquireOptions) checkLinger() error {
 	case o.linger == 0:
 		return nil
 	case o.linger < minLinger || o.linger > wire.MaxTerm:
-		return &InvalidError{"Linger", o.linger.String(), fmt.Sprintf("must be %v to %v", minLinger, wire.MaxTerm)}
-	case o.mode != ModeExclusive:
-		return &InvalidError{"Linger", o.linger.String(), "must not be combined with Shared or Limit: only an exclusive lock can linger"}
+		return newInvalid("Linger", o.linger.String(), fmt.Sprintf("must be %v to %v", minLinger, wire.MaxTerm))
+	case o.mode != queue.Exclusive:
+		return newInvalid("Linger", o.linger.String(), "must not be combined with Shared or Limit: only an exclusive lock can linger")
 	case o.maxHold+o.minHold > 0:
-		return &InvalidError{"Linger", o.linger.String(), "must not be combined with MaxHold or MinHold: the cluster does not see when a holder begins"}
+		return newInvalid("Linger", o.linger.String(), "must not be combined with MaxHold or MinHold: the cluster does not see when a holder begins")
 	}
 	return nil
 }
@@ -119,6 +121,7 @@ func (o *acquireOptions) checkLinger() error {
 // A SessionOption sets one option of a new session. A nil one is ignored.
 type SessionOption func(*sessionOptions)
 
+// sessionOptions are what a new session is asked for with.
 type sessionOptions struct {
 	ttl      time.Duration
 	owner    string
@@ -131,8 +134,8 @@ type sessionOptions struct {
 const anyNumber = math.MaxUint64
 
 // sessionDefaults are the options of a session for which nothing was asked.
-func (n *Node) sessionDefaults() sessionOptions {
-	return sessionOptions{ttl: n.opts.SessionTTL, owner: n.opts.Owner, maxWaits: -1}
+func (n *holder) sessionDefaults() sessionOptions {
+	return sessionOptions{ttl: n.SessionTTL, owner: n.Owner, maxWaits: -1}
 }
 
 // trusted is how long the holder of a lock relies on a MaxHold. It leaves room for

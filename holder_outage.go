@@ -15,29 +15,33 @@ var errNoAnswer = errors.New("quorumlock: no answer yet")
 func noAnswer(ctxErr error, groups []*group) error {
 	for _, g := range groups {
 		if g.silent() {
-			return &ctxError{g.n.noQuorum(), ctxErr}
+			return withCtx(g.n.backend.NoQuorum(), ctxErr)
 		}
 	}
-	return &ctxError{errNoAnswer, ctxErr}
+	return withCtx(errNoAnswer, ctxErr)
 }
 
+// noAnswer is the error of a call to all groups whose ctx ended first.
+func (n *holder) noAnswer(ctxErr error) error { return noAnswer(ctxErr, n.groups) }
+
+// noAnswer is the error of a call to this group whose ctx ended first.
 func (g *group) noAnswer(ctxErr error) error { return noAnswer(ctxErr, []*group{g}) }
 
 // silent reports whether the group does not answer, as far as this replica can tell: it
 // hears no majority, or what it sent has had no effect for an election timeout. In that
 // time a majority that is there elects a leader and answers.
 func (g *group) silent() bool {
-	if !g.engine.Hears() {
+	if !g.n.backend.Hears(g.index) {
 		return true
 	}
 	n := g.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !isClosed(g.booted) {
-		return n.age() >= n.opts.ElectionTimeout
+		return n.age() >= n.ElectionTimeout
 	}
 	for _, b := range g.proposer.sent {
-		if n.age()-b.made >= n.opts.ElectionTimeout {
+		if n.age()-b.made >= n.ElectionTimeout {
 			return true
 		}
 	}
@@ -45,12 +49,12 @@ func (g *group) silent() bool {
 }
 
 // hearsLeaders reports whether each group has a leader that hears a majority, as far as this process can tell.
-func (n *Node) hearsLeaders() bool {
-	return !slices.ContainsFunc(n.groups, func(g *group) bool { return !g.engine.Hears() })
+func (n *holder) hearsLeaders() bool {
+	return !slices.ContainsFunc(n.groups, func(g *group) bool { return !n.backend.Hears(g.index) })
 }
 
 // silence is for how long a group has had no leader, or none that hears a majority, as far as anyone has looked.
-func (n *Node) silence() time.Duration {
+func (n *holder) silence() time.Duration {
 	now := n.age()
 	if n.hearsLeaders() {
 		n.heard.Store(int64(now))
@@ -58,10 +62,10 @@ func (n *Node) silence() time.Duration {
 	return now - time.Duration(n.heard.Load())
 }
 
-// lastOutage is noQuorum as far as it is known already.
-func (n *Node) lastOutage() error {
-	if whole := n.opts.whole; whole != nil && whole.outage.Load() != nil { // a slot has no owner without a majority
-		n = whole
+// lastOutage is ErrNoQuorum with who is missing, as far as it is known already.
+func (n *holder) lastOutage() error {
+	if parent := n.cfg.parent; parent != nil && parent.outage.Load() != nil { // a slot has no owner without a majority
+		n = parent
 	}
 	if outage := n.outage.Load(); outage != nil {
 		return outage
@@ -69,11 +73,15 @@ func (n *Node) lastOutage() error {
 	return ErrNoQuorum
 }
 
-// miss notes what a client is told of who is missing, or "".
-func (n *Node) miss(missing string) {
-	var outage *NoQuorumError
-	if missing != "" {
-		outage = &NoQuorumError{Health{Level: HealthNoMajority, Summary: missing}}
+// setOutage notes who is missing, or nil for nobody, and returns what was noted before.
+func (n *holder) setOutage(outage *NoQuorumError) (before *NoQuorumError) {
+	return n.outage.Swap(outage)
+}
+
+// missing returns the summary of what setOutage has noted, or "".
+func (n *holder) missing() string {
+	if outage := n.outage.Load(); outage != nil {
+		return outage.Health.Summary
 	}
-	n.outage.Store(outage)
+	return ""
 }

@@ -8,6 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+const (
+	// maxSpareCommands is for how many commands a batch to a slot has room that the next one uses.
+	maxSpareCommands = 256
+	// maxPending is how many acquires, and how many calls and openings of sessions, wait
+	// here to be sent before more are refused with ErrBusy. Releases are never refused:
+	// there are no more of them than the cluster has granted.
+	maxPending = 1 << 17
+)
+
 // A proposer is what this process says to the cluster, in numbered batches. Calls
 // that are under way at one moment share a batch, which is one log entry. A batch
 // is sent until it is known to have been applied, and the state machine applies

@@ -3,12 +3,66 @@ package quorumlock
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// reconcileLocked settles what is under way from the state itself, after a snapshot took the place of entries whose
+// effects were not seen here. The state machine's lock and n.mu are held.
+func (g *group) reconcileLocked() {
+	state := g.fsm.viewLocked()
+	if p := state.Registry().Process(g.n.self.Replica, g.n.self.Epoch); p != nil {
+		g.reconcileClaimsLocked(state, p)
+		g.reconcileCallsLocked(state, p)
+	} else if isClosed(g.booted) { // else this incarnation has not begun yet
+		g.n.failLocked(errReplaced(g.n.self))
+	}
+}
+
+// reconcileExcerpt is reconcileLocked for what a replica shows over a link. It runs with the state machine's lock held.
+func (g *group) reconcileExcerpt() {
+	g.n.mu.Lock()
+	defer g.n.mu.Unlock()
+	g.beginEntryLocked()
+	state := g.fsm.viewLocked()
+	if p := state.Registry().Process(g.n.self.Replica, g.n.self.Epoch); p != nil {
+		g.reconcileClaimsLocked(state, p)
+		g.doubtLocked(state, p.Batch)
+		g.reconcileCallsLocked(state, p)
+	}
+}
+
+// reconcileClaimsLocked settles the sessions and their claims.
+func (g *group) reconcileClaimsLocked(state lockfsm.View, p *sessions.Process) {
+	g.begunLocked()
+	if !g.n.inSlot() { // else the owner has said it, and for how long
+		g.heartbeat.ack(p.Renewal) // first, since the trust in a session that is confirmed counts from it
+	}
+	g.inheritLocked(state, p)
+	g.reconcileSessionsLocked(state, p)
+	for _, own := range g.sessions {
+		for _, c := range slices.SortedFunc(own.claims.all(), byNumber) {
+			if c.batch != 0 && c.batch <= p.Batch {
+				g.reconcileClaimLocked(state, c)
+			}
+		}
+		g.n.extendLocked(own) // last: a hold that is gone is not to be trusted for longer for a moment
+	}
+}
+
+// reconcileCallsLocked settles the calls and batches that were applied.
+func (g *group) reconcileCallsLocked(state lockfsm.View, p *sessions.Process) {
+	g.calls.settle(p.Batch, func(c wire.Command) lockfsm.Cause { return state.Outcome(g.n.self, c) })
+	for number := range g.proposer.sent {
+		if number <= p.Batch {
+			g.proposer.settle(number)
+		}
+	}
+}
 
 // reconcileSessionsLocked confirms the sessions that are in the registry. One that is not,
 // although its opening was applied, is over.
@@ -38,7 +92,7 @@ func (g *group) reconcileClaimLocked(state lockfsm.View, c *claim) {
 		if c.overdue() {
 			c.loseLocked(ErrMaxHold)
 		}
-		c.endLocked(&RevokedError{Audit{By: "unknown", Reason: "this replica fell behind and did not see it"}})
+		c.endLocked(&RevokedError{Audit: Audit{By: "unknown", Reason: "this replica fell behind and did not see it"}})
 		c.goneLocked()
 	case own == nil && c.state() == claimAbandoned:
 		c.goneLocked()
@@ -52,7 +106,7 @@ func (g *group) reconcileClaimLocked(state lockfsm.View, c *claim) {
 			}
 			c.grantLocked(name, p.Token, own.Is(queue.Lingers))
 		}
-		if own.Mode != ModeExclusive {
+		if own.Mode != queue.Exclusive {
 			c.moreLocked().mode = own.Mode // it may have been downgraded
 		}
 		if own.Is(queue.Lingers) && own.Queue().Waiting() > 0 {
@@ -105,7 +159,7 @@ func (g *group) known() (sum lockfsm.Sum) {
 func (c *claim) sumLocked(sum *lockfsm.Sum) {
 	m := c.more.Load()
 	if m == nil {
-		sum.Claim(c.session.id.Seq, c.seq, ModeExclusive, c.token)
+		sum.Claim(c.session.id.Seq, c.seq, queue.Exclusive, c.token)
 		return
 	}
 	for _, token := range m.tokens {

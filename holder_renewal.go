@@ -39,7 +39,7 @@ func (p *heartbeat) ack(k uint64) bool {
 
 // renewLoop renews in each group when nothing else that was sent to it has done so for
 // a while. Renewals stand outside the stream of batches: nothing delays them.
-func (n *Node) renewLoop() {
+func (n *holder) renewLoop() {
 	for {
 		wait, due := n.nextRenewals()
 		for _, g := range due {
@@ -59,7 +59,7 @@ func (n *Node) renewLoop() {
 
 // nextRenewals returns the groups in which a renewal is due, and how long it is until
 // the next one is: negative for never.
-func (n *Node) nextRenewals() (wait time.Duration, due []*group) {
+func (n *holder) nextRenewals() (wait time.Duration, due []*group) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	wait = -1
@@ -72,7 +72,7 @@ func (n *Node) nextRenewals() (wait time.Duration, due []*group) {
 			continue
 		}
 		left := g.heartbeat.since + sessions.RenewEvery(shortest) - n.trust()
-		if n.up != nil && n.up.relinked(g.heartbeat.since) {
+		if n.backend.Reconnected(g.heartbeat.since) {
 			left = 0
 		}
 		switch {
@@ -89,15 +89,13 @@ func (n *Node) nextRenewals() (wait time.Duration, due []*group) {
 // shortestTTLLocked is that of the sessions that this process has in the group, and of the process itself if it is
 // a client, which is to stay known. n.mu is held.
 func (g *group) shortestTTLLocked() (shortest time.Duration) {
-	if g.n.up != nil {
-		shortest = g.n.up.hello.TTL
-	}
+	shortest = g.n.cfg.processTTL
 	for _, p := range g.sessions {
 		if p.opened && p.state == sessionOpen && (shortest == 0 || p.ttl < shortest) {
 			shortest = p.ttl
 		}
 	}
-	if g.n.opts.chained && g.heartbeat.span > 0 {
+	if g.n.inSlot() && g.heartbeat.span > 0 {
 		shortest = min(shortest, g.heartbeat.span*5/4) // as if the trust in a session were as long
 	}
 	return shortest
@@ -128,4 +126,20 @@ func (g *group) nextRenewalLocked() (k uint64) {
 	k = g.heartbeat.last
 	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.n.trust()}
 	return k
+}
+
+// A lease is how a process stands in a group, by the trust clock.
+type lease struct {
+	renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
+	acked       bool          // this incarnation has seen a renewal applied
+	shortestTTL time.Duration // of the process and its sessions
+	trustEnd    time.Duration // when that one ends unless it is renewed
+}
+
+// lease returns the present lease.
+func (g *group) lease() lease {
+	g.n.mu.Lock()
+	defer g.n.mu.Unlock()
+	h, ttl := &g.heartbeat, g.shortestTTLLocked()
+	return lease{renewed: h.since, acked: h.acked != 0, shortestTTL: ttl, trustEnd: h.since + g.trustLocked(ttl)}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/quorumlock/quorumlock/queue"
 )
 
 // A request is what an acquire asks for, once it was checked.
@@ -15,6 +17,7 @@ type request struct {
 	options acquireOptions
 }
 
+// what names the locks, for errors.
 func (r *request) what() string {
 	if len(r.names) == 0 {
 		return strconv.Quote(r.name)
@@ -36,20 +39,21 @@ func (r *request) refused(why error) error {
 // isFast reports whether a name of the request is of the tier.
 func (r *request) isFast() bool { return isFast(r.name) || slices.ContainsFunc(r.names, isFast) }
 
-func (n *Node) checkRequest(ctx context.Context, names []string, opts []AcquireOption) (request, error) {
+// checkRequest returns the request for the arguments of an acquire, or what is wrong with them.
+func (n *holder) checkRequest(ctx context.Context, names []string, opts []AcquireOption) (request, error) {
 	if len(names) == 1 {
 		r := request{name: names[0], options: optionsOf(opts)}
-		return r, errors.Join(checkCtx(ctx), checkLockable(r.name), r.options.check(n.opts.ElectionTimeout))
+		return r, errors.Join(checkCtx(ctx), checkLockable(r.name), r.options.check(n.ElectionTimeout))
 	}
 	t := optionsOf(opts)
 	sorted, err := checkNames(names)
-	if err := errors.Join(checkCtx(ctx), err, t.check(n.opts.ElectionTimeout)); err != nil {
+	if err := errors.Join(checkCtx(ctx), err, t.check(n.ElectionTimeout)); err != nil {
 		return request{}, err
 	}
 	if t.linger > 0 {
-		return request{}, &InvalidError{"Linger", fmt.Sprintf("%d names", len(names)), "must be for one name"}
+		return request{}, newInvalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
 	}
-	if t.mode != ModeExclusive {
+	if t.mode != queue.Exclusive {
 		return request{}, fmt.Errorf("%w: %d names at once can only be held exclusively: acquire them one by one", ErrMode, len(names))
 	}
 	return request{name: sorted[0], names: sorted, options: t}, nil

@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -35,18 +36,23 @@ func (g *group) settleDebts(ctx context.Context) error {
 	}
 }
 
+// settleDebts is that of all groups.
+func (n *holder) settleDebts(ctx context.Context) error {
+	return atOnce(n.groups, func(g *group) error { return g.settleDebts(ctx) })
+}
+
 // dispatchLocked has another sender look after the group, unless as many as may be do. The
 // node keeps window of them that wait for work, for all groups; more come when they are
 // needed, and go when they are not. n.mu is held.
 func (g *group) dispatchLocked() {
 	n := g.n
-	if n.opts.chained {
-		if !g.pushes && len(g.proposer.sent) == 0 && n.failed == nil {
+	if n.inSlot() {
+		if !g.pushes && len(g.proposer.sent) == 0 && n.errLocked() == nil {
 			n.loops.Go(g.push)
 		}
 		return
 	}
-	if g.senders == window || !isClosed(g.ready) || n.failed != nil {
+	if g.senders == window || !isClosed(g.ready) || n.errLocked() != nil {
 		return
 	}
 	g.senders++
@@ -59,7 +65,7 @@ func (g *group) dispatchLocked() {
 }
 
 // sendLoop sends the batches of the groups that it is given, one at a time.
-func (n *Node) sendLoop(g *group) {
+func (n *holder) sendLoop(g *group) {
 	for {
 		if g == nil {
 			select {
@@ -88,7 +94,7 @@ func (g *group) nextBatch() (b *batch, stay bool) {
 	n := g.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.failed == nil {
+	if n.errLocked() == nil {
 		b = g.proposer.next()
 	}
 	if b == nil {
@@ -165,13 +171,11 @@ func (g *group) deliver(settled <-chan struct{}, build func() []byte) error {
 	backoff := minBackoff
 	for !isClosed(settled) {
 		term := g.termNow()
-		g.propose(term, build())
+		g.n.backend.Propose(term, g.index, build())
 		if isClosed(settled) {
 			break
 		}
-		if g.n.up != nil { // it was only sent: what came of it is not known yet
-			backoff = g.n.opts.ElectionTimeout
-		}
+		backoff = cmp.Or(g.n.cfg.retryPause, backoff)
 		if !g.n.later(backoff, settled, term.Done()) {
 			return g.n.ctx.Err()
 		}

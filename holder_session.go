@@ -22,7 +22,7 @@ import (
 //
 // The node renews its sessions by itself. Most programs use only the node's own session.
 type Session struct {
-	n     *Node
+	n     *holder
 	id    sessions.ID
 	ttl   time.Duration
 	owner string
@@ -40,16 +40,16 @@ type Session struct {
 
 	// guarded by n.mu
 	state    sessionState
-	inGroups []*groupSession    // by group; nil where it was never needed
-	left     int                // parts that the cluster has not ended
-	former   bool               // a former incarnation may still rely on it
-	cause    error              // why it is over
-	timer    *clock.Timer       // wakes at the next moment at which trust may be in doubt
-	troubled bool               // trust was in doubt since the last renewal
-	warned   bool               // a goroutine calls OnJeopardy
-	warnFor  time.Time          // what it is to tell next; zero for nothing
-	quota    []usage            // of the quotas that are per session
-	inSlots  map[*Node]*Session // what it is in slots of the fast tier, by this process's clients of them
+	inGroups []*groupSession      // by group; nil where it was never needed
+	left     int                  // parts that the cluster has not ended
+	former   bool                 // a former incarnation may still rely on it
+	cause    error                // why it is over
+	timer    *clock.Timer         // wakes at the next moment at which trust may be in doubt
+	troubled bool                 // trust was in doubt since the last renewal
+	warned   bool                 // a goroutine calls OnJeopardy
+	warnFor  time.Time            // what it is to tell next; zero for nothing
+	quota    account              // of the quotas that are per session
+	inSlots  map[*holder]*Session // what it is in slots of the fast tier, by this process's clients of them
 }
 
 type sessionState uint8
@@ -71,7 +71,28 @@ type groupSession struct {
 	claims claimTable    // every acquisition of which something may be left
 }
 
-func (n *Node) openSession(ctx context.Context, o sessionOptions) (s *Session, err error) {
+// OpenSession checks the options, and opens a session.
+func (n *holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
+	if err := checkCtx(ctx); err != nil {
+		return nil, err
+	}
+	o := n.sessionDefaults()
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	if err := checkTTL(o.ttl, n.ElectionTimeout); err != nil {
+		return nil, fmt.Errorf("%w: TTL is %w", ErrOptions, err)
+	}
+	if !wire.ValidText(o.owner, wire.MaxOwner) {
+		return nil, fmt.Errorf("%w: owner %q: must be UTF-8 of at most %d bytes", ErrOptions, o.owner, wire.MaxOwner)
+	}
+	return n.openSession(ctx, o)
+}
+
+// openSession opens a session with options that were checked.
+func (n *holder) openSession(ctx context.Context, o sessionOptions) (s *Session, err error) {
 	for again := true; again; {
 		s, err = n.tryOpen(ctx, o)
 		again = err == errAnew // before it was opened, so nobody has lost anything
@@ -79,7 +100,7 @@ func (n *Node) openSession(ctx context.Context, o sessionOptions) (s *Session, e
 	return s, err
 }
 
-func (n *Node) tryOpen(ctx context.Context, o sessionOptions) (*Session, error) {
+func (n *holder) tryOpen(ctx context.Context, o sessionOptions) (*Session, error) {
 	s, err := n.beginSession(o)
 	if err != nil {
 		return nil, err
@@ -100,7 +121,7 @@ func (n *Node) tryOpen(ctx context.Context, o sessionOptions) (*Session, error) 
 
 // abandonSession ends a session that is still being opened, and reports whether it
 // was.
-func (n *Node) abandonSession(s *Session) bool {
+func (n *holder) abandonSession(s *Session) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if s.state != sessionOpening {
@@ -110,16 +131,16 @@ func (n *Node) abandonSession(s *Session) bool {
 	return true
 }
 
-func (n *Node) beginSession(o sessionOptions) (*Session, error) {
+func (n *holder) beginSession(o sessionOptions) (*Session, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case n.failed != nil:
-		return nil, n.failed
+	case n.errLocked() != nil:
+		return nil, n.errLocked()
 	case n.draining:
 		return nil, ErrClosed
-	case n.up != nil && len(n.sessions) >= maxClientSessions:
-		return nil, fmt.Errorf("%w: a client may have %d sessions", ErrBusy, maxClientSessions)
+	case n.cfg.maxSessions > 0 && len(n.sessions) >= n.cfg.maxSessions:
+		return nil, fmt.Errorf("%w: a client may have %d sessions", ErrBusy, n.cfg.maxSessions)
 	}
 	// In one group now, to be sure of a majority, and not in the same one as all others.
 	first := o.first
@@ -132,7 +153,7 @@ func (n *Node) beginSession(o sessionOptions) (*Session, error) {
 	n.lastSession++
 	s := n.newSessionLocked(n.lastSession, o)
 	s.inLocked(first)
-	if n.up != nil && s.ttl > n.up.hello.TTL {
+	if n.cfg.processTTL > 0 && s.ttl > n.cfg.processTTL {
 		for _, g := range n.groups { // a group in which it has no session forgets the client sooner, and then it is a stranger to all
 			s.inLocked(g)
 		}
@@ -140,7 +161,7 @@ func (n *Node) beginSession(o sessionOptions) (*Session, error) {
 	return s, nil
 }
 
-func (n *Node) newSessionLocked(number uint64, o sessionOptions) *Session {
+func (n *holder) newSessionLocked(number uint64, o sessionOptions) *Session {
 	s := &Session{
 		n: n, ttl: o.ttl.Truncate(time.Millisecond), owner: o.owner,
 		id:       sessions.ID{Replica: n.self.Replica, Epoch: n.self.Epoch, Seq: number},
@@ -243,6 +264,13 @@ func (s *Session) Close(ctx context.Context) error {
 	return err
 }
 
+// end ends the session for this process, and tells the cluster without waiting for it.
+func (s *Session) end(cause error) {
+	s.n.mu.Lock()
+	defer s.n.mu.Unlock()
+	s.n.endSessionLocked(s, cause)
+}
+
 // groups returns those in which there is something of the session.
 func (s *Session) groups() (groups []*group) {
 	s.n.mu.Lock()
@@ -257,7 +285,7 @@ func (s *Session) groups() (groups []*group) {
 
 // endSessionLocked ends a session for this process, in all groups: whatever arrives later, it
 // is over. The cluster is told, so that nobody waits for its locks. n.mu is held.
-func (n *Node) endSessionLocked(s *Session, cause error) {
+func (n *holder) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionOver {
 		return
 	}
@@ -280,7 +308,7 @@ func (n *Node) endSessionLocked(s *Session, cause error) {
 }
 
 // tellEndLocked tells the cluster that a session is over. n.mu is held.
-func (n *Node) tellEndLocked(s *Session) {
+func (n *holder) tellEndLocked(s *Session) {
 	s.eachLocked(func(p *groupSession) {
 		if p.batch == 0 { // its opening was never sent, nor was anything that needs it
 			p.g.proposer.withdrawAsk()
@@ -316,7 +344,7 @@ func (p *groupSession) endCommand(cause error) wire.Command {
 
 // forgetPartLocked is called once the cluster has ended a session in one group: it is then
 // over in all. n.mu is held.
-func (n *Node) forgetPartLocked(p *groupSession, cause error) {
+func (n *holder) forgetPartLocked(p *groupSession, cause error) {
 	p.gone = true
 	n.endSessionLocked(p.Session, cause)
 	delete(p.g.sessions, p.id.Seq)
@@ -330,7 +358,7 @@ func (n *Node) forgetPartLocked(p *groupSession, cause error) {
 }
 
 // await waits until the cluster has ended a session.
-func (n *Node) await(ctx context.Context, s *Session) error {
+func (n *holder) await(ctx context.Context, s *Session) error {
 	if isClosed(s.ended) {
 		return nil
 	}
@@ -356,7 +384,7 @@ type opening struct {
 
 // ownSession returns the node's own session, opened at its first use and again
 // after it was lost.
-func (n *Node) ownSession(ctx context.Context) (*Session, error) {
+func (n *holder) ownSession(ctx context.Context) (*Session, error) {
 	if s := n.own.Load(); s != nil && s.Err() == nil {
 		return s, nil
 	}
@@ -369,13 +397,13 @@ func (n *Node) ownSession(ctx context.Context) (*Session, error) {
 		}
 		return o.s, nil
 	case <-ctx.Done():
-		return nil, noAnswer(ctx.Err(), n.groups)
+		return nil, n.noAnswer(ctx.Err())
 	}
 }
 
 // openOwn opens the node's own session, unless that is under way, or was done since its
 // caller looked: one that nobody knows of would be renewed without an end.
-func (n *Node) openOwn() *opening {
+func (n *holder) openOwn() *opening {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if s := n.own.Load(); s != nil {
@@ -384,8 +412,8 @@ func (n *Node) openOwn() *opening {
 		}
 	}
 	switch {
-	case n.failed != nil:
-		return &opening{done: alreadyClosed, err: n.failed}
+	case n.errLocked() != nil:
+		return &opening{done: alreadyClosed, err: n.errLocked()}
 	case n.opening != nil:
 		return n.opening
 	}

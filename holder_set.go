@@ -13,7 +13,7 @@ import (
 
 // split divides a request among the groups that its names belong to, in the order of
 // the groups.
-func (n *Node) split(r request) (byGroup []request) {
+func (n *holder) split(r request) (byGroup []request) {
 	names := make([][]string, len(n.groups))
 	for _, name := range r.names {
 		g := n.groupOf(name)

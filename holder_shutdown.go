@@ -8,8 +8,9 @@ import (
 )
 
 // closeSessions closes every session and waits until the cluster has ended them, or none
-// is left that could.
-func (n *Node) closeSessions(ctx context.Context) (deserted bool, err error) {
+// is left that could. awaitDesertion returns true once that is so, and false when its ctx ends before. lapsed tells it
+// whether the sessions have expired meanwhile.
+func (n *holder) closeSessions(ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool) (deserted bool, err error) {
 	n.mu.Lock()
 	n.draining = true
 	var open []*Session
@@ -23,7 +24,8 @@ func (n *Node) closeSessions(ctx context.Context) (deserted bool, err error) {
 	defer watch.Wait()
 	defer stop(nil)
 	watch.Go(func() {
-		if n.awaitDesertion(waiting, open) {
+		begun := n.trust()
+		if awaitDesertion(waiting, func() bool { return n.lapsed(open, begun) }) {
 			stop(errDeserted)
 		}
 	})
@@ -44,7 +46,7 @@ var errDeserted = errors.New("quorumlock: no majority is left")
 
 // lapsed reports whether the cluster has ended some sessions without this node's doing, if
 // it is there: it has heard of no renewal of theirs for longer than they last.
-func (n *Node) lapsed(open []*Session, begun time.Duration) bool {
+func (n *holder) lapsed(open []*Session, begun time.Duration) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	lapsed, pending := true, false
@@ -55,8 +57,14 @@ func (n *Node) lapsed(open []*Session, begun time.Duration) bool {
 			if since == 0 {
 				since = begun
 			}
-			lapsed = lapsed && n.trust() >= since+p.ttl+n.opts.ElectionTimeout
+			lapsed = lapsed && n.trust() >= since+p.ttl+n.ElectionTimeout
 		})
 	}
 	return lapsed && pending
+}
+
+// Close stops the node, and waits for the goroutines of all its roles.
+func (n *holder) Close() error {
+	n.fail(ErrClosed)
+	return n.env.close(n.backend.Release)
 }

@@ -6,9 +6,23 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// slotConfig returns what the holder of this process in a slot shares with this one.
+func (n *holder) slotConfig(push func(group int, e wire.Entry), binding func() (sessions.ID, bool)) holderConfig {
+	return holderConfig{quotas: n.quotas, onJeopardy: n.cfg.onJeopardy, parent: n, push: push, binding: binding}
+}
+
+// sessionForSlots returns the session for which a fast name is acquired: s, or nil for the slot's own. If quotas apply per
+// session, the node's own session counts both tiers.
+func (n *holder) sessionForSlots(ctx context.Context, s *Session) (*Session, error) {
+	if s == nil && n.quotas.perSession() {
+		return n.ownSession(ctx)
+	}
+	return s, nil
+}
 
 // push sends the next batch to the owner of a slot of the fast tier, unless one is under way: what comes meanwhile shares the
 // next one. Who has something to say calls it, and who hears that a batch was applied. So nobody is woken for it.
@@ -21,7 +35,7 @@ func (g *group) push() {
 
 // nextPushLocked returns the entry that push is to send, or one without a batch: to other groups than slots, senders send. n.mu is held.
 func (g *group) nextPushLocked() (e wire.Entry) {
-	if !g.n.opts.chained || len(g.proposer.sent) > 0 || g.n.failed != nil || !isClosed(g.ready) {
+	if !g.n.inSlot() || len(g.proposer.sent) > 0 || g.n.errLocked() != nil || !isClosed(g.ready) {
 		return e
 	}
 	b := g.proposer.next()
@@ -57,31 +71,16 @@ func (g *group) entryLocked(b *batch, commands []wire.Command) wire.Entry {
 	return e
 }
 
-// sendEntry sends an entry to the owner of a slot, if there is one and a link. An owner in this process gets it as it is.
+// sendEntry sends an entry to the owner of a slot, if there is one.
 func (g *group) sendEntry(e *wire.Entry) {
-	if e.Batch == 0 {
-		return
+	if e.Batch != 0 {
+		g.n.cfg.push(g.index, *e)
 	}
-	stream := g.n.up.current()
-	if stream == nil {
-		return
-	}
-	if owner, ok := link.Near(stream).(*served); ok {
-		owner.hearDecoded(g.index, e)
-		return
-	}
-	room := frameRoom.Get().(*[]byte)
-	*room = wire.AppendEntry(append((*room)[:0], frameEntry, byte(g.index)), e)
-	g.n.up.sendOver(stream, *room)
-	frameRoom.Put(room)
 }
 
-// within returns what a session is in a slot: one that the slot's owner knows, and that ends with it.
-func (t *fastTier) within(ctx context.Context, c *Node, s *Session) (*Session, error) {
-	if s == nil {
-		return nil, nil
-	}
-	n := t.n
+// within returns what a session is in the slot of which c is a client: one that the slot's owner knows, and that ends with it.
+func (s *Session) within(ctx context.Context, c *holder) (*Session, error) {
+	n := s.n
 	n.mu.Lock()
 	own := s.inSlots[c]
 	n.mu.Unlock()
@@ -112,7 +111,7 @@ func (t *fastTier) within(ctx context.Context, c *Node, s *Session) (*Session, e
 		return nil, cmp.Or(err, ErrClosed)
 	}
 	if s.inSlots == nil {
-		s.inSlots = make(map[*Node]*Session)
+		s.inSlots = make(map[*holder]*Session)
 	}
 	s.inSlots[c] = own
 	return own, nil
@@ -142,25 +141,26 @@ func (s *Session) endWith(other *Session) {
 // bindLocked tells the owner of a slot in which incarnation of a replica this client of the slot lives. It goes with each
 // opening of a session, since the slot may have a new table, or the client a new number. n.mu is held.
 func (g *group) bindLocked() {
-	if whole := g.n.opts.whole; whole != nil && whole.up == nil && whole.fast.binds.Load() {
-		g.proposer.say(wire.Command{Op: wire.Bind, More: &wire.More{Who: whole.self}})
+	if g.n.cfg.binding == nil {
+		return
+	}
+	if parent, ok := g.n.cfg.binding(); ok {
+		g.proposer.say(wire.Command{Op: wire.Bind, More: &wire.More{Who: parent}})
 	}
 }
 
+// bind is bindLocked for sessions that are open already.
 func (g *group) bind() {
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
 	g.bindLocked()
 }
 
-// retire lets nobody use a client any more, unless it has something under way.
-func (n *Node) retire() bool {
+// retire lets nobody use a client any more, unless it has something under way. busy is called with n.mu held.
+func (n *holder) retire(busy func() bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.up.mu.Lock()
-	busy := len(n.up.questions) > 0
-	n.up.mu.Unlock()
-	if holds, waits := n.claimsLocked(); busy || holds+waits > 0 {
+	if holds, waits := n.claimsLocked(); busy() || holds+waits > 0 {
 		return false
 	}
 	n.draining = true
@@ -170,7 +170,15 @@ func (n *Node) retire() bool {
 	return true
 }
 
-func (n *Node) retired() bool {
+// lastClaim returns the number of the last acquire.
+func (n *holder) lastClaim() uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.lastHold
+}
+
+// retired reports whether no session may be opened any more.
+func (n *holder) retired() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.draining

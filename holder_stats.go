@@ -14,16 +14,16 @@ import (
 // takes no lock of its own, and no memory for each call.
 type stats struct {
 	Stats
-	node    *Node
+	node    *holder
 	entry   time.Duration // when the entry came whose effects are performed
 	busiest topk.Counter
 }
 
-// ownStats are those without the fast tier.
-func (n *Node) ownStats() Stats {
+// ownStats returns the counters without those of links and of the fast tier. The first call starts the counting.
+func (n *holder) ownStats() Stats {
 	var applies Histogram
 	for _, g := range n.groups {
-		applies.add(g.fsm.applies(n.clk.Now))
+		addHistogram(&applies, g.fsm.applies(n.clk.Now))
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -35,31 +35,35 @@ func (n *Node) ownStats() Stats {
 	s.Applies = applies
 	s.Lingering, s.Regrants = n.kept.n, n.kept.regrantsLocked()-n.kept.before
 	s.Grants += s.Regrants
-	s.Links, s.LinkReceived, s.LinkSent = len(n.served), n.metered.Received.Load(), n.metered.Sent.Load()
-	if n.up != nil && n.up.linked() {
-		s.Links = 1
-	}
-	for _, g := range n.guests {
-		s.Hosted += g.opened
-	}
 	for _, g := range n.groups {
 		s.Unsent += g.proposer.acquiring()
 		s.UnderWay += len(g.proposer.sent)
 	}
-	s.Quotas = n.quotas.inUse()
+	s.Quotas = n.quotas.inUse(n.accountsLocked)
 	for _, c := range n.stats.busiest.List() {
 		s.Busiest = append(s.Busiest, NameCount(c))
 	}
 	return s
 }
 
+// accountsLocked yields what each session has used of the quotas.
+func (n *holder) accountsLocked(yield func(account) bool) {
+	for _, s := range n.sessions {
+		if !yield(s.quota) {
+			return
+		}
+	}
+}
+
+// isCounting reports whether anybody has asked for stats.
+func (n *holder) isCounting() bool { return n.counting.Load() }
+
 // beginStatsLocked begins to count. n.mu is held.
-func (n *Node) beginStatsLocked() {
+func (n *holder) beginStatsLocked() {
 	now := n.clk.Now()
 	n.stats = &stats{Stats: Stats{Since: now.Round(0)}, node: n}
 	n.kept.before = n.kept.regrantsLocked()
 	n.counting.Store(true)
-	n.metered.On.Store(true)
 	n.stats.Refusals = map[Refusal]uint64{RefusalHeld: 0, RefusalQueueFull: 0, RefusalMode: 0, RefusalPermits: 0,
 		RefusalBusy: 0, RefusalQuota: 0, RefusalDenied: 0, RefusalGaveUp: 0, RefusalSession: 0}
 	n.stats.Lost = map[Loss]uint64{LossExpired: 0, LossClosed: 0, LossMaxHold: 0, LossRevoked: 0, LossNode: 0}
@@ -76,7 +80,7 @@ func (n *Node) beginStatsLocked() {
 
 // asked returns when an acquire is asked for, if that is counted. It is called before
 // n.mu is taken: to read the clock takes as long as all else that is counted of it.
-func (n *Node) asked() (at time.Duration) {
+func (n *holder) asked() (at time.Duration) {
 	if n.counting.Load() {
 		at = n.age()
 	}
@@ -123,7 +127,7 @@ func (s *stats) granted(c *claim) {
 	}
 	s.Grants++
 	if c.at != 0 {
-		s.Waits.observeTime(s.entry - c.at)
+		observeTime(&s.Waits, s.entry-c.at)
 	}
 	c.at = s.entry
 }
@@ -135,7 +139,7 @@ func (s *stats) forgotten(c *claim) {
 	}
 	s.leavesQueue(c)
 	if c.granted() && c.at != 0 {
-		s.Holds.observeTime(s.entry - c.at)
+		observeTime(&s.Holds, s.entry-c.at)
 	}
 }
 
@@ -145,9 +149,10 @@ func (s *stats) refused(why Refusal) {
 	}
 }
 
-func (s *stats) passedOn(renewals int) {
-	if s != nil {
-		s.PassedOn += uint64(renewals)
+// passedOnLocked counts renewals of clients that this replica puts into the log.
+func (n *holder) passedOnLocked(renewals int) {
+	if n.stats != nil {
+		n.stats.PassedOn += uint64(renewals)
 	}
 }
 
@@ -172,7 +177,7 @@ func (s *stats) lost(why error) {
 // settled notes that a batch was applied.
 func (s *stats) settled(b *batch) {
 	if s != nil && b != nil && b.counted {
-		s.Proposals.observeTime(s.entry - b.made)
+		observeTime(&s.Proposals, s.entry-b.made)
 	}
 }
 
@@ -198,7 +203,7 @@ func (s *stats) led(former, now uint64) {
 func (s *stats) made(b *batch) {
 	if s != nil {
 		b.counted = true
-		s.Batches.observe(uint64(len(b.commands)))
+		observe(&s.Batches, uint64(len(b.commands)))
 	}
 }
 
@@ -219,7 +224,7 @@ func refusalOf(c lockfsm.Cause) Refusal {
 }
 
 // unlinked notes that a link broke.
-func (n *Node) unlinked() {
+func (n *holder) unlinked() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stats != nil {
@@ -228,10 +233,10 @@ func (n *Node) unlinked() {
 }
 
 // logSynced is called by the log, which waits for it.
-func (n *Node) logSynced(d time.Duration) {
+func (n *holder) logSynced(d time.Duration) {
 	if n.counting.Load() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.stats.Syncs.observeTime(d)
+		observeTime(&n.stats.Syncs, d)
 	}
 }

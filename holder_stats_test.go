@@ -3,7 +3,6 @@ package quorumlock
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
@@ -11,7 +10,7 @@ import (
 
 // An acquire that is counted takes no more memory than one that is not.
 func TestCountingTakesNoMemory(t *testing.T) {
-	n := &Node{clk: clock.New(), start: time.Now()}
+	n := newTestHolder(clock.New())
 	n.beginStatsLocked()
 	h := new(claim)
 	h.to(claimQueued)
@@ -44,7 +43,7 @@ func BenchmarkCounting(b *testing.B) {
 	}
 	for _, counted := range []bool{false, true} {
 		b.Run(fmt.Sprintf("counted=%t", counted), func(b *testing.B) {
-			n := &Node{clk: clock.New(), start: time.Now()}
+			n := newTestHolder(clock.New())
 			if counted {
 				n.beginStatsLocked()
 			}

@@ -68,8 +68,8 @@ func (p *tokenPacer) admitLinger(first fencing.Token) bool {
 func (p *tokenPacer) mayLinger() bool { return p.early(fencing.Token(p.lingered.Load())) == 0 }
 
 // paceGrant delays the caller of a hold whose token is early. The hold is renewed meanwhile, like any other.
-func (n *Node) paceGrant(h *Hold, done <-chan struct{}) {
-	if d := n.opts.pacer.early(h.token); d > 0 {
+func (n *holder) paceGrant(h *Hold, done <-chan struct{}) {
+	if d := n.pacer.early(h.token); d > 0 {
 		n.later(min(d, maxTokenWait), done)
 	}
 }

@@ -13,8 +13,9 @@ import (
 
 func TestTokenPacer(t *testing.T) {
 	mock := clock.NewMock()
-	mock.Set(saneClock[0])
-	at := func(d time.Duration) fencing.Token { return tokenAt(saneClock[0].Add(d)) }
+	begin, end := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)
+	mock.Set(begin)
+	at := func(d time.Duration) fencing.Token { return tokenAt(begin.Add(d)) }
 	for ahead, want := range map[time.Duration]time.Duration{
 		-time.Hour: 0, tokenSlack: 0, tokenSlack + time.Microsecond: time.Microsecond,
 		tokenHorizon: tokenHorizon - tokenSlack, tokenHorizon + time.Microsecond: 0,
@@ -31,8 +32,8 @@ func TestTokenPacer(t *testing.T) {
 	require.True(t, p.mayLinger())
 
 	p = &tokenPacer{clk: mock}
-	mock.Set(saneClock[1])
+	mock.Set(end)
 	require.Zero(t, p.early(at(0)))
-	mock.Set(saneClock[0])
+	mock.Set(begin)
 	require.Positive(t, p.early(at(tokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
 }

@@ -21,13 +21,13 @@ func (s *Session) remaining() time.Duration {
 }
 
 // distrustLocked ends a session that can no longer be trusted by the clock. n.mu is held.
-func (n *Node) distrustLocked(s *Session) {
+func (n *holder) distrustLocked(s *Session) {
 	if s.state != sessionOpen || s.alive() {
 		return
 	}
 	n.log.Warn("session lost: it could not be renewed in time", "session", s.id.String())
 	why := n.lastOutage()
-	if n.opts.chained && n.groups[0].heartbeat.span > n.opts.ElectionTimeout { // else the owner was about to lose the slot, and said so
+	if n.inSlot() && n.groups[0].heartbeat.span > n.ElectionTimeout { // else the owner was about to lose the slot, and said so
 		why = ownerLost{}
 	}
 	n.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", ErrSessionExpired, why))
@@ -35,7 +35,7 @@ func (n *Node) distrustLocked(s *Session) {
 
 // extendLocked counts the trust in a session's part from the last renewal that its group has
 // acknowledged. n.mu is held.
-func (n *Node) extendLocked(p *groupSession) {
+func (n *holder) extendLocked(p *groupSession) {
 	until := max(p.g.heartbeat.since+p.g.trustLocked(p.ttl), 1) // 0 would have no end: see alive
 	if !p.opened || p.state != sessionOpen || until <= p.until {
 		return
@@ -50,7 +50,7 @@ func (n *Node) extendLocked(p *groupSession) {
 
 // relyLocked counts the trust in a session: that in the part which can be trusted least. The
 // session is one, so it is lost in all groups when it is in one. n.mu is held.
-func (n *Node) relyLocked(s *Session) {
+func (n *holder) relyLocked(s *Session) {
 	until := time.Duration(math.MaxInt64)
 	s.eachLocked(func(p *groupSession) {
 		if p.opened {
@@ -71,19 +71,19 @@ func (n *Node) relyLocked(s *Session) {
 
 // doubtIn tells how long it is until trust in a session may be in doubt: half of
 // its trust is gone, or, when that was noticed, all of it.
-func (n *Node) doubtIn(s *Session) time.Duration {
+func (n *holder) doubtIn(s *Session) time.Duration {
 	if s.troubled {
 		return s.remaining()
 	}
 	trust := sessions.Trust(s.ttl)
-	if n.opts.chained {
+	if n.inSlot() {
 		trust = n.groups[0].trustLocked(s.ttl)
 	}
 	return s.remaining() - trust/2
 }
 
 // doubt is called when trust in a session may be in doubt.
-func (n *Node) doubt(s *Session) {
+func (n *holder) doubt(s *Session) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.distrustLocked(s)
@@ -94,7 +94,7 @@ func (n *Node) doubt(s *Session) {
 		s.troubled = true
 		n.stats.lateRenewal()
 		until := n.clk.Now().Add(s.remaining())
-		if !n.opts.chained { // trust in a slot runs out in many small steps
+		if !n.inSlot() { // trust in a slot runs out in many small steps
 			n.log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
 		}
 		n.warnLocked(s, until)
@@ -104,8 +104,8 @@ func (n *Node) doubt(s *Session) {
 
 // warnLocked has OnJeopardy called, after the call that is under way for the session. n.mu is
 // held.
-func (n *Node) warnLocked(s *Session, until time.Time) {
-	f := n.opts.OnJeopardy
+func (n *holder) warnLocked(s *Session, until time.Time) {
+	f := n.cfg.onJeopardy
 	if f == nil {
 		return
 	}
@@ -122,7 +122,7 @@ func (n *Node) warnLocked(s *Session, until time.Time) {
 }
 
 // nextWarning returns what became due while OnJeopardy was called, and is still true.
-func (n *Node) nextWarning(s *Session) (until time.Time, ok bool) {
+func (n *holder) nextWarning(s *Session) (until time.Time, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	until, s.warnFor = s.warnFor, time.Time{}
@@ -132,15 +132,10 @@ func (n *Node) nextWarning(s *Session) (until time.Time, ok bool) {
 
 // trustLocked is for how long a session can be relied on from the last renewal. n.mu is held.
 func (g *group) trustLocked(ttl time.Duration) time.Duration {
-	if g.n.opts.chained {
+	if g.n.inSlot() {
 		return min(sessions.Trust(ttl), g.heartbeat.span)
 	}
 	return sessions.Trust(ttl)
-}
-
-// trustEndLocked is when a client's shortest session in the group ends unless it is renewed, by the trust clock. n.mu is held.
-func (g *group) trustEndLocked() time.Duration {
-	return g.heartbeat.since + g.trustLocked(g.shortestTTLLocked())
 }
 
 // ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
@@ -148,7 +143,19 @@ type ownerLost struct{}
 
 func (ownerLost) Error() string {
 	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
-		"or use a name without \"" + FastPrefix + "\" if the lock must outlast a replica"
+		"or use a name without \"" + fastPrefix + "\" if the lock must outlast a replica"
 }
 
 func (ownerLost) Unwrap() error { return ErrNoQuorum }
+
+// trustsSessions reports whether any session can still be relied on.
+func (n *holder) trustsSessions() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, s := range n.sessions {
+		if s.state == sessionOpen && n.trust() < time.Duration(s.trusted.Load()) {
+			return true
+		}
+	}
+	return false
+}

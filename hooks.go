@@ -2,9 +2,6 @@ package quorumlock
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -13,9 +10,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
-// Tests have replicas run on other hardware than the machine's, and on other engines.
+// Package remote is a module of its own, and reaches these through package link.
+func init() {
+	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
+		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})
+	}
+	link.Connect = func(ctx context.Context, options any, r link.Route) (any, error) {
+		o := *options.(*Options)
+		o.fillDefaults()
+		n, err := openClient(ctx, o.nodeConfig(), r)
+		return (*Node)(n), err
+	}
+	link.Serve = func(ctx context.Context, n any, c *link.Caller, s link.Stream) error {
+		return unwrap(n).serve(ctx, c, s)
+	}
+	link.Cluster = func(n any) string { return unwrap(n).clusterName() }
+	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return unwrap(n).hosting(caller) }
+	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return unwrap(n).hosting(caller) }
+	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
+		return unwrap(n).withQuorum(ctx)
+	}
+	link.CheckQuotas = func(quotas any) error {
+		return collectFaults(func(fault func(string, ...any)) { checkQuotas(fault, quotas.([]Quota)) })
+	}
+}
+
+// Package locktest and the tests have nodes run on other hardware than the machine's, and on other engines.
 func init() {
 	lab.Install = func(options any, h *lab.Hardware) {
 		o := options.(*Options)
@@ -25,78 +48,30 @@ func init() {
 	lab.InstallEngine = func(options any, start lab.StartEngine, clock func() time.Duration) {
 		o := options.(*Options)
 		o.trust = clock
-		o.start = func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-			host, id := start(o.ReplicaID, o.Zone, o.level, m, ev)
+		o.start = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+			host, id := start(c.ReplicaID, c.Zone, c.Level, m, ev)
 			return host, id, nil
 		}
+	}
+	lab.InstallClock = func(options, c any, trust func() time.Duration) {
+		o := options.(*Options)
+		o.clock, o.trust = c.(clock.Clock), trust
 	}
 	lab.Tune = func(options any, level byte, snapshotEntries uint64) {
 		o := options.(*Options)
 		o.level, o.snapshots = level, snapshotEntries
 	}
-	lab.Look = func(node any) lab.Insides { return node.(*Node).insides() }
-}
-
-func init() {
-	link.Open = func(ctx context.Context, options any, id *link.Identity, dial link.Dial) (any, error) {
-		return link.Connect(ctx, options, link.Route{Dial: dial, Identity: id})
-	}
-	link.Connect = func(ctx context.Context, options any, r link.Route) (any, error) {
-		return openRouted(ctx, *options.(*Options), r)
-	}
-}
-
-func init() {
-	link.Serve = func(ctx context.Context, node any, c *link.Caller, s link.Stream) error {
-		return node.(*Node).serve(ctx, c, s)
-	}
-	link.Cluster = func(node any) string { return node.(*Node).opts.Cluster }
-	link.CheckQuotas = func(quotas any) error {
-		var faults []error
-		o := Options{Quotas: quotas.([]Quota)}
-		o.checkQuotas(func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) })
-		return errors.Join(faults...)
-	}
-}
-
-func init() {
-	link.HostSessions = func(node any, caller *link.Caller) link.Hosting { return hosting{node.(*Node), caller} }
-	link.HostNumbered = func(node any, caller *link.Caller) link.NumberedHosting { return hosting{node.(*Node), caller} }
-}
-
-func init() {
-	link.WithQuorum = func(ctx context.Context, node any) (context.Context, context.CancelFunc) {
-		return node.(*Node).withQuorum(ctx)
-	}
-}
-
-func init() {
-	lab.Seed = func(options any, seed uint64) {
-		options.(*Options).jitter = &jitter{source: rand.New(rand.NewPCG(seed, 0))}
-	}
-}
-
-// The simulation is a module of its own, and reaches these through package lab.
-func init() {
-	lab.InstallClock = func(options, c any, trust func() time.Duration) {
-		o := options.(*Options)
-		o.clock, o.trust = c.(clock.Clock), trust
-	}
+	lab.Seed = func(options any, seed uint64) { options.(*Options).jitter = newJitter(seed) }
+	lab.Look = func(n any) lab.Insides { return unwrap(n).insides() }
+	lab.MoveSlots = func(ctx context.Context, n any, to uint64) { unwrap(n).parts().owner.handOverAll(ctx, to) }
 	lab.SlotOf, lab.GroupOf = slotOf, groupOf
-	lab.MoveSlots = func(ctx context.Context, node any, to uint64) {
-		t := node.(*Node).fast
-		t.mu.Lock()
-		owned := t.owned
-		t.mu.Unlock()
-		for _, o := range owned {
-			if o != nil && isClosed(o.settled) && o.err == nil {
-				_ = o.handOver(ctx, to)
-			}
-		}
+	seamsOf = func(options any) seams {
+		o := options.(*Options)
+		return seams{trust: &o.trust, faults: &o.faults, level: &o.level, open: &o.start, check: func() error {
+			_, err := o.complete()
+			return err
+		}}
 	}
 }
 
-// openClient opens a client once a replica has answered, and nobody else relies on what it resumes.
-func openClient(ctx context.Context, o Options, dial link.Dial) (*Node, error) {
-	return openRouted(ctx, o, link.Route{Dial: dial, Identity: o.identity})
-}
+func unwrap(n any) *Node { return n.(*Node) }

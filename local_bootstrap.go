@@ -22,9 +22,9 @@ var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Of: 1}
 const originLevel = 3
 
 // begin begins this incarnation in the log, and the cluster with it if nobody has begun one before.
-func (g *group) begin() {
+func (g *localGroup) begin(bootstrap bool) {
 	commands := []wire.Command{{Op: wire.Boot}}
-	if g.bootstraps() {
+	if bootstrap && g.bootstraps() {
 		// The clock passes the tokens of an earlier cluster meanwhile. As a rule, the election has taken longer.
 		if wait := tokenLead - g.n.age().Truncate(time.Millisecond); wait > 0 && !g.n.later(wait) {
 			return
@@ -35,14 +35,14 @@ func (g *group) begin() {
 	if g.n.err() != nil { // bootstraps may have had no answer: a Boot without the first token must not be the first entry
 		return
 	}
-	_ = g.deliver(g.booted, func() []byte { return g.n.encode(wire.Entry{Commands: commands}) })
+	g.boot(commands)
 }
 
 // bootstraps reports whether no incarnation of any process has begun in the group. An older version among
 // the initial members that are heard is not to stop at what it does not know: the cluster is then
-// bootstrapped as that version does it. What is restored from a backup brings its own tokens.
-func (g *group) bootstraps() bool {
-	if g.n.opts.slot != nil || g.n.opts.level < originLevel || g.n.restored != "" || g.bootstrapped() {
+// bootstrapped as that version does it.
+func (g *localGroup) bootstraps() bool {
+	if g.n.maxLevel < originLevel || g.bootstrapped() {
 		return false
 	}
 	// What is not seen here may only not have been applied yet.
@@ -59,7 +59,7 @@ func (g *group) bootstraps() bool {
 	return true
 }
 
-func (g *group) bootstrapped() (begun bool) {
+func (g *localGroup) bootstrapped() (begun bool) {
 	g.fsm.view(func(state lockfsm.View) {
 		for range state.Registry().Processes() {
 			begun = true
@@ -73,7 +73,7 @@ func (g *group) bootstrapped() (begun bool) {
 var saneClock = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
 
 // firstToken returns the token above which those of a new cluster begin.
-func (g *group) firstToken(now time.Time) fencing.Token {
+func (g *localGroup) firstToken(now time.Time) fencing.Token {
 	token := min(tokenAt(now), maxRestoredToken)
 	if now.Before(saneClock[0]) || now.After(saneClock[1]) {
 		g.n.log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+

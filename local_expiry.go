@@ -11,24 +11,26 @@ import (
 
 // leaderLoop looks after the groups that this replica leads: it lets their monitors look, and
 // proposes what is found. It is one loop, since an idle leader wakes for each look.
-func (n *Node) leaderLoop() {
-	next := checkEvery(n.opts.ElectionTimeout, 0)
+func (n *localState) leaderLoop() {
+	next := checkEvery(n.ElectionTimeout, 0)
 	for n.whileLeading(next) {
-		next = checkEvery(n.opts.ElectionTimeout, 0)
+		next = checkEvery(n.ElectionTimeout, 0)
 		for _, g := range n.leading() {
 			due, again := g.findOverdue()
 			next = min(next, again)
 			if len(due.sessions)+len(due.times) > 0 || due.level > 0 {
 				n.aside(&g.expiring, func() { g.expire(due) })
 			}
-			n.aside(&g.pairing, g.pair) // it may wait for the disk
+			if f := n.hooks.onLead; f != nil {
+				n.aside(&g.hooking, func() { f(g.index) })
+			}
 		}
 	}
 }
 
 // aside calls f, unless the call before it still runs. Not in this goroutine: a monitor that does
 // not look counts as stalled.
-func (n *Node) aside(running *chan struct{}, f func()) {
+func (n *localState) aside(running *chan struct{}, f func()) {
 	if *running != nil && !isClosed(*running) {
 		return
 	}
@@ -42,7 +44,7 @@ func (n *Node) aside(running *chan struct{}, f func()) {
 
 // whileLeading waits for d if this replica leads, and otherwise until it does; it
 // reports whether the node goes on.
-func (n *Node) whileLeading(d time.Duration) bool {
+func (n *localState) whileLeading(d time.Duration) bool {
 	if len(n.leading()) > 0 {
 		return n.later(d)
 	}
@@ -61,7 +63,7 @@ type overdue struct {
 }
 
 // findOverdue asks the monitor, and tells how soon it is to look again.
-func (g *group) findOverdue() (due overdue, next time.Duration) {
+func (g *localGroup) findOverdue() (due overdue, next time.Duration) {
 	g.fsm.view(func(state lockfsm.View) {
 		g.n.mu.Lock()
 		defer g.n.mu.Unlock()
@@ -69,17 +71,19 @@ func (g *group) findOverdue() (due overdue, next time.Duration) {
 		due.sessions = g.monitor.Look(now, state.Registry())
 		due.sessions = slices.DeleteFunc(due.sessions, func(e sessions.Expiry) bool { return state.Reprieved(e.Replica) })
 		due.times = g.timers.due(now, maxBatchCommands)
-		next = checkEvery(g.n.opts.ElectionTimeout, state.Registry().ShortestTTL())
+		next = checkEvery(g.n.ElectionTimeout, state.Registry().ShortestTTL())
 	})
-	if slot := g.n.opts.slot; slot != nil {
-		strict := slot.legacy.n.groupOf(slotName(slot.slot))
-		due.times = slot.legacy.extendDelays(g, due.times)
-		due.sessions = append(due.sessions, g.orphans(strict)...)
-		if level := strict.level(); level > g.level() {
-			due.level = level
-		}
+	if f := g.n.hooks.amend; f != nil {
+		due = f(g, due)
 	}
 	return due, next
+}
+
+// postpone has a time that still runs end after d.
+func (g *localGroup) postpone(id lockfsm.TimeID, d time.Duration) {
+	g.n.mu.Lock()
+	defer g.n.mu.Unlock()
+	g.timers.postpone(id, g.n.clk.Now().Add(d))
 }
 
 // checkEvery is how often the monitor looks if this is the shortest ttl of all sessions,
@@ -97,7 +101,7 @@ func checkEvery(election, ttl time.Duration) time.Duration {
 // renewal it was judged by is still the last, or the time still runs, when it is
 // applied, so it does no harm when it comes late, or from a leader that is one no
 // more.
-func (g *group) expire(due overdue) {
+func (g *localGroup) expire(due overdue) {
 	var e wire.Entry
 	for _, j := range due.sessions[:min(len(due.sessions), maxBatchCommands)] {
 		if g.hasSessions(j.Replica, j.Epoch) { // a client that has shut down is only forgotten
@@ -113,5 +117,5 @@ func (g *group) expire(due overdue) {
 			Op: wire.Due, Hold: id.Hold, More: &wire.More{Who: id.Who, What: uint8(id.What)},
 		})
 	}
-	g.propose(g.termNow(), g.n.encodeOf(max(due.level, 1), e))
+	g.proposeOnce(max(due.level, 1), e)
 }

@@ -13,7 +13,7 @@ import (
 // died together with the holder, and the next one counts a whole lease. And however
 // late a look is in an ordinary process, it is not taken for a stall.
 func TestLookEvery(t *testing.T) {
-	for _, election := range []time.Duration{minElectionTimeout, DefaultElectionTimeout, 7 * time.Second} {
+	for _, election := range []time.Duration{minElectionTimeout, time.Second, 7 * time.Second} {
 		require.Equal(t, election/5, checkEvery(election, 0))
 		require.Equal(t, election/10, checkEvery(election, ttlElections*election))
 		for ttl := ttlElections * election; ttl <= maxTTL; ttl += ttl / 8 {

@@ -7,19 +7,20 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // listChunk is how many locks of a list are described at a time.
 const listChunk = 100
 
-// listHere is ListAfter for the locks that this replica has.
-func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
+// ListAfter implements protocol.Reader.
+func (n *localState) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		if err := n.consultFor(ctx); err != nil {
 			yield(LockInfo{}, err)
 			return
 		}
-		if len(prefix) > MaxNameLen { // no name has it, and an index would keep it
+		if len(prefix) > wire.MaxName { // no name has it, and an index would keep it
 			return
 		}
 		// The trackers of an index identify it without keeping its names in memory.
@@ -55,7 +56,7 @@ func (n *Node) listHere(ctx context.Context, prefix, after string) iter.Seq2[Loc
 }
 
 // describeChunk describes those of some names that are in use, in order.
-func (n *Node) describeChunk(names []string) []LockInfo {
+func (n *localState) describeChunk(names []string) []LockInfo {
 	infos := make([]LockInfo, 0, len(names))
 	for _, g := range n.groups {
 		infos = g.describeAll(infos, names)
@@ -65,7 +66,7 @@ func (n *Node) describeChunk(names []string) []LockInfo {
 }
 
 // describeAll appends those of some names that are the group's and in use.
-func (g *group) describeAll(infos []LockInfo, names []string) []LockInfo {
+func (g *localGroup) describeAll(infos []LockInfo, names []string) []LockInfo {
 	g.fsm.view(func(state lockfsm.View) {
 		for _, name := range names {
 			if g.n.groupOf(name) != g {
@@ -80,7 +81,7 @@ func (g *group) describeAll(infos []LockInfo, names []string) []LockInfo {
 }
 
 // names returns the names in use that begin with prefix, in order.
-func (n *Node) names(ctx context.Context, prefix string) ([]string, error) {
+func (n *localState) names(ctx context.Context, prefix string) ([]string, error) {
 	return new(nameScan).finish(ctx, n, prefix)
 }
 
@@ -91,7 +92,7 @@ type nameScan struct {
 }
 
 // finish reads the remaining pages, taking the lock once for each, and returns the names with the prefix in order.
-func (s *nameScan) finish(ctx context.Context, n *Node, prefix string) ([]string, error) {
+func (s *nameScan) finish(ctx context.Context, n *localState, prefix string) ([]string, error) {
 	for ; s.pages < len(n.groups)*lockfsm.Pages; s.pages++ {
 		if err := ctx.Err(); err != nil {
 			return nil, err

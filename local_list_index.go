@@ -29,7 +29,7 @@ var errIndexOutdated = errors.New("quorumlock: index of names is outdated")
 // A listIndex has the names with a prefix, of all groups, in order. Every such name that is in
 // use is in names or in a tracker. Names that are free again stay until a list passes them.
 type listIndex struct {
-	n        *Node
+	n        *localState
 	prefix   string
 	trackers []*lockfsm.Tracker // by group
 
@@ -97,12 +97,8 @@ func (x *listIndex) build(ctx context.Context) error {
 func (x *listIndex) refresh() error {
 	locks := 0
 	for i, g := range x.n.groups {
-		var names []string
-		var ok bool
-		g.fsm.change(func() {
-			names, ok = g.fsm.rules.Drain(x.trackers[i])
-			locks += g.fsm.viewLocked().Locks()
-		})
+		names, inUse, ok := g.fsm.drain(x.trackers[i])
+		locks += inUse
 		if !ok {
 			return errIndexOutdated
 		}
@@ -130,7 +126,7 @@ type listIndexes struct {
 }
 
 // acquire returns an index that covers a prefix. It does not expire before release is called.
-func (s *listIndexes) acquire(n *Node, prefix string) *listIndex {
+func (s *listIndexes) acquire(n *localState, prefix string) *listIndex {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.all, func(x *listIndex) bool { return strings.HasPrefix(prefix, x.prefix) })
@@ -144,7 +140,7 @@ func (s *listIndexes) acquire(n *Node, prefix string) *listIndex {
 	s.dropLocked(func(x *listIndex) bool { return strings.HasPrefix(x.prefix, prefix) })
 	x := &listIndex{n: n, prefix: strings.Clone(prefix), readers: 1, used: n.age(), turn: make(chan struct{}, 1), scan: new(nameScan)}
 	for _, g := range n.groups {
-		g.fsm.change(func() { x.trackers = append(x.trackers, g.fsm.rules.Track(x.prefix)) })
+		x.trackers = append(x.trackers, g.fsm.track(x.prefix))
 	}
 	s.all = append(s.all, x)
 	if !s.expiring {
@@ -174,14 +170,14 @@ func (s *listIndexes) dropLocked(which func(*listIndex) bool) {
 			return false
 		}
 		for i, g := range x.n.groups {
-			g.fsm.change(func() { g.fsm.rules.Untrack(x.trackers[i]) })
+			g.fsm.untrack(x.trackers[i])
 		}
 		return true
 	})
 }
 
 // expireLoop drops the indexes that nobody uses, until there is none.
-func (s *listIndexes) expireLoop(n *Node) {
+func (s *listIndexes) expireLoop(n *localState) {
 	for more := true; more; {
 		closed := !n.later(indexLife / 3)
 		s.mu.Lock()

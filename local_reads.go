@@ -3,9 +3,10 @@ package quorumlock
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -13,40 +14,90 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-type staleKey struct{}
-
-func stale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }
-
 // consult waits until this replica has applied what was committed anywhere, and what calls
 // of this process left to be done.
-func (n *Node) consult(ctx context.Context) error {
+func (n *localState) consult(ctx context.Context) error {
 	if err := checkCtx(ctx); err != nil {
 		return err
 	}
 	if len(n.groups) == 1 {
 		return n.groups[0].consult(ctx)
 	}
-	return atOnce(n.groups, func(g *group) error { return g.consult(ctx) })
+	return atOnce(n.groups, func(g *localGroup) error { return g.consult(ctx) })
 }
 
 // consultFor is consult for a call that only shows something.
-func (n *Node) consultFor(ctx context.Context) error {
+func (n *localState) consultFor(ctx context.Context) error {
 	if err := checkCtx(ctx); err != nil || stale(ctx) {
 		return cmp.Or(err, n.err())
 	}
 	return n.consult(ctx)
 }
 
-func (g *group) consult(ctx context.Context) error {
+// consult is that of the state for one group.
+func (g *localGroup) consult(ctx context.Context) error {
 	if err := g.settleDebts(ctx); err != nil {
 		return err
 	}
 	return g.barrier(ctx)
 }
 
+// Describe implements protocol.Reader and holder.Backend.
+func (n *localState) Describe(ctx context.Context, name string) (LockInfo, error) {
+	if err := checkCall(ctx, name); err != nil {
+		return LockInfo{}, err
+	}
+	g := n.groupOf(name)
+	if !stale(ctx) {
+		if err := g.consult(ctx); err != nil {
+			return LockInfo{}, err
+		}
+	}
+	info := LockInfo{Name: name}
+	g.fsm.view(func(state lockfsm.View) {
+		if l := state.Queue(name); l != nil {
+			info = g.describeLocked(state, l)
+		}
+	})
+	return info, nil
+}
+
+// Sessions implements protocol.Reader.
+func (n *localState) Sessions(ctx context.Context) ([]SessionInfo, error) {
+	if err := n.consultFor(ctx); err != nil {
+		return nil, err
+	}
+	byID := make(map[sessions.ID]SessionInfo)
+	for _, g := range n.groups {
+		for _, i := range g.describeSessions() {
+			byID[i.ID] = mergeSession(i, byID[i.ID])
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b SessionInfo) int { return a.ID.Compare(b.ID) }), nil
+}
+
+// Jobs implements protocol.Reader.
+func (n *localState) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
+	if err := n.consultFor(ctx); err != nil {
+		return nil, err
+	}
+	var infos []JobInfo
+	for _, g := range n.groups {
+		g.fsm.view(func(state lockfsm.View) {
+			for j := range state.Jobs() {
+				if strings.HasPrefix(j.Name, prefix) {
+					infos = append(infos, infoOf(j))
+				}
+			}
+		})
+	}
+	slices.SortFunc(infos, func(a, b JobInfo) int { return strings.Compare(a.Name, b.Name) })
+	return infos, nil
+}
+
 // describeLocked shows a lock as the state has it, with the times as this replica counts
 // them. The state machine's lock is held.
-func (g *group) describeLocked(state lockfsm.View, l *queue.Queue) LockInfo {
+func (g *localGroup) describeLocked(state lockfsm.View, l *queue.Queue) LockInfo {
 	info := describe(state, l)
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
@@ -76,9 +127,9 @@ func (g *group) describeLocked(state lockfsm.View, l *queue.Queue) LockInfo {
 	return info
 }
 
-// with adds what another group says of the session, if it knows it: the session lasts
+// mergeSession adds what another group says of the session, if it knows it: the session lasts
 // as long as it does where it ends first.
-func (i SessionInfo) with(other SessionInfo) SessionInfo {
+func mergeSession(i, other SessionInfo) SessionInfo {
 	if other.ID.IsZero() {
 		return i
 	}
@@ -93,7 +144,7 @@ func (i SessionInfo) with(other SessionInfo) SessionInfo {
 }
 
 // describeSessions tells which sessions are alive in the group.
-func (g *group) describeSessions() (infos []SessionInfo) {
+func (g *localGroup) describeSessions() (infos []SessionInfo) {
 	g.fsm.view(func(state lockfsm.View) {
 		g.n.mu.Lock()
 		defer g.n.mu.Unlock()
@@ -112,46 +163,14 @@ func (g *group) describeSessions() (infos []SessionInfo) {
 	return infos
 }
 
-// firstBusy returns which of a wait's names is in its way: the first one that
-// another session holds, or that others wait for before it.
-func firstBusy(state lockfsm.View, c *claim) string {
-	own := state.Claim(c.session.id, c.name, c.seq)
-	if own == nil || !own.Joint() || own.Holds() {
-		return c.name
-	}
-	for _, p := range own.Parts() {
-		if l := p.Queue(); l.Holding() > 0 || len(l.Delays()) > 0 || p.Ahead() > 0 {
-			return l.Name
-		}
-	}
-	return c.name
-}
-
-// lastTick returns what this replica, or that behind the link of a client, has seen of a job, or the zero JobInfo.
-func (n *Node) lastTick(ctx context.Context, job string) (info JobInfo) {
-	if n.up != nil { // without another try: the claim has its answer already
-		if a, ok := n.up.try(ctx, question{What: askTick, Name: job}); ok && !a.Failed && a.err() == nil {
-			_ = json.Unmarshal(a.Body, &info)
-		}
-		return info
-	}
-	g := n.groupOf(job)
-	g.fsm.view(func(state lockfsm.View) {
-		if j := state.Job(job); j != nil {
-			info = infoOf(j)
-		}
-	})
-	return info
-}
-
 // starvedJobs says of which jobs the last tick lies in the future, for Status.
-func (n *Node) starvedJobs() (warnings []string) {
+func (n *localState) starvedJobs() (warnings []string) {
 	now, some, more := n.clk.Now(), 3, 0
 	for _, g := range n.groups {
 		g.fsm.view(func(state lockfsm.View) {
 			for j := range state.Jobs() {
 				ahead := infoOf(j).Ahead(now)
-				if ahead <= MaxTickAhead {
+				if ahead <= maxTickAhead {
 					continue
 				}
 				if len(warnings) == some {

@@ -9,9 +9,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 )
 
-// watchHere is Watch on a replica. It calls told after each look at the changes that come once the snapshot is complete, and
+// Watch implements protocol.Reader.
+func (n *localState) Watch(ctx context.Context, prefix string, yield func(Event, error) bool) {
+	n.watchHere(ctx, prefix, yield, func() bool { return true })
+}
+
+// watchHere is Watch for a reader that buffers. It calls told after each look at the changes that come once the snapshot is complete, and
 // ends if that returns false.
-func (n *Node) watchHere(ctx context.Context, prefix string, yield func(Event, error) bool, told func() bool) {
+func (n *localState) watchHere(ctx context.Context, prefix string, yield func(Event, error) bool, told func() bool) {
 	if err := n.consultFor(ctx); err != nil {
 		yield(Event{}, err)
 		return
@@ -28,7 +33,7 @@ func (n *Node) watchHere(ctx context.Context, prefix string, yield func(Event, e
 }
 
 // watched counts those who watch.
-func (g *group) watched(by int) {
+func (g *localGroup) watched(by int) {
 	g.changes.telling.Lock()
 	defer g.changes.telling.Unlock()
 	g.fsm.watch(func() bool { return g.changes.count(by) > 0 })
@@ -45,7 +50,7 @@ const (
 
 // A watcher is one who watches. It reads the changes in its caller's goroutine.
 type watcher struct {
-	n       *Node
+	n       *localState
 	prefix  string
 	yield   func(Event, error) bool
 	readers []logReader // of all groups
@@ -56,7 +61,7 @@ type watcher struct {
 
 // A logReader reads the changes of one group.
 type logReader struct {
-	g    *group
+	g    *localGroup
 	next uint64 // the change to be read next
 	page int    // the page of the table to be shown next; pages once all were
 }
@@ -198,7 +203,7 @@ func (w *watcher) catchUp(r *logReader, end uint64) (goesOn, whole bool) {
 }
 
 // nameOwners fills in whose sessions some events are about.
-func (g *group) nameOwners(events []Event) {
+func (g *localGroup) nameOwners(events []Event) {
 	owners := ownersOf(events)
 	g.fsm.view(func(state lockfsm.View) {
 		for id := range owners {
@@ -212,7 +217,7 @@ func (g *group) nameOwners(events []Event) {
 
 // noticeLocked notes what an entry did that watchers are told. The state machine's lock
 // is held.
-func (g *group) noticeLocked(effects []lockfsm.Effect) {
+func (g *localGroup) noticeLocked(effects []lockfsm.Effect) {
 	g.changes.begin()
 	defer g.changes.done()
 	for i := range effects {

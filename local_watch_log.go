@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -64,7 +65,7 @@ type changeNote struct {
 	nameEnd uint32 // in the stretch's names
 	whose   uint16 // in the stretch's sessions
 	kind    EventKind
-	mode    Mode
+	mode    queue.Mode
 	cause   lockfsm.Cause
 }
 

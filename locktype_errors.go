@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -31,7 +33,7 @@ func (e *InvalidError) deprecatedSentinel() error {
 		if strings.HasSuffix(e.Value, " twice") {
 			return ErrNameTwice
 		}
-		if count, err := strconv.Atoi(strings.TrimSuffix(e.Value, " names")); err == nil && count > MaxNames {
+		if count, err := strconv.Atoi(strings.TrimSuffix(e.Value, " names")); err == nil && count > wire.MaxNames {
 			return ErrTooManyNames
 		}
 		return ErrName
@@ -106,13 +108,13 @@ func (e *RevokedError) Unwrap() error { return ErrRevoked }
 // A HeldError says who holds a lock that was not granted. It matches ErrHeld with
 // errors.Is, and ctx's error too if ctx ended the wait.
 type HeldError struct {
-	Name    string   // the lock; of several, the first that was not free
-	Mode    Mode     // of the holders; zero if there are none
-	Holders []Holder // as this replica last saw them
-	Limit   int      // of a counted lock: its number of permits
-	Taken   int      // of a counted lock: how many permits are taken
-	Delayed bool     // a LockDelay keeps the lock from being granted
-	Ahead   int      // waiters before this call in the queue
+	Name    string     // the lock; of several, the first that was not free
+	Mode    queue.Mode // of the holders; zero if there are none
+	Holders []Holder   // as this replica last saw them
+	Limit   int        // of a counted lock: its number of permits
+	Taken   int        // of a counted lock: how many permits are taken
+	Delayed bool       // a LockDelay keeps the lock from being granted
+	Ahead   int        // waiters before this call in the queue
 	ctxErr  error
 }
 
@@ -127,7 +129,7 @@ func (e *HeldError) Error() string {
 	default:
 		b.WriteString("held")
 	}
-	if e.Mode == ModeShared {
+	if e.Mode == queue.Shared {
 		b.WriteString(" shared")
 	}
 	if e.Limit > 0 {
@@ -165,18 +167,24 @@ func (e *HeldError) Unwrap() []error {
 	return []error{ErrHeld}
 }
 
+// WithContextError returns a copy of held for a wait that a context ended. The copy matches ctxErr too.
+func WithContextError(held HeldError, ctxErr error) *HeldError {
+	held.ctxErr = ctxErr
+	return &held
+}
+
 // A ModeError says in which mode a name is in use. It matches ErrMode.
 type ModeError struct {
 	Name       string
-	Mode       Mode // the mode in use
-	Limit      int  // the number of permits, if it is in use as a counted lock
-	AskedMode  Mode // the mode the caller asked for
+	Mode       queue.Mode // the mode in use
+	Limit      int        // the number of permits, if it is in use as a counted lock
+	AskedMode  queue.Mode // the mode the caller asked for
 	AskedLimit int
 }
 
 func (e *ModeError) Error() string {
-	kind := func(m Mode, limit int) string {
-		if m == ModeCounted {
+	kind := func(m queue.Mode, limit int) string {
+		if m == queue.Counted {
 			return fmt.Sprintf("counted with a limit of %d", limit)
 		}
 		return m.String()
@@ -204,13 +212,13 @@ func (e *QuotaError) Error() string {
 	var what string
 	switch q := &e.Quota; e.Bound {
 	case QuotaRate:
-		most, what = q.burst(), fmt.Sprintf("%v acquires a second", q.Rate)
+		most, what = quotaBurst(q.Rate, q.Burst), fmt.Sprintf("%v acquires a second", q.Rate)
 	case QuotaHolds:
 		most, what = q.Holds, fmt.Sprintf("%d holds", q.Holds)
 	case QuotaWaiters:
 		most, what = q.Waiters, fmt.Sprintf("%d waiters", q.Waiters)
 	}
-	text := fmt.Sprintf("%v: %s for %s", ErrQuota, what, e.Quota.covers())
+	text := fmt.Sprintf("%v: %s for %s", ErrQuota, what, quotaScope(e.Quota.Prefix, e.Quota.PerSession))
 	switch {
 	case e.Names > most:
 		return fmt.Sprintf("%s: %d names in one call are never allowed, at most %d", text, e.Names, most)
@@ -237,7 +245,7 @@ func (e *TickError) Error() string {
 	planned := e.Planned.UTC().Format(time.RFC3339)
 	if e.Last == (JobInfo{}) {
 		return fmt.Sprintf("quorumlock: job %q: the run planned for %s is more than %v ahead of this process's clock, %s: nothing was claimed; "+
-			"set the clock right, or claim a run when its time has come", e.Job, planned, MaxTickAhead, now)
+			"set the clock right, or claim a run when its time has come", e.Job, planned, maxTickAhead, now)
 	}
 	return fmt.Sprintf("quorumlock: job %q: the run planned for %s cannot be claimed, since %s has claimed that of %s, %v ahead of "+
 		"this process's clock, %s: one of the two clocks is wrong; set it right, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",

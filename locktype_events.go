@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -14,7 +15,7 @@ type Event struct {
 	Hold    uint64        // identifies the hold or wait within the session's process, as in Holder and Waiter
 	Owner   string        // of that session, if it still exists
 	Token   fencing.Token // of the hold
-	Mode    Mode          // EventGranted
+	Mode    queue.Mode    // EventGranted
 	Slots   []int         // EventGranted, of a counted lock
 	Limit   int           // EventResized
 	Value   string        // EventGranted, EventValue: the value that the holder publishes

@@ -4,18 +4,19 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A LockInfo describes one lock.
 type LockInfo struct {
 	Name         string
-	Mode         Mode      // of the holders, or of the first waiter; zero if there is neither
-	Holders      []Holder  // in the order of their grants
-	Waiters      []Waiter  // in the order of the queue
-	Limit        int       // of a counted lock: its number of permits
-	Taken        int       // of a counted lock: how many permits are taken
-	DelayedUntil time.Time // until when a LockDelay keeps it from being granted, as seen here; zero if none does
+	Mode         queue.Mode // of the holders, or of the first waiter; zero if there is neither
+	Holders      []Holder   // in the order of their grants
+	Waiters      []Waiter   // in the order of the queue
+	Limit        int        // of a counted lock: its number of permits
+	Taken        int        // of a counted lock: how many permits are taken
+	DelayedUntil time.Time  // until when a LockDelay keeps it from being granted, as seen here; zero if none does
 }
 
 // A Holder is a holder of a lock. Its times are for display: they come from the wall clocks
@@ -26,7 +27,7 @@ type Holder struct {
 	Hold       uint64 // identifies the hold, together with Session
 	Owner      string // empty if the session has ended and MinHold keeps the hold
 	Replica    uint64 // or the number of a client: see sessions.IsClient
-	Mode       Mode
+	Mode       queue.Mode
 	Token      fencing.Token
 	Value      string    // the value that the holder publishes
 	Slots      []int     // of a counted lock: its permits, in order
@@ -48,7 +49,7 @@ type Waiter struct {
 	Hold    uint64 // identifies the wait, together with Session; the hold keeps it
 	Owner   string
 	Replica uint64 // as in Holder
-	Mode    Mode
+	Mode    queue.Mode
 	Permits int       // of a counted lock: how many it asks for
 	Value   string    // the value that the waiter publishes
 	Names   []string  // all names of the wait, if there are several

@@ -1,10 +1,5 @@
 package quorumlock
 
-import (
-	"fmt"
-	"math"
-)
-
 // A Quota limits what the callers of this process may ask for, so that a faulty caller does
 // not starve the rest of the cluster. An acquire must satisfy every quota whose prefix its
 // name begins with. Otherwise it is refused at once with a *QuotaError, before it reaches
@@ -50,23 +45,4 @@ type QuotaUse struct {
 	Holds    int               // locks held or asked for; per session, those of the session with most
 	Waiters  int               // waiting acquires; per session, likewise
 	Refusals map[string]uint64 // refused acquires since the node was opened, by Quota...
-}
-
-// covers says what a quota is for, for people.
-func (q *Quota) covers() string {
-	of := "all names"
-	if q.Prefix != "" {
-		of = fmt.Sprintf("names that begin with %q", q.Prefix)
-	}
-	if q.PerSession {
-		of += ", per session"
-	}
-	return of
-}
-
-func (q *Quota) burst() int {
-	if q.Burst > 0 {
-		return q.Burst
-	}
-	return int(math.Ceil(min(q.Rate, math.MaxInt32)))
 }

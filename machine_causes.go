@@ -42,7 +42,7 @@ func errorOf(why lockfsm.Cause) error {
 // endOf returns the error of a hold, a wait or a session that an effect ends.
 func endOf(e *lockfsm.Effect) error {
 	if audit, ok := auditOf(e.Note); ok {
-		return &RevokedError{audit}
+		return &RevokedError{Audit: audit}
 	}
 	return errorOf(e.Cause)
 }

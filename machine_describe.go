@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// describe shows a lock without its times.
 func describe(state lockfsm.View, l *queue.Queue) LockInfo {
 	info := LockInfo{Name: strings.Clone(l.Name), Mode: modeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l)}
 	for c := range l.Waiters() {
@@ -38,7 +39,7 @@ func holders(state lockfsm.View, l *queue.Queue) (all []Holder) {
 }
 
 // modeOf returns the mode of a line's holders, or of who waits first.
-func modeOf(l *queue.Queue) (m Mode) {
+func modeOf(l *queue.Queue) (m queue.Mode) {
 	for c := range l.Holders() {
 		return c.Mode
 	}
@@ -67,6 +68,7 @@ func publicOf(state lockfsm.View, id sessions.ID, name string, hold uint64) ([]i
 	return nil, ""
 }
 
+// intsOf converts the permit slots of a claim.
 func intsOf(slots []uint32) (ints []int) {
 	for _, slot := range slots {
 		ints = append(ints, int(slot))
@@ -99,6 +101,7 @@ func heldError(state lockfsm.View, own *queue.Claim, name string) *HeldError {
 	return e
 }
 
+// infoOf shows a job.
 func infoOf(j *wire.Job) JobInfo {
 	return JobInfo{Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At)}
 }

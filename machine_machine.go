@@ -9,13 +9,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // A lockFSM is the state machine of a group as the engine drives it: the rules, a lock around
-// them, and the way their effects take to the node. It alone reaches into the rules: everything
+// them, and the way their effects take to its listener. It alone reaches into the rules: everything
 // else is shown the state by the methods below.
 type lockFSM struct {
 	// onEffects is called with every entry's effects, and restored after the state
@@ -25,9 +26,8 @@ type lockFSM struct {
 
 	mu      sync.RWMutex
 	rules   *lockfsm.FSM
-	applied uint64      // index of the last entry applied
-	seen    [256]uint64 // effects by their kind, since this replica started
-	saved   time.Time   // when a snapshot was last written or loaded
+	applied uint64    // index of the last entry applied
+	saved   time.Time // when a snapshot was last written or loaded
 
 	stopwatch *stopwatch // nil while nobody has asked for stats
 }
@@ -35,8 +35,17 @@ type lockFSM struct {
 var _ raft.StateMachine = (*lockFSM)(nil)
 
 // newLockFSM returns the empty state of a version that speaks up to a feature level.
-func newLockFSM(speaks byte) *lockFSM { return &lockFSM{rules: lockfsm.New(speaks)} }
+func newLockFSM(speaks byte) *lockFSM {
+	return &lockFSM{rules: lockfsm.New(speaks), onEffects: func([]lockfsm.Effect) {}, restored: func() {}}
+}
 
+// onApply has f called with the effects of every entry. It is called before the first entry.
+func (m *lockFSM) onApply(f func(effects []lockfsm.Effect)) { m.onEffects = f }
+
+// onRestore has f called whenever a snapshot or an excerpt has replaced the state. It is called before the first of them.
+func (m *lockFSM) onRestore(f func()) { m.restored = f }
+
+// Apply implements raft.StateMachine.
 func (m *lockFSM) Apply(entries []raft.Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -58,6 +67,7 @@ func (m *lockFSM) applyDecoded(index uint64, e *wire.Entry) {
 	}
 }
 
+// Pairs implements raft.StateMachine.
 func (m *lockFSM) Pairs() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -193,6 +203,7 @@ func (m *lockFSM) halted() error {
 	return m.haltedLocked()
 }
 
+// haltedLocked is halted for those who hold the lock.
 func (m *lockFSM) haltedLocked() error {
 	if version, speaks := m.rules.HaltedAt(); version != 0 {
 		return errOutgrown(version, speaks)
@@ -228,3 +239,32 @@ func (m *lockFSM) watch(count func() bool) {
 	defer m.mu.Unlock()
 	m.rules.SetWatched(count())
 }
+
+// progressLocked returns the index of the last entry applied, and when a snapshot was last written or loaded.
+func (m *lockFSM) progressLocked() (applied uint64, saved time.Time) { return m.applied, m.saved }
+
+// track begins to record the names with a prefix that come into use.
+func (m *lockFSM) track(prefix string) *lockfsm.Tracker {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.rules.Track(prefix)
+}
+
+// drain returns what a tracker has recorded since the last call, and how many locks are in use. It reports false if
+// the tracker has missed names.
+func (m *lockFSM) drain(t *lockfsm.Tracker) (names []string, locks int, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	names, ok = m.rules.Drain(t)
+	return names, m.rules.View().Locks(), ok
+}
+
+// untrack ends a tracker.
+func (m *lockFSM) untrack(t *lockfsm.Tracker) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.rules.Untrack(t)
+}
+
+// reachLocked has the table of a slot continue with the tokens of a new owner.
+func (m *lockFSM) reachLocked(slot int, first fencing.Token) { m.rules.Reach(slot, first) }

@@ -21,8 +21,6 @@ import (
 
 func TestLimitsAreThoseOfTheFormat(t *testing.T) {
 	require.Equal(t, wire.MaxTTL, maxTTL)
-	require.Equal(t, wire.MaxName, MaxNameLen)
-	require.Equal(t, wire.MaxOwner, MaxOwnerLen)
 	require.LessOrEqual(t, maxBatchCommands, wire.MaxCommands)
 }
 

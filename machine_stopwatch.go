@@ -18,7 +18,7 @@ func (w *stopwatch) begin() (t time.Time) {
 
 func (w *stopwatch) end(begun time.Time) {
 	if w != nil {
-		w.taken.observeTime(w.now().Sub(begun))
+		observeTime(&w.taken, w.now().Sub(begun))
 	}
 }
 

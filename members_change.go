@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// checkMember returns what is wrong with the id and the address of a new replica.
 func checkMember(id uint64, address string) error {
 	var faults []error
 	if id == 0 || id >= sessions.FirstClient {
@@ -23,24 +24,64 @@ func checkMember(id uint64, address string) error {
 	return nil
 }
 
+// addReplica makes a replica a member without a vote. checkMember has accepted the arguments.
+func (n *roster) addReplica(ctx context.Context, id uint64, address string) error {
+	return n.newChange().add(ctx, id, address)
+}
+
+// removeReplica removes a replica for good.
+func (n *roster) removeReplica(ctx context.Context, id uint64) error {
+	c := n.newChange()
+	err := c.removable(ctx, id)
+	if err == nil {
+		err = c.remove(ctx, id)
+	}
+	if id == n.ReplicaID && errors.Is(err, ErrRemoved) {
+		return nil // there is no better way to learn it
+	}
+	return err
+}
+
+// replaceReplica replaces a dead replica, and waits for the vote of the new one. checkMember has accepted the arguments.
+func (n *roster) replaceReplica(ctx context.Context, r Replacement) error {
+	c := n.newChange()
+	c.onStep = r.OnStep
+	if err := c.replaceable(ctx, r.Dead, r.ID, r.Address); err != nil {
+		return err
+	}
+	if err := c.removable(ctx, r.Dead); err != nil {
+		return err
+	}
+	if err := c.introduce(ctx, r.ID, r.Address); err != nil { // before anything is changed, as it may refuse
+		return err
+	}
+	if err := c.remove(ctx, r.Dead); err != nil {
+		return err
+	}
+	if err := c.add(ctx, r.ID, r.Address); err != nil {
+		return err
+	}
+	return c.awaitVote(ctx, r.ID)
+}
+
 // A memberChange is one call that changes the members.
 //
 // What speaks against a change in any group is looked for in all of them, before it is
 // made in the first: a call that is refused leaves no replica in some groups only. Each
 // group is looked at once more when it is its turn (memberChange.run).
 type memberChange struct {
-	n          *Node
+	n          *roster
 	onStep     func(Step)      // or nil
 	told       map[uint64]Step // the last step of each
 	introduced bool            // who is added
 	waiting    string          // for what
 }
 
-func (n *Node) newChange() *memberChange { return &memberChange{n: n, told: make(map[uint64]Step)} }
+func (n *roster) newChange() *memberChange { return &memberChange{n: n, told: make(map[uint64]Step)} }
 
 // A plan says what is to be changed next in a group, or that nothing is, or that what is
 // wanted cannot be. With neither a change nor an end it is asked again a little later.
-type plan func(g *group, m raft.Membership) (next *raft.Change, done bool, err error)
+type plan func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool, err error)
 
 // each has a plan carried out in every group, one after the other.
 func (c *memberChange) each(ctx context.Context, p plan) error {
@@ -53,7 +94,7 @@ func (c *memberChange) each(ctx context.Context, p plan) error {
 }
 
 // membership is that of a group. Once something waits to be done, an error says for what.
-func (c *memberChange) membership(ctx context.Context, g *group) (raft.Membership, error) {
+func (c *memberChange) membership(ctx context.Context, g *memberGroup) (raft.Membership, error) {
 	m, err := g.membership(ctx)
 	if err != nil && c.waiting != "" && ctx.Err() != nil {
 		err = fmt.Errorf("%w: waiting for %s: %w", ErrUnfinished, c.waiting, err)
@@ -67,7 +108,7 @@ func (c *memberChange) look(ctx context.Context, leaves uint64) (all []raft.Memb
 	for _, g := range c.n.groups {
 		m, err := c.membership(ctx, g)
 		switch {
-		case leaves == c.n.opts.ReplicaID && errors.Is(err, raft.ErrLeft):
+		case leaves == c.n.ReplicaID && errors.Is(err, raft.ErrLeft):
 			m = raft.Membership{Removed: map[uint64]bool{leaves: true}}
 		case err != nil:
 			return nil, err
@@ -123,7 +164,7 @@ func (c *memberChange) replaceable(ctx context.Context, dead, id uint64, address
 	}
 	if member && c.alive(ctx, all)[dead] {
 		return fmt.Errorf("%w: %d was heard within the last %v: if it has just ended, call again then; "+
-			"if it works, add %d first and remove %d when that is ready", ErrReplicaAlive, dead, 2*c.n.opts.ElectionTimeout, id, dead)
+			"if it works, add %d first and remove %d when that is ready", ErrReplicaAlive, dead, 2*c.n.ElectionTimeout, id, dead)
 	}
 	return nil // the rest is for remove to say
 }
@@ -178,13 +219,13 @@ func (c *memberChange) alive(ctx context.Context, all []raft.Membership) map[uin
 		everybody = append(everybody, m.IDs()...)
 	}
 	slices.Sort(everybody)
-	return c.n.host.Alive(ctx, slices.Compact(everybody))
+	return c.n.local.host.Alive(ctx, slices.Compact(everybody))
 }
 
 // run looks at the membership of a group, has the plan say what is to be changed next,
 // tries that, and looks again, until the plan is done. Each change is conditional on
 // what the plan saw.
-func (c *memberChange) run(ctx context.Context, g *group, p plan) error {
+func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 	n := c.n
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		m, err := c.membership(ctx, g)
@@ -196,7 +237,7 @@ func (c *memberChange) run(ctx context.Context, g *group, p plan) error {
 			return err
 		}
 		if next != nil {
-			try, cancel := n.clk.WithTimeout(ctx, n.opts.ElectionTimeout)
+			try, cancel := n.clk.WithTimeout(ctx, n.ElectionTimeout)
 			err = g.engine.Change(try, m.Last, *next)
 			cancel()
 			if err == nil {
@@ -207,7 +248,7 @@ func (c *memberChange) run(ctx context.Context, g *group, p plan) error {
 		}
 		n.later(backoff, ctx.Done())
 		if ctx.Err() != nil {
-			return &ctxError{fmt.Errorf("%w: waiting for %s", ErrUnfinished, c.waiting), ctx.Err()}
+			return withCtx(fmt.Errorf("%w: waiting for %s", ErrUnfinished, c.waiting), ctx.Err())
 		}
 	}
 }
@@ -226,15 +267,15 @@ func (c *memberChange) reached(replica uint64, step Step) {
 
 // add makes a replica a member of every group.
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
-	// Who joins does not know of a backup that is still to be restored (group.awaits), and
+	// Who joins does not know of a backup that is still to be restored (see Ready), and
 	// would be granted what it keeps from others.
-	if err := c.n.Ready(ctx); err != nil {
+	if err := c.n.local.holder.Ready(ctx); err != nil {
 		return err
 	}
 	if err := c.addable(ctx, id, address); err != nil {
 		return err
 	}
-	err := c.each(ctx, func(_ *group, m raft.Membership) (*raft.Change, bool, error) {
+	err := c.each(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if err := addable(m, id, address); err != nil {
 			return nil, false, err
 		}
@@ -254,7 +295,7 @@ func (c *memberChange) add(ctx context.Context, id uint64, address string) error
 // that address, say, or two processes run under that id.
 func (c *memberChange) awaits(id uint64, what string) {
 	c.waiting = fmt.Sprintf("replica %d %s", id, what)
-	if err := c.n.host.Unreachable()[id]; err != nil {
+	if err := c.n.local.host.Unreachable()[id]; err != nil {
 		c.waiting += fmt.Sprintf(" (%v)", err)
 	}
 }
@@ -265,7 +306,7 @@ func (c *memberChange) introduce(ctx context.Context, id uint64, address string)
 	if c.introduced {
 		return nil
 	}
-	err := c.n.host.Introduce(ctx, id, address)
+	err := c.n.local.host.Introduce(ctx, id, address)
 	c.introduced = err == nil
 	return err
 }
@@ -273,7 +314,7 @@ func (c *memberChange) introduce(ctx context.Context, id uint64, address string)
 // remove takes a replica out of every group. One that an addition which was cut short has
 // not reached still learns that the id is used.
 func (c *memberChange) remove(ctx context.Context, id uint64) error {
-	out := func(g *group, m raft.Membership) (*raft.Change, bool, error) {
+	out := func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Removed[id] {
 			return nil, true, nil
 		}
@@ -287,7 +328,7 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 	}
 	for _, g := range c.n.groups {
 		switch err := c.run(ctx, g, out); {
-		case id == c.n.opts.ReplicaID && errors.Is(err, raft.ErrLeft):
+		case id == c.n.ReplicaID && errors.Is(err, raft.ErrLeft):
 			continue // with the groups that it is still in
 		case err != nil:
 			return err
@@ -298,8 +339,8 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 }
 
 // spare checks that the others go on without a voter, and has another lead than it.
-func (c *memberChange) spare(ctx context.Context, g *group, m raft.Membership, id uint64) error {
-	alive := c.n.host.Alive(ctx, m.IDs())
+func (c *memberChange) spare(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
+	alive := c.n.local.host.Alive(ctx, m.IDs())
 	if err := removable(m, id, alive); err != nil {
 		return err
 	}
@@ -318,7 +359,7 @@ func (c *memberChange) spare(ctx context.Context, g *group, m raft.Membership, i
 // awaitVote waits until a new replica has taken the vote that is free.
 func (c *memberChange) awaitVote(ctx context.Context, id uint64) error {
 	c.awaits(id, "to be started")
-	return c.each(ctx, func(g *group, m raft.Membership) (*raft.Change, bool, error) {
+	return c.each(ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		member, last := m.Member(id), g.index == len(c.n.groups)-1
 		switch {
 		case member == nil:
@@ -328,7 +369,7 @@ func (c *memberChange) awaitVote(ctx context.Context, id uint64) error {
 				c.reached(id, StepVotes)
 			}
 			return nil, true, nil
-		case len(m.Voters()) >= MaxVoters:
+		case len(m.Voters()) >= maxVoters:
 			return nil, true, nil
 		case member.NonVoting:
 			return nil, false, fmt.Errorf("%w: replica %d is a member, and takes no vote: its Options.NonVoting is set", ErrMember, id)

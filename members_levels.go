@@ -9,11 +9,10 @@ import (
 
 // levelLoop raises the feature level of the groups that this replica leads, once every
 // replica speaks a higher one. It ends when this process speaks no higher one than is in
-// force. The cluster's id comes with a level, so it starts the loop for that.
-func (n *Node) levelLoop() {
-	n.loops.Go(n.identityLoop)
-	for n.later(n.opts.ElectionTimeout) {
-		if !slices.ContainsFunc(n.groups, (*group).mayRise) {
+// force.
+func (n *roster) levelLoop() {
+	for n.later(n.ElectionTimeout) {
+		if !slices.ContainsFunc(n.groups, (*memberGroup).mayRise) {
 			return
 		}
 		for _, g := range n.leading() {
@@ -24,16 +23,16 @@ func (n *Node) levelLoop() {
 	}
 }
 
-func (g *group) mayRise() bool { return g.level() < g.n.opts.level }
+func (g *memberGroup) mayRise() bool { return g.level() < g.n.maxLevel }
 
 // raise raises the group's level, or says who holds it back.
-func (g *group) raise() {
+func (g *memberGroup) raise() {
 	next, behind, err := g.nextLevel()
 	switch {
 	case err != nil:
 		g.n.log.Debug("members unknown", "err", err)
 	case len(behind) == 0:
-		g.propose(g.termNow(), g.n.encodeOf(next, wire.Entry{}))
+		g.proposeOnce(next, wire.Entry{})
 	case !slices.Equal(behind, g.holdingBack):
 		g.holdingBack = behind
 		g.n.log.Info("the feature level waits for replicas that are down or of an older version",
@@ -44,16 +43,16 @@ func (g *group) raise() {
 // nextLevel returns the highest level that every replica speaks, those that do not
 // vote too, or which of them speak no more than what is in force. Of one that is not
 // connected nothing is known: it may come back as what it was.
-func (g *group) nextLevel() (next byte, behind []uint64, err error) {
-	ctx, cancel := g.n.clk.WithTimeout(g.n.ctx, g.n.opts.ElectionTimeout)
+func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
+	ctx, cancel := g.n.clk.WithTimeout(g.n.ctx, g.n.ElectionTimeout)
 	defer cancel()
 	m, err := g.engine.Membership(ctx)
 	if err != nil {
 		return 0, nil, err
 	}
 	now := g.level()
-	speak := maps.Clone(g.n.host.Levels())
-	next, speak[g.n.opts.ReplicaID] = g.n.opts.level, g.n.opts.level
+	speak := maps.Clone(g.n.local.host.Levels())
+	next, speak[g.n.ReplicaID] = g.n.maxLevel, g.n.maxLevel
 	for _, member := range m.Members {
 		if speak[member.ID] <= now {
 			behind = append(behind, member.ID)

@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,23 +11,62 @@ import (
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
+// A monitor judges the health of the cluster from one replica: who is reachable, and whether there is a quorum.
+type monitor struct {
+	*env
+	local    *localState
+	address  string // of this replica
+	onOutage func() // is called when who is missing has changed
+	quorum   quorumMonitor
+	waiting  map[uint64]bool // replicas that tellWaiting has logged
+}
+
+// newMonitor returns the monitor of a replica at an address.
+func newMonitor(ls *localState, address string) *monitor {
+	n := &monitor{env: ls.env, local: ls, address: address, waiting: make(map[uint64]bool)}
+	n.quorum.leaderless = make(chan struct{}, 1)
+	n.quorum.ctx, n.quorum.lose = context.WithCancelCause(context.Background())
+	return n
+}
+
+// start starts the loops. onOutage is called, with no lock held, when who is missing has changed.
+func (n *monitor) start(onOutage func()) {
+	n.onOutage = onOutage
+	n.loops.Go(n.quorumLoop)
+	n.loops.Go(func() { healthLoop(n.env, n) })
+}
+
+// addStatus fills in the health, the voters and the warnings about them.
+func (n *monitor) addStatus(s *Status) {
+	s.Health, s.Voters, s.Unreachable = n.health(), maps.Clone(n.local.groups[0].engine.Members()), n.local.host.Unreachable()
+	for _, risk := range n.risks(s.Voters) {
+		s.Warnings = append(s.Warnings, risk.what)
+	}
+}
+
+// poll implements health.Source.
+func (n *monitor) poll() Health {
+	n.noteOutage()
+	return n.health()
+}
+
+// available implements health.Source.
+func (n *monitor) available() { n.tellWaiting(n.waiting) }
+
 // voters looks at the replicas with a vote. They count as lost if nothing was heard of them for as long as patience says, or for an
 // election timeout if connections to them fail. n.mu is not held.
-func (n *Node) voters() (all []ReplicaHealth) {
-	if n.up != nil {
-		return nil // a client does not know them
-	}
-	voters, now := n.groups[0].engine.Members(), n.clk.Now().Round(0)
+func (n *monitor) voters() (all []ReplicaHealth) {
+	voters, now := n.local.groups[0].engine.Members(), n.clk.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
-	contacts := n.host.LastContacts(ids)
+	contacts := n.local.host.LastContacts(ids)
 	for _, id := range ids {
 		c := contacts[id]
 		r := ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
 		if c.Ago >= 0 {
 			r.LastContact = now.Add(-c.Ago)
-			r.Reachable = c.Ago < n.opts.ElectionTimeout || c.Err == nil && c.Ago < n.patience()
+			r.Reachable = c.Ago < n.ElectionTimeout || c.Err == nil && c.Ago < n.patience()
 		} else { // it may be slower to start
-			r.Reachable = c.Err == nil || n.ready() && n.age() < n.patience()
+			r.Reachable = c.Err == nil || n.local.holder.ready() && n.age() < n.patience()
 		}
 		all = append(all, r)
 	}
@@ -34,19 +74,12 @@ func (n *Node) voters() (all []ReplicaHealth) {
 }
 
 // health is what Status says. n.mu is not held.
-func (n *Node) health() Health {
-	silence, now := n.silence(), n.clk.Now().Round(0)
-	h := assess(n.voters(), n.ready(), silence >= n.patience() || n.quorumContext().Err() != nil, now.Add(-silence), now)
+func (n *monitor) health() Health {
+	silence, now := n.local.holder.silence(), n.clk.Now().Round(0)
+	h := assess(n.voters(), n.local.holder.ready(), silence >= n.patience() || n.quorumContext().Err() != nil, now.Add(-silence), now)
 	switch err := n.err(); {
 	case err != nil:
 		h.Level, h.Summary = HealthFailed, err.Error()
-	case n.up != nil && h.Level == HealthOK:
-		h.Summary = fmt.Sprintf("locks through replica %d", n.up.behind())
-	case n.up != nil:
-		h.Summary = "no replica answers this client"
-		if outage := n.outage.Load(); outage != nil {
-			h.Summary = outage.Health.Summary
-		}
 	case h.Voters == 0:
 		h.Summary = n.unadded()
 	}
@@ -54,9 +87,9 @@ func (n *Node) health() Health {
 }
 
 // unadded says what a replica waits for that knows no member by the log.
-func (n *Node) unadded() string {
-	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", n.opts.ReplicaID, n.opts.Address)
-	down := n.host.Unreachable()
+func (n *monitor) unadded() string {
+	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", n.ReplicaID, n.address)
+	down := n.local.host.Unreachable()
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(down[id].Error()))
 	}
@@ -64,37 +97,32 @@ func (n *Node) unadded() string {
 }
 
 // noQuorum is ErrNoQuorum with who is missing. n.mu is not held.
-func (n *Node) noQuorum() error {
-	if n.up != nil || n.opts.slot != nil {
-		return n.lastOutage()
-	}
+func (n *monitor) noQuorum() error {
 	now := n.clk.Now().Round(0)
-	h := assess(n.voters(), true, true, now.Add(-n.silence()), now)
+	h := assess(n.voters(), true, true, now.Add(-n.local.holder.silence()), now)
 	if h.Voters == 0 {
 		h.Summary = n.unadded()
 	}
-	return &NoQuorumError{h}
+	return &NoQuorumError{Health: h}
 }
 
 // noteOutage looks whether a leader answers, and tells the clients of this replica who is missing.
-func (n *Node) noteOutage() {
+func (n *monitor) noteOutage() {
 	var outage *NoQuorumError
-	if n.silence() >= n.patience()/2 { // at two looks in a row
+	if n.local.holder.silence() >= n.patience()/2 { // at two looks in a row
 		errors.As(n.noQuorum(), &outage)
 	}
-	before := n.outage.Swap(outage)
+	before := n.local.holder.setOutage(outage)
 	if outage == nil && before == nil || outage != nil && before != nil &&
 		slices.EqualFunc(outage.Health.Replicas, before.Health.Replicas, func(a, b ReplicaHealth) bool { return a.ID == b.ID && a.Reachable == b.Reachable }) {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.groups[0].tellLeaderLocked()
+	n.onOutage()
 }
 
 // tellWaiting logs, once for each, which replicas have met this one and are no members.
-func (n *Node) tellWaiting(told map[uint64]bool) {
-	members, met := n.groups[0].engine.Members(), n.host.Elections()
+func (n *monitor) tellWaiting(told map[uint64]bool) {
+	members, met := n.local.groups[0].engine.Members(), n.local.host.Elections()
 	maps.DeleteFunc(met, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
 		return votes || told[id]
@@ -102,27 +130,24 @@ func (n *Node) tellWaiting(told map[uint64]bool) {
 	if len(met) == 0 {
 		return
 	}
-	ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	ctx, cancel := n.clk.WithTimeout(n.ctx, n.ElectionTimeout)
 	defer cancel()
-	m, err := n.groups[0].engine.Membership(ctx)
+	m, err := n.local.groups[0].engine.Membership(ctx)
 	if err != nil {
 		return // the next look finds them too
 	}
 	for id := range met {
 		if told[id] = true; m.Member(id) == nil && !m.Removed[id] {
-			n.log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", n.host.Places()[id])
+			n.log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", n.local.host.Places()[id])
 		}
 	}
 }
 
-func (n *Node) warnNoMajority(h *Health) {
+// warnNoMajority implements health.Source.
+func (n *monitor) warnNoMajority(h *Health) {
 	text := "nothing can be locked"
-	if n.up != nil {
-		n.log.Warn(text, "health", h.String())
-		return
-	}
-	if !n.ready() && h.Voters > 0 {
+	if !n.local.holder.ready() && h.Voters > 0 {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
-	n.log.Warn(text, "replica", n.opts.ReplicaID, "health", h.String())
+	n.log.Warn(text, "replica", n.ReplicaID, "health", h.String())
 }

@@ -19,20 +19,13 @@ type quorumMonitor struct {
 	lose  context.CancelCauseFunc
 }
 
-// newQuorumMonitor returns nil unless the options are those of a replica.
-func newQuorumMonitor(o *Options) *quorumMonitor {
-	if o.up != nil || o.slot != nil {
-		return nil
-	}
-	m := &quorumMonitor{leaderless: make(chan struct{}, 1)}
-	m.ctx, m.lose = context.WithCancelCause(context.Background())
-	return m
-}
+// onLeaderless is called when a group has lost its leader.
+func (n *monitor) onLeaderless() { nudge(n.quorum.leaderless) }
 
 // quorumLoop looks often only during an election, since an idle replica wakes for each look.
-func (n *Node) quorumLoop() {
+func (n *monitor) quorumLoop() {
 	for undecided := false; ; {
-		wait := n.opts.ElectionTimeout
+		wait := n.ElectionTimeout
 		if undecided {
 			wait /= 8
 		}
@@ -44,11 +37,11 @@ func (n *Node) quorumLoop() {
 }
 
 // lookForQuorum returns the context of the quorum, and whether a leader is missing without a verdict yet. n.mu is not held.
-func (n *Node) lookForQuorum() (quorum context.Context, undecided bool) {
-	m := n.quorum
+func (n *monitor) lookForQuorum() (quorum context.Context, undecided bool) {
+	m := &n.quorum
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if n.hearsLeaders() {
+	if n.local.holder.hearsLeaders() {
 		if m.since = 0; m.ctx.Err() != nil {
 			m.ctx, m.lose = context.WithCancelCause(context.Background())
 		}
@@ -61,30 +54,27 @@ func (n *Node) lookForQuorum() (quorum context.Context, undecided bool) {
 	// follows a leader that this replica cannot reach, gets the time for several elections.
 	switch missed := n.age() - m.since; {
 	case m.ctx.Err() != nil:
-	case missed >= n.patience()*2/3, missed >= n.opts.ElectionTimeout/2 && !n.hearsMajority():
+	case missed >= n.patience()*2/3, missed >= n.ElectionTimeout/2 && !n.hearsMajority():
 		m.lose(n.noQuorum())
 	}
 	return m.ctx, m.ctx.Err() == nil
 }
 
 // hearsMajority reports whether most voters were heard within an election timeout.
-func (n *Node) hearsMajority() bool {
+func (n *monitor) hearsMajority() bool {
 	voters, heard := n.voters(), 0
 	for _, r := range voters {
-		if !r.LastContact.IsZero() && n.clk.Since(r.LastContact) < n.opts.ElectionTimeout {
+		if !r.LastContact.IsZero() && n.clk.Since(r.LastContact) < n.ElectionTimeout {
 			heard++
 		}
 	}
 	return 2*heard > len(voters)
 }
 
-// quorumContext returns a context that ends once this replica knows that it has no quorum. That of a client or a slot never
-// ends. n.mu is not held.
-func (n *Node) quorumContext() context.Context {
-	m := n.quorum
-	if m == nil {
-		return context.Background()
-	}
+// quorumContext returns a context that ends once this replica knows that it has no quorum.
+// n.mu is not held.
+func (n *monitor) quorumContext() context.Context {
+	m := &n.quorum
 	m.mu.Lock()
 	quorum := m.ctx
 	m.mu.Unlock()
@@ -94,16 +84,8 @@ func (n *Node) quorumContext() context.Context {
 	return quorum
 }
 
-// checkQuorum returns an error that says who is missing if this replica knows that it has no quorum. n.mu is not held.
-func (n *Node) checkQuorum() error {
-	if n.quorumContext().Err() != nil {
-		return n.noQuorum()
-	}
-	return nil
-}
-
 // withQuorum implements link.WithQuorum.
-func (n *Node) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
+func (n *monitor) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	quorum := n.quorumContext()
 	if quorum.Err() != nil {

@@ -13,7 +13,7 @@ import (
 type risk struct{ about, what string }
 
 // risks are those that this replica sees.
-func (n *Node) risks(voters map[uint64]string) (all []risk) {
+func (n *monitor) risks(voters map[uint64]string) (all []risk) {
 	for _, r := range []risk{{"zones", n.zoneRisk(voters)}, {"election timeouts", n.electionRisk()}, {"addresses", n.addressRisk()}} {
 		if r.what != "" {
 			all = append(all, r)
@@ -23,8 +23,8 @@ func (n *Node) risks(voters map[uint64]string) (all []risk) {
 }
 
 // electionRisk says which replicas have another election timeout than this one, or "".
-func (n *Node) electionRisk() string {
-	own, others := n.opts.ElectionTimeout, n.host.Elections()
+func (n *monitor) electionRisk() string {
+	own, others := n.ElectionTimeout, n.local.host.Elections()
 	differ := slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(id uint64) bool { return others[id] == own })
 	if len(differ) == 0 {
 		return ""
@@ -34,16 +34,16 @@ func (n *Node) electionRisk() string {
 		text += fmt.Sprintf(", %v on replica %d", others[id], id)
 	}
 	return fmt.Sprintf("ElectionTimeout is %v on replica %d%s: it must be equal on all, or leaders are found late and sessions may be lost meanwhile",
-		own, n.opts.ReplicaID, text)
+		own, n.ReplicaID, text)
 }
 
 // addressRisk says that this replica's address, or that of another, cannot be dialled from
 // where the other one is, or "".
-func (n *Node) addressRisk() string {
-	own, places := n.opts.Address, n.host.Places()
+func (n *monitor) addressRisk() string {
+	own, places := n.address, n.local.host.Places()
 	for _, id := range slices.Sorted(maps.Keys(places)) {
 		other := cmp.Or(places[id], own)
-		if id == n.opts.ReplicaID || replica.Loopback(own) == replica.Loopback(other) {
+		if id == n.ReplicaID || replica.Loopback(own) == replica.Loopback(other) {
 			continue
 		}
 		alone := own
@@ -51,20 +51,20 @@ func (n *Node) addressRisk() string {
 			alone = other
 		}
 		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialled on its own machine only",
-			n.opts.ReplicaID, own, id, other, alone)
+			n.ReplicaID, own, id, other, alone)
 	}
 	return ""
 }
 
 // zoneRisk says which zone's loss would take the majority of the voters, or "". Who says
 // no zone is in one of its own.
-func (n *Node) zoneRisk(voters map[uint64]string) string {
+func (n *monitor) zoneRisk(voters map[uint64]string) string {
 	if len(voters) < 3 {
 		return "" // any arrangement of so few has that
 	}
 	zones := make(map[string]int)
 	for id := range voters {
-		if zone := n.host.Zone(id); zone != "" {
+		if zone := n.local.host.Zone(id); zone != "" {
 			zones[zone]++
 		}
 	}

@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,8 +23,8 @@ func TestLoopbackAmongOthers(t *testing.T) {
 		{"a:1", "[::ffff:127.0.0.1]:2", true},
 		{"a:1", "", false},
 	} {
-		n := &Node{host: placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}}, log: slog.New(slog.DiscardHandler),
-			opts: Options{ReplicaID: 1, Address: tt.own}}
+		n := &monitor{env: &env{procConfig: procConfig{ReplicaID: 1}}, address: tt.own,
+			local: &localState{host: placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}}}}
 		require.Equal(t, tt.warns, n.addressRisk() != "", "%+v: %s", tt, n.addressRisk())
 	}
 }
@@ -56,7 +55,7 @@ func TestZoneRisk(t *testing.T) {
 		"aabbcc-": "",
 	}
 	for zones, want := range tests {
-		n := &Node{host: zoned{zones: zones}}
+		n := &monitor{local: &localState{host: zoned{zones: zones}}}
 		voters := make(map[uint64]string)
 		for i := range zones {
 			voters[uint64(i+1)] = ""

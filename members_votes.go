@@ -12,7 +12,7 @@ import (
 
 // takeVotes reports whether this replica votes in all groups. Who votes in the first one
 // is who votes in the others.
-func (n *Node) takeVotes() (done bool, err error) {
+func (n *roster) takeVotes() (done bool, err error) {
 	for _, g := range n.groups {
 		if done, err := g.takeVote(); err != nil || !done {
 			return false, err
@@ -25,9 +25,9 @@ func (n *Node) takeVotes() (done bool, err error) {
 // there is one to be had. It is up to date: it has just read the membership through its
 // own log. Two that try at once cannot both have the last vote, as each change is
 // conditional.
-func (g *group) takeVote() (done bool, err error) {
-	n, id := g.n, g.n.opts.ReplicaID
-	try, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+func (g *memberGroup) takeVote() (done bool, err error) {
+	n, id := g.n, g.n.ReplicaID
+	try, cancel := n.clk.WithTimeout(n.ctx, n.ElectionTimeout)
 	defer cancel()
 	m, err := g.engine.Membership(try)
 	if err != nil {
@@ -39,7 +39,7 @@ func (g *group) takeVote() (done bool, err error) {
 		return false, fmt.Errorf("%w: %d", ErrNotMember, id)
 	case self.Voting:
 		return true, nil
-	case len(m.Voters()) >= MaxVoters:
+	case len(m.Voters()) >= maxVoters:
 		return false, nil
 	}
 	if err := g.mayVote(); err != nil {
@@ -56,14 +56,14 @@ func (g *group) takeVote() (done bool, err error) {
 
 // mayVote returns an error unless the group's log names the storage of this replica, or is of a
 // level at which it names none. Whoever counts the vote has applied that entry before.
-func (g *group) mayVote() (err error) {
+func (g *memberGroup) mayVote() (err error) {
 	g.fsm.view(func(state lockfsm.View) {
-		switch storage, paired := state.Storages()[g.n.opts.ReplicaID]; {
+		switch storage, paired := state.Storages()[g.n.ReplicaID]; {
 		case state.Level() < pairLevel:
 		case !paired:
-			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.n.opts.ReplicaID)
+			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.n.ReplicaID)
 		case storage != g.n.storage:
-			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x", ErrWiped, g.n.opts.ReplicaID, storage, g.n.storage)
+			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x", ErrWiped, g.n.ReplicaID, storage, g.n.storage)
 		}
 	})
 	return err
@@ -76,8 +76,8 @@ const pairLevel = 4
 // receives nothing before the log says to which storage its id belongs. The first group
 // decides, by whom its leader has met, and the others follow it: the log of each must have the
 // pair before it gives the vote, and two leaders may have met two storages.
-func (g *group) unpaired() (missing []wire.Paired) {
-	seen, paired := g.n.host.Storages()
+func (g *memberGroup) unpaired() (missing []wire.Paired) {
+	seen, paired := g.n.local.host.Storages()
 	if g.index > 0 {
 		seen = paired
 	}
@@ -95,14 +95,17 @@ func (g *group) unpaired() (missing []wire.Paired) {
 	return missing
 }
 
+// pairStorages is pair for a group that this replica leads. It may wait for the disk.
+func (n *roster) pairStorages(group int) { n.groups[group].pair() }
+
 // pair proposes the pairs of members that the log has not. This replica comes first: who joins listens
 // to nobody whom it does not know by a pair.
-func (g *group) pair() {
+func (g *memberGroup) pair() {
 	n, missing := g.n, g.unpaired()
 	if len(missing) == 0 {
 		return
 	}
-	ctx, cancel := n.clk.WithTimeout(n.ctx, n.opts.ElectionTimeout)
+	ctx, cancel := n.clk.WithTimeout(n.ctx, n.ElectionTimeout)
 	defer cancel()
 	m, err := g.engine.Membership(ctx)
 	if err != nil {
@@ -111,7 +114,7 @@ func (g *group) pair() {
 	}
 	missing = slices.DeleteFunc(missing, func(p wire.Paired) bool { return m.Member(p.Replica) == nil })
 	own := func(p wire.Paired) int {
-		if p.Replica == n.opts.ReplicaID {
+		if p.Replica == n.ReplicaID {
 			return 0
 		}
 		return 1
@@ -122,6 +125,6 @@ func (g *group) pair() {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.Pair, Replica: p.Replica, More: &wire.More{Storage: p.Storage}})
 	}
 	if len(e.Commands) > 0 {
-		g.propose(g.termNow(), n.encode(e))
+		g.proposeOnce(1, e)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/queue"
 )
 
 // Acquire takes the lock of a name, and waits in arrival order until it is free. The hold
@@ -91,18 +92,22 @@ func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...Acquir
 }
 
 func (n *Node) onOwnSession(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
-	r, err := n.checkRequest(ctx, names, opts)
+	r, err := n.holder.checkRequest(ctx, names, opts)
 	if err != nil {
 		return nil, err
 	}
-	return n.traced(ctx, nil, r, wait)
+	return n.route(ctx, nil, r, wait)
 }
 
-// traced is acquire, told to the node's tracer if it has one: on one session, or for
-// nil on the node's own.
-func (n *Node) traced(ctx context.Context, s *Session, r request, wait bool) (*Hold, error) {
-	t := n.opts.Tracer
-	if t == nil {
+// An acquireTracer is quorumlock.Tracer with the types of this package.
+type acquireTracer interface {
+	acquireStart(ctx context.Context, names []string, mode queue.Mode, try bool) context.Context
+	acquireEnd(ctx context.Context, h *Hold, queued bool, err error)
+}
+
+// route implements holder.Router. It tells the tracer, if there is one.
+func (n *Node) route(ctx context.Context, s *Session, r request, wait bool) (*Hold, error) {
+	if n.tracer == nil {
 		h, _, err := n.acquire(ctx, s, r, wait)
 		return h, err
 	}
@@ -110,12 +115,19 @@ func (n *Node) traced(ctx context.Context, s *Session, r request, wait bool) (*H
 	if names == nil {
 		names = []string{r.name}
 	}
-	if own := t.AcquireStart(ctx, AcquireStart{Names: names, Mode: r.options.mode, Try: !wait}); own != nil {
+	if own := n.tracer.acquireStart(ctx, names, r.options.mode, !wait); own != nil {
 		ctx = own
 	}
 	h, queued, err := n.acquire(ctx, s, r, wait)
-	t.AcquireEnd(ctx, AcquireEnd{Hold: h, Queued: queued, Err: err})
+	n.tracer.acquireEnd(ctx, h, queued, err)
 	return h, err
+}
+
+func (n *Node) acquire(ctx context.Context, s *Session, r request, wait bool) (h *Hold, queued bool, err error) {
+	if r.isFast() {
+		return n.tier.acquire(ctx, s, r, wait)
+	}
+	return n.holder.acquire(ctx, s, r, wait)
 }
 
 // ClaimTick claims a tick of a job. For each job and tick it returns true to exactly one
@@ -128,7 +140,7 @@ func (n *Node) traced(ctx context.Context, s *Session, r request, wait bool) (*H
 // error matching ctx's error (see ErrNoQuorum), the tick may be claimed although no caller
 // was told. Other errors match ErrInvalid, ErrTooManyJobs, ErrBusy and ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	won, _, err := n.claimTick(ctx, job, tick)
+	won, _, err := n.holder.claimTick(ctx, job, tick)
 	return won, err
 }
 
@@ -143,17 +155,17 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 // until that time. Correct the clock, then call Admin.ForgetJob.
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	if planned.IsZero() {
-		return false, &InvalidError{"planned", "the zero time", "must be the planned time of the run"}
+		return false, newInvalid("planned", "the zero time", "must be the planned time of the run")
 	}
-	now := n.clk.Now()
-	if planned.Sub(now) > MaxTickAhead {
+	now := n.holder.clk.Now()
+	if planned.Sub(now) > maxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now}
 	}
-	won, last, err := n.claimTick(ctx, job, planned.UnixMilli())
+	won, last, err := n.holder.claimTick(ctx, job, planned.UnixMilli())
 	if err != nil || won {
 		return won, err
 	}
-	if time.UnixMilli(last.Tick).Sub(now) > MaxTickAhead {
+	if time.UnixMilli(last.Tick).Sub(now) > maxTickAhead {
 		return false, &TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}
 	return false, nil

@@ -6,12 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"slices"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -48,7 +44,11 @@ func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error
 	if err := checkMember(id, address); err != nil {
 		return err
 	}
-	return a.n.newChange().add(ctx, id, address)
+	r, err := a.n.asReplica()
+	if err != nil {
+		return err
+	}
+	return r.roster.addReplica(ctx, id, address)
 }
 
 // RemoveReplica removes a replica from the cluster permanently, dead or alive, and returns
@@ -68,15 +68,11 @@ func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 	if err := checkCtx(ctx); err != nil {
 		return err
 	}
-	c := a.n.newChange()
-	err := c.removable(ctx, id)
-	if err == nil {
-		err = c.remove(ctx, id)
+	r, err := a.n.asReplica()
+	if err != nil {
+		return err
 	}
-	if id == a.n.opts.ReplicaID && errors.Is(err, ErrRemoved) {
-		return nil // there is no better way to learn it
-	}
-	return err
+	return r.roster.removeReplica(ctx, id)
 }
 
 // ReplaceReplica replaces a dead replica by a new one. It removes the dead one, adds the
@@ -98,24 +94,11 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 	if r.ID == r.Dead {
 		return fmt.Errorf("%w: %d is the one to be replaced: the new one needs an id that was never used", ErrUsedReplica, r.ID)
 	}
-	c := a.n.newChange()
-	c.onStep = r.OnStep
-	if err := c.replaceable(ctx, r.Dead, r.ID, r.Address); err != nil {
+	own, err := a.n.asReplica()
+	if err != nil {
 		return err
 	}
-	if err := c.removable(ctx, r.Dead); err != nil {
-		return err
-	}
-	if err := c.introduce(ctx, r.ID, r.Address); err != nil { // before anything is changed, as it may refuse
-		return err
-	}
-	if err := c.remove(ctx, r.Dead); err != nil {
-		return err
-	}
-	if err := c.add(ctx, r.ID, r.Address); err != nil {
-		return err
-	}
-	return c.awaitVote(ctx, r.ID)
+	return own.roster.replaceReplica(ctx, r)
 }
 
 // TransferLeadership makes replica to the leader of the given groups, or of all groups if
@@ -135,34 +118,16 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 	if err := checkCtx(ctx); err != nil {
 		return err
 	}
-	chosen, err := a.n.chosen(groups)
+	for _, i := range groups {
+		if all := len(a.n.holder.allGroups()); i < 0 || i >= all {
+			return fmt.Errorf("%w: no group %d of %d", ErrGroups, i, all)
+		}
+	}
+	r, err := a.n.asReplica()
 	if err != nil {
 		return err
 	}
-	// The read is also a round of heartbeats, which tells the others what is
-	// committed: a replica that has still to apply something declines to lead.
-	if err := atOnce(chosen, func(g *group) error {
-		m, err := g.membership(ctx)
-		if err == nil && !m.Votes(to) {
-			err = fmt.Errorf("%w with a vote: %d", ErrNotMember, to)
-		}
-		return err
-	}); err != nil {
-		return err
-	}
-	n := a.n
-	try, cancel := n.clk.WithTimeout(ctx, n.opts.ElectionTimeout)
-	defer cancel()
-	err = atOnce(chosen, func(g *group) error { return g.engine.Transfer(try, to) })
-	switch {
-	case err == nil || errors.Is(err, ErrClosed):
-		return err
-	case n.err() != nil:
-		return n.err()
-	case ctx.Err() != nil:
-		return &ctxError{fmt.Errorf("%w to replica %d", ErrTransfer, to), ctx.Err()}
-	}
-	return fmt.Errorf("%w to replica %d", ErrTransfer, to)
+	return r.roster.transferLeadership(ctx, to, groups)
 }
 
 // ForceRelease ends the hold of a name that has this token, without its holder's consent.
@@ -204,31 +169,39 @@ func (n *Node) force(ctx context.Context, name string, audit Audit, c wire.Comma
 			return err
 		}
 	}
-	if err := audit.check(); err != nil {
+	if err := checkAudit(audit); err != nil {
 		return err
 	}
-	if n.up != nil && c.Op != wire.Ask { // the owner of a slot would end the link
+	if _, ok := n.role.(*replicaRole); !ok && c.Op != wire.Ask { // the owner of a slot would end the link
 		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	}
 	c.More.By, c.More.Reason = audit.By, audit.Reason
-	if c.Op == wire.Evict {
-		err := n.evict(ctx, c)
-		if n.fast != nil && errors.Is(err, ErrNotHeld) {
-			if inSlot := n.fast.evict(ctx, c); !errors.Is(inSlot, ErrNotHeld) {
-				return inSlot
-			}
-		}
-		return err
+	if c.Op != wire.Evict {
+		return n.manage(ctx, name, c)
 	}
-	return n.manage(ctx, name, c)
+	err := n.holder.evict(ctx, c)
+	if errors.Is(err, ErrNotHeld) {
+		if inSlot := n.tier.evict(ctx, c); !errors.Is(inSlot, ErrNotHeld) {
+			return inSlot
+		}
+	}
+	return err
 }
 
 // manage asks for something about a name, in the tier of that.
 func (n *Node) manage(ctx context.Context, name string, c wire.Command) error {
-	if n.fast != nil && isFast(name) {
-		return n.fast.ask(ctx, slotOf(name), func(own *Node) error { return own.manage(ctx, name, c) })
+	if isFast(name) {
+		return n.tier.manage(ctx, name, c)
 	}
-	return n.groupOf(name).call(ctx, name, c)
+	return n.holder.groupOf(name).call(ctx, name, c)
+}
+
+// asReplica returns the role of a replica, or why this node cannot act as one.
+func (n *Node) asReplica() (*replicaRole, error) {
+	if r, ok := n.role.(*replicaRole); ok {
+		return r, nil
+	}
+	return nil, cmp.Or(n.holder.err(), ErrNotReplica)
 }
 
 // Resize changes the number of permits of a counted lock that is in use. Added permits are
@@ -244,7 +217,7 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	if err := checkCall(ctx, name); err != nil {
 		return err
 	}
-	if limit < 1 || limit > MaxPermits {
+	if limit < 1 || limit > wire.MaxPermits {
 		return invalidLimit(limit)
 	}
 	return a.n.manage(ctx, name, wire.Command{Op: wire.Resize, Name: name, More: &wire.More{Of: uint64(limit)}})
@@ -255,38 +228,15 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 // what the replicas report about themselves, are as this replica knows them. Status.Groups
 // has the leaders. With AllowStale it shows those with a vote. Errors match ErrClosed, or ctx's error when ctx ended first: see
 // ErrNoQuorum.
-func (a *Admin) Members(ctx context.Context) ([]Member, error) {
-	if a.n.up != nil {
-		return fetch[[]Member](ctx, a.n, question{What: askMembers})
-	}
-	if err := checkCtx(ctx); err != nil {
-		return nil, err
-	}
-	var m raft.Membership
-	if g := a.n.groups[0]; stale(ctx) {
-		for id, address := range g.engine.Members() {
-			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: a.n.host.Zone(id), Voting: true})
-		}
-	} else if known, err := g.membership(ctx); err != nil {
-		return nil, err
-	} else {
-		m = known
-	}
-	var all []Member
-	for _, x := range m.Members {
-		all = append(all, Member{ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel})
-	}
-	slices.SortFunc(all, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	return all, nil
-}
+func (a *Admin) Members(ctx context.Context) ([]Member, error) { return a.n.role.members(ctx) }
 
 // CheckQuorum asks all Raft groups at once whether a majority answers. It returns one
 // result for each group, in the order of Status.Groups: nil, ErrClosed, or an error
 // matching ctx's error if ctx ended first, see ErrNoQuorum.
 func (a *Admin) CheckQuorum(ctx context.Context) []error {
-	n := a.n
-	answers := make([]error, len(n.groups))
-	_ = atOnce(n.groups, func(g *group) error { // each has an error of its own
+	groups := a.n.holder.allGroups()
+	answers := make([]error, len(groups))
+	_ = atOnce(groups, func(g *group) error { // each has an error of its own
 		if answers[g.index] = checkCtx(ctx); answers[g.index] == nil {
 			answers[g.index] = g.barrier(ctx)
 		}
@@ -307,7 +257,7 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	if err := checkCall(ctx, job); err != nil {
 		return err
 	}
-	return a.n.groupOf(job).call(ctx, job, wire.Command{Op: wire.Forget, Name: job, More: &wire.More{}})
+	return a.n.holder.groupOf(job).call(ctx, job, wire.Command{Op: wire.Forget, Name: job, More: &wire.More{}})
 }
 
 // Backup writes the state of the cluster to w while the cluster goes on: everything that
@@ -327,28 +277,9 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 	if w == nil {
 		return fmt.Errorf("%w: nil writer", ErrBackup)
 	}
-	n := a.n
-	if n.up != nil {
+	r, ok := a.n.role.(*replicaRole)
+	if !ok {
 		return ErrNotReplica
 	}
-	if err := n.consult(ctx); err != nil {
-		return err
-	}
-	spool, err := os.CreateTemp(n.opts.Dir, peer.TempPrefix+"*")
-	if err != nil {
-		return fmt.Errorf("quorumlock: backup: %w", err)
-	}
-	defer func() {
-		_ = spool.Close()
-		_ = os.Remove(spool.Name()) // where a file that is open keeps its name
-	}()
-	_ = os.Remove(spool.Name())
-	if err := n.capture(ctx, spool); err != nil {
-		return err
-	}
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("quorumlock: backup: %w", err)
-	}
-	_, err = io.Copy(untilDone{ctx, w}, spool)
-	return err
+	return writeBackup(ctx, r.local, r.dir, w)
 }

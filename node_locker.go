@@ -4,8 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 )
+
+// Locker returns the lock of a name as a sync.Locker, which goroutines may share.
+//
+// Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
+// can never be granted, as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the
+// cluster. If the lock was lost, Unlock calls lost with the *LostError, or panics with it if
+// lost is nil. Unlock of an unlocked Locker panics.
+//
+// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
+// keeps running after the lock is lost.
+func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
+	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
+}
 
 type syncLocker struct {
 	n    *Node
@@ -25,12 +39,12 @@ func (l *syncLocker) Lock() {
 			return
 		}
 		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
-		upgrading := errors.Is(err, ErrFormat) && l.n.err() == nil
-		if !Retryable(err) && !upgrading {
+		upgrading := errors.Is(err, ErrFormat) && l.n.holder.err() == nil
+		if !retryable(err) && !upgrading {
 			<-l.turn
 			panic(err)
 		}
-		l.n.later(backoff)
+		l.n.holder.later(backoff)
 	}
 }
 
@@ -41,10 +55,7 @@ func (l *syncLocker) Unlock() {
 		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
 	}
 	defer func() { <-l.turn }()
-	n := hold.session.n // not l.n for a fast name
-	n.mu.Lock()
-	err := hold.releaseLocked()
-	n.mu.Unlock()
+	err := hold.releaseNoWait()
 	if err == nil {
 		return
 	}

@@ -1,16 +1,8 @@
 package quorumlock
 
 import (
-	"cmp"
 	"context"
 	"iter"
-	"maps"
-	"slices"
-	"strings"
-	"sync"
-
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // Describe returns the holders and waiters of a lock. It is linearizable: it shows the
@@ -19,30 +11,8 @@ import (
 // where it was called, and from reads on others once they have applied that. For a free
 // name, Holders and Waiters are empty. Errors match ErrInvalid, ErrClosed, or ctx's error
 // if ctx ended first: see ErrNoQuorum.
-func (n *Node) Describe(ctx context.Context, name string) (info LockInfo, err error) {
-	if err := checkCall(ctx, name); err != nil {
-		return LockInfo{}, err
-	}
-	if n.fast != nil && isFast(name) {
-		return n.fast.describe(ctx, name)
-	}
-	g := n.groupOf(name)
-	if n.up != nil {
-		return fetch[LockInfo](ctx, n, question{What: askLock, Name: name}, g)
-	}
-	if !stale(ctx) {
-		err = g.consult(ctx)
-	}
-	if err != nil {
-		return LockInfo{}, err
-	}
-	info = LockInfo{Name: name}
-	g.fsm.view(func(state lockfsm.View) {
-		if l := state.Queue(name); l != nil {
-			info = g.describeLocked(state, l)
-		}
-	})
-	return info, nil
+func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
+	return n.reader.Describe(ctx, name)
 }
 
 // List yields the locks in use whose names begin with prefix, in the order of their names.
@@ -72,13 +42,7 @@ func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, erro
 // a list in pages, stop after each page and pass its last name to the next call. Each call
 // is a list of its own, and skips the earlier names at no cost.
 func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
-	switch {
-	case n.fast != nil && !stale(ctx) && (isFast(prefix) || strings.HasPrefix(FastPrefix, prefix)):
-		return n.fast.list(ctx, prefix, after)
-	case n.up != nil:
-		return n.up.list(ctx, prefix, after)
-	}
-	return n.listHere(ctx, prefix, after)
+	return n.reader.ListAfter(ctx, prefix, after)
 }
 
 // Watch yields every change of the locks whose names begin with prefix, in the order of the
@@ -107,16 +71,7 @@ func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error]
 			yield(Event{}, err)
 			return
 		}
-		if n.fast != nil && isFast(prefix) {
-			for n.fast.watch(ctx, prefix, yield) {
-			}
-			return
-		}
-		if n.up != nil {
-			n.up.watchOver(ctx, prefix, yield)
-			return
-		}
-		n.watchHere(ctx, prefix, yield, func() bool { return true })
+		n.reader.Watch(ctx, prefix, yield)
 	}
 }
 
@@ -126,97 +81,18 @@ func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error]
 //
 // A process has a session of its own in each slot of the fast tier that it uses. Of these, Sessions shows those that hold or wait for
 // something, unless the owner of the slot does not answer within an election timeout: see Node.Slots.
-func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
-	if n.up != nil {
-		return fetch[[]SessionInfo](ctx, n, question{What: askSessions}, n.groups...)
-	}
-	if err := n.consultFor(ctx); err != nil {
-		return nil, err
-	}
-	byID := make(map[sessions.ID]SessionInfo)
-	for _, g := range n.groups {
-		for _, i := range g.describeSessions() {
-			byID[i.ID] = i.with(byID[i.ID])
-		}
-	}
-	if n.fast != nil && !stale(ctx) {
-		for _, i := range n.fast.sessions(ctx) {
-			byID[i.ID] = i
-		}
-	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b SessionInfo) int { return a.ID.Compare(b.ID) }), nil
-}
+func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) { return n.reader.Sessions(ctx) }
 
 // Clients returns the clients that the cluster knows, in the order of their numbers. It is linearizable but for what
 // concerns links, and its errors are those of Describe.
-func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
-	if n.up != nil {
-		return fetch[[]ClientInfo](ctx, n, question{What: askClients}, n.groups...)
-	}
-	live, err := n.Sessions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all := n.groups[0].describeClients()
-	for _, s := range live {
-		i, found := slices.BinarySearchFunc(all, s.Replica, func(c ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
-		if !found {
-			continue
-		}
-		c := &all[i]
-		c.Owner = cmp.Or(c.Owner, s.Owner)
-		c.Sessions, c.Holds, c.Waits = c.Sessions+1, c.Holds+s.Holds, c.Waits+s.Waits
-	}
-	return all, nil
-}
+func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) { return n.role.clients(ctx) }
 
 // Jobs returns the jobs whose names begin with prefix, in the order of their names. It is
 // linearizable, and its errors are those of Describe.
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
-	if n.up != nil {
-		return fetch[[]JobInfo](ctx, n, question{What: askJobs, Prefix: prefix}, n.groups...)
-	}
-	if err := n.consultFor(ctx); err != nil {
-		return nil, err
-	}
-	var infos []JobInfo
-	for _, g := range n.groups {
-		g.fsm.view(func(state lockfsm.View) {
-			for j := range state.Jobs() {
-				if strings.HasPrefix(j.Name, prefix) {
-					infos = append(infos, infoOf(j))
-				}
-			}
-		})
-	}
-	slices.SortFunc(infos, func(a, b JobInfo) int { return strings.Compare(a.Name, b.Name) })
-	return infos, nil
+	return n.reader.Jobs(ctx, prefix)
 }
 
 // Slots returns the slots of the fast tier, in order. Who owns them is linearizable, and the errors are those of Describe. Each owner
 // has an election timeout to say what is in its slot.
-func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) {
-	all, err := n.slotOwners(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var asked sync.WaitGroup
-	for i := range all {
-		if s := &all[i]; s.Owner != 0 {
-			asked.Go(func() {
-				var own SlotInfo
-				own, s.Err = askOwner[SlotInfo](ctx, n.fast, s.Slot, question{What: askSlot, Prefix: FastPrefix})
-				s.Names, s.Holds, s.Waits = own.Names, own.Holds, own.Waits
-			})
-		}
-	}
-	asked.Wait()
-	return all, nil
-}
-
-// AllowStale returns a context with which Describe, List, Watch, Sessions, Clients, Jobs and Admin.Members ask nobody on a
-// replica. They show what it has applied, which may be out of date, and nothing of the fast tier. It is for people who look
-// at a cluster that has no majority, to see who held what. A program must decide nothing by it.
-func AllowStale(ctx context.Context) context.Context {
-	return context.WithValue(ctx, staleKey{}, true)
-}
+func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.tier.slots(ctx) }

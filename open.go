@@ -23,10 +23,10 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opts.start != nil {
-		return openNode(opts, opts.start)
+	if opts.start == nil {
+		opts.start = replica.Open
 	}
-	return openNode(opts, openEngine)
+	return openReplica(opts.nodeConfig(), opts.config(), opts.start)
 }
 
 // Dev returns the options of a cluster of one replica on a developer's machine: Open(Dev()) needs nothing else. The replica
@@ -44,8 +44,8 @@ func Dev() Options {
 	return Options{
 		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
 		ElectionTimeout: minElectionTimeout, // it elects itself, so nothing can be late
-		start: func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-			host, id, err := openEngine(o, m, ev)
+		start: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+			host, id, err := replica.Open(c, m, ev)
 			if err != nil {
 				return nil, id, errors.Join(err, os.RemoveAll(dir))
 			}
@@ -61,44 +61,3 @@ type temporary struct {
 }
 
 func (t temporary) Close() error { return errors.Join(t.Host.Close(), os.RemoveAll(t.dir)) }
-
-// openEngine starts the replica that o describes.
-func openEngine(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-	return replica.Open(o.config(), m, ev)
-}
-
-// config is what the replica needs of the options.
-func (o *Options) config() replica.Config {
-	cfg := replica.Config{
-		Cluster:         o.Cluster,
-		ReplicaID:       o.ReplicaID,
-		Address:         o.Address,
-		Listen:          o.Listen,
-		Members:         o.Members,
-		Join:            o.Join,
-		NonVoting:       o.NonVoting,
-		Contacts:        o.Contacts,
-		Zone:            o.Zone,
-		Host:            o.Host,
-		Dir:             o.Dir,
-		Groups:          o.Groups,
-		ElectionTimeout: o.ElectionTimeout,
-		Logger:          o.Logger,
-		OnFatal:         o.OnFatal,
-		Level:           o.level,
-		SnapshotEntries: o.snapshots,
-		Certificates:    o.certificates,
-		Restore:         o.Restore,
-		RestoreErr:      o.backupErr,
-		Faults:          o.faults,
-		Hardware:        o.hardware,
-	}
-	if o.backup != nil {
-		cfg.Backup = o.backup.info.Sum
-	}
-	return cfg
-}
-
-// An opener makes the engine for the state machines of so many groups: openEngine,
-// or a simulated one in tests.
-type opener func(o Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error)

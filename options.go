@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,8 +14,8 @@ import (
 
 	"github.com/benbjohnson/clock"
 
+	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -40,8 +39,8 @@ const (
 	// MaxPermits is the highest Limit of a counted lock.
 	MaxPermits = wire.MaxPermits
 
-	// MaxGroups is the maximum number of Raft groups in a cluster.
-	MaxGroups = 64
+	// MaxGroups is the maximum number of Raft groups in a cluster: 64.
+	MaxGroups = maxGroups
 
 	// DefaultSessionTTL is the default of Options.SessionTTL.
 	DefaultSessionTTL = 10 * time.Second
@@ -49,16 +48,18 @@ const (
 	DefaultElectionTimeout = time.Second
 
 	maxHostName = 255
-
-	// minElectionTimeout keeps elections well above the heartbeats, the ticks
-	// and an ordinary fsync.
-	minElectionTimeout = 100 * time.Millisecond
-	// maxTTL bounds how long a crashed process can keep others waiting.
-	maxTTL = wire.MaxTTL
-	// ttlElections is how many election timeouts a TTL must at least last, so
-	// that a session outlives a change of leader. See docs/design/sessions-and-expiry.md.
-	ttlElections = 5
 )
+
+// MaxVoters is how many replicas are given a vote automatically: 5. Replicas beyond that have
+// none: each further vote would make a grant wait for more disks and gain little.
+const MaxVoters = maxVoters
+
+// MaxTickAhead is how far a claimed time may lie ahead of the caller's clock: 5 minutes. Beyond that,
+// ClaimTime assumes that a clock is wrong and returns ErrTickAhead.
+const MaxTickAhead = maxTickAhead
+
+// FastPrefix, which is "fast/", begins the names of the fast tier.
+const FastPrefix = fastPrefix
 
 // Options configure a replica. ReplicaID, Address, Dir and, at the first start of an
 // initial member, Members are required. The zero value of every other field is its default.
@@ -181,19 +182,8 @@ type Options struct {
 
 	snapshots uint64 // tests: entries between two snapshots
 
-	backup    *restoration // read from Restore
-	backupErr error        // why it could not be read
-
-	hardware *lab.Hardware  // of package locktest; nil for the machine's own
-	start    opener         // of tests; nil for that of production
-	up       *uplink        // of a client
-	identity *link.Identity // of a client that can be resumed
-	slot     *slotTerm      // of the node of a slot of the fast tier
-	chained  bool           // of a client of a slot: it relies on the owner only for as long as that says
-	quotas   *quotas        // likewise: those of its node
-	whole    *Node          // likewise: that node
-
-	pacer *tokenPacer // set by openNode
+	hardware *lab.Hardware // of package locktest; nil for the machine's own
+	start    opener        // of tests; nil for that of production
 }
 
 // complete returns a copy with every default filled in, or an error that lists
@@ -235,7 +225,8 @@ func (o Options) complete() (Options, error) {
 	if o.Groups < 1 || o.Groups > MaxGroups {
 		fault("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
 	}
-	o.checkProcess(fault)
+	checkProcess(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
+	checkQuotas(fault, o.Quotas)
 	if err := o.loadTLS(); err != nil {
 		fault("%w", err)
 	}
@@ -243,20 +234,6 @@ func (o Options) complete() (Options, error) {
 		return Options{}, fmt.Errorf("%w: %w", ErrOptions, errors.Join(faults...))
 	}
 	return o, nil
-}
-
-// checkProcess checks what clients have as well.
-func (o *Options) checkProcess(fault func(string, ...any)) {
-	if n := len(o.Owner); n > MaxOwnerLen || !utf8.ValidString(o.Owner) {
-		fault("Owner %q: must be UTF-8 of at most %d bytes", o.Owner, MaxOwnerLen)
-	}
-	if o.ElectionTimeout < minElectionTimeout {
-		fault("ElectionTimeout is %v: must be at least %v", o.ElectionTimeout, minElectionTimeout)
-	}
-	if err := checkTTL(o.SessionTTL, o.ElectionTimeout); err != nil {
-		fault("SessionTTL is %w", err)
-	}
-	o.checkQuotas(fault)
 }
 
 func (o *Options) fillDefaults() {
@@ -367,27 +344,52 @@ func (o *Options) loadTLS() (err error) {
 	return err
 }
 
-// A Tracer observes every acquire of this process, as package tracing does for
-// OpenTelemetry. It is called in the caller's goroutine, without locks of the library.
-// Calls with invalid arguments are not traced.
-type Tracer interface {
-	// AcquireStart is called before an acquire sends its request. The returned context,
-	// derived from ctx, is used for the rest of the call and passed to AcquireEnd.
-	AcquireStart(ctx context.Context, a AcquireStart) context.Context
-	// AcquireEnd is called before the call returns.
-	AcquireEnd(ctx context.Context, a AcquireEnd)
+// trustClockFor returns the trust clock that goes with clk: with a clock that a
+// test moves, trust moves along.
+func trustClockFor(clk clock.Clock) trustClock {
+	mock, ok := clk.(*clock.Mock)
+	if !ok {
+		return boottime.Now
+	}
+	start := mock.Now()
+	return func() time.Duration { return mock.Now().Sub(start) }
 }
 
-// An AcquireStart has the arguments of an acquire.
-type AcquireStart struct {
-	Names []string // in order; read-only
-	Mode  Mode
-	Try   bool // it is a TryAcquire, which does not wait
+// config is what the engine needs of the options.
+func (o *Options) config() replica.Config {
+	return replica.Config{
+		Cluster:         o.Cluster,
+		ReplicaID:       o.ReplicaID,
+		Address:         o.Address,
+		Listen:          o.Listen,
+		Members:         o.Members,
+		Join:            o.Join,
+		NonVoting:       o.NonVoting,
+		Contacts:        o.Contacts,
+		Zone:            o.Zone,
+		Host:            o.Host,
+		Dir:             o.Dir,
+		Groups:          o.Groups,
+		ElectionTimeout: o.ElectionTimeout,
+		Logger:          o.Logger,
+		OnFatal:         o.OnFatal,
+		Level:           o.level,
+		SnapshotEntries: o.snapshots,
+		Certificates:    o.certificates,
+		Restore:         o.Restore,
+		Faults:          o.faults,
+		Hardware:        o.hardware,
+	}
 }
 
-// An AcquireEnd is the result of an acquire: either Hold or Err is nil.
-type AcquireEnd struct {
-	Hold   *Hold // its Done and Context report its end
-	Queued bool  // the call waited in the queue
-	Err    error // as returned to the caller
+// nodeConfig is what the roles need of the options.
+func (o *Options) nodeConfig() nodeConfig {
+	c := nodeConfig{quotas: o.Quotas, onJeopardy: o.OnJeopardy, process: procConfig{
+		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
+		maxLevel: o.level, log: o.Logger, clk: o.clock, trust: o.trust, jitter: o.jitter,
+	}}
+	if o.Tracer != nil {
+		c.tracer = tracerAdapter{o.Tracer}
+	}
+	return c
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
@@ -32,9 +31,6 @@ func TestOneAddressInSeveralSpellings(t *testing.T) {
 				o.Contacts = map[uint64]string{7: other}
 				_, err = o.complete()
 				require.ErrorContains(t, err, "Contacts[7]")
-				m := raft.Membership{Members: []raft.Member{{ID: 1, Address: one}}}
-				require.ErrorIs(t, addable(m, 2, other), ErrMember)
-				require.NoError(t, addable(m, 1, other))
 			}
 		}
 	}

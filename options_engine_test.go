@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"errors"
 	"log/slog"
 	"reflect"
 	"testing"
@@ -20,11 +19,14 @@ func TestConfigIsComplete(t *testing.T) {
 		ReplicaID: 3, Address: "a", Listen: "b", Members: map[uint64]string{3: "a"}, Join: true, Contacts: map[uint64]string{4: "c"},
 		Zone: "d", NonVoting: true, Restore: "e", Dir: "f", Host: "g", Cluster: "h", Groups: 5, ElectionTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates), faults: new(peer.Faults),
-		level: 6, snapshots: 7, backup: &restoration{info: BackupInfo{Sum: "i"}}, backupErr: errors.New("j"), hardware: new(lab.Hardware),
+		level: 6, snapshots: 7, hardware: new(lab.Hardware),
 	}
 	cfg, options := reflect.ValueOf(o.config()), reflect.ValueOf(o)
 	for i := range cfg.NumField() {
 		name := cfg.Type().Field(i).Name
+		if name == "Backup" || name == "RestoreErr" { // they come from reading the file
+			continue
+		}
 		require.False(t, cfg.Field(i).IsZero(), name)
 		if own := options.FieldByName(name); own.IsValid() && own.Kind() != reflect.Func {
 			require.Equal(t, own.Interface(), cfg.Field(i).Interface(), name)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 func good() Options {
@@ -36,6 +38,11 @@ func TestOptionsDefaults(t *testing.T) {
 		_, err := given.complete()
 		require.NoError(t, err)
 	}
+}
+
+func TestLimitsOfNamesAreThoseOfTheFormat(t *testing.T) {
+	require.Equal(t, wire.MaxName, MaxNameLen)
+	require.Equal(t, wire.MaxOwner, MaxOwnerLen)
 }
 
 func setQuotas(q ...Quota) func(*Options) { return func(o *Options) { o.Quotas = q } }

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// isClosed reports whether c is closed, without blocking.
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -23,6 +24,7 @@ func nudge(c chan struct{}) {
 	}
 }
 
+// alreadyClosed is a channel that never blocks a receiver.
 var alreadyClosed = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
@@ -44,6 +46,7 @@ func (b *bell) hear() <-chan struct{} {
 	}
 }
 
+// ring wakes all who wait.
 func (b *bell) ring() {
 	if b.rung.Load() != nil {
 		if c := b.rung.Swap(nil); c != nil {
@@ -53,7 +56,7 @@ func (b *bell) ring() {
 }
 
 // atOnce does something for several groups, and returns the first error.
-func atOnce(groups []*group, do func(*group) error) error {
+func atOnce[G any](groups []G, do func(G) error) error {
 	var all errgroup.Group
 	for _, g := range groups {
 		all.Go(func() error { return do(g) })

@@ -12,6 +12,9 @@ type jitter struct {
 	source *rand.Rand
 }
 
+// newJitter returns a source that repeats its pauses for a seed.
+func newJitter(seed uint64) *jitter { return &jitter{source: rand.New(rand.NewPCG(seed, 0))} }
+
 // around returns a pause from half of d to one and a half times d.
 func (j *jitter) around(d time.Duration) time.Duration {
 	if j == nil {

@@ -32,6 +32,7 @@ const (
 // errLink ends a link over which something came that neither end says.
 var errLink = errors.New("quorumlock: malformed frame of a client")
 
+// jsonFrame returns a frame of a kind with v as JSON.
 func jsonFrame(kind byte, v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -40,6 +41,7 @@ func jsonFrame(kind byte, v any) []byte {
 	return append([]byte{kind}, b...)
 }
 
+// readJSON decodes what jsonFrame has encoded.
 func readJSON(frame []byte, v any) error {
 	if err := json.Unmarshal(frame[1:], v); err != nil {
 		return fmt.Errorf("%w: %w", errLink, err)
@@ -53,12 +55,12 @@ func groupFrame(kind byte, group int, b []byte) []byte {
 	return append(append(frame, kind, byte(group)), b...)
 }
 
-// splitGroup returns which group a frame is about, and what it says.
-func (n *Node) splitGroup(frame []byte) (*group, []byte, error) {
-	if len(frame) < 2 || int(frame[1]) >= len(n.groups) {
-		return nil, nil, fmt.Errorf("%w: no such group", errLink)
+// splitGroup returns which of so many groups a frame is about, and what it says.
+func splitGroup(frame []byte, groups int) (group int, body []byte, err error) {
+	if len(frame) < 2 || int(frame[1]) >= groups {
+		return 0, nil, fmt.Errorf("%w: no such group", errLink)
 	}
-	return n.groups[frame[1]], frame[2:], nil
+	return int(frame[1]), frame[2:], nil
 }
 
 // noticeOf is what a client is told of an effect. Its texts are those of the effect.
@@ -67,6 +69,7 @@ func noticeOf(group int, e *lockfsm.Effect) wire.Notice {
 		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
 }
 
+// effectOf is the inverse of noticeOf.
 func effectOf(x *wire.Notice) lockfsm.Effect {
 	return lockfsm.Effect{Kind: lockfsm.Kind(x.Kind), Cause: lockfsm.Cause(x.Cause), Session: x.Session, Hold: x.Hold,
 		N: x.N, Token: x.Token, Name: x.Name, Note: x.Note}
@@ -112,6 +115,7 @@ type refusal struct {
 	Quota  *QuotaError `json:",omitempty"`
 }
 
+// refusalFor returns the refusal that carries err over a link.
 func refusalFor(err error) (r refusal) {
 	switch {
 	case err == nil, errors.As(err, &r.Quota):
@@ -122,6 +126,7 @@ func refusalFor(err error) (r refusal) {
 	return refusal{Denied: cmp.Or(err.Error(), "no reason given")}
 }
 
+// err returns the error that the refusal carries, or nil.
 func (r *refusal) err() error {
 	switch {
 	case r.Denied != "":
@@ -150,4 +155,15 @@ func (r *refusal) kind() Refusal {
 // half its TTL. No honest client has a TTL that asks for more than four rounds in an election timeout.
 func roundOf(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
+}
+
+// A nearServer is the end of a link in the same process as its client. It takes entries without their encoding.
+type nearServer interface {
+	// hearDecoded applies an entry. It takes a value, since a pointer would escape to the heap.
+	hearDecoded(group int, e wire.Entry)
+}
+
+// A nearClient is the client of a nearServer. It takes notices without their encoding.
+type nearClient interface {
+	hearTold(notices []wire.Notice)
 }

@@ -8,6 +8,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+const (
+	// greetTime is how long one replica has to welcome a client, at most.
+	greetTime = 2 * time.Second
+)
+
+// A hello is the first frame of a client.
 type hello struct {
 	Secret []byte // by which the client is known again
 	TTL    time.Duration
@@ -25,6 +31,7 @@ type hello struct {
 	Former uint64      `json:",omitempty"` // its highest number in other clusters
 }
 
+// A welcome is the answer to a hello.
 type welcome struct {
 	Client          sessions.ID
 	Cluster         string // its name
@@ -55,6 +62,7 @@ type slotHello struct {
 	Secret []byte      `json:",omitempty"`
 }
 
+// readSlotHello decodes a frame with a slotHello.
 func readSlotHello(frame []byte) (h slotHello, err error) {
 	if err = readJSON(frame, &h); err == nil && (h.Slot < 0 || h.Slot >= fastSlots) {
 		err = errLink

@@ -1,8 +1,10 @@
 package quorumlock
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"strings"
 	"time"
 
@@ -10,6 +12,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// A reader answers the reads of the API, with the semantics that quorumlock.Node documents. A replica reads its own
+// state, a client asks over its link, and the fast tier wraps either.
+type reader interface {
+	Describe(ctx context.Context, name string) (LockInfo, error)
+	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error]
+	Watch(ctx context.Context, prefix string, yield func(Event, error) bool)
+	Sessions(ctx context.Context) ([]SessionInfo, error)
+	Jobs(ctx context.Context, prefix string) ([]JobInfo, error)
+}
+
+const (
+	// streamAhead is how many answers to one question may be on their way to a client, and streamAtOnce how many locks
+	// and events are in one. The first answers of a list have streamAtFirst.
+	streamAhead   = 4
+	streamAtOnce  = 256
+	streamAtFirst = 16
 )
 
 // A question is a read. What it asks says which of the other fields count.
@@ -26,7 +47,7 @@ type question struct {
 // clipped cuts off what is too long to change the answer, since a question may be kept for long.
 func (q question) clipped() question {
 	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
-		*text = strings.Clone((*text)[:min(len(*text), MaxNameLen+1)])
+		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
 	}
 	return q
 }
@@ -66,14 +87,6 @@ func (a *answer) err() error {
 	return a.refusal.err()
 }
 
-const (
-	// streamAhead is how many answers to one question may be on their way to a client, and streamAtOnce how many locks
-	// and events are in one. The first answers of a list have streamAtFirst.
-	streamAhead   = 4
-	streamAtOnce  = 256
-	streamAtFirst = 16
-)
-
 // A sentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
 type sentEvent struct {
 	Event
@@ -89,7 +102,7 @@ type hostedQuestion struct {
 	Owner, Guest, Lock, Value string
 	Token                     fencing.Token // to be released
 	TTL, Wait, Delay          time.Duration
-	Mode                      Mode
+	Mode                      queue.Mode
 	Permits, Limit            int
 	MaxQueue                  uint32
 	Quotas                    []Quota // which the owner counts for each slot by itself
@@ -99,6 +112,7 @@ type hostedQuestion struct {
 	Rejoin bool          // it has asked before, and the caller may have released the lock since
 }
 
+// A hostedAnswer is the answer to a hostedQuestion.
 type hostedAnswer struct {
 	Grant link.Grant
 	Why   lockfsm.Cause
@@ -107,3 +121,11 @@ type hostedAnswer struct {
 	Quota *QuotaError `json:",omitempty"`
 	Late  bool        `json:",omitempty"` // see errDelayed
 }
+
+type staleKey struct{}
+
+// allowStale returns a context with which a reader on a replica asks no quorum.
+func allowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
+
+// stale reports whether ctx comes from allowStale.
+func stale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

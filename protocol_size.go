@@ -10,8 +10,8 @@ const partSize = 512 << 10
 // claimSize is about what the fixed fields of a Holder, a Waiter or an Event take in JSON.
 const claimSize = 400
 
-// size returns about how many bytes a lock takes in a message.
-func (l *LockInfo) size() int {
+// lockSize returns about how many bytes a lock takes in a message.
+func lockSize(l *LockInfo) int {
 	size := claimSize/2 + len(l.Name)
 	add := func(owner, value string, names []string) {
 		size += claimSize + len(owner) + len(value)
@@ -31,11 +31,11 @@ func (l *LockInfo) size() int {
 	return size
 }
 
-// size is LockInfo.size for an event.
-func (e *Event) size() int {
+// eventSize is lockSize for an event.
+func eventSize(e *Event) int {
 	size := claimSize + len(e.Name) + len(e.Owner) + len(e.Value) + len(e.Slots)
 	for i := range e.Locks {
-		size += e.Locks[i].size()
+		size += lockSize(&e.Locks[i])
 	}
 	return size
 }
@@ -45,7 +45,7 @@ func inParts(locks []LockInfo) iter.Seq[[]LockInfo] {
 	return func(yield func([]LockInfo) bool) {
 		first, size := 0, 0
 		for i := range locks {
-			own := locks[i].size()
+			own := lockSize(&locks[i])
 			if size += own; size > partSize && i > first {
 				if !yield(locks[first:i:i]) {
 					return

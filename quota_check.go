@@ -4,25 +4,27 @@ import (
 	"fmt"
 	"math"
 	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
 // maxQuotas is how many a Hold can tell apart.
 const maxQuotas = math.MaxUint16 - 1
 
 // checkQuotas reports quotas that bound nothing, or make no sense.
-func (o *Options) checkQuotas(fault func(string, ...any)) {
+func checkQuotas(fault func(string, ...any), given []Quota) {
 	type scope struct {
 		prefix  string
 		session bool
 	}
 	seen := make(map[scope]int)
-	if n := len(o.Quotas); n > maxQuotas {
+	if n := len(given); n > maxQuotas {
 		fault("Quotas has %d entries: must be at most %d", n, maxQuotas)
 	}
-	for i, q := range o.Quotas {
-		what := fmt.Sprintf("Quotas[%d], for %s", i, q.covers())
-		if !utf8.ValidString(q.Prefix) || len(q.Prefix) > MaxNameLen {
-			fault("%s: Prefix must be UTF-8 of at most %d bytes, as names are", what, MaxNameLen)
+	for i, q := range given {
+		what := fmt.Sprintf("Quotas[%d], for %s", i, quotaScope(q.Prefix, q.PerSession))
+		if !utf8.ValidString(q.Prefix) || len(q.Prefix) > wire.MaxName {
+			fault("%s: Prefix must be UTF-8 of at most %d bytes, as names are", what, wire.MaxName)
 		}
 		if math.IsNaN(q.Rate) || math.IsInf(q.Rate, 0) || q.Rate < 0 {
 			fault("%s: Rate is %v: must be a positive number of acquires a second", what, q.Rate)

@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -13,18 +14,27 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// quotas are those of a node and of its clients of slots. A nil one bounds nothing.
+// quotas are those of a node and its clients of slots, or those of a guest. A nil one bounds nothing.
 //
-// A claim is counted from when it is admitted until it is forgotten, which is as long
-// as something of it may be in the cluster: claim.forgetLocked is the one way out.
+// A request is counted from admit until release, which is as long as something of it may be in the cluster.
 type quotas struct {
-	node  *Node
+	now   func() time.Time
 	rules []quotaRule // by prefix; all but refused never changes
 	own   int         // how many are per session
 
-	mu     sync.Mutex // guards the rest, and what sessions have of their own; taken after Node.mu
+	mu     sync.Mutex // guards the rest, and all accounts; taken after the node's mutex
 	shared []usage
 	hits   []hit // what match found last
+}
+
+// An account is what one session has used of the quotas that apply per session.
+type account []usage
+
+// A ticket says what a request counts for.
+type ticket struct {
+	account account  // of its session
+	rule    uint16   // from ruleOf
+	names   []string // if there are several
 }
 
 // A usage is how much of a quota is used.
@@ -38,7 +48,7 @@ type usage struct {
 type quotaRule struct {
 	Quota
 	given   int // its index in Options.Quotas
-	slot    int // of its usage, in quotas.shared or Session.quota
+	slot    int // of its usage, in quotas.shared or an account
 	outer   int // the next rule whose prefix this one's begins with, or -1
 	refused map[string]uint64
 }
@@ -51,13 +61,13 @@ type hit struct {
 }
 
 // newQuotas returns nil for none.
-func newQuotas(n *Node, given []Quota) *quotas {
+func newQuotas(now func() time.Time, given []Quota) *quotas {
 	if len(given) == 0 {
 		return nil
 	}
-	q := &quotas{node: n}
-	for i, quota := range given {
-		q.rules = append(q.rules, quotaRule{Quota: quota, given: i,
+	q := &quotas{now: now}
+	for i, each := range given {
+		q.rules = append(q.rules, quotaRule{Quota: each, given: i,
 			refused: map[string]uint64{QuotaRate: 0, QuotaHolds: 0, QuotaWaiters: 0}})
 	}
 	slices.SortFunc(q.rules, func(a, b quotaRule) int { return cmp.Compare(a.Prefix, b.Prefix) })
@@ -85,14 +95,16 @@ func (r *quotaRule) unused() (u usage) {
 
 // advance is how many tokens are taken at once, so that where acquires are many not each
 // reads the clock. They are taken from the burst, so that never more come than it says.
-func (q *Quota) advance() int { return min(q.burst()/128, 64) }
+func (r *quotaRule) advance() int { return min(r.burst()/128, 64) }
+
+func (r *quotaRule) burst() int { return quotaBurst(r.Rate, r.Burst) }
 
 // ofSession returns what a new session has of its own.
-func (q *quotas) ofSession() []usage {
+func (q *quotas) ofSession() account {
 	if !q.perSession() {
 		return nil
 	}
-	own := make([]usage, q.own)
+	own := make(account, q.own)
 	for i := range q.rules {
 		if r := &q.rules[i]; r.PerSession {
 			own[r.slot] = r.unused()
@@ -104,9 +116,9 @@ func (q *quotas) ofSession() []usage {
 // perSession reports whether sessions have some of their own.
 func (q *quotas) perSession() bool { return q != nil && q.own > 0 }
 
-func (q *quotas) usageOf(s *Session, r *quotaRule) *usage {
+func (q *quotas) usageOf(s account, r *quotaRule) *usage {
 	if r.PerSession {
-		return &s.quota[r.slot]
+		return &s[r.slot]
 	}
 	return &q.shared[r.slot]
 }
@@ -128,7 +140,7 @@ func (q *quotas) innermost(name string) int {
 
 // match returns the rules that are about some of the names of a claim: of one name,
 // its innermost rule and the outer ones of that. It takes no memory.
-func (q *quotas) match(s *Session, innermost int, names []string) []hit {
+func (q *quotas) match(s account, innermost int, names []string) []hit {
 	q.hits = q.hits[:0]
 	if len(names) <= 1 {
 		for i := innermost; i >= 0; i = q.rules[i].outer {
@@ -150,28 +162,25 @@ func (q *quotas) match(s *Session, innermost int, names []string) []hit {
 	return q.hits
 }
 
-// now is read from the monotonic clock alone, which takes half the time.
-func (q *quotas) now() time.Time { return q.node.start.Add(q.node.age()) }
-
 // ruleOf returns by which rule the one name of a request is found, 0 for none. Rules do
 // not change, so it is called before n.mu is taken: a name that nobody has looked at yet
 // has to come from memory.
-func (q *quotas) ruleOf(r *request) uint16 {
-	if q == nil || len(r.names) > 1 || strings.HasPrefix(r.name, slotPrefix) { // no caller asked for a slot
+func (q *quotas) ruleOf(name string, names []string) uint16 {
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, slotPrefix) { // no caller asked for a slot
 		return 0
 	}
-	return uint16(q.innermost(r.name) + 1)
+	return uint16(q.innermost(name) + 1)
 }
 
-// admit counts a claim whose rule this is, or returns which quota does not allow it: of
+// admit counts a request, or returns which quota does not allow it: of
 // several rates, the one that allows it last.
-func (q *quotas) admit(s *Session, r *request, rule uint16, wait bool) error {
+func (q *quotas) admit(t ticket, wait bool) error {
 	if q == nil {
 		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	hits := q.match(s, int(rule)-1, r.names)
+	hits := q.match(t.account, int(t.rule)-1, t.names)
 	var now time.Time
 	var slowest *hit // of those whose rate does not allow it
 	var longest time.Duration
@@ -238,41 +247,45 @@ func (h *hit) refuse(bound string, after time.Duration) error {
 	return &QuotaError{Quota: h.Quota, Bound: bound, Names: h.names, RetryAfter: after}
 }
 
-// inherited counts a hold of a former process, whatever is allowed.
-func (q *quotas) inherited(c *claim) {
-	if q != nil {
-		q.giveBack(c, -1, 0)
+// charge counts a request that the cluster has accepted already, whatever the quotas allow.
+func (q *quotas) charge(t ticket, waiting bool) { q.add(t, 1, oneIf(waiting)) }
+
+// granted counts a request that was waiting as a hold.
+func (q *quotas) granted(t ticket) { q.add(t, 0, -1) }
+
+// release stops counting a request of which nothing is left in the cluster.
+func (q *quotas) release(t ticket, waiting bool) { q.add(t, -1, -oneIf(waiting)) }
+
+func oneIf(b bool) int {
+	if b {
+		return 1
 	}
+	return 0
 }
 
-// granted is called before a caller learns of its grant.
-func (q *quotas) granted(c *claim) {
-	if q != nil && c.wait {
-		q.giveBack(c, 0, 1)
+// add changes what is used, for each name of a request. Nearly all have one name, and it is done twice for each under n.mu.
+func (q *quotas) add(t ticket, claims, waiters int) {
+	if q == nil {
+		return
 	}
-}
-
-// giveBack takes a claim out of what is used, for each of its names as a claim and as a
-// waiter or not. Nearly all have one name, and it is done twice for each under n.mu.
-func (q *quotas) giveBack(c *claim, claims, waiters int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if m := c.more.Load(); m != nil && len(m.names) > 1 {
-		for _, x := range q.match(c.session.Session, -1, m.names) {
-			x.claims -= claims * x.names
-			x.waiters -= waiters * x.names
+	if len(t.names) > 1 {
+		for _, x := range q.match(t.account, -1, t.names) {
+			x.claims += claims * x.names
+			x.waiters += waiters * x.names
 		}
 		return
 	}
-	for i := int(c.rule) - 1; i >= 0; i = q.rules[i].outer {
-		u := q.usageOf(c.session.Session, &q.rules[i])
-		u.claims -= claims
-		u.waiters -= waiters
+	for i := int(t.rule) - 1; i >= 0; i = q.rules[i].outer {
+		u := q.usageOf(t.account, &q.rules[i])
+		u.claims += claims
+		u.waiters += waiters
 	}
 }
 
-// inUse tells how much of each quota is used, in the order of the options.
-func (q *quotas) inUse() []QuotaUse {
+// inUse tells how much of each quota is used, in the order of the options. accounts are those of all sessions.
+func (q *quotas) inUse(accounts iter.Seq[account]) []QuotaUse {
 	if q == nil {
 		return nil
 	}
@@ -285,8 +298,8 @@ func (q *quotas) inUse() []QuotaUse {
 		if !r.PerSession {
 			use.Holds, use.Waiters = q.shared[r.slot].claims, q.shared[r.slot].waiters
 		} else {
-			for _, s := range q.node.sessions {
-				use.Holds, use.Waiters = max(use.Holds, s.quota[r.slot].claims), max(use.Waiters, s.quota[r.slot].waiters)
+			for s := range accounts {
+				use.Holds, use.Waiters = max(use.Holds, s[r.slot].claims), max(use.Waiters, s[r.slot].waiters)
 			}
 		}
 		list[r.given] = use

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -34,8 +33,8 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 				given = append(given, q)
 			}
 		}
-		q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, given)
-		s := &Session{quota: q.ofSession()}
+		q := newQuotas(time.Now, given)
+		s := q.ofSession()
 		for range 50 {
 			name := text(8)
 			var want, got []int
@@ -54,24 +53,26 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 	}
 }
 
+// acquireAndRelease counts a call that waits, is granted, and is released.
+func acquireAndRelease(q *quotas, own account, name string) error {
+	x := ticket{account: own, rule: q.ruleOf(name, nil)}
+	if err := q.admit(x, true); err != nil {
+		return err
+	}
+	q.granted(x)
+	q.release(x, false)
+	return nil
+}
+
 // A call that keeps to its quotas takes no more memory than one that has none.
 func TestQuotasTakeNoMemory(t *testing.T) {
-	q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, []Quota{{Rate: 1e9}, {Prefix: "team/", Holds: 1e6, Waiters: 1e6}, {Prefix: "team/a/", PerSession: true, Holds: 1e6}})
-	h := &claim{session: &groupSession{Session: &Session{quota: q.ofSession()}}, name: "team/a/1", wait: true}
-	r := request{name: h.name}
+	q := newQuotas(time.Now, []Quota{{Rate: 1e9}, {Prefix: "team/", Holds: 1e6, Waiters: 1e6}, {Prefix: "team/a/", PerSession: true, Holds: 1e6}})
+	own := q.ofSession()
 	took := testing.AllocsPerRun(1000, func() {
-		var err error
-		h.rule = q.ruleOf(&r)
-		if err = q.admit(h.session.Session, &r, h.rule, true); err != nil {
-			panic(err)
-		}
-		h.to(claimSent)
-		q.granted(h)
-		h.to(claimGranted)
-		q.forgotten(h)
+		require.NoError(t, acquireAndRelease(q, own, "team/a/1"))
 	})
 	require.Zero(t, took)
-	for _, use := range q.inUse() {
+	for _, use := range q.inUse(slices.Values([]account{own})) {
 		require.Zero(t, use.Holds+use.Waiters)
 	}
 }
@@ -81,10 +82,10 @@ func TestQuotaRateIsKeptTo(t *testing.T) {
 	rng := testenv.Rand(t, 1)
 	for _, quota := range []Quota{{Rate: 1000, Burst: 1000}, {Rate: 3, Burst: 1}, {Rate: 0.5, Burst: 64}, {Rate: 1e5, Burst: 128}, {Rate: 2e5, Burst: 1e5}} {
 		synctest.Test(t, func(t *testing.T) {
-			q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, []Quota{quota})
-			s, begun, let := &Session{}, time.Now(), 0
+			q := newQuotas(time.Now, []Quota{quota})
+			begun, let := time.Now(), 0
 			call := func(k int) error {
-				err := q.admit(s, &request{name: "a", names: []string{"a", "b", "c"}[:k]}, 1, false)
+				err := q.admit(ticket{rule: 1, names: []string{"a", "b", "c"}[:k]}, false)
 				if err == nil {
 					let += k
 				}
@@ -127,19 +128,12 @@ func BenchmarkQuotas(b *testing.B) {
 	for i := range names {
 		names[i] = fmt.Sprintf("team/%055d", i)
 	}
-	q := newQuotas(&Node{clk: clock.New(), start: time.Now()}, quotas)
-	h := &claim{session: &groupSession{Session: &Session{quota: q.ofSession()}}, wait: true}
+	q := newQuotas(time.Now, quotas)
+	own := q.ofSession()
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		r := request{name: names[i%len(names)]}
-		h.rule = q.ruleOf(&r)
-		if err := q.admit(h.session.Session, &r, h.rule, true); err != nil {
+		if err := acquireAndRelease(q, own, names[i%len(names)]); err != nil {
 			b.Fatal(err)
 		}
-		h.name = r.name
-		h.to(claimSent)
-		q.granted(h)
-		h.to(claimGranted)
-		q.forgotten(h)
 	}
 }

@@ -19,7 +19,7 @@ func (s *served) may(ctx context.Context, verb, name string) error {
 
 // admit takes out of a batch what the client may not do, and what is not decided yet, and tells the client. See
 // docs/design/clients.md for why a batch may go on without a part of it.
-func (s *served) admit(g *group, entry []byte, e *wire.Entry) []byte {
+func (s *served) admit(g *serverGroup, entry []byte, e *wire.Entry) []byte {
 	asked, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
 	for i := range e.Commands {
 		if verb, names := accesses(&e.Commands[i]); s.gate != nil {
@@ -92,7 +92,7 @@ func (s *served) await(v verdict, asked []*link.Decision) {
 }
 
 // count admits an acquire of the client to the quotas. counted has the acquires before it in its entry.
-func (s *served) count(g *group, batch uint64, x *wire.Command, counted map[omitted]bool) error {
+func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted map[omitted]bool) error {
 	verb, names := accesses(x)
 	switch {
 	case verb != link.VerbAcquire:
@@ -105,15 +105,13 @@ func (s *served) count(g *group, batch uint64, x *wire.Command, counted map[omit
 		return errNumberReused
 	}
 	counted[id] = true
-	r := request{name: strings.Clone(names[0])} // they may be part of a long frame
-	if len(names) > 1 {
-		for _, name := range names {
-			r.names = append(r.names, strings.Clone(name))
-		}
+	kept := make([]string, len(names))
+	for i, name := range names {
+		kept[i] = strings.Clone(name) // they may be part of a long frame
 	}
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
-	return s.tally.admit(id, batch, &r, x.Wait)
+	return s.tally.admit(id, batch, kept, x.Wait)
 }
 
 var errNumberReused = fmt.Errorf("%w: two requests under one number", errLink)

@@ -20,7 +20,7 @@ func (s *served) hearQuestion(q question) error {
 	case s.questions <- struct{}{}:
 		s.work.Go(func() {
 			defer func() { <-s.questions }()
-			ctx, cancel := s.n.clk.WithTimeout(s.ctx, 4*s.n.opts.ElectionTimeout)
+			ctx, cancel := s.n.clk.WithTimeout(s.ctx, 4*s.n.ElectionTimeout)
 			defer cancel()
 			s.reply(s.answerTo(ctx, q))
 		})
@@ -78,22 +78,22 @@ func (s *served) mayAsk(ctx context.Context, q question, whole string) error {
 }
 
 // readFor answers a question, as this replica would answer its own process.
-func (n *Node) readFor(ctx context.Context, q question) (any, error) {
+func (n *server) readFor(ctx context.Context, q question) (any, error) {
 	switch q.What {
 	case askLock:
-		return n.Describe(ctx, q.Name)
+		return n.cfg.reader.Describe(ctx, q.Name)
 	case askSessions:
-		return n.Sessions(ctx)
+		return n.cfg.reader.Sessions(ctx)
 	case askClients:
 		return n.Clients(ctx)
 	case askMembers:
-		return n.Admin().Members(ctx)
+		return n.cfg.members(ctx)
 	case askJobs:
-		return n.Jobs(ctx, q.Prefix)
+		return n.cfg.reader.Jobs(ctx, q.Prefix)
 	case askTick:
-		return n.lastTick(ctx, q.Name), nil
+		return n.local.LastTick(ctx, q.Name), nil
 	case askSlot:
-		if n.opts.slot != nil {
+		if n.cfg.slot != nil {
 			return n.countSlot(), nil
 		}
 	case askQuorum:
@@ -201,7 +201,7 @@ func (w *answering) tellLocks() {
 	// The answers start small and grow with the list: what is sent ahead is wasted on a client that wants one page.
 	var some []LockInfo
 	sent := 0
-	for l, err := range w.s.n.listHere(w.ctx, w.question.Prefix, w.question.After) {
+	for l, err := range w.s.n.local.ListAfter(w.ctx, w.question.Prefix, w.question.After) {
 		if err != nil {
 			return // the link ends, or the client has gone
 		}
@@ -228,20 +228,20 @@ func (w *answering) tellEvents() {
 		defer func() { some, size, length = some[:0], 0, 0 }()
 		return w.tellSome(some)
 	}
-	w.s.n.watchHere(w.ctx, w.question.Prefix, func(e Event, err error) bool {
+	w.s.n.local.watchHere(w.ctx, w.question.Prefix, func(e Event, err error) bool {
 		if err != nil {
 			return false
 		}
 		x := sentEvent{Event: e}
 		x.Cause, x.Note = causeOf(e.Cause)
 		some = append(some, x)
-		size, length = size+1+len(e.Locks), length+e.size()
+		size, length = size+1+len(e.Locks), length+eventSize(&e)
 		return size < streamAtOnce && length < partSize || flush()
 	}, flush)
 }
 
 // countSlot is what the owner of a slot says of it.
-func (n *Node) countSlot() (s SlotInfo) {
+func (n *server) countSlot() (s SlotInfo) {
 	n.groups[0].fsm.view(func(state lockfsm.View) {
 		s.Names = state.Locks()
 		for p := range state.Registry().Processes() {

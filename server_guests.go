@@ -31,9 +31,8 @@ const (
 	// maxGuestUse is how many locks, waits and sessions the clients of a guest may have through one replica, unless a quota of
 	// theirs for all names allows more.
 	maxGuestUse = 1 << 22
-	// maxClientSessions is how many sessions a client may have, and fewSessions how many it may open although its guest
-	// has too much of all.
-	maxClientSessions, fewSessions = 1 << 16, 16
+	// fewSessions is how many sessions a client may open although its guest has too much of all.
+	fewSessions = 16
 )
 
 // enter finds room for a client. If there is none, whoever has most clients here loses one, which goes on through
@@ -67,12 +66,12 @@ func (s *served) enter() error {
 }
 
 // guestLocked returns to whom a caller belongs. n.mu is held.
-func (n *Node) guestLocked(c *link.Caller) *guest {
+func (n *server) guestLocked(c *link.Caller) *guest {
 	name := c.Guest()
 	g := n.guests[name]
 	if g == nil {
 		given, _ := c.Quotas.([]Quota)
-		g = &guest{name: name, enrolments: rate.NewLimiter(maxEnrolments, enrolmentBurst), quotas: newQuotas(n, given), most: maxGuestUse / n.opts.slot.parts()}
+		g = &guest{name: name, enrolments: rate.NewLimiter(maxEnrolments, enrolmentBurst), quotas: newQuotas(n.now, given), most: maxGuestUse / n.cfg.slot.parts()}
 		for _, q := range given {
 			if q.Prefix == "" && !q.PerSession {
 				g.most = max(g.most, q.Holds)
@@ -87,7 +86,7 @@ func (n *Node) guestLocked(c *link.Caller) *guest {
 }
 
 func (g *guest) newTally() tally {
-	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), own: &groupSession{Session: &Session{quota: g.quotas.ofSession()}}}
+	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), account: g.quotas.ofSession()}
 }
 
 // leave gives back what the client had of this replica.
@@ -95,7 +94,7 @@ func (s *served) leave() {
 	n := s.n
 	for _, g := range n.groups {
 		if g.hasSessions(s.id.Replica, s.id.Epoch) { // a client that shuts down closes them first
-			n.unlinked()
+			n.local.holder.unlinked()
 			break
 		}
 	}
@@ -114,7 +113,7 @@ func (s *served) leave() {
 }
 
 // forgetGuestLocked forgets a guest of whom nothing is left here. n.mu is held.
-func (n *Node) forgetGuestLocked(g *guest) {
+func (n *server) forgetGuestLocked(g *guest) {
 	if g.links+g.relayed+g.served+g.opened > 0 {
 		return
 	}
@@ -136,7 +135,7 @@ func (t *slotTerm) parts() int {
 }
 
 // weigh notes whether there is room for what an entry of the client asks for.
-func (s *served) weigh(g *group, e *wire.Entry) error {
+func (s *served) weigh(g *serverGroup, e *wire.Entry) error {
 	opens, more := 0, 0
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
@@ -170,7 +169,7 @@ func (s *served) weigh(g *group, e *wire.Entry) error {
 
 // spend reports whether the clients of a guest may ask for some more. What they have is counted when as much was asked for as
 // there was room for at the last count, so an acquire costs next to nothing.
-func (n *Node) spend(g *guest, more int) error {
+func (n *server) spend(g *guest, more int) error {
 	n.mu.Lock()
 	if now := n.trust(); g.spare < more && now >= g.again {
 		n.mu.Unlock()
@@ -187,7 +186,7 @@ func (n *Node) spend(g *guest, more int) error {
 }
 
 // countUse counts the locks, waits and sessions of a guest's clients.
-func (n *Node) countUse(g *guest) (used int) {
+func (n *server) countUse(g *guest) (used int) {
 	var clients []sessions.ID
 	n.mu.Lock()
 	for _, s := range n.served {

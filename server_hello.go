@@ -21,7 +21,7 @@ func (s *served) welcome(late *clock.Timer) error {
 	if err != nil {
 		return err
 	}
-	if len(frame) > 0 && frame[0] == frameSlot && s.n.fast != nil {
+	if len(frame) > 0 && frame[0] == frameSlot && s.n.cfg.slots != nil {
 		late.Stop()
 		h, err := readSlotHello(frame)
 		if err == nil {
@@ -37,7 +37,7 @@ func (s *served) welcome(late *clock.Timer) error {
 		return err
 	}
 	n := s.n
-	w := welcome{Cluster: n.opts.Cluster, Replica: n.self.Replica, Groups: len(n.groups), ElectionTimeout: n.opts.ElectionTimeout}
+	w := welcome{Cluster: n.Cluster, Replica: n.ReplicaID, Groups: len(n.groups), ElectionTimeout: n.ElectionTimeout}
 	if s.hello.Mark != 0 {
 		s.readAhead()
 	}
@@ -107,8 +107,8 @@ func (s *served) enrol() (id sessions.ID, err error) {
 				return id, ctx.Err()
 			case g.level() < clientLevel:
 				return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas", ErrFormat, g.level(), clientLevel)
-			case n.age()-begun > n.opts.ElectionTimeout:
-				return id, n.noQuorum()
+			case n.age()-begun > n.ElectionTimeout:
+				return id, n.local.NoQuorum()
 			}
 			if err := s.guest.enrolments.Wait(ctx); err != nil {
 				return id, err
@@ -119,8 +119,8 @@ func (s *served) enrol() (id sessions.ID, err error) {
 					return id, err
 				}
 			}
-			g.propose(g.termNow(), n.encode(wire.Entry{Commands: []wire.Command{{
-				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, maxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}}}}))
+			g.proposeCommands(wire.Command{
+				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, maxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
 			if g.client(key) == (sessions.ID{}) { // it was dropped
 				n.later(minBackoff, ctx.Done())
 			}
@@ -139,12 +139,12 @@ func keyOf(name string, secret []byte) [16]byte {
 	return [16]byte(sum[:16])
 }
 
-func (g *group) client(key [16]byte) (id sessions.ID) {
+func (g *serverGroup) client(key [16]byte) (id sessions.ID) {
 	g.fsm.view(func(state lockfsm.View) { id = state.Client(key) })
 	return id
 }
 
-func (g *group) nextClient() (next, request uint64) {
+func (g *serverGroup) nextClient() (next, request uint64) {
 	g.fsm.view(func(state lockfsm.View) { next, request = state.NextClient() })
 	return next, request
 }

@@ -24,9 +24,12 @@ const hostedLevel = 7
 // else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
 // argument is in docs/design/hosted-sessions.md.
 type hosting struct {
-	n      *Node
+	n      *server
 	caller *link.Caller
 }
+
+// hosting returns the hosted sessions of a caller.
+func (n *server) hosting(caller *link.Caller) link.NumberedHosting { return hosting{n, caller} }
 
 // A hostedSession is one of them, as the state machine has it.
 type hostedSession struct {
@@ -47,13 +50,13 @@ func (h hosting) OpenNumbered(ctx context.Context, owner string, ttl time.Durati
 
 func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
 	n := h.n
-	ttl = cmp.Or(ttl, n.opts.SessionTTL).Truncate(time.Millisecond)
-	if err := checkTTL(ttl, n.opts.ElectionTimeout); err != nil {
+	ttl = cmp.Or(ttl, n.SessionTTL).Truncate(time.Millisecond)
+	if err := checkTTL(ttl, n.ElectionTimeout); err != nil {
 		value, rule, _ := strings.Cut(err.Error(), ": ")
-		return "", 0, &InvalidError{"TTL", value, rule}
+		return "", 0, newInvalid("TTL", value, rule)
 	}
-	if !wire.ValidText(owner, MaxOwnerLen) {
-		return "", 0, &InvalidError{"Owner", shortened(owner), fmt.Sprintf("must be UTF-8 of at most %d bytes", MaxOwnerLen)}
+	if !wire.ValidText(owner, wire.MaxOwner) {
+		return "", 0, newInvalid("Owner", shortened(owner), fmt.Sprintf("must be UTF-8 of at most %d bytes", wire.MaxOwner))
 	}
 	if err := h.enter(ctx); err != nil {
 		return "", 0, err
@@ -87,7 +90,7 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 }
 
 // openHosted opens a session in one group, under a new client number if c has none.
-func (g *group) openHosted(ctx context.Context, c wire.Command) error {
+func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
 	if c.Replica != 0 {
 		_, err := g.speak(ctx, c)
 		return err
@@ -138,16 +141,13 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 }
 
 // canHost returns nil if all replicas know hosted sessions, or numbered ones. This one may have to catch up first.
-func (g *group) canHost(ctx context.Context, numbered bool) error {
+func (g *serverGroup) canHost(ctx context.Context, numbered bool) error {
 	level, feature := byte(hostedLevel), "sessions over the wire"
 	if numbered {
-		if g.n.opts.slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
+		if g.n.cfg.slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
 			return nil
 		}
 		level, feature = lockfsm.NumberedLevel, "numbered sessions"
-	}
-	if g.n.up != nil {
-		return ErrNotReplica
 	}
 	if g.level() >= level {
 		return nil
@@ -172,7 +172,7 @@ type spoken struct {
 }
 
 // speak has the cluster do something for a hosted session.
-func (g *group) speak(ctx context.Context, c wire.Command) (spoken, error) {
+func (g *serverGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
 	for {
 		more := *c.More
 		c.More = &more
@@ -203,7 +203,7 @@ func (r *hostedRefusal) Unwrap() error { return errorOf(r.why) }
 // find returns a session. What this replica does not know may have been opened through another one a moment ago.
 func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err error) {
 	if secret == "" {
-		return s, &InvalidError{"session_id", `""`, "must be that of an open session"}
+		return s, newInvalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.n.groups[0]
 	if err := g.canHost(ctx, false); err != nil {
@@ -243,9 +243,9 @@ func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command 
 func (s hostedSession) check(number uint64) error {
 	switch {
 	case s.numbered && number == 0:
-		return &InvalidError{"number", "0", "must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one"}
+		return newInvalid("number", "0", "must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
 	case !s.numbered && number != 0:
-		return &InvalidError{"number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`}
+		return newInvalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
 	}
 	return nil
 }
@@ -280,7 +280,7 @@ func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []lin
 }
 
 // lostHolds returns the holds of a session that were forced out and not released yet, and whether it lives in all groups.
-func (n *Node) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
+func (n *server) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
 	live = true
 	for _, g := range n.groups {
 		g.fsm.view(func(state lockfsm.View) {
@@ -304,15 +304,15 @@ func errForcedOut(lost []link.Claim) error {
 
 // untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an
 // entry that way.
-func (n *Node) untilRound(ttl, from time.Duration) time.Duration {
-	round := min(ttl/32, n.opts.ElectionTimeout/8)
+func (n *server) untilRound(ttl, from time.Duration) time.Duration {
+	round := min(ttl/32, n.ElectionTimeout/8)
 	return from + round - (n.age()+from)%round
 }
 
 // speakInAll does something for the session in one group, and renews it in all others: its caller has one lease for
 // whatever it holds. With no group, it says the same in all.
-func (n *Node) speakInAll(ctx context.Context, s hostedSession, in *group, c wire.Command) (said spoken, err error) {
-	err = atOnce(n.groups, func(g *group) (err error) {
+func (n *server) speakInAll(ctx context.Context, s hostedSession, in *serverGroup, c wire.Command) (said spoken, err error) {
+	err = atOnce(n.groups, func(g *serverGroup) (err error) {
 		switch in {
 		case g:
 			said, err = g.speak(ctx, c)
@@ -332,9 +332,9 @@ func (n *Node) speakInAll(ctx context.Context, s hostedSession, in *group, c wir
 
 // leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
 // began. This replica sent the last renewal later. The owner of a slot can promise nothing beyond the time for which it owns that.
-func (n *Node) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
+func (n *server) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
 	lease := sessions.Trust(s.ttl) + trusted(sent-begun)
-	if own := n.opts.slot; own != nil {
+	if own := n.cfg.slot; own != nil {
 		now := n.trust()
 		lease = max(min(lease, trusted(now-begun+own.left())), 0)
 	}
@@ -347,7 +347,7 @@ func (h hosting) Close(ctx context.Context, secret string) error {
 	if err == nil {
 		_, err = h.n.speakInAll(ctx, s, nil, s.about(wire.Close, "", 0))
 	}
-	if h.n.fast != nil && (err == nil || errors.Is(err, ErrSessionExpired)) {
+	if h.n.cfg.slots != nil && (err == nil || errors.Is(err, ErrSessionExpired)) {
 		return cmp.Or(h.closeInSlots(ctx, secret), err)
 	}
 	return err
@@ -357,11 +357,8 @@ func (h hosting) Close(ctx context.Context, secret string) error {
 const hostedPage = 1000
 
 func (h hosting) Page(ctx context.Context, prefix, after string) (any, error) {
-	if h.n.up != nil {
-		return nil, ErrNotReplica
-	}
 	page := make([]LockInfo, 0, hostedPage)
-	for l, err := range h.n.ListAfter(ctx, prefix, after) {
+	for l, err := range h.n.cfg.reader.ListAfter(ctx, prefix, after) {
 		if err != nil {
 			return nil, err
 		}

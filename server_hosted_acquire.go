@@ -25,7 +25,7 @@ type hostedClaim struct {
 	abandoned     bool // it ends soon, unless a call rejoins it
 }
 
-func (g *group) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
+func (g *serverGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
 	g.fsm.view(func(state lockfsm.View) {
 		var c *queue.Claim
 		if s.numbered {
@@ -52,7 +52,7 @@ func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
 	n := h.n
 	x := hostedCall{n: n, number: c.Number, begun: n.trust()}
-	r, err := n.checkRequest(ctx, []string{c.Name}, options.([]AcquireOption))
+	r, err := n.local.holder.checkRequest(ctx, []string{c.Name}, options.([]AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
 	}
@@ -62,7 +62,7 @@ func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.
 	if err != nil {
 		return link.Grant{}, err
 	}
-	if n.fast != nil && isFast(c.Name) {
+	if n.cfg.slots != nil && isFast(c.Name) {
 		o := &r.options
 		return h.askSlot(ctx, slotOf(c.Name), x.session, secret, x.begun, hostedQuestion{Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
 			Mode: o.mode, Permits: o.permits, Limit: o.limit, MaxQueue: o.maxQueue, Delay: o.delay, Value: o.value})
@@ -78,14 +78,14 @@ func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.
 
 // A hostedCall is an acquire of a hosted session that is under way here.
 type hostedCall struct {
-	n       *Node
-	group   *group
+	n       *server
+	group   *serverGroup
 	session hostedSession
 	use     *hostedUse
 	request request
 	number  uint64        // the caller's; 0 for none
 	news    chan struct{} // has a token when something was done to the session's claim
-	counted *claim        // what its guest's quotas have of it until the session has a claim; n.mu guards it
+	counted *charge       // what its guest's quotas have of it until the session has a claim; n.mu guards it
 
 	asked    spoken // by which it made or found the claim
 	timedOut bool   // it has asked to end the wait
@@ -230,8 +230,8 @@ func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
 func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
 	n, s := x.n, x.session
 	lease, waited, least := n.leaseOf(s, x.begun, x.sent), n.trust()-x.begun, sessions.Trust(s.ttl)/2
-	if lease-waited >= least || s.numbered || n.opts.slot != nil ||
-		slices.ContainsFunc(n.groups, func(g *group) bool { return g.level() < lockfsm.NumberedLevel }) {
+	if lease-waited >= least || s.numbered || n.cfg.slot != nil ||
+		slices.ContainsFunc(n.groups, func(g *serverGroup) bool { return g.level() < lockfsm.NumberedLevel }) {
 		return lease, nil
 	}
 	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
@@ -244,13 +244,13 @@ func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
 }
 
 // undoLocked takes back what came of a command for a hosted session whose caller has gone. n.mu is held.
-func (g *group) undoLocked(c *wire.Command, hold uint64) {
-	if c.Op != wire.OnBehalf && g.n.opts.slot == nil { // in a slot, another call may have opened the same one
+func (g *serverGroup) undoLocked(c *wire.Command, hold uint64) {
+	if c.Op != wire.OnBehalf && g.n.cfg.slot == nil { // in a slot, another call may have opened the same one
 		s := hostedSession{id: g.fsm.viewLocked().Client(c.More.Storage)}
 		s.id.Seq = 1
-		g.proposer.say(s.about(wire.Close, "", 0))
+		g.takeBackLocked(s.about(wire.Close, "", 0))
 	} else if hold != 0 && c.Hold == 0 { // a numbered claim is its caller's to end
-		g.proposer.say(hostedSession{id: c.More.Who}.cancel(c.Name, spoken{hold, c.More.Call}))
+		g.takeBackLocked(hostedSession{id: c.More.Who}.cancel(c.Name, spoken{hold, c.More.Call}))
 	}
 }
 

@@ -21,25 +21,23 @@ func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret 
 	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]Quota)
 	wait, asked, closed := q.Wait, false, false
-	err := n.fast.ask(ctx, slot, func(c *Node) error {
-		return eachAnswer(ctx, c.up, func() *question {
-			if told != nil {
-				return nil
-			}
-			// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
-			if closed = q.Op == wire.Take && s.numbered && !n.groups[0].hasSessions(s.id.Replica, s.id.Epoch); closed {
-				return nil
-			}
-			q.Age = n.trust() - arrived
-			q.Wait = max(wait-q.Age, 0)
-			// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
-			q.Rejoin = asked && q.Number == 0 && q.Age > n.opts.ElectionTimeout/2
-			asked = asked || c.up.linked()
-			return &question{What: askHosted, Hosted: &q}
-		}, func(a hostedAnswer) bool {
-			told = &a
-			return false
-		})
+	err := n.cfg.slots.forward(ctx, slot, func(linked bool) *question {
+		if told != nil {
+			return nil
+		}
+		// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
+		if closed = q.Op == wire.Take && s.numbered && !n.groups[0].hasSessions(s.id.Replica, s.id.Epoch); closed {
+			return nil
+		}
+		q.Age = n.trust() - arrived
+		q.Wait = max(wait-q.Age, 0)
+		// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
+		q.Rejoin = asked && q.Number == 0 && q.Age > n.ElectionTimeout/2
+		asked = asked || linked
+		return &question{What: askHosted, Hosted: &q}
+	}, func(a hostedAnswer) bool {
+		told = &a
+		return false
 	})
 	switch {
 	case err != nil:
@@ -71,8 +69,8 @@ func (h hosting) closeInSlots(ctx context.Context, secret string) error {
 	var all errgroup.Group
 	for slot := range fastSlots {
 		all.Go(func() error {
-			for n.fast.ownerOf(slot) != 0 {
-				try, cancel := n.clk.WithTimeout(ctx, n.opts.ElectionTimeout/2)
+			for n.cfg.slots.ownerOf(slot) != 0 {
+				try, cancel := n.clk.WithTimeout(ctx, n.ElectionTimeout/2)
 				_, err := h.askSlot(try, slot, hostedSession{}, secret, n.trust(), hostedQuestion{Op: wire.Close})
 				again := try.Err() != nil && ctx.Err() == nil
 				cancel()
@@ -90,7 +88,7 @@ func (h hosting) closeInSlots(ctx context.Context, secret string) error {
 }
 
 // answerHosted answers as the owner of the slot.
-func (n *Node) answerHosted(ctx context.Context, q question) answer {
+func (n *server) answerHosted(ctx context.Context, q question) answer {
 	var a hostedAnswer
 	var err error
 	h := hosting{n, &link.Caller{Host: "hosted, " + q.Hosted.Guest, Quotas: q.Hosted.Quotas, MaxClients: math.MaxInt}}
@@ -149,7 +147,7 @@ func (h hosting) inSlot(ctx context.Context, q *hostedQuestion) (g link.Grant, e
 // openInSlot opens the session that stands for a hosted one in the slot. Its TTL bounds the lease of each lock, and no
 // owner can promise more than that of its own session.
 func (h hosting) openInSlot(ctx context.Context, q *hostedQuestion) error {
-	c := wire.Command{Op: wire.OpenHosted, TTL: milliseconds(min(q.TTL, ttlElections*h.n.opts.ElectionTimeout)), Owner: q.Owner,
+	c := wire.Command{Op: wire.OpenHosted, TTL: milliseconds(min(q.TTL, ttlElections*h.n.ElectionTimeout)), Owner: q.Owner,
 		More: &wire.More{Storage: h.key(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenNumbered

@@ -34,7 +34,7 @@ func (h hosting) enter(ctx context.Context) error {
 		n.complaints.Do(func() { n.log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
 		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", ErrBusy)
 	}
-	patience, cancel := context.WithTimeout(ctx, n.opts.ElectionTimeout)
+	patience, cancel := context.WithTimeout(ctx, n.ElectionTimeout)
 	defer cancel()
 	if guest.enrolments.Wait(patience) == nil {
 		return nil
@@ -60,8 +60,8 @@ func (x *hostedCall) count() error {
 	if q == nil || x.counted != nil {
 		return nil
 	}
-	c := &claim{session: x.use.own, name: x.request.name, wait: x.until > x.begun, rule: q.ruleOf(&x.request)}
-	if err := q.admit(c.session.Session, &x.request, c.rule, c.wait); err != nil {
+	c := x.use.newCharge([]string{x.request.name}, x.until > x.begun)
+	if err := q.admit(c.ticket, c.wait); err != nil {
 		return err
 	}
 	x.counted = c
@@ -69,7 +69,7 @@ func (x *hostedCall) count() error {
 }
 
 // tellHostedLocked has calls look again that an effect concerns, and keeps count of what it changes. n.mu is held.
-func (g *group) tellHostedLocked(e *lockfsm.Effect) {
+func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
 	u := g.n.hosted[e.Session.Replica]
 	if u == nil {
 		return
@@ -91,7 +91,7 @@ func (g *group) tellHostedLocked(e *lockfsm.Effect) {
 
 // recountHostedLocked counts what a session has by what the state shows, and has its calls look again. The state machine's
 // lock and n.mu are held.
-func (g *group) recountHostedLocked(client uint64) {
+func (g *serverGroup) recountHostedLocked(client uint64) {
 	u := g.n.hosted[client]
 	if u == nil {
 		return
@@ -107,7 +107,7 @@ func (g *group) recountHostedLocked(client uint64) {
 }
 
 // forgetHostedLocked forgets a session that has ended, once no call looks for it. n.mu is held.
-func (n *Node) forgetHostedLocked(client uint64) {
+func (n *server) forgetHostedLocked(client uint64) {
 	u := n.hosted[client]
 	if u == nil || !u.over || len(u.calls) > 0 {
 		return
@@ -123,7 +123,7 @@ func (n *Node) forgetHostedLocked(client uint64) {
 
 func (x *hostedCall) uncountLocked() {
 	if x.counted != nil {
-		x.use.quotas.forgotten(x.counted)
+		x.use.quotas.release(x.counted.ticket, x.counted.waiting())
 		x.counted = nil
 	}
 }

@@ -36,7 +36,7 @@ func (h hosting) release(ctx context.Context, secret string, c link.Claim, token
 	if err != nil {
 		return err
 	}
-	if h.n.fast != nil && isFast(c.Name) {
+	if h.n.cfg.slots != nil && isFast(c.Name) {
 		_, err := h.askSlot(ctx, slotOf(c.Name), s, secret, arrived, hostedQuestion{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
 		return err
 	}
@@ -59,7 +59,7 @@ var errOtherToken = fmt.Errorf("%w: the claim with this number has another token
 
 // A hostedRelease is a release of a hosted session that is under way here.
 type hostedRelease struct {
-	group   *group
+	group   *serverGroup
 	session hostedSession
 	claim   link.Claim
 	token   fencing.Token // 0 for any
@@ -99,7 +99,7 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 			continue
 		}
 		if r.token == 0 || own.shared {
-			if n.trust()-r.arrived > n.opts.ElectionTimeout/2 {
+			if n.trust()-r.arrived > n.ElectionTimeout/2 {
 				return errDelayed
 			}
 			n.later(hangUpTime, ctx.Done())
@@ -115,7 +115,7 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 }
 
 // hostedOrLost is hosted, or else the hold that was forced out and not released yet.
-func (g *group) hostedOrLost(s hostedSession, c link.Claim) hostedClaim {
+func (g *serverGroup) hostedOrLost(s hostedSession, c link.Claim) hostedClaim {
 	own := g.hosted(s, c)
 	if own.seq != 0 {
 		return own

@@ -1,7 +1,6 @@
 package quorumlock
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,14 +10,13 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/memlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A served is a client that has its link to this replica.
 type served struct {
-	n         *Node
+	n         *server
 	caller    *link.Caller
 	gate      *link.Gate // nil if it may do everything
 	id        sessions.ID
@@ -52,9 +50,9 @@ type served struct {
 }
 
 // serve serves a client until its link or this node ends.
-func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
-	if n.up != nil || !n.enter() {
-		return cmp.Or(n.err(), ErrNotReplica)
+func (n *server) serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+	if !n.enter() {
+		return n.err()
 	}
 	defer n.loops.Done()
 
@@ -100,7 +98,7 @@ func (n *Node) serve(ctx context.Context, caller *link.Caller, stream link.Strea
 	return err
 }
 
-func (n *Node) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
+func (n *server) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
 	s := &served{n: n, caller: caller, stream: stream, shown: make([]bool, len(n.groups)), renewals: make([]passedRenewal, len(n.groups)),
 		under: make(chan struct{}, 2*window*len(n.groups)), questions: make(chan struct{}, maxQuestions),
 		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream), streams: make(map[uint64]*answering), batch: make([]uint64, len(n.groups))}
@@ -116,11 +114,11 @@ func (s *served) hear(frame []byte) error {
 	if len(frame) > 0 {
 		switch frame[0] {
 		case frameEntry:
-			g, entry, err := s.n.splitGroup(frame)
+			group, entry, err := splitGroup(frame, len(s.n.groups))
 			if err != nil {
 				return err
 			}
-			return s.propose(g, entry)
+			return s.propose(s.n.groups[group], entry)
 		case frameQuestion:
 			var q question
 			if err := readJSON(frame, &q); err != nil {
@@ -144,9 +142,9 @@ func (s *served) hearEntry(frame []byte) bool {
 }
 
 // hearDecoded is hearEntry for an entry that was not made a frame.
-func (s *served) hearDecoded(group int, e *wire.Entry) {
+func (s *served) hearDecoded(group int, e wire.Entry) {
 	err := s.here(func() error {
-		return s.n.host.(*memlog.Log).Apply(s.ctx, func(index uint64) { s.n.groups[group].fsm.applyDecoded(index, e) })
+		return s.n.cfg.slot.log.Apply(s.ctx, func(index uint64) { s.n.groups[group].fsm.applyDecoded(index, &e) })
 	})
 	if err != nil {
 		s.end(err)
@@ -155,13 +153,14 @@ func (s *served) hearDecoded(group int, e *wire.Entry) {
 
 // endWithQuorum has a link end when this replica loses its quorum, after a notice that says who is missing.
 func (s *served) endWithQuorum() (stop func() bool) {
-	quorum := s.n.quorumContext()
+	quorum := s.n.cfg.quorum()
 	return context.AfterFunc(quorum, func() {
 		why := context.Cause(quorum)
 		outage, _ := errors.AsType[*NoQuorumError](why)
 		s.n.mu.Lock()
 		defer s.n.mu.Unlock()
-		notice := leaderNotice{Term: s.n.groups[0].term, Missing: outage.Health.Summary}
+		_, term := s.n.groups[0].leaderLocked()
+		notice := leaderNotice{Term: term, Missing: outage.Health.Summary}
 		s.putLocked(outgoing{frame: jsonFrame(frameLeader, notice), last: why})
 	})
 }

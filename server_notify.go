@@ -9,9 +9,49 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// effectApplied implements local.Observer.
+func (n *server) effectApplied(group int, e *lockfsm.Effect) {
+	g := n.groups[group]
+	if group == 0 { // which knows all clients
+		g.noteRouteLocked(e)
+	}
+	if len(n.served) > 0 {
+		g.tellLocked(e)
+	}
+	if len(n.hosted) > 0 {
+		g.tellHostedLocked(e)
+	}
+}
+
+// entryApplied implements local.Observer.
+func (n *server) entryApplied(group int) { n.groups[group].blockers = nil }
+
+// stateReplaced implements local.Observer.
+func (n *server) stateReplaced(group int) {
+	g := n.groups[group]
+	for _, s := range n.served {
+		if s.shown[group] {
+			g.showLocked(s)
+		}
+	}
+	for client := range n.hosted {
+		g.recountHostedLocked(client)
+	}
+}
+
+// leaderChanged implements local.Observer.
+func (n *server) leaderChanged(group int) { n.groups[group].tellLeaderLocked() }
+
+// tellOutage tells all clients who is missing now.
+func (n *server) tellOutage() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.groups[0].tellLeaderLocked()
+}
+
 // show is showLocked for a new link. Clients of a dead replica come at once, and the state machine's lock goes to whoever has waited
 // longest. So one at a time asks for it, and an entry that renews others waits for one excerpt at most.
-func (g *group) show(s *served) {
+func (g *serverGroup) show(s *served) {
 	g.n.showing.Lock()
 	defer g.n.showing.Unlock()
 	g.fsm.change(func() {
@@ -23,7 +63,7 @@ func (g *group) show(s *served) {
 
 // showLocked shows a client what the state of the group has of it, or says that the client knows it all. From then on it is told
 // what follows. The state machine's lock and n.mu are held.
-func (g *group) showLocked(s *served) {
+func (g *serverGroup) showLocked(s *served) {
 	state := g.fsm.viewLocked()
 	p := state.Registry().Process(s.id.Replica, s.id.Epoch)
 	if p == nil {
@@ -43,7 +83,7 @@ func (g *group) showLocked(s *served) {
 		excerpt, recalls = state.Excerpt(s.id, s.hello.Level)
 	}
 	s.shown[g.index] = true
-	if known || s.n.opts.slot != nil {
+	if known || s.n.cfg.slot != nil {
 		g.tellLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: s.id, N: p.Renewal})
 	}
 	s.putLocked(outgoing{frame: groupFrame(frameState, g.index, excerpt)})
@@ -54,7 +94,7 @@ func (g *group) showLocked(s *served) {
 }
 
 // tellLocked tells a client of an effect, if it has its link here. The state machine's lock and n.mu are held.
-func (g *group) tellLocked(e *lockfsm.Effect) {
+func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 	s := g.n.served[e.Session.Replica]
 	if s == nil || !s.shown[g.index] || s.id.Epoch != e.Session.Epoch {
 		return
@@ -86,7 +126,7 @@ func (g *group) tellLocked(e *lockfsm.Effect) {
 		// a link on counts grants by their names.
 		notice.Name = ""
 	}
-	if own := g.n.opts.slot; own != nil && e.Kind == lockfsm.Renewed {
+	if own := g.n.cfg.slot; own != nil && e.Kind == lockfsm.Renewed {
 		notice.Hold = uint64(max(own.left(), 0) / time.Millisecond)
 	}
 	switch state := g.fsm.viewLocked(); {
@@ -113,7 +153,7 @@ func (g *group) tellLocked(e *lockfsm.Effect) {
 }
 
 // blockerLocked returns who has a lock after an entry. It looks once for all whom the entry did not give it. n.mu is held.
-func (g *group) blockerLocked(state lockfsm.View, name string) *HeldError {
+func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *HeldError {
 	held := g.blockers[name]
 	if held == nil {
 		held = heldError(state, nil, name)
@@ -130,16 +170,13 @@ func (g *group) blockerLocked(state lockfsm.View, name string) *HeldError {
 }
 
 // tellLeaderLocked tells all clients. n.mu is held.
-func (g *group) tellLeaderLocked() {
+func (g *serverGroup) tellLeaderLocked() {
 	for _, s := range g.n.served {
 		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
 	}
 }
 
-func (g *group) leaderFrameLocked() []byte {
-	l := leaderNotice{Group: g.index, Replica: g.leader, Term: g.term}
-	if outage := g.n.outage.Load(); outage != nil {
-		l.Missing = outage.Health.Summary
-	}
-	return jsonFrame(frameLeader, l)
+func (g *serverGroup) leaderFrameLocked() []byte {
+	leader, term := g.leaderLocked()
+	return jsonFrame(frameLeader, leaderNotice{Group: g.index, Replica: leader, Term: term, Missing: g.n.local.holder.missing()})
 }

@@ -118,9 +118,9 @@ func (s *served) reuseLocked(sent []outgoing) {
 
 // send sends notices that follow each other in one frame: a client needs all of an entry at once.
 func (s *served) send(out []outgoing) error {
-	var near *uplink
+	var near nearClient
 	if s.near { // and hears directly, unless its link has just begun
-		near, _ = link.Near(s.stream).(*uplink)
+		near, _ = link.Near(s.stream).(nearClient)
 	}
 	body, count, told := s.body[:0], 0, []wire.Notice(nil)
 	defer func() { s.body = body[:0] }()

@@ -14,7 +14,7 @@ import (
 )
 
 // propose proposes an entry of the client, once. The client repeats it until it hears of its effects.
-func (s *served) propose(g *group, entry []byte) error {
+func (s *served) propose(g *serverGroup, entry []byte) error {
 	if s.caller.Replica { // which asks for nothing that it may not
 		return s.proposeHere(g, entry)
 	}
@@ -25,7 +25,7 @@ func (s *served) propose(g *group, entry []byte) error {
 	if err := s.check(g, entry, &e); err != nil {
 		return err
 	}
-	if s.n.opts.slot != nil { // nothing to gather for, or to wait for
+	if s.n.cfg.slot != nil { // nothing to gather for, or to wait for
 		if err := s.weigh(g, &e); err != nil {
 			return err
 		}
@@ -58,7 +58,7 @@ func (s *served) propose(g *group, entry []byte) error {
 }
 
 // check returns what is wrong with an entry that a client wants in the log.
-func (s *served) check(g *group, entry []byte, e *wire.Entry) error {
+func (s *served) check(g *serverGroup, entry []byte, e *wire.Entry) error {
 	switch {
 	case e.Replica != s.id.Replica || e.Epoch != s.id.Epoch:
 		return fmt.Errorf("%w: it speaks as %d.%d", errLink, e.Replica, e.Epoch)
@@ -72,7 +72,7 @@ func (s *served) check(g *group, entry []byte, e *wire.Entry) error {
 	for i := range e.Commands {
 		if c := &e.Commands[i]; !ofClient(s.id.Replica, c) && !(s.caller.Replica && (c.Op == wire.Revoke || c.Op == wire.Evict)) {
 			return fmt.Errorf("%w: no client may %s", errLink, c.Op)
-		} else if own := s.n.opts.slot; own != nil && !own.takes(c) {
+		} else if own := s.n.cfg.slot; own != nil && !own.takes(c) {
 			return fmt.Errorf("%w: %s of something else in slot %d", errLink, c.Op, own.slot)
 		} else if own == nil && !g.takes(c) {
 			return fmt.Errorf("%w: %s of something else in group %d", errLink, c.Op, g.index)
@@ -82,7 +82,7 @@ func (s *served) check(g *group, entry []byte, e *wire.Entry) error {
 }
 
 // takes reports whether a group is to hear a command of a client. A name that is granted elsewhere would have two holders.
-func (g *group) takes(c *wire.Command) bool {
+func (g *serverGroup) takes(c *wire.Command) bool {
 	verb, names := accesses(c)
 	return !slices.ContainsFunc(names, func(name string) bool {
 		return g.n.groupOf(name) != g || verb == link.VerbAcquire && (isFast(name) || strings.HasPrefix(name, slotPrefix))
@@ -107,7 +107,7 @@ func (t *slotTerm) takes(c *wire.Command) bool {
 }
 
 // knows reports whether a batch was applied, and the client told so.
-func (s *served) knows(g *group, batch uint64) bool {
+func (s *served) knows(g *serverGroup, batch uint64) bool {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 	if batch > s.batch[g.index] {
@@ -124,7 +124,7 @@ func (s *served) idleLocked() {
 }
 
 // proposeHere applies an entry in a slot.
-func (s *served) proposeHere(g *group, entry []byte) error {
+func (s *served) proposeHere(g *serverGroup, entry []byte) error {
 	return s.here(func() error { return g.engine.Propose(s.ctx, entry) })
 }
 
@@ -158,7 +158,7 @@ type relayed struct {
 
 // relay has an entry of a client proposed. Only window entries are under way: what comes meanwhile is gathered, and shares
 // the next one. So the log has as many entries for a thousand clients as for one.
-func (g *group) relay(r relayed) {
+func (g *serverGroup) relay(r relayed) {
 	together := g.level() >= bundleLevel
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
@@ -170,7 +170,7 @@ func (g *group) relay(r relayed) {
 }
 
 // relayAll proposes what clients want in the log, until nothing waits.
-func (g *group) relayAll() {
+func (g *serverGroup) relayAll() {
 	for {
 		some := g.nextRelayed(g.level() >= bundleLevel)
 		if len(some) == 0 {
@@ -184,7 +184,7 @@ func (g *group) relayAll() {
 			}
 			entry = wire.AppendBundle(nil, entries)
 		}
-		g.propose(g.termNow(), entry)
+		g.proposeEncoded(entry)
 		for _, r := range some {
 			<-r.of.under
 		}
@@ -193,7 +193,7 @@ func (g *group) relayAll() {
 
 // nextRelayed takes what is to be proposed next, in the order in which it came. The first one may be of any length, and
 // the others have to fit in beside it: so what is short does not wait behind all that is long.
-func (g *group) nextRelayed(together bool) (some []relayed) {
+func (g *serverGroup) nextRelayed(together bool) (some []relayed) {
 	g.n.mu.Lock()
 	defer g.n.mu.Unlock()
 	left, bytes := g.clients.waiting[:0], 0
@@ -225,14 +225,14 @@ type passedRenewal struct{ passed, applied uint64 }
 
 // passOn puts the renewals of clients into one entry a round. The first renewal of a link, and one that follows a lost one,
 // shorten the round: their client may have little trust left.
-func (g *group) passOn(s *served, renewal uint64) {
+func (g *serverGroup) passOn(s *served, renewal uint64) {
 	n := g.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	round := roundOf(s.hello.TTL, n.opts.ElectionTimeout)
+	round := roundOf(s.hello.TTL, n.ElectionTimeout)
 	if last := &s.renewals[g.index]; renewal > 0 {
 		if last.passed == 0 || last.applied < last.passed {
-			round = n.opts.ElectionTimeout / 20
+			round = n.ElectionTimeout / 20
 		}
 		last.passed = renewal
 	}
@@ -247,18 +247,18 @@ func (g *group) passOn(s *served, renewal uint64) {
 	g.clients.renewals[s.id.Replica] = wire.Command{Op: wire.Renew, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: renewal}
 }
 
-func (g *group) passAll() {
+func (g *serverGroup) passAll() {
 	n := g.n
 	n.mu.Lock()
 	renewals := slices.Collect(maps.Values(g.clients.renewals))
 	g.clients.renewals = nil
-	n.stats.passedOn(len(renewals))
+	n.local.holder.passedOnLocked(len(renewals))
 	n.mu.Unlock()
 	if !n.enter() {
 		return
 	}
 	defer n.loops.Done()
 	for some := range slices.Chunk(renewals, maxBatchCommands) {
-		g.propose(g.termNow(), n.encode(wire.Entry{Replica: n.self.Replica, Epoch: n.self.Epoch, Commands: some}))
+		g.proposeCommands(some...)
 	}
 }

@@ -48,8 +48,8 @@ func (s *served) resume(w *welcome) error {
 				return s.ctx.Err()
 			case g.level() < resumeLevel:
 				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas", ErrFormat, g.level(), resumeLevel)
-			case n.age()-begun > n.opts.ElectionTimeout:
-				return n.noQuorum()
+			case n.age()-begun > n.ElectionTimeout:
+				return n.local.NoQuorum()
 			case s.first == 0 && !confirmed:
 				if err := s.confirm(); err != nil {
 					return err
@@ -89,16 +89,16 @@ func (s *served) detach(ctx context.Context) error {
 }
 
 // beginFrom proposes that another incarnation of a client begins, once.
-func (g *group) beginFrom(s *served, first uint64) {
-	g.propose(g.termNow(), g.n.encode(wire.Entry{Commands: []wire.Command{{
-		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, More: new(wire.More)}}}))
+func (g *serverGroup) beginFrom(s *served, first uint64) {
+	g.proposeCommands(wire.Command{
+		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, More: new(wire.More)})
 	if p, err := g.processOf(s.id); err == nil && p.Batch < first { // it was dropped
 		g.n.later(minBackoff, s.ctx.Done())
 	}
 }
 
 // processOf returns what the state has of a client.
-func (g *group) processOf(id sessions.ID) (p sessions.Process, err error) {
+func (g *serverGroup) processOf(id sessions.ID) (p sessions.Process, err error) {
 	g.fsm.view(func(state lockfsm.View) {
 		if own := state.Registry().Process(id.Replica, id.Epoch); own != nil {
 			p = *own

@@ -1,10 +1,109 @@
 package quorumlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/memlog"
+	"github.com/quorumlock/quorumlock/internal/wire"
 )
+
+// A server serves other processes from a localState: Go clients over links, and hosted sessions.
+type server struct {
+	*env
+	cfg        serverConfig
+	local      *localState
+	groups     []*serverGroup
+	complaints rate.Sometimes // about clients
+	metered    link.Meter     // of links
+	showing    sync.Mutex     // held while a client is shown the state for the first time; taken before all others
+
+	// n.mu guards all below.
+	served        map[uint64]*served    // clients whose links end here
+	linked        int                   // how many there are, with those that are not known yet
+	relayed       int                   // links of clients to slots of the fast tier that this replica passes on
+	hosted        map[uint64]*hostedUse // sessions of other languages that were served here, by client
+	guests        map[string]*guest     // to whom they belong
+	routes        map[uint64]linkedTo   // through which replicas clients speak
+	acquaintances acquaintances         // clients that the state does not have
+}
+
+// A serverConfig has what differs between the server of a replica and that of a slot.
+type serverConfig struct {
+	reader  reader // on a replica, of both tiers
+	members func(ctx context.Context) ([]Member, error)
+	quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
+
+	// One of these is nil.
+	slots slotRouter // on a replica
+	slot  *slotTerm  // in a slot
+}
+
+// A slotRouter is the way from a replica to the owners of the slots of the fast tier.
+type slotRouter interface {
+	// dial returns the way to the owner of a slot.
+	dial(h slotHello) link.Dial
+	// ownerOf returns the replica that owns a slot as far as this one knows, or 0.
+	ownerOf(slot int) uint64
+	// forward puts the questions of next to the owner of a slot until it returns nil, and passes the answer to each.
+	// next is called again whenever the link ends, and is told whether there is one.
+	forward(ctx context.Context, slot int, next func(linked bool) *question, each func(hostedAnswer) bool) error
+}
+
+// A serverGroup is a group with what is under way in it for clients.
+type serverGroup struct {
+	*localGroup
+	n *server
+
+	// n.mu guards these.
+	clients  relay                 // what it has to say for clients
+	blockers map[string]*HeldError // what clients are told of locks that an entry did not give them
+}
+
+// newServer returns the server of a state, and makes it the state's observer.
+func newServer(ls *localState, cfg serverConfig) *server {
+	n := &server{env: ls.env, cfg: cfg, local: ls, complaints: rate.Sometimes{First: 10, Interval: time.Second}}
+	for _, g := range ls.groups {
+		n.groups = append(n.groups, &serverGroup{localGroup: g, n: n})
+	}
+	ls.observe(n)
+	ls.holder.onAbandoned(func(group int, c *wire.Command, hold uint64) { n.groups[group].undoLocked(c, hold) })
+	return n
+}
+
+func (n *server) groupOf(name string) *serverGroup { return n.groups[n.local.groupOf(name).index] }
+
+// checkQuorum returns an error that says who is missing if this replica knows that it has no quorum. n.mu is not held.
+func (n *server) checkQuorum() error {
+	if n.cfg.quorum().Err() != nil {
+		return n.local.NoQuorum()
+	}
+	return nil
+}
+
+// links returns how many clients are linked, or about to be.
+func (n *server) links() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.linked
+}
+
+// addStats fills in the counters of links and hosted sessions. The first call starts the counting.
+func (n *server) addStats(s *Stats) {
+	n.metered.On.Store(true)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s.Links, s.LinkReceived, s.LinkSent = len(n.served), n.metered.Received.Load(), n.metered.Sent.Load()
+	for _, g := range n.guests {
+		s.Hosted += g.opened
+	}
+}
 
 // clientLevel is the lowest feature level that knows clients.
 const clientLevel = 6
@@ -49,13 +148,11 @@ const (
 const (
 	// maxEnrolments is how many new clients a second a guest may bring, and enrolmentBurst how many at once.
 	maxEnrolments, enrolmentBurst = 512, 4096
-	// maxClientTTL is after what time a client without sessions is forgotten, at most.
-	maxClientTTL = time.Minute
 )
 
-// A client is a process without a replica. It is a node whose batches go to a replica over a link, and
-// whose effects come back over it. This file has what both ends say to each other. client.go is the client's end, which
-// asks by the functions in quorum.go; serve.go is the replica's, guests.go has what it accepts, and reads.go what it
-// answers. The argument is in docs/design/clients.md.
-
-// This file has the reads of clients: the replica behind the link answers as it would answer its own process.
+// A slotTerm is the ownership of a slot of the fast tier, as the slot's server needs it.
+type slotTerm struct {
+	slot int
+	left func() time.Duration // for how long this replica certainly owns the slot
+	log  *memlog.Log
+}

@@ -14,13 +14,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// newTestServer returns a server without groups.
+func newTestServer() *server {
+	return &server{env: newEnv(procConfig{clk: clock.New(), ElectionTimeout: time.Second})}
+}
+
 // What the application could not decide before the link ended was not denied.
 func TestEndOfALinkIsNoDenial(t *testing.T) {
 	caller := &link.Caller{Authorize: func(ctx context.Context, _, _ string) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}}
-	n := &Node{clk: clock.New(), opts: Options{ElectionTimeout: time.Second}}
+	n := newTestServer()
 	s := n.newServed(t.Context(), caller, nil)
 	s.writing = true // nobody reads
 	s.await(verdict{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
@@ -32,7 +37,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 
 // A replica that cannot answer since the link ended says so: an answer without holders would be that of a free lock.
 func TestQuestionOverALinkThatEnds(t *testing.T) {
-	s := &served{n: &Node{clk: clock.New(), opts: Options{ElectionTimeout: time.Second}}, caller: new(link.Caller), writing: true}
+	s := &served{n: newTestServer(), caller: new(link.Caller), writing: true}
 	s.ctx, s.end = context.WithCancelCause(t.Context())
 	s.end(errOtherLink)
 	for _, q := range []question{{What: askLock, Name: "a"}, {What: askSessions}} {
@@ -66,7 +71,7 @@ func (s *saidTo) Send(frame []byte) error {
 // of its batch, and ask for them again.
 func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 	for _, ends := range []bool{false, true} {
-		n, to := new(Node), new(saidTo)
+		n, to := newTestServer(), new(saidTo)
 		s := n.newServed(t.Context(), new(link.Caller), to)
 		n.mu.Lock()
 		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
@@ -81,7 +86,7 @@ func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 }
 
 func TestLongBatchesLetShortOnesPass(t *testing.T) {
-	g := &group{n: &Node{}}
+	g := &serverGroup{n: newTestServer()}
 	a, b, c := &served{}, &served{}, &served{}
 	add := func(of *served, size int) relayed {
 		r := relayed{of, make([]byte, size)}
@@ -96,4 +101,11 @@ func TestLongBatchesLetShortOnesPass(t *testing.T) {
 	require.Equal(t, []relayed{c1}, g.nextRelayed(false))
 	require.Empty(t, g.nextRelayed(true))
 	require.Equal(t, -1, g.clients.senders)
+}
+
+// A refusal of a hosted session has the text of its cause, and nothing that others have said.
+func TestHostedRefusalIsItsCause(t *testing.T) {
+	err := &hostedRefusal{lockfsm.CauseHeld}
+	require.ErrorIs(t, err, ErrHeld)
+	require.EqualError(t, err, ErrHeld.Error())
 }

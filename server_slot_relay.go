@@ -21,7 +21,7 @@ func (s *served) relayWithQuorum(h slotHello) error {
 	if err := s.n.checkQuorum(); err != nil {
 		return errors.Join(err, s.stream.Send(jsonFrame(frameWelcome, welcome{Refused: err.Error()})))
 	}
-	quorum := s.n.quorumContext()
+	quorum := s.n.cfg.quorum()
 	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
 	return s.relay(h)
 }
@@ -43,7 +43,7 @@ func (s *served) relay(h slotHello) error {
 		return errors.Join(err, s.stream.Send(jsonFrame(frameWelcome, w)))
 	}
 	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
-	to, err := s.n.fast.dial(h)(s.ctx)
+	to, err := s.n.cfg.slots.dial(h)(s.ctx)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 		if q.What == askMore || q.What == askEnd {
 			break
 		}
-		if err := s.mayAsk(s.ctx, q.clipped(), FastPrefix); err != nil {
+		if err := s.mayAsk(s.ctx, q.clipped(), fastPrefix); err != nil {
 			s.reply(answer{Number: q.Number, refusal: refusalFor(err)})
 			return nil, nil
 		}

@@ -70,9 +70,9 @@ func (a *acquaintances) knock(key [16]byte, ttl, now time.Duration) bool {
 }
 
 // rememberLocked remembers a client beyond its time in the state. The state machine's lock and n.mu are held.
-func (g *group) rememberLocked(client uint64) {
+func (g *serverGroup) rememberLocked(client uint64) {
 	registry := g.fsm.viewLocked().Registry()
-	if id := registry.Present(client); g.n.opts.slot == nil && !id.IsZero() && id.Epoch != wire.HostedEpoch {
+	if id := registry.Present(client); g.n.cfg.slot == nil && !id.IsZero() && id.Epoch != wire.HostedEpoch {
 		g.n.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
@@ -82,11 +82,11 @@ func (g *group) rememberLocked(client uint64) {
 func (s *served) isStranger(home *clusterRef, secret []byte, returns bool) bool {
 	n := s.n
 	switch {
-	case n.opts.slot != nil: // the replica that passes the link on has looked
+	case n.cfg.slot != nil: // the replica that passes the link on has looked
 		return false
 	case home != nil && home.ID != "":
 		return *home != n.clusterRef()
-	case home != nil && home.Name != n.opts.Cluster:
+	case home != nil && home.Name != n.Cluster:
 		return true
 	case !returns:
 		return false
@@ -108,7 +108,7 @@ func (s *served) screen(w *welcome, full error) (err error) {
 		w.refusal = refusalFor(err)
 	}
 	allowed := err == nil
-	if err == nil && !n.ready() { // a backup may have to be restored before anything is granted
+	if err == nil && !n.local.holder.ready() { // a backup may have to be restored before anything is granted
 		err = errEarly
 	}
 	if err == nil {
@@ -117,7 +117,7 @@ func (s *served) screen(w *welcome, full error) (err error) {
 	if err == nil {
 		err = n.identify(s.ctx)
 	}
-	id := n.identity()
+	id := n.local.identity()
 	w.ID, w.Parent = idText(id.ID), idText(id.Parent)
 	if w.Stranger = s.isStranger(h.Home, h.Secret, h.Client != 0); !w.Stranger {
 		return err
@@ -142,10 +142,10 @@ func (s *served) screen(w *welcome, full error) (err error) {
 // numberAbove returns what an Enrol must request for the client to get a higher number than it had, here or in another
 // cluster. With the same number it would take this cluster's renewals for those of its sessions. The tables of a slot have
 // numbers of their own, which use up tokens.
-func (g *group) numberAbove(former uint64) (request uint64, err error) {
+func (g *serverGroup) numberAbove(former uint64) (request uint64, err error) {
 	g.fsm.view(func(state lockfsm.View) {
 		var next uint64
-		if next, request = state.NextClient(); next > former || g.n.opts.slot != nil {
+		if next, request = state.NextClient(); next > former || g.n.cfg.slot != nil {
 			return
 		}
 		// Whatever a client claims, half of the numbers are left.

@@ -12,52 +12,73 @@ import (
 // A tally is what a client has that counts for the quotas of its guest. Node.mu guards it, and its methods need that.
 type tally struct {
 	guest   *guest
-	quotas  *quotas       // nil if there are none
-	own     *groupSession // has the use of those that are for each client
-	claims  map[omitted]*claim
+	quotas  *quotas // nil if there are none
+	account account // has the use of those that are for each client
+	claims  map[omitted]*charge
 	fresh   []omitted      // of which nothing was heard
 	applied map[int]uint64 // by group: the last batch whose effects were followed
 
 	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
 }
 
+// A charge is a request of a client that counts for the quotas.
+type charge struct {
+	ticket ticket // has all its names, also if that is one
+	batch  uint64
+	wait   bool
+	state  chargeState
+}
+
+// A chargeState says what the log has made of a request.
+type chargeState uint8
+
+const (
+	chargeSent chargeState = iota
+	chargeQueued
+	chargeGranted
+)
+
+// waiting reports whether it counts as a waiter.
+func (c *charge) waiting() bool { return c.wait && c.state != chargeGranted }
+
+// newCharge returns the charge of a request for some names, which is not counted yet.
+func (t *tally) newCharge(names []string, wait bool) *charge {
+	return &charge{ticket: ticket{account: t.account, rule: t.quotas.ruleOf(names[0], names), names: names}, wait: wait}
+}
+
 // admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
 // accept once the first has ended.
-func (t *tally) admit(id omitted, batch uint64, r *request, wait bool) error {
+func (t *tally) admit(id omitted, batch uint64, names []string, wait bool) error {
 	if batch <= t.applied[id.Group] { // it has no effect
 		return nil
 	}
 	if c := t.claims[id]; c != nil {
-		if c.batch != batch || c.name != r.name || c.wait != wait || r.names != nil && !slices.Equal(c.moreLocked().names, r.names) {
+		if had := c.ticket.names; c.batch != batch || had[0] != names[0] || c.wait != wait || len(names) > 1 && !slices.Equal(had, names) {
 			return errNumberReused
 		}
 		return nil
 	}
-	if err := t.quotas.admit(t.own.Session, r, t.quotas.ruleOf(r), wait); err != nil {
+	c := t.newCharge(names, wait)
+	if err := t.quotas.admit(c.ticket, wait); err != nil {
 		return err
 	}
-	c := t.note(id, r.name, wait)
-	if c.batch = batch; r.names != nil {
-		c.more.Store(&holdMore{names: r.names})
-	}
+	c.batch = batch
+	t.note(id, c)
 	t.fresh = append(t.fresh, id)
 	return nil
 }
 
-func (t *tally) note(id omitted, name string, wait bool) *claim {
-	c := &claim{session: t.own, name: name, seq: id.Hold, wait: wait, rule: t.quotas.ruleOf(&request{name: name})}
-	c.to(claimSent)
+func (t *tally) note(id omitted, c *charge) {
 	if t.claims == nil {
-		t.claims = make(map[omitted]*claim)
+		t.claims = make(map[omitted]*charge)
 	}
 	t.claims[id] = c
-	return c
 }
 
 // drop gives back what a claim counted for.
 func (t *tally) drop(id omitted) {
 	if c := t.claims[id]; c != nil {
-		t.quotas.forgotten(c)
+		t.quotas.release(c.ticket, c.waiting())
 		delete(t.claims, id)
 	}
 }
@@ -77,22 +98,24 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 	switch c := t.claims[id]; e.Kind {
 	case lockfsm.Granted, lockfsm.Queued:
 		if c == nil { // another replica let it pass
-			c = t.note(id, strings.Clone(e.Name), true)
-			t.quotas.giveBack(c, -1, -1)
-		} else if e.Name != "" && e.Name != c.name && !slices.Contains(c.moreLocked().names, e.Name) { // a further name of such a one
-			t.quotas.forgotten(c)
-			c.wait, c.moreLocked().names = true, append(c.moreLocked().names, strings.Clone(e.Name))
-			c.to(claimQueued)
-			t.quotas.giveBack(c, -1, -1)
+			c = t.newCharge([]string{strings.Clone(e.Name)}, true)
+			t.note(id, c)
+			t.quotas.charge(c.ticket, true)
+		} else if e.Name != "" && !slices.Contains(c.ticket.names, e.Name) { // a further name of such a one
+			t.quotas.release(c.ticket, c.waiting())
+			c.wait, c.state, c.ticket.names = true, chargeQueued, append(c.ticket.names, strings.Clone(e.Name))
+			t.quotas.charge(c.ticket, true)
 		}
-		if e.Kind == lockfsm.Granted && !c.granted() {
-			t.quotas.granted(c)
-			c.to(claimGranted)
-		} else if c.state() == claimSent {
-			c.to(claimQueued)
+		if e.Kind == lockfsm.Granted {
+			if c.waiting() {
+				t.quotas.granted(c.ticket)
+			}
+			c.state = chargeGranted
+		} else if c.state == chargeSent {
+			c.state = chargeQueued
 		}
 	case lockfsm.Refused:
-		if c != nil && (c.state() == claimSent || e.N == 1) { // else its number was used a second time
+		if c != nil && (c.state == chargeSent || e.N == 1) { // else its number was used a second time
 			t.drop(id)
 		}
 	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends nothing
@@ -111,7 +134,7 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 		t.fresh = slices.DeleteFunc(t.fresh, func(other omitted) bool {
 			c := t.claims[other]
 			switch {
-			case c == nil || c.state() != claimSent:
+			case c == nil || c.state != chargeSent:
 				return true
 			case other.Group == group && c.batch < e.N: // it was left out
 				t.drop(other)
@@ -137,21 +160,19 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 		state.Claims(own.ID, func(x *queue.Claim, name string) {
 			id := omitted{Group: group, Session: own.ID.Seq, Hold: x.Seq}
 			if c := t.claims[id]; c != nil {
-				c.moreLocked().names = append(c.moreLocked().names, strings.Clone(name))
-			} else if c = t.note(id, strings.Clone(name), !x.Holds()); x.Holds() {
-				c.to(claimGranted)
-			} else {
-				c.to(claimQueued)
+				c.ticket.names = append(c.ticket.names, strings.Clone(name))
+				return
 			}
+			c := t.newCharge([]string{strings.Clone(name)}, !x.Holds())
+			if c.state = chargeQueued; x.Holds() {
+				c.state = chargeGranted
+			}
+			t.note(id, c)
 		})
 	}
 	for id, c := range t.claims {
-		waiters := 0
-		if c.state() != claimGranted {
-			waiters = 1
-		}
 		if id.Group == group {
-			t.quotas.giveBack(c, -1, -waiters)
+			t.quotas.charge(c.ticket, c.waiting())
 		}
 	}
 }

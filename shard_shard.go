@@ -8,21 +8,17 @@ import (
 )
 
 const (
-	// FastPrefix begins the names of the fast tier.
-	FastPrefix = "fast/"
+	// fastPrefix begins the names of the fast tier.
+	fastPrefix = "fast/"
 
-	// fastLevel is the lowest feature level that knows the tier.
-	fastLevel = 8
 	// fastSlots is how many slots there are. It can never change while a cluster runs.
 	fastSlots = 8
 	// slotPrefix begins the names of the strict locks of slots.
 	slotPrefix = "fast tier/"
-	// fastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
-	// the owner a slot that nobody uses.
-	fastIdle = 30
 )
 
-func isFast(name string) bool { return strings.HasPrefix(name, FastPrefix) }
+// isFast reports whether a name belongs to the fast tier.
+func isFast(name string) bool { return strings.HasPrefix(name, fastPrefix) }
 
 // groupOf returns to which of so many groups a name belongs, which may never be another
 // one. The hash is mixed once more, since its lower bits tell the page of the group's
@@ -36,4 +32,5 @@ func groupOf(name string, groups int) int {
 // slotOf returns to which slot a name belongs.
 func slotOf(name string) int { return groupOf(name, fastSlots) }
 
+// slotName returns the name of the strict lock that the owner of a slot holds.
 func slotName(slot int) string { return fmt.Sprint(slotPrefix, slot) }

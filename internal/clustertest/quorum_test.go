@@ -112,7 +112,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			}
 			require.NoError(t, err)
 
-			clock := quorumlock.XTrust(quorumlock.XOptions(c.Node(majority))) // one for all processes of a machine
+			clock := quorumlock.XOptions(c.Node(majority)).Trust // one for all processes of a machine
 			cut := clock()
 			for _, in := range minority {
 				for _, out := range c.IDs() {

@@ -95,9 +95,9 @@ func TestTLSCluster(t *testing.T) {
 		testenv.Eventually(t, "it has made two snapshots", func() bool { return c.Node(id).Status().Groups[0].Snapshot > 200 })
 	}
 	o, restored := c.Options[behind], make(chan struct{}, 10)
-	quorumlock.XSetOpener(&o, func(o quorumlock.Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+	quorumlock.XSetOpener(&o, func(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 		m[0] = restoring{m[0], restored}
-		return replica.Open(quorumlock.XConfig(o), m, ev)
+		return replica.Open(cfg, m, ev)
 	})
 	var err error
 	c.Nodes[behind], err = quorumlock.Open(o)
@@ -273,7 +273,7 @@ func TestTLSRotation(t *testing.T) {
 		}
 		for _, id := range c.IDs() {
 			n := c.Node(id)
-			want, err := os.ReadFile(quorumlock.XOptions(n).TLS.Cert)
+			want, err := os.ReadFile(c.Options[quorumlock.XSelf(n).Replica].TLS.Cert)
 			require.NoError(t, err)
 			testenv.Eventually(t, "the new files are in use", func() bool { return quorumlock.XUsesCertificate(n, want) })
 		}

@@ -185,12 +185,14 @@ func TestSessionInASlotNeedsARenewal(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var cut atomic.Bool
 		o, slot := quorumlock.Options{SessionTTL: 20 * time.Minute}, lab.SlotOf("fast/job")
-		quorumlock.XSetChained(&o)
 		_, err := l.Nodes[1].Acquire(simtest.Soon(t), "fast/job") // so the slot stays
 		require.NoError(t, err)
 		synctest.Wait()
 		owner := slotOwner(l.Nodes[1], slot)
-		c, err := simtest.OpenClient(simtest.Soon(t), o, func(ctx context.Context) (link.Stream, error) {
+		parent, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
+		require.NoError(t, err)
+		defer parent.Close()
+		c, err := quorumlock.XOpenSlotOver(parent, slot, func(ctx context.Context) (link.Stream, error) {
 			if cut.Load() {
 				return nil, quorumlock.ErrNoQuorum
 			}

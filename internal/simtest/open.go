@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 )
 
@@ -57,12 +58,11 @@ func (s *Sim) OpenAll(t testing.TB) map[uint64]*quorumlock.Node {
 	return nodes
 }
 
-func (s *Sim) opener(o quorumlock.Options, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-	cfg := quorumlock.XConfig(o)
+func (s *Sim) opener(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 	if cfg.RestoreErr != nil {
 		return nil, raft.Identity{}, cfg.RestoreErr
 	}
-	host, id := s.OpenReplica(o.ReplicaID, o.Zone, cfg.Level, m, ev)
+	host, id := s.OpenReplica(cfg.ReplicaID, cfg.Zone, cfg.Level, m, ev)
 	id.Backup = cfg.Backup
 	return host, id, nil
 }

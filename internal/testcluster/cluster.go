@@ -31,7 +31,7 @@ type Cluster struct {
 
 // SnapshotEvery has a snapshot made after so many entries.
 func SnapshotEvery(entries uint64) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) { lab.Tune(o, quorumlock.XConfig(*o).Level, entries) }
+	return func(o *quorumlock.Options) { lab.Tune(o, quorumlock.XLevel(*o), entries) }
 }
 
 // Open opens five nodes and waits until all are ready and at their final feature level.
@@ -68,7 +68,7 @@ func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *
 	if len(c.Options[1].Members) == len(members) { // a missing member holds the level back
 		level := byte(wire.Version)
 		for _, n := range c.Nodes {
-			level = min(level, quorumlock.XConfig(quorumlock.XOptions(n)).Level)
+			level = min(level, quorumlock.XOptions(n).Level)
 		}
 		simtest.AwaitFeatureLevel(t, c.Nodes, level)
 	}
