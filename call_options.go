@@ -1,10 +1,10 @@
 package quorumlock
 
 import (
-	"context"
 	"math"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
@@ -18,18 +18,21 @@ const (
 	ModeCounted   = queue.Counted   // as many holders as there are permits: see Limit
 )
 
+// An AcquireOption sets one option of an acquire. A nil one is ignored.
+type AcquireOption = holder.AcquireOption
+
 // MaxQueue makes Acquire return ErrQueueFull at once if that many waiters are in the queue
 // already. With 0 or less, Acquire does not wait behind another waiter. Default: about a
 // million.
 func MaxQueue(waiters int) AcquireOption {
-	return func(o *acquireOptions) { o.maxQueue = uint32(min(max(waiters, 0), math.MaxUint32)) }
+	return func(o *holder.AcquireOptions) { o.MaxQueue = uint32(min(max(waiters, 0), math.MaxUint32)) }
 }
 
 // Shared takes the lock in shared mode: together with other shared holders, but not with an
 // exclusive one. It waits in arrival order, so a reader does not overtake a waiting writer.
 // Holders that overlap have the same token.
 func Shared() AcquireOption {
-	return func(o *acquireOptions) { o.be(ModeShared) }
+	return func(o *holder.AcquireOptions) { o.SetMode(ModeShared) }
 }
 
 // Limit takes the lock as a counted one with this many permits in all: 1 to MaxPermits. The
@@ -37,12 +40,12 @@ func Shared() AcquireOption {
 // the limit. While the lock is held or waited for, a call with another limit is refused
 // with ErrMode. Admin.Resize changes the limit.
 func Limit(permits int) AcquireOption {
-	return func(o *acquireOptions) {
-		if o.mode != ModeCounted {
-			o.permits = 1
+	return func(o *holder.AcquireOptions) {
+		if o.Mode != ModeCounted {
+			o.Permits = 1
 		}
-		o.be(ModeCounted)
-		o.limit = permits
+		o.SetMode(ModeCounted)
+		o.Limit = permits
 	}
 }
 
@@ -51,9 +54,9 @@ func Limit(permits int) AcquireOption {
 // Each permit is a slot, numbered from 0, and a grant takes the lowest free ones: see
 // Hold.Slots.
 func Permits(permits int) AcquireOption {
-	return func(o *acquireOptions) {
-		o.be(ModeCounted)
-		o.permits = permits
+	return func(o *holder.AcquireOptions) {
+		o.SetMode(ModeCounted)
+		o.Permits = permits
 	}
 }
 
@@ -61,19 +64,19 @@ func Permits(permits int) AcquireOption {
 // session lives. The holder stops earlier. It loses the hold, with ErrMaxHold, after seven
 // eighths of d by its own clock, counted from when the grant reached it and not from the
 // call. Release then still gives the lock to the next waiter before d is over.
-func MaxHold(d time.Duration) AcquireOption { return func(o *acquireOptions) { o.maxHold = d } }
+func MaxHold(d time.Duration) AcquireOption { return func(o *holder.AcquireOptions) { o.MaxHold = d } }
 
 // MinHold keeps the lock from being granted to anyone else until d after the grant, even if
 // it is released earlier. Use it for jobs that are shorter than the difference between the
 // callers' clocks. Release and Session.Close return at once all the same. If the session is
 // lost, the lock is free without delay.
-func MinHold(d time.Duration) AcquireOption { return func(o *acquireOptions) { o.minHold = d } }
+func MinHold(d time.Duration) AcquireOption { return func(o *holder.AcquireOptions) { o.MinHold = d } }
 
 // LockDelay keeps the lock from being granted for d after this hold was lost: its session
 // expired or was forced to end, its process restarted, or it exceeded MaxHold. Use it for
 // stores that cannot check tokens. Release and Close cause no delay, except Close of a
 // RemoteClient session. The idea is Chubby's (Burrows, OSDI 2006).
-func LockDelay(d time.Duration) AcquireOption { return func(o *acquireOptions) { o.delay = d } }
+func LockDelay(d time.Duration) AcquireOption { return func(o *holder.AcquireOptions) { o.Delay = d } }
 
 // Linger lets this process keep the lock for up to d after a release, idle. If the same session
 // asks for it again with the same options, it is granted at once from memory, with a larger token.
@@ -81,22 +84,25 @@ func LockDelay(d time.Duration) AcquireOption { return func(o *acquireOptions) {
 // with the present holder's release. Use it for names that mostly come to the same process. It is
 // for exclusive locks on one name, without MaxHold or MinHold; d is at least 50 ms. Node.Describe
 // shows such a lock as held. See docs/LOCKS.md#linger.
-func Linger(d time.Duration) AcquireOption { return func(o *acquireOptions) { o.linger = d } }
+func Linger(d time.Duration) AcquireOption { return func(o *holder.AcquireOptions) { o.Linger = d } }
 
 // Value publishes a text with the hold, and with the wait for it: Describe and Watch show
 // it. At most MaxValueLen bytes of UTF-8. See Hold.SetValue.
-func Value(value string) AcquireOption { return func(o *acquireOptions) { o.value = value } }
+func Value(value string) AcquireOption { return func(o *holder.AcquireOptions) { o.Value = value } }
+
+// A SessionOption sets one option of a new session. A nil one is ignored.
+type SessionOption = holder.SessionOption
 
 // TTL sets the time within which the session's locks are free after a crash. Default:
 // Options.SessionTTL, whose limits apply here too. Fractions of a millisecond are cut off.
 func TTL(ttl time.Duration) SessionOption {
-	return func(o *sessionOptions) { o.ttl = ttl }
+	return func(o *holder.SessionOptions) { o.TTL = ttl }
 }
 
 // Owner sets the name that others see: at most MaxOwnerLen bytes of UTF-8. Default:
 // Options.Owner.
 func Owner(name string) SessionOption {
-	return func(o *sessionOptions) { o.owner = name }
+	return func(o *holder.SessionOptions) { o.Owner = name }
 }
 
 // MaxWaits sets how many places in wait queues the session may have at once: beyond that,
@@ -104,7 +110,7 @@ func Owner(name string) SessionOption {
 // name. With several groups (Options.Groups) the maximum applies to each group. Default,
 // and for a negative number: no maximum.
 func MaxWaits(places int) SessionOption {
-	return func(o *sessionOptions) { o.maxWaits = places }
+	return func(o *holder.SessionOptions) { o.MaxWaits = places }
 }
 
 // RemoteClient is for a session that holds locks for a client outside this process, which
@@ -112,9 +118,4 @@ func MaxWaits(places int) SessionOption {
 // released whenever the session ends, so their LockDelay applies after Session.Close and
 // Node.Shutdown too. It does not apply after Hold.Release. See
 // docs/design/outside-clients.md.
-func RemoteClient() SessionOption { return func(o *sessionOptions) { o.remote = true } }
-
-// AllowStale returns a context with which Describe, List, Watch, Sessions, Clients, Jobs and Admin.Members ask nobody on a
-// replica. They show what it has applied, which may be out of date, and nothing of the fast tier. It is for people who look
-// at a cluster that has no majority, to see who held what. A program must decide nothing by it.
-func AllowStale(ctx context.Context) context.Context { return allowStale(ctx) }
+func RemoteClient() SessionOption { return func(o *holder.SessionOptions) { o.Remote = true } }

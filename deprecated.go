@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -51,6 +54,41 @@ func WithOwner(name string) SessionOption { return Owner(name) }
 //
 // Deprecated: Use [TTL].
 func WithTTL(ttl time.Duration) SessionOption { return TTL(ttl) }
+
+var (
+	// ErrName matches the error for an invalid name or set of names.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrName = errs.ErrName
+	// ErrNameTwice matches the error for a set with a duplicate name.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrNameTwice = errs.ErrNameTwice
+	// ErrTooManyNames matches the error for more than MaxNames names.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrTooManyNames = errs.ErrTooManyNames
+	// ErrDuration matches the error for an invalid MaxHold, MinHold or LockDelay.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrDuration = errs.ErrDuration
+	// ErrReason matches the error for an invalid Audit.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrReason = errs.ErrReason
+	// ErrValue matches the error for an invalid Value.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrValue = errs.ErrValue
+	// ErrNilContext matches the error for a nil context.
+	//
+	// Deprecated: Use [ErrInvalid] or [InvalidError].
+	ErrNilContext = errs.ErrNilContext
+	// ErrUpgrade is returned by Hold.Upgrade. It matches ErrMode.
+	//
+	// Deprecated: Release the hold, and acquire the lock exclusively.
+	ErrUpgrade = errs.ErrUpgrade
+)
 
 // Backup calls Admin.Backup.
 //
@@ -106,7 +144,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64, groups ...int)
 // Deprecated: Use [Admin.Resize].
 func (n *Node) Resize(ctx context.Context, name string, limit int) error {
 	err := n.Admin().Resize(ctx, name, limit)
-	if errors.Is(err, invalidLimit(limit)) {
+	if errors.Is(err, check.InvalidLimit(limit)) {
 		return alsoErrPermits{err}
 	}
 	return err
@@ -123,7 +161,7 @@ func (e alsoErrPermits) Unwrap() []error { return []error{e.error, ErrPermits} }
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	// Admin.Members leaves both unset, so that its results stay equal across an election.
 	members, err := n.Admin().Members(ctx)
-	leader := n.firstLeader()
+	leader := n.impl().FirstLeader()
 	for i := range members {
 		m := &members[i]
 		m.Leader, m.NoVote = m.ID == leader, m.NonVoting
@@ -192,4 +230,31 @@ func (n *Node) ReplaceReplica(ctx context.Context, dead, id uint64, address stri
 			reportProgress(opts, id, step)
 		}
 	}})
+}
+
+// Upgrade always fails: with Err if the hold is over, and otherwise with ErrUpgrade, since two
+// readers that both wait to write would deadlock.
+//
+// Deprecated: Release the hold, and acquire the lock exclusively.
+func (h *Hold) Upgrade(ctx context.Context) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if err := h.Err(); err != nil {
+		return err
+	}
+	return ErrUpgrade
+}
+
+// Locker returns the lock of a name as a sync.Locker, which goroutines may share.
+//
+// Lock waits indefinitely, also without a quorum and across lost sessions. It panics if the lock
+// can never be granted, as with ErrInvalid, ErrMode or ErrClosed. Unlock does not wait for the
+// cluster. If the lock was lost, Unlock calls lost with the *LostError, or panics with it if
+// lost is nil. Unlock of an unlocked Locker panics.
+//
+// Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
+// keeps running after the lock is lost.
+func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
+	return n.impl().Locker(name, lost)
 }

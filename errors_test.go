@@ -15,8 +15,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/health"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // unruly is what a terminal obeys, ends a line, or turns its direction.
@@ -36,15 +40,15 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
 		revoked := &RevokedError{Audit: Audit{By: s, Reason: s}}
 		all := map[string]error{
-			"HeldError":     WithContextError(HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
+			"HeldError":     locktype.WithContextError(HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
 			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
 			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
 			"RevokedError":  revoked,
 			"QuotaError":    &QuotaError{Quota: Quota{Prefix: s, Rate: 1}, Bound: QuotaRate, RetryAfter: time.Second},
 			"TickError":     &TickError{Job: s, Last: JobInfo{Name: s, Tick: 1}},
-			"InvalidError":  invalidValue(s),
-			"ctxError":      withCtx(ErrNoQuorum, context.Canceled),
-			"NoQuorumError": &NoQuorumError{Health: assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
+			"InvalidError":  check.InvalidValue(s),
+			"ctxError":      errs.WithContext(ErrNoQuorum, context.Canceled),
+			"NoQuorumError": &NoQuorumError{Health: health.Assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
 		}
 		for what, err := range all {
 			t.Log(what)
@@ -61,7 +65,7 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 
 // errorTypes are the types of the API that are errors.
 func errorTypes(t *testing.T) (names []string) {
-	files, err := filepath.Glob("locktype_*.go")
+	files, err := filepath.Glob("locktype/*.go")
 	require.NoError(t, err)
 	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") {

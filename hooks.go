@@ -7,10 +7,15 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/quota"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/shard"
 )
 
 // Package remote is a module of its own, and reaches these through package link.
@@ -21,20 +26,20 @@ func init() {
 	link.Connect = func(ctx context.Context, options any, r link.Route) (any, error) {
 		o := *options.(*Options)
 		o.fillDefaults()
-		n, err := openClient(ctx, o.nodeConfig(), r)
+		n, err := node.OpenClient(ctx, o.nodeConfig(), r)
 		return (*Node)(n), err
 	}
 	link.Serve = func(ctx context.Context, n any, c *link.Caller, s link.Stream) error {
-		return unwrap(n).serve(ctx, c, s)
+		return unwrap(n).Serve(ctx, c, s)
 	}
-	link.Cluster = func(n any) string { return unwrap(n).clusterName() }
-	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return unwrap(n).hosting(caller) }
-	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return unwrap(n).hosting(caller) }
+	link.Cluster = func(n any) string { return unwrap(n).ClusterName() }
+	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return unwrap(n).Hosting(caller) }
+	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return unwrap(n).Hosting(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
-		return unwrap(n).withQuorum(ctx)
+		return unwrap(n).WithQuorum(ctx)
 	}
 	link.CheckQuotas = func(quotas any) error {
-		return collectFaults(func(fault func(string, ...any)) { checkQuotas(fault, quotas.([]Quota)) })
+		return check.Collect(func(fault func(string, ...any)) { quota.Check(fault, quotas.([]Quota)) })
 	}
 }
 
@@ -61,17 +66,17 @@ func init() {
 		o := options.(*Options)
 		o.level, o.snapshots = level, snapshotEntries
 	}
-	lab.Seed = func(options any, seed uint64) { options.(*Options).jitter = newJitter(seed) }
-	lab.Look = func(n any) lab.Insides { return unwrap(n).insides() }
-	lab.MoveSlots = func(ctx context.Context, n any, to uint64) { unwrap(n).parts().owner.handOverAll(ctx, to) }
-	lab.SlotOf, lab.GroupOf = slotOf, groupOf
-	seamsOf = func(options any) seams {
+	lab.Seed = func(options any, seed uint64) { options.(*Options).jitter = proc.NewJitter(seed) }
+	lab.Look = func(n any) lab.Insides { return unwrap(n).Insides() }
+	lab.MoveSlots = func(ctx context.Context, n any, to uint64) { unwrap(n).Parts().Owner.HandOverAll(ctx, to) }
+	lab.SlotOf, lab.GroupOf = shard.SlotOf, shard.GroupOf
+	node.SeamsOf = func(options any) node.Seams {
 		o := options.(*Options)
-		return seams{trust: &o.trust, faults: &o.faults, level: &o.level, open: &o.start, check: func() error {
+		return node.Seams{Trust: &o.trust, Faults: &o.faults, Level: &o.level, Open: &o.start, Check: func() error {
 			_, err := o.complete()
 			return err
 		}}
 	}
 }
 
-func unwrap(n any) *Node { return n.(*Node) }
+func unwrap(n any) *node.Node { return n.(*Node).impl() }

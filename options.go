@@ -15,10 +15,17 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/quota"
 	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -40,7 +47,7 @@ const (
 	MaxPermits = wire.MaxPermits
 
 	// MaxGroups is the maximum number of Raft groups in a cluster: 64.
-	MaxGroups = maxGroups
+	MaxGroups = limits.MaxGroups
 
 	// DefaultSessionTTL is the default of Options.SessionTTL.
 	DefaultSessionTTL = 10 * time.Second
@@ -52,14 +59,14 @@ const (
 
 // MaxVoters is how many replicas are given a vote automatically: 5. Replicas beyond that have
 // none: each further vote would make a grant wait for more disks and gain little.
-const MaxVoters = maxVoters
+const MaxVoters = limits.MaxVoters
 
 // MaxTickAhead is how far a claimed time may lie ahead of the caller's clock: 5 minutes. Beyond that,
 // ClaimTime assumes that a clock is wrong and returns ErrTickAhead.
-const MaxTickAhead = maxTickAhead
+const MaxTickAhead = limits.MaxTickAhead
 
 // FastPrefix, which is "fast/", begins the names of the fast tier.
-const FastPrefix = fastPrefix
+const FastPrefix = shard.FastPrefix
 
 // Options configure a replica. ReplicaID, Address, Dir and, at the first start of an
 // initial member, Members are required. The zero value of every other field is its default.
@@ -174,16 +181,16 @@ type Options struct {
 
 	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS
 
-	clock  clock.Clock  // tests: the time source of the node's loops
-	trust  trustClock   // tests: the clock for a holder's own lease
-	faults *peer.Faults // tests: what the network does to messages
-	jitter *jitter      // tests: the source of random pauses
-	level  byte         // tests: the highest feature level that this process speaks
+	clock  clock.Clock     // tests: the time source of the node's loops
+	trust  proc.TrustClock // tests: the clock for a holder's own lease
+	faults *peer.Faults    // tests: what the network does to messages
+	jitter *proc.Jitter    // tests: the source of random pauses
+	level  byte            // tests: the highest feature level that this process speaks
 
 	snapshots uint64 // tests: entries between two snapshots
 
 	hardware *lab.Hardware // of package locktest; nil for the machine's own
-	start    opener        // of tests; nil for that of production
+	start    node.Opener   // of tests; nil for that of production
 }
 
 // complete returns a copy with every default filled in, or an error that lists
@@ -225,8 +232,8 @@ func (o Options) complete() (Options, error) {
 	if o.Groups < 1 || o.Groups > MaxGroups {
 		fault("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
 	}
-	checkProcess(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
-	checkQuotas(fault, o.Quotas)
+	check.Process(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
+	quota.Check(fault, o.Quotas)
 	if err := o.loadTLS(); err != nil {
 		fault("%w", err)
 	}
@@ -346,7 +353,7 @@ func (o *Options) loadTLS() (err error) {
 
 // trustClockFor returns the trust clock that goes with clk: with a clock that a
 // test moves, trust moves along.
-func trustClockFor(clk clock.Clock) trustClock {
+func trustClockFor(clk clock.Clock) proc.TrustClock {
 	mock, ok := clk.(*clock.Mock)
 	if !ok {
 		return boottime.Now
@@ -383,13 +390,16 @@ func (o *Options) config() replica.Config {
 }
 
 // nodeConfig is what the roles need of the options.
-func (o *Options) nodeConfig() nodeConfig {
-	c := nodeConfig{quotas: o.Quotas, onJeopardy: o.OnJeopardy, process: procConfig{
+func (o *Options) nodeConfig() node.Config {
+	c := node.Config{Quotas: o.Quotas, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
-		maxLevel: o.level, log: o.Logger, clk: o.clock, trust: o.trust, jitter: o.jitter,
+		MaxLevel: o.level, Log: o.Logger, Clock: o.clock, Trust: o.trust, Jitter: o.jitter,
 	}}
+	if f := o.OnJeopardy; f != nil {
+		c.OnJeopardy = func(s *holder.Session, until time.Time) { f((*Session)(s), until) }
+	}
 	if o.Tracer != nil {
-		c.tracer = tracerAdapter{o.Tracer}
+		c.Tracer = tracerAdapter{o.Tracer}
 	}
 	return c
 }

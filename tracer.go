@@ -1,6 +1,10 @@
 package quorumlock
 
-import "context"
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+)
 
 // A Tracer observes every acquire of this process, as package tracing does for
 // OpenTelemetry. It is called in the caller's goroutine, without locks of the library.
@@ -29,10 +33,10 @@ type AcquireEnd struct {
 
 type tracerAdapter struct{ Tracer Tracer }
 
-func (t tracerAdapter) acquireStart(ctx context.Context, names []string, mode Mode, try bool) context.Context {
+func (t tracerAdapter) AcquireStart(ctx context.Context, names []string, mode Mode, try bool) context.Context {
 	return t.Tracer.AcquireStart(ctx, AcquireStart{Names: names, Mode: mode, Try: try})
 }
 
-func (t tracerAdapter) acquireEnd(ctx context.Context, h *Hold, queued bool, err error) {
-	t.Tracer.AcquireEnd(ctx, AcquireEnd{Hold: h, Queued: queued, Err: err})
+func (t tracerAdapter) AcquireEnd(ctx context.Context, h *holder.Hold, queued bool, err error) {
+	t.Tracer.AcquireEnd(ctx, AcquireEnd{Hold: (*Hold)(h), Queued: queued, Err: err})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -46,7 +47,7 @@ func TestReplicaWithoutOthersWarns(t *testing.T) {
 	}
 	require.NoError(t, nodes[2].Close()) // which waits for the log
 	if logs[2].Has("nothing can be locked") {
-		require.Greater(t, time.Since(opened), max(3*quorumlock.XOptions(nodes[2]).ElectionTimeout, 3*time.Second), "the others were there in time")
+		require.Greater(t, time.Since(opened), max(3*probe.Options(nodes[2]).ElectionTimeout, 3*time.Second), "the others were there in time")
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -173,7 +174,7 @@ func TestWorstDay(t *testing.T) {
 	require.True(t, first)
 	lost := last
 	pay(second.Node(3))
-	require.Greater(t, last, max(lost, quorumlock.XTokenAt(begun)))
+	require.Greater(t, last, max(lost, holder.TokenAt(begun)))
 	require.ErrorIs(t, store.Admit(ctx, "invoice", lost), fencing.ErrStale)
 	require.NoError(t, do(second.Node(1), "held", func(context.Context, fencing.Token) error { return nil }))
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -49,7 +50,7 @@ func returnCostsNoSession(t *testing.T, snapshots uint64) {
 	for k := range 100 {
 		filling.Go(func() {
 			for i := k; i < count; i += 100 {
-				if err := testenv.ProposeAgain(ctx, quorumlock.XEngine(c.Node(leader), 0), string(filler)); err != nil {
+				if err := testenv.ProposeAgain(ctx, probe.Engine(c.Node(leader), 0), string(filler)); err != nil {
 					t.Error(err)
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -55,7 +56,7 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	var skipped atomic.Int64 // by the holders' clocks: leases end when the test says so
 	opening := time.Now()
 	c := testcluster.OpenAt(t, addrs, simtest.Brisk, func(o *quorumlock.Options) {
-		quorumlock.XSetTrust(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
+		probe.SetTrust(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
 	})
 	losses := func(rounds int) {
 		for i := range rounds {

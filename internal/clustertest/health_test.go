@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -161,7 +162,7 @@ func TestHealthWithLinksThatWorkOneWay(t *testing.T) {
 	}
 	cut()
 	testenv.Eventually(t, "the mute one and the deaf one are not well", func() bool {
-		if now, _ := quorumlock.XEngine(c.Node(others[2]), 0).Leader(); now != leader {
+		if now, _ := probe.Engine(c.Node(others[2]), 0).Leader(); now != leader {
 			cut() // their links with another leader work
 		}
 		return are(quorumlock.HealthNoMajority, others[:2]...) && are(quorumlock.HealthCritical, leader, others[2], others[3])

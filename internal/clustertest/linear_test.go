@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -522,15 +523,15 @@ func trouble(c *testcluster.Cluster, ctx context.Context, rng *rand.Rand) {
 	other := 1 + id%5
 	switch rng.IntN(9) {
 	case 0, 1, 2:
-		if leader, _ := quorumlock.XEngine(c.Node(id), 0).Leader(); leader != 0 {
+		if leader, _ := probe.Engine(c.Node(id), 0).Leader(); leader != 0 {
 			ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 			defer cancel()
-			_ = quorumlock.XEngine(c.Node(leader), 0).Transfer(ctx, 1+leader%5) // it may well fail
+			_ = probe.Engine(c.Node(leader), 0).Transfer(ctx, 1+leader%5) // it may well fail
 		}
 	case 3:
 		c.Faults.Isolate(id)
 	case 4:
-		if leader, _ := quorumlock.XEngine(c.Node(id), 0).Leader(); leader != 0 {
+		if leader, _ := probe.Engine(c.Node(id), 0).Leader(); leader != 0 {
 			c.Faults.Isolate(leader)
 		}
 	case 5:

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
@@ -26,7 +26,7 @@ func newClusterWithNonVoter(t *testing.T) (*testcluster.Cluster, context.Context
 	c.Options[4] = o
 	c.OpenNodes(4)
 	for _, id := range c.IDs() { // or a first greeting that is still due would carry the address
-		quorumlock.XHost(c.Node(id)).Alive(ctx, c.IDs())
+		probe.Host(c.Node(id)).Alive(ctx, c.IDs())
 	}
 	return c, ctx
 }
@@ -44,8 +44,8 @@ func TestIntroduceReachesNonVoters(t *testing.T) {
 	c, ctx := newClusterWithNonVoter(t)
 	address := c.Joiner(5)
 	testenv.Eventually(t, "replica 4 is told", func() bool { // a greeting can time out
-		require.NoError(t, quorumlock.XHost(c.Node(1)).Introduce(ctx, 5, address))
-		return quorumlock.XHost(c.Node(4)).Places()[5] == address
+		require.NoError(t, probe.Host(c.Node(1)).Introduce(ctx, 5, address))
+		return probe.Host(c.Node(4)).Places()[5] == address
 	})
 }
 

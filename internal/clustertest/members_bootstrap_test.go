@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -55,7 +56,7 @@ func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
 func shortMeetTime(o *quorumlock.Options) {
 	faults := peer.NewFaults(1)
 	faults.SetMeetTime(500 * time.Millisecond)
-	quorumlock.XSetFaults(o, faults)
+	probe.SetFaults(o, faults)
 }
 
 // hurry applies shortMeetTime to some replicas.
@@ -197,7 +198,7 @@ func TestInitialMembersOfTwoMajorities(t *testing.T) {
 			side := func(ids ...uint64) (ready bool) {
 				for _, id := range ids {
 					if n := f.nodes[id]; n != nil {
-						ctx, cancel := context.WithTimeout(t.Context(), 2*quorumlock.XOptions(n).ElectionTimeout)
+						ctx, cancel := context.WithTimeout(t.Context(), 2*probe.Options(n).ElectionTimeout)
 						ready = n.Ready(ctx) == nil || ready
 						cancel()
 					}

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
@@ -194,7 +195,7 @@ func TestMembersInterrupted(t *testing.T) {
 		m, err := simtest.Membership(ctx, c.Node(1), 0)
 		require.NoError(t, err)
 		if !m.Removed[5] {
-			_ = quorumlock.XEngine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 5})
+			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 5})
 		}
 		return m.Removed[5]
 	})
@@ -202,17 +203,17 @@ func TestMembersInterrupted(t *testing.T) {
 	s, err := simtest.Membership(ctx, c.Node(5), 1)
 	require.NoError(t, err)
 	require.True(t, s.Member(5).Voting)
-	require.NoError(t, quorumlock.XErr(c.Node(5)))
+	require.NoError(t, probe.Err(c.Node(5)))
 	c.Remove(ctx, 1, 5)
 	c.AwaitFailure(5)
-	require.ErrorIs(t, quorumlock.XErr(c.Node(5)), quorumlock.ErrRemoved)
+	require.ErrorIs(t, probe.Err(c.Node(5)), quorumlock.ErrRemoved)
 	c.CloseNodes(5)
 
 	testenv.Eventually(t, "6 is in the first group", func() bool {
 		m, err := simtest.Membership(ctx, c.Node(1), 0)
 		require.NoError(t, err)
 		if m.Member(6) == nil {
-			_ = quorumlock.XEngine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.AddMember, Replica: 6})
+			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.AddMember, Replica: 6})
 		}
 		return m.Member(6) != nil
 	})
@@ -269,7 +270,7 @@ func TestMembersAllReplaced(t *testing.T) {
 		testenv.Eventually(t, "it holds nothing", func() bool { return lab.Look(c.Node(old)).Idle }) // or that would be free only within its TTL
 		c.Remove(ctx, id, old)
 		c.AwaitFailure(old)
-		require.ErrorIs(t, quorumlock.XErr(c.Node(old)), quorumlock.ErrRemoved)
+		require.ErrorIs(t, probe.Err(c.Node(old)), quorumlock.ErrRemoved)
 		c.CloseNodes(old)
 		c.AwaitMember(id, id, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
 	}
@@ -373,7 +374,7 @@ func TestMembersLateInitialMember(t *testing.T) {
 	defer cancel()
 
 	late := c.Options[1]
-	quorumlock.XSetFaults(&late, nil) // it waits for as long as in production
+	probe.SetFaults(&late, nil) // it waits for as long as in production
 	late.ReplicaID, late.Address, late.Dir = 4, addrs[3], t.TempDir()
 	late.Members = map[uint64]string{1: addrs[1], 2: addrs[0], 3: testenv.FreeAddresses(t, 1)[0], 4: addrs[3]}
 	err := startError(ctx, late)

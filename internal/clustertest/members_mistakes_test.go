@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -37,13 +38,13 @@ func TestMembersMistakenJoiners(t *testing.T) {
 	}
 	for _, id := range c.IDs() {
 		testenv.Eventually(t, "all are refused", func() bool {
-			refused := quorumlock.XHost(c.Node(id)).(*replica.Replica).Refusals()
+			refused := probe.Host(c.Node(id)).(*replica.Replica).Refusals()
 			return refused >= 3 || id == 4 && refused == 2 // who joined was bootstrapped with nobody
 		})
 	}
 	simtest.GoesOn(t, c.Nodes)
 	for _, id := range c.IDs() {
-		require.NoError(t, quorumlock.XErr(c.Node(id)))
+		require.NoError(t, probe.Err(c.Node(id)))
 	}
 }
 
@@ -55,7 +56,7 @@ func TestMembersRemovesItself(t *testing.T) {
 	leader := c.Leader()
 	c.Remove(ctx, leader, leader)
 	c.AwaitFailure(leader)
-	require.ErrorIs(t, quorumlock.XErr(c.Node(leader)), quorumlock.ErrRemoved)
+	require.ErrorIs(t, probe.Err(c.Node(leader)), quorumlock.ErrRemoved)
 	c.CloseNodes(leader)
 	for _, id := range c.IDs() {
 		testenv.Eventually(t, "it is out of all groups", func() bool { return c.RemovedOfAll(id)[leader] })
@@ -74,9 +75,9 @@ func TestMembersRemovesItselfAfterAMissedCommit(t *testing.T) {
 			m, err := simtest.Membership(ctx, n, 0)
 			require.NoError(t, err)
 			if !m.Removed[3] {
-				try, cancel := context.WithTimeout(ctx, quorumlock.XOptions(n).ElectionTimeout)
+				try, cancel := context.WithTimeout(ctx, probe.Options(n).ElectionTimeout)
 				defer cancel()
-				_ = quorumlock.XEngine(n, 0).Change(try, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 3})
+				_ = probe.Engine(n, 0).Change(try, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 3})
 			}
 			return m.Removed[3]
 		})

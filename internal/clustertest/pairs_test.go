@@ -12,7 +12,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/members"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
@@ -20,7 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-func bookOf(n *quorumlock.Node) *peer.Book { return quorumlock.XHost(n).(*replica.Replica).Book() }
+func bookOf(n *quorumlock.Node) *peer.Book { return probe.Host(n).(*replica.Replica).Book() }
 
 // awaitPairs waits until the log names the storages of replicas, as a node sees it.
 func awaitPairs(c *testcluster.Cluster, n *quorumlock.Node, replicas ...uint64) {
@@ -52,7 +54,7 @@ func knows(c *testcluster.Cluster, id uint64, addr string, tell func() error) {
 func twin(c *testcluster.Cluster, dir, addr string, without ...uint64) quorumlock.Options {
 	o := c.Options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, dir
-	quorumlock.XSetFaults(&o, twinFaults(without...))
+	probe.SetFaults(&o, twinFaults(without...))
 	return o
 }
 
@@ -86,8 +88,8 @@ func votes(c *testcluster.Cluster, n *quorumlock.Node, id uint64) {
 	testenv.Eventually(c.T, fmt.Sprintf("%d votes", id), func() bool {
 		ctx, cancel := context.WithTimeout(c.T.Context(), time.Second)
 		defer cancel()
-		for group := range quorumlock.XOptions(n).Groups {
-			m, err := quorumlock.XEngine(n, group).Membership(ctx)
+		for group := range probe.Options(n).Groups {
+			m, err := probe.Engine(n, group).Membership(ctx)
 			if err != nil || !m.Votes(id) {
 				return false
 			}
@@ -148,7 +150,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := quorumlock.Open(twin(c, dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
-	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).Seen()[5] == quorumlock.XStorage(b) })
+	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).Seen()[5] == probe.Storage(b) })
 	require.Empty(t, simtest.PairedIn(b), "it was told nothing")
 	require.NoError(t, b.Close())
 
@@ -161,7 +163,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	a := start(c, twin(c, dirA, addrs[0], 1))
 	votes(c, a, 5)
 	awaitPairs(c, c.Node(2), 5)
-	require.Equal(t, quorumlock.XStorage(a), simtest.PairedIn(c.Node(2))[5])
+	require.Equal(t, probe.Storage(a), simtest.PairedIn(c.Node(2))[5])
 	held, err := a.Acquire(ctx, "job")
 	require.NoError(t, err)
 	for range missed {
@@ -181,23 +183,23 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	b = start(c, twin(c, dirB, addrs[0], 2, 3, 4))
 	testenv.Eventually(t, "1 has met B again", func() bool { return bookOf(b).Heard(1) })
 	again, faultsOfA := twin(c, dirA, addrs[1]), twinFaults(1)
-	quorumlock.XSetFaults(&again, faultsOfA)
+	probe.SetFaults(&again, faultsOfA)
 	c.Faults.Join()
 	a = start(c, again)
 	awaitPairs(c, c.Node(1), 5)
-	require.Equal(t, quorumlock.XStorage(a), simtest.PairedIn(c.Node(1))[5])
+	require.Equal(t, probe.Storage(a), simtest.PairedIn(c.Node(1))[5])
 	refused(c, b)
 	require.Empty(t, simtest.PairedIn(b))
 
 	// 1 is told where A is, and not where B is, and knows that after a restart too.
 	faultsOfA.Join()
 	for range 2 {
-		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).Seen()[5] == quorumlock.XStorage(a) })
+		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).Seen()[5] == probe.Storage(a) })
 		testenv.Eventually(t, "1 knows where A is", func() bool { return bookOf(c.Node(1)).Address(5) == addrs[1] })
 		c.CloseNodes(1)
 		c.OpenNodes(1)
-		require.True(t, bookOf(c.Node(1)).Owns(5, quorumlock.XStorage(a)))
-		require.False(t, bookOf(c.Node(1)).Owns(5, quorumlock.XStorage(b)))
+		require.True(t, bookOf(c.Node(1)).Owns(5, probe.Storage(a)))
+		require.False(t, bookOf(c.Node(1)).Owns(5, probe.Storage(b)))
 	}
 	require.NoError(t, a.Ready(ctx))
 
@@ -250,7 +252,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	a, err := quorumlock.Open(twin(c, t.TempDir(), addrs[0], 2))
 	require.NoError(t, err)
 	for _, id := range []uint64{1, 3, 4} {
-		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).Seen()[5] == quorumlock.XStorage(a) })
+		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).Seen()[5] == probe.Storage(a) })
 	}
 	require.NoError(t, a.Close())
 	c.Faults.Join()
@@ -261,12 +263,12 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	b := start(c, twin(c, t.TempDir(), addrs[0], 1, 3, 4))
 	for _, id := range []uint64{1, 2, 3, 4} {
 		awaitPairs(c, c.Node(id), 5)
-		require.Equal(t, quorumlock.XStorage(b), simtest.PairedIn(c.Node(id))[5])
-		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).Owns(5, quorumlock.XStorage(a)) })
+		require.Equal(t, probe.Storage(b), simtest.PairedIn(c.Node(id))[5])
+		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).Owns(5, probe.Storage(a)) })
 	}
 	require.NoError(t, b.Close())
 	c.Faults.Join()
-	again, err := quorumlock.Open(twin(c, quorumlock.XOptions(a).Dir, addrs[0]))
+	again, err := quorumlock.Open(twin(c, probe.Options(a).Dir, addrs[0]))
 	require.NoError(t, err)
 	refused(c, again)
 	require.NoError(t, again.Close())
@@ -278,7 +280,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	testenv.SkipSlow(t)
 	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk, func(o *quorumlock.Options) {
 		if o.ReplicaID == 3 {
-			lab.Tune(o, quorumlock.XPairLevel-1, 0)
+			lab.Tune(o, members.PairLevel-1, 0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
@@ -289,7 +291,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	a := start(c, o)
 	votes(c, a, 5)
 	require.Empty(t, simtest.PairedIn(a))
-	require.Less(t, c.Node(1).Status().Level, quorumlock.XPairLevel)
+	require.Less(t, c.Node(1).Status().Level, members.PairLevel)
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
 	o3 := c.Options[3]
@@ -298,14 +300,14 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	c.CloseNodes(3)
 	c.OpenNodes(3)
 	awaitPairs(c, a, 1, 2, 3, 5)
-	require.Equal(t, quorumlock.XStorage(a), simtest.PairedIn(a)[5])
+	require.Equal(t, probe.Storage(a), simtest.PairedIn(a)[5])
 }
 
 // While the log names nobody, two processes under one new id take no part, and a replacement
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	testenv.SkipSlow(t)
-	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { lab.Tune(o, quorumlock.XPairLevel-1, 0) })
+	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { lab.Tune(o, members.PairLevel-1, 0) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	c.CloseNodes(4)
@@ -335,12 +337,12 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		}
 		c.Faults.Resume(meets)
 		o := twin(c, t.TempDir(), addr, without...)
-		lab.Tune(&o, quorumlock.XPairLevel-1, 0)
+		lab.Tune(&o, members.PairLevel-1, 0)
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
-		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == quorumlock.XStorage(n) })
+		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == probe.Storage(n) })
 		require.NoError(t, n.Close())
-		return quorumlock.XStorage(n)
+		return probe.Storage(n)
 	}
 	a, b := twin(1), twin(2)
 	for _, id := range c.IDs() {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -112,7 +113,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			}
 			require.NoError(t, err)
 
-			clock := quorumlock.XOptions(c.Node(majority)).Trust // one for all processes of a machine
+			clock := probe.Options(c.Node(majority)).Trust // one for all processes of a machine
 			cut := clock()
 			for _, in := range minority {
 				for _, out := range c.IDs() {
@@ -126,7 +127,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			require.Error(t, hold.Err())
 			require.NoError(t, err)
 			<-hold.Done()
-			lost := quorumlock.XTrustedUntil(hold.Session()) // a timer may tell it late, and who asks knows
+			lost := probe.TrustedUntil(hold.Session()) // a timer may tell it late, and who asks knows
 			t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
 			require.Less(t, lost, granted)
 			require.Greater(t, next.Token(), hold.Token())

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
@@ -165,7 +166,7 @@ func (r *setBackRun) restart() {
 
 // allHaveSeen waits until all others have the present start of a replica on record.
 func (r *setBackRun) allHaveSeen(id uint64) {
-	epoch := quorumlock.XSelf(r.Node(id)).Epoch
+	epoch := probe.Self(r.Node(id)).Epoch
 	for _, other := range r.IDs() {
 		if other != id {
 			testenv.Eventually(r.T, fmt.Sprintf("replica %d knows of start %d of replica %d", other, epoch, id), func() bool {
@@ -178,7 +179,7 @@ func (r *setBackRun) allHaveSeen(id uint64) {
 // backUp copies the directory of a replica at rest, and starts it again.
 func (r *setBackRun) backUp() {
 	id := r.any()
-	epoch := quorumlock.XSelf(r.Node(id)).Epoch
+	epoch := probe.Self(r.Node(id)).Epoch
 	r.say("copy %d at start %d", id, epoch)
 	r.CloseNodes(id)
 	dir := r.T.TempDir()
@@ -221,9 +222,9 @@ func (r *setBackRun) setBack() {
 		cancel()
 		switch {
 		case err == nil:
-			r.T.Errorf("the copy of replica %d of start %d was accepted at start %d", b.replica, b.epoch, quorumlock.XSelf(n).Epoch)
+			r.T.Errorf("the copy of replica %d of start %d was accepted at start %d", b.replica, b.epoch, probe.Self(n).Epoch)
 		case reached > 0 && !errors.Is(err, quorumlock.ErrWiped):
-			r.T.Errorf("the copy of replica %d of start %d was not refused at start %d: %v", b.replica, b.epoch, quorumlock.XSelf(n).Epoch, err)
+			r.T.Errorf("the copy of replica %d of start %d was not refused at start %d: %v", b.replica, b.epoch, probe.Self(n).Epoch, err)
 		}
 		for _, id := range others {
 			r.acquire(id, fmt.Sprint("lock-", r.rng.IntN(3)))
@@ -250,7 +251,7 @@ func (r *setBackRun) beside() {
 	o.Dir, o.Address, o.Members = testenv.CopyOf(r.T, o.Dir), testenv.FreeAddresses(r.T, 1)[0], nil
 	faults := peer.NewFaults(1)
 	faults.Cut(id, knows)
-	quorumlock.XSetFaults(&o, faults)
+	probe.SetFaults(&o, faults)
 	r.OpenNodes(id)
 	r.Faults.Join() // whoever greets it first
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -89,12 +90,12 @@ func TestSuccessors(t *testing.T) {
 	}
 	c.CloseNodes(dead)
 	testenv.Eventually(t, "they are told apart", func() bool {
-		leader, _ := quorumlock.XEngine(c.Node(well), 0).Leader()
+		leader, _ := probe.Engine(c.Node(well), 0).Leader()
 		n := c.Node(leader)
 		if n == nil || n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
 			return false
 		}
-		next := quorumlock.XEngine(n, 0).Successors()
+		next := probe.Engine(n, 0).Successors()
 		return len(next) == 3 && next[2] == behind
 	})
 }

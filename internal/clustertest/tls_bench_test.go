@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 )
 
@@ -19,7 +20,7 @@ func BenchmarkTLS(b *testing.B) {
 		for _, secure := range []bool{false, true} {
 			b.Run(fmt.Sprintf("callers=%d/tls=%t", callers, secure), func(b *testing.B) {
 				c := testcluster.Open(b, func(o *quorumlock.Options) {
-					quorumlock.XSetFaults(o, nil)
+					probe.SetFaults(o, nil)
 					if secure {
 						o.TLS = putTLS(b, b.TempDir(), []string{"127.0.0.1"}, ca, ca)
 					}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -95,7 +96,7 @@ func TestTLSCluster(t *testing.T) {
 		testenv.Eventually(t, "it has made two snapshots", func() bool { return c.Node(id).Status().Groups[0].Snapshot > 200 })
 	}
 	o, restored := c.Options[behind], make(chan struct{}, 10)
-	quorumlock.XSetOpener(&o, func(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+	probe.SetOpener(&o, func(cfg replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 		m[0] = restoring{m[0], restored}
 		return replica.Open(cfg, m, ev)
 	})
@@ -273,9 +274,9 @@ func TestTLSRotation(t *testing.T) {
 		}
 		for _, id := range c.IDs() {
 			n := c.Node(id)
-			want, err := os.ReadFile(c.Options[quorumlock.XSelf(n).Replica].TLS.Cert)
+			want, err := os.ReadFile(c.Options[probe.Self(n).Replica].TLS.Cert)
 			require.NoError(t, err)
-			testenv.Eventually(t, "the new files are in use", func() bool { return quorumlock.XUsesCertificate(n, want) })
+			testenv.Eventually(t, "the new files are in use", func() bool { return probe.UsesCertificate(n, want) })
 		}
 		c.CloseNodes(restarted) // so that connections are made
 		c.OpenNodes(restarted)
@@ -327,7 +328,7 @@ func TestTLSOptions(t *testing.T) {
 			o := valid()
 			o.Dir = filepath.Join(dir, "untouched")
 			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
-			require.NoError(t, quorumlock.XCheckOptions(o))
+			require.NoError(t, probe.CheckOptions(o))
 			if tt.spoil == nil {
 				o.Join, o.Members = true, nil
 			} else {
@@ -372,8 +373,8 @@ func TestTLSMembers(t *testing.T) {
 	require.NoError(t, c.Node(1).Admin().AddReplica(ctx, 6, addr))
 	c.OpenNodes(6)
 	c.Remove(ctx, 6, 1)
-	testenv.Eventually(t, "it ends", func() bool { return quorumlock.XErr(c.Node(1)) != nil })
-	require.ErrorIs(t, quorumlock.XErr(c.Node(1)), quorumlock.ErrRemoved)
+	testenv.Eventually(t, "it ends", func() bool { return probe.Err(c.Node(1)) != nil })
+	require.ErrorIs(t, probe.Err(c.Node(1)), quorumlock.ErrRemoved)
 	c.CloseNodes(1)
 	c.AwaitMember(6, 6, "it takes the vote", func(m *raft.Member) bool { return m.Voting })
 	simtest.GoesOn(t, c.Nodes)

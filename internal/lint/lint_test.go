@@ -30,20 +30,20 @@ var mayImport = map[string][]string{
 	"queue":                        {"sessions", "fencing"},
 	"internal/wire":                {"queue", "sessions", "fencing"},
 	"internal/lockfsm":             {"internal/wire", "queue", "sessions", "fencing"},
-	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},                                                                                               // for tests only
-	"internal/scenarios":           {},                                                                                                                                                                  // tests only
-	"internal/clustertest":         {},                                                                                                                                                                  // tests only
-	"internal/proctest":            {},                                                                                                                                                                  // tests only
-	"internal/simulation":          {},                                                                                                                                                                  // tests only
-	"internal/upgradetest":         {},                                                                                                                                                                  // tests only
-	"internal/upgradetest/...":     {},                                                                                                                                                                  // compiled into earlier releases too
-	"internal/ports":               {},                                                                                                                                                                  // for tests and examples only
-	"internal/testenv":             {"internal/raft", "internal/ports"},                                                                                                                                 // for tests only
-	"internal/testcluster":         {".", "locktest", "internal/simtest", "internal/peer", "internal/raft", "internal/replica", "internal/wire", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
+	"internal/lockfsm/lockfsmtest": {"internal/lockfsm", "internal/wire", "queue", "sessions", "fencing"},                                                                                                                 // for tests only
+	"internal/scenarios":           {},                                                                                                                                                                                    // tests only
+	"internal/clustertest":         {},                                                                                                                                                                                    // tests only
+	"internal/proctest":            {},                                                                                                                                                                                    // tests only
+	"internal/simulation":          {},                                                                                                                                                                                    // tests only
+	"internal/upgradetest":         {},                                                                                                                                                                                    // tests only
+	"internal/upgradetest/...":     {},                                                                                                                                                                                    // compiled into earlier releases too
+	"internal/ports":               {},                                                                                                                                                                                    // for tests and examples only
+	"internal/testenv":             {"internal/raft", "internal/ports"},                                                                                                                                                   // for tests only
+	"internal/testcluster":         {".", "internal/lab", "internal/peer", "internal/probe", "internal/raft", "internal/replica", "internal/simlog", "internal/simtest", "internal/testenv", "internal/wire", "locktest"}, // for tests only
 	"internal/peer":                {"internal/typed"},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
-	"internal/replica":             {"internal/raft", "internal/peer", "internal/raftlog", "internal/lab", "internal/logqueue"},
+	"internal/replica":             {"internal/errs", "internal/lab", "internal/logqueue", "internal/peer", "internal/raft", "internal/raftlog"},
 	"internal/logqueue":            {},
 	"internal/boottime":            {},
 	"internal/typed":               {},
@@ -57,9 +57,9 @@ var mayImport = map[string][]string{
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
 	"internal/memlog":              {"internal/raft", "internal/link"},
-	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                    // for tests only
-	"internal/simtest":             {".", "fencing", "internal/link", "internal/lockfsm", "internal/raft", "internal/testenv", "internal/lab", "internal/simlog"}, // for tests only
-	".":                            {"internal/boottime", "internal/topk", "internal/lockfsm", "internal/raft", "internal/replica", "internal/lab", "internal/wire", "internal/peer", "internal/logqueue", "internal/link", "internal/memlog", "queue", "sessions", "fencing", "internal/typed"},
+	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                          // for tests only
+	"internal/simtest":             {".", "fencing", "internal/lab", "internal/link", "internal/lockfsm", "internal/probe", "internal/raft", "internal/replica", "internal/simlog", "internal/testenv"}, // for tests only
+	".":                            {"fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
 	"app":                          {".", "fencing", "internal/typed"},                // only what any user has
 	"locktest":                     {".", "internal/lab", "internal/link", "sessions", "fencing"},
@@ -78,6 +78,28 @@ var mayImport = map[string][]string{
 	"remote":                       {".", "internal/link", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/typed"},
 	"remote/...":                   {"remote/..."},             // generated, and tests on a client of what is made for replicas
 	"remote/regions":               {".", "remote", "fencing"}, // only what any user has
+
+	// The roles of a node and what they share, from the bottom up.
+	"locktype":           {"fencing", "internal/errs", "internal/limits", "internal/shard", "internal/wire", "queue", "sessions"},
+	"internal/limits":    {"internal/wire"},
+	"internal/errs":      {"internal/raft", "sessions"},
+	"internal/shard":     {"internal/lockfsm"},
+	"internal/check":     {"internal/limits", "internal/shard", "internal/wire", "locktype"},
+	"internal/histogram": {"locktype"},
+	"internal/proc":      {"internal/logqueue"},
+	"internal/machine":   {"fencing", "internal/errs", "internal/histogram", "internal/link", "internal/lockfsm", "internal/proc", "internal/raft", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/protocol":  {"fencing", "internal/errs", "internal/link", "internal/lockfsm", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/quota":     {"internal/errs", "internal/limits", "internal/shard", "internal/wire", "locktype", "sessions"},
+	"internal/health":    {"internal/peer", "internal/proc", "locktype"},
+	"internal/holder":    {"fencing", "internal/check", "internal/errs", "internal/histogram", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/local":     {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/raft", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/members":   {"internal/check", "internal/errs", "internal/health", "internal/limits", "internal/local", "internal/lockfsm", "internal/peer", "internal/proc", "internal/protocol", "internal/raft", "internal/replica", "internal/wire", "locktype", "sessions"},
+	"internal/backup":    {"fencing", "internal/errs", "internal/holder", "internal/limits", "internal/local", "internal/lockfsm", "internal/machine", "internal/peer", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue"},
+	"internal/client":    {"internal/check", "internal/errs", "internal/health", "internal/holder", "internal/limits", "internal/link", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/wire", "locktype", "sessions"},
+	"internal/server":    {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/memlog", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/fast":      {"fencing", "internal/check", "internal/client", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/members", "internal/memlog", "internal/proc", "internal/protocol", "internal/raft", "internal/server", "internal/shard", "internal/topk", "internal/wire", "locktype", "sessions"},
+	"internal/node":      {"fencing", "internal/backup", "internal/check", "internal/client", "internal/errs", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/probe":     {".", "internal/backup", "internal/client", "internal/fast", "internal/holder", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/node", "internal/peer", "internal/protocol", "internal/raft", "internal/server", "sessions"}, // for tests only
 }
 
 // mayLink says what else, beside the standard library, a package may import. What
@@ -307,15 +329,15 @@ func coreIsTold(f *file) (wrong []string) {
 	return wrong
 }
 
-// oneDoor goes for the root: its lockfsm.go has the rules, and shows all others a View.
+// oneDoor goes for the root and the roles: package machine has the rules, and shows all others a View.
 func oneDoor(f *file) (wrong []string) {
-	if f.dir != "." || f.test || f.path == "lockfsm.go" {
+	if f.test || f.dir != "." && !slices.Contains(mayImport[f.dir], "internal/machine") {
 		return nil
 	}
 	ast.Inspect(f.File, func(n ast.Node) bool {
 		if n, ok := n.(*ast.SelectorExpr); ok {
 			if x, ok := n.X.(*ast.Ident); ok && x.Name == "lockfsm" && (n.Sel.Name == "FSM" || n.Sel.Name == "New" || n.Sel.Name == "Restore") {
-				wrong = append(wrong, f.at(n)+": lockfsm."+n.Sel.Name+": only lockfsm.go may")
+				wrong = append(wrong, f.at(n)+": lockfsm."+n.Sel.Name+": only internal/machine may")
 			}
 		}
 		return true

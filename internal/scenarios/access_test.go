@@ -18,6 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -366,18 +368,18 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		h := quorumlock.XHello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: quorumlock.XClientLevel}
+		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: server.ClientLevel}
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
 			mine, theirs := link.Pipe()
 			ended := make(chan error)
 			go func() {
 				ended <- link.Serve(t.Context(), l.Nodes[replica], &link.Caller{Name: name, MaxClients: 1}, theirs)
 			}()
-			require.NoError(t, mine.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, h)))
+			require.NoError(t, mine.Send(protocol.JSONFrame(protocol.FrameHello, h)))
 			frame, err := mine.Receive()
 			mine.Close()
-			var w quorumlock.XWelcome
-			if why := <-ended; err != nil || quorumlock.XReadJSON(frame, &w) != nil || w.Refused != "" { // a refusal may be lost with its link
+			var w protocol.Welcome
+			if why := <-ended; err != nil || protocol.ReadJSON(frame, &w) != nil || w.Refused != "" { // a refusal may be lost with its link
 				return w.Client, why
 			}
 			return w.Client, nil
@@ -396,6 +398,6 @@ func TestSecretNeedsItsCertificate(t *testing.T) {
 		sum := sha256.Sum256(h.Secret)
 		h.Secret = append([]byte("payouts\x00"), sum[:]...)
 		_, err := enrol(1, "")
-		require.ErrorIs(t, err, quorumlock.XErrLink)
+		require.ErrorIs(t, err, protocol.ErrMalformed)
 	})
 }

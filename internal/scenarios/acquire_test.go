@@ -12,6 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -197,14 +200,14 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrSessionClosed)
 		})
 		synctest.Wait()
-		require.Equal(t, 1, quorumlock.XClaims(n))
+		require.Equal(t, 1, probe.Claims(n))
 		stats := n.Stats()
 		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
 		wg.Go(func() { require.NoError(t, session.Close(simtest.Soon(t))) })
 		synctest.Wait()
 		s.Pause(1, false)
 		wg.Wait()
-		require.Zero(t, quorumlock.XClaims(n))
+		require.Zero(t, probe.Claims(n))
 		require.Zero(t, n.Stats().Waiting)
 	})
 }
@@ -273,7 +276,7 @@ func TestListInOrder(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		var want []string
-		for i := range 2*quorumlock.XListChunk + 25 {
+		for i := range 2*local.ListChunk + 25 {
 			name := fmt.Sprintf("invoice/%03d", i)
 			_, err := nodes[1].Acquire(ctx, name)
 			require.NoError(t, err)
@@ -342,14 +345,14 @@ func TestBusy(t *testing.T) {
 		require.NoError(t, err)
 		s.Cut(1)
 		var wg sync.WaitGroup
-		for i := range quorumlock.XWindow { // as many batches are under way as may be: nothing is taken from the queue
+		for i := range limits.Window { // as many batches are under way as may be: nothing is taken from the queue
 			wg.Go(func() {
 				_, err := n.Acquire(simtest.Soon(t), fmt.Sprint("under way ", i))
 				require.NoError(t, err)
 			})
 			synctest.Wait()
 		}
-		quorumlock.XFillAcquires(h)
+		probe.FillAcquires(h)
 		start := time.Now()
 		_, err = n.Acquire(simtest.Soon(t), "other")
 		require.ErrorIs(t, err, quorumlock.ErrBusy)

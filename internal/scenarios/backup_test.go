@@ -19,7 +19,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/backup"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -77,7 +79,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			}}
 			_, err := nodes[id].Describe(simtest.Soon(t), "job") // it has then applied all that was complete
 			require.NoError(t, err)
-			require.NoError(t, quorumlock.XCapture(simtest.Soon(t), nodes[id], &w))
+			require.NoError(t, probe.Capture(simtest.Soon(t), nodes[id], &w))
 			require.Greater(t, rounds.Load(), before+10, "the log stood still")
 			info, err := quorumlock.InspectBackup(bytes.NewReader(w.Bytes()))
 			require.NoError(t, err)
@@ -99,7 +101,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		close(stop)
 		<-done
-		quorumlock.XView(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		probe.View(nodes[2], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 	})
 }
 
@@ -117,11 +119,11 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			writes := 0
 			w := slowWriter{each: func() {
 				writes++
-				left, err := os.ReadDir(quorumlock.XOptions(n).Dir)
+				left, err := os.ReadDir(probe.Options(n).Dir)
 				require.NoError(t, err)
 				require.Empty(t, left)
 				for group := range 2 {
-					quorumlock.XView(n, group, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+					probe.View(n, group, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 				}
 				for i := range 50 {
 					h, err := n.Acquire(simtest.Soon(t), fmt.Sprint("meanwhile/", writes, "/", i))
@@ -135,7 +137,7 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			info, err := quorumlock.InspectBackup(&w.Buffer)
 			require.NoError(t, err)
 			require.Equal(t, 5_000, info.Groups[0].Locks+info.Groups[1].Locks)
-			left, err := os.ReadDir(quorumlock.XOptions(n).Dir)
+			left, err := os.ReadDir(probe.Options(n).Dir)
 			require.NoError(t, err)
 			require.Empty(t, left)
 		})
@@ -168,7 +170,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			require.NoError(t, err)
 		}
 		var w slowWriter
-		capture := func(ctx context.Context, w io.Writer) error { return quorumlock.XCapture(ctx, nodes[1], w) }
+		capture := func(ctx context.Context, w io.Writer) error { return probe.Capture(ctx, nodes[1], w) }
 		for _, backup := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = slowWriter{each: cancel}
@@ -182,7 +184,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 		}
 		//lint:ignore SA1012 that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), invalid("ctx"))
-		quorumlock.XView(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
+		probe.View(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.Captures()) })
 		require.NoError(t, nodes[2].Close())
 		require.ErrorIs(t, nodes[2].Admin().Backup(simtest.Soon(t), &w), quorumlock.ErrClosed)
 	})
@@ -288,18 +290,18 @@ func TestRestore(t *testing.T) {
 			require.NoError(t, err)
 			_, err = nodes[3].Acquire(simtest.Soon(t), "plain")
 			require.NoError(t, err)
-			for i := range int64(2*quorumlock.XPartItems + 7) {
+			for i := range int64(2*backup.PartItems + 7) {
 				first, err := nodes[4].ClaimTick(simtest.Soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 				require.NoError(t, err)
 				require.True(t, first)
 			}
-			backup, info := simtest.BackupOf(t, nodes[5])
+			file, info := simtest.BackupOf(t, nodes[5])
 			require.Len(t, info.Groups, groups[0])
 			known, jobCount := fencing.Token(0), 0
 			for _, g := range info.Groups {
 				known, jobCount = max(known, g.Token), jobCount+g.Jobs
 			}
-			require.Equal(t, 2*quorumlock.XPartItems+7, jobCount)
+			require.Equal(t, 2*backup.PartItems+7, jobCount)
 
 			// What the backup does not know of: grants, after which the majority is lost.
 			var store fencing.MemGuard
@@ -314,7 +316,7 @@ func TestRestore(t *testing.T) {
 			closeAll(t, nodes)
 
 			begun := time.Now()
-			sim, nodes := bootstrapped(t, seed, backup, groups[1],
+			sim, nodes := bootstrapped(t, seed, file, groups[1],
 				simlog.Faults{Drop: 0.1, Duplicate: 0.1, Late: 0.1, Delay: 20 * time.Millisecond, Snapshot: 0.2})
 			defer closeAll(t, nodes)
 			for range 4 {
@@ -327,7 +329,7 @@ func TestRestore(t *testing.T) {
 			require.GreaterOrEqual(t, time.Since(begun), 40*time.Second, "no full grace for what the dead believe in")
 
 			for _, n := range nodes {
-				for i := int64(0); i < 2*quorumlock.XPartItems+7; i += 101 {
+				for i := int64(0); i < 2*backup.PartItems+7; i += 101 {
 					again, err := n.ClaimTick(simtest.Soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 					require.NoError(t, err)
 					require.False(t, again, "job %d ran twice", i)
@@ -335,7 +337,7 @@ func TestRestore(t *testing.T) {
 			}
 			jobs, err := nodes[1].Jobs(simtest.Soon(t), "")
 			require.NoError(t, err)
-			require.Len(t, jobs, 2*quorumlock.XPartItems+7)
+			require.Len(t, jobs, 2*backup.PartItems+7)
 
 			require.NoError(t, nodes[2].Do(simtest.Soon(t), "invoice", func(ctx context.Context, token fencing.Token) error {
 				require.Greater(t, token, last)
@@ -409,7 +411,7 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 		old := simtest.NewLog(1, 5)
 		nodes := old.OpenAll(t)
 		defer closeAll(t, nodes)
-		for i := range int64(quorumlock.XPartItems + 1) {
+		for i := range int64(backup.PartItems + 1) {
 			_, err := nodes[1].ClaimTick(simtest.Soon(t), fmt.Sprint("job ", i), 5)
 			require.NoError(t, err)
 		}
@@ -442,11 +444,11 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 			require.Zero(t, n.Status().Groups[0].Token)
 		}
 		<-first
-		leader, _ := quorumlock.XEngine(nodes[2], 0).Leader()
+		leader, _ := probe.Engine(nodes[2], 0).Leader()
 		reopen(leader, testenv.InFile(t, backup))
 		for id := uint64(1); id <= 4; id++ {
 			require.NoError(t, nodes[id].Ready(simtest.Soon(t)))
-			quorumlock.XView(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
+			probe.View(nodes[id], 0, func(state lockfsm.View) { require.EqualValues(t, 2, state.Origin().Done) })
 		}
 		require.False(t, nodes[5].Status().Ready)
 		s.Heal()

@@ -11,7 +11,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -76,8 +78,8 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 		}
 		first, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		require.Greater(t, first.Token(), quorumlock.XTokenAt(began))
-		require.LessOrEqual(t, first.Token(), quorumlock.XTokenAt(time.Now()))
+		require.Greater(t, first.Token(), holder.TokenAt(began))
+		require.LessOrEqual(t, first.Token(), holder.TokenAt(time.Now()))
 		simtest.Elapse(time.Hour)
 		for id := range nodes {
 			require.NoError(t, nodes[id].Close())
@@ -146,7 +148,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 		for id := uint64(1); id <= 3; id++ {
 			o := s.Options(id)
 			if id == 1 {
-				lab.Tune(&o, quorumlock.XOriginLevel-1, 0)
+				lab.Tune(&o, local.OriginLevel-1, 0)
 			}
 			nodes[id] = s.Open(t, o)
 		}

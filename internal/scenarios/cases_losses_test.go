@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -151,7 +152,7 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 			lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 				host, who := s.OpenReplica(replica, zone, level, m, ev)
 				return jammedHost{host, &jam}, who
-			}, quorumlock.XTrust(o))
+			}, probe.Trust(o))
 			n, err := quorumlock.Open(o)
 			require.NoError(t, err)
 			nodes[id] = n

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -49,8 +50,8 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 	} {
 		t.Run(mode, func(t *testing.T) {
 			simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-				if awake := quorumlock.XTrust(*o); o.ReplicaID == 2 {
-					quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+				if awake := probe.Trust(*o); o.ReplicaID == 2 {
+					probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 				held, err := nodes[1].Acquire(simtest.Soon(t), "job", c.held...)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -47,8 +48,8 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 		nodes := make(map[uint64]*quorumlock.Node)
 		for _, id := range s.IDs() {
 			o := s.Options(id)
-			if awake := quorumlock.XTrust(o); id == 2 {
-				quorumlock.XSetTrust(&o, func() time.Duration { return awake() + time.Duration(slept.Load()) })
+			if awake := probe.Trust(o); id == 2 {
+				probe.SetTrust(&o, func() time.Duration { return awake() + time.Duration(slept.Load()) })
 			}
 			nodes[id] = s.Open(t, o)
 			defer nodes[id].Close()

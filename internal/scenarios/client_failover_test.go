@@ -13,8 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -181,7 +184,7 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		illnesses["frozen"](s, l, 5)
 		s.Cut(3)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		require.Greater(t, attempts.Load(), int32(quorumlock.XIllAttempts+1))
+		require.Greater(t, attempts.Load(), int32(client.IllAttempts+1))
 		require.Zero(t, long.Load(), "attempts that could take a third of the trust that was left")
 	})
 }
@@ -282,7 +285,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 // The first replica in the order of a slot does not answer. It is given up once another one owns the slot.
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, nodes, quorumlock.XFastLevel)
+		simtest.AwaitFeatureLevel(t, nodes, fast.FastLevel)
 		slot := lab.SlotOf("fast/job")
 		order := slotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })
@@ -295,7 +298,7 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 		synctest.Wait()
 		require.False(t, granted)
 		defer forgeInSlot(t, nodes[order[3]], order[1], slot).Close() // which makes that replica the owner
-		simtest.Elapse(quorumlock.XGreetTime / 4)
+		simtest.Elapse(protocol.HandshakeTimeout / 4)
 		synctest.Wait()
 		require.True(t, granted)
 		require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -24,16 +25,16 @@ import (
 // scriptedClient is the client that scriptedWelcome welcomes.
 var scriptedClient = sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}
 
-func scriptedWelcome(change func(*quorumlock.XWelcome)) []byte {
-	w := quorumlock.XWelcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
+func scriptedWelcome(change func(*protocol.Welcome)) []byte {
+	w := protocol.Welcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
 	change(&w)
-	return quorumlock.XJSONFrame(quorumlock.XFrameWelcome, w)
+	return protocol.JSONFrame(protocol.FrameWelcome, w)
 }
 
 func noticesFrame(effects ...lockfsm.Effect) []byte {
-	frame := wire.AppendNoticeCount([]byte{quorumlock.XFrameNotices}, len(effects))
+	frame := wire.AppendNoticeCount([]byte{protocol.FrameNotices}, len(effects))
 	for i := range effects {
-		notice := quorumlock.XNoticeOf(0, &effects[i])
+		notice := protocol.NoticeOf(0, &effects[i])
 		frame = wire.AppendNotice(frame, &notice)
 	}
 	return frame
@@ -85,25 +86,25 @@ func withScriptedReplica(t *testing.T, frames [][]byte, use func(ctx context.Con
 
 // A client opens only with a welcome that it can work with.
 func FuzzWelcome(f *testing.F) {
-	for _, change := range []func(*quorumlock.XWelcome){
-		func(*quorumlock.XWelcome) {},
-		func(w *quorumlock.XWelcome) {
+	for _, change := range []func(*protocol.Welcome){
+		func(*protocol.Welcome) {},
+		func(w *protocol.Welcome) {
 			w.Groups, w.ID, w.Parent, w.First, w.TTL = 3, "a", "b", 1<<32, time.Minute
 		},
-		func(w *quorumlock.XWelcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
-		func(w *quorumlock.XWelcome) { w.TakenOver = true },
-		func(w *quorumlock.XWelcome) { w.Groups = 0 },
-		func(w *quorumlock.XWelcome) { w.Groups = -1 },
-		func(w *quorumlock.XWelcome) { w.Groups = 1 << 30 },
-		func(w *quorumlock.XWelcome) { w.ElectionTimeout = 0 },
-		func(w *quorumlock.XWelcome) { w.ElectionTimeout = -1 },
-		func(w *quorumlock.XWelcome) { w.TTL = 1 },
-		func(w *quorumlock.XWelcome) { w.Client = sessions.ID{} },
+		func(w *protocol.Welcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
+		func(w *protocol.Welcome) { w.TakenOver = true },
+		func(w *protocol.Welcome) { w.Groups = 0 },
+		func(w *protocol.Welcome) { w.Groups = -1 },
+		func(w *protocol.Welcome) { w.Groups = 1 << 30 },
+		func(w *protocol.Welcome) { w.ElectionTimeout = 0 },
+		func(w *protocol.Welcome) { w.ElectionTimeout = -1 },
+		func(w *protocol.Welcome) { w.TTL = 1 },
+		func(w *protocol.Welcome) { w.Client = sessions.ID{} },
 	} {
 		f.Add(scriptedWelcome(change))
 	}
 	f.Add([]byte{})
-	f.Add([]byte{quorumlock.XFrameConfirm})
+	f.Add([]byte{protocol.FrameConfirm})
 	f.Add([]byte("wnull"))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		withScriptedReplica(t, [][]byte{frame}, func(ctx context.Context, c *quorumlock.Node) {
@@ -117,21 +118,21 @@ func FuzzWelcome(f *testing.F) {
 func FuzzReplicaFrames(f *testing.F) {
 	own := scriptedClient
 	own.Seq = 1
-	state := quorumlock.XGroupFrame(quorumlock.XFrameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
+	state := protocol.GroupFrame(protocol.FrameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
 	booted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Booted, Session: scriptedClient})
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
 		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
-	leader := quorumlock.XJSONFrame(quorumlock.XFrameLeader, quorumlock.XLeaderNotice{Replica: 1, Term: 1})
+	leader := protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Replica: 1, Term: 1})
 	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7})
-	body := func(v any) json.RawMessage { return quorumlock.XJSONFrame(0, v)[1:] }
+	body := func(v any) json.RawMessage { return protocol.JSONFrame(0, v)[1:] }
 	for _, frame := range [][]byte{
-		{}, {quorumlock.XFrameState}, {quorumlock.XFrameNotices}, {'?'}, state, booted, opened, leader, granted,
-		quorumlock.XJSONFrame(quorumlock.XFrameLeader, quorumlock.XLeaderNotice{Group: 1}),
-		quorumlock.XJSONFrame(quorumlock.XFrameCluster, quorumlock.XClusterRef{Name: "fuzz", ID: "a"}),
-		quorumlock.XJSONFrame(quorumlock.XFrameVerdict, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
-		quorumlock.XJSONFrame(quorumlock.XFrameAnswer, quorumlock.XAnswer{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
-		quorumlock.XJSONFrame(quorumlock.XFrameAnswer, quorumlock.XAnswer{Number: 2, Body: body([]quorumlock.XSentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
-		quorumlock.XJSONFrame(quorumlock.XFrameAnswer, quorumlock.XAnswer{Number: 1, Unknown: true}),
+		{}, {protocol.FrameState}, {protocol.FrameNotices}, {'?'}, state, booted, opened, leader, granted,
+		protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Group: 1}),
+		protocol.JSONFrame(protocol.FrameCluster, protocol.ClusterRef{Name: "fuzz", ID: "a"}),
+		protocol.JSONFrame(protocol.FrameVerdict, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
+		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
+		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 2, Body: body([]protocol.SentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
+		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 1, Unknown: true}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),
@@ -139,7 +140,7 @@ func FuzzReplicaFrames(f *testing.F) {
 		f.Add(frame, frame)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		frames := [][]byte{scriptedWelcome(func(*quorumlock.XWelcome) {}), leader, state, booted, opened, first, second}
+		frames := [][]byte{scriptedWelcome(func(*protocol.Welcome) {}), leader, state, booted, opened, first, second}
 		withScriptedReplica(t, frames, func(ctx context.Context, c *quorumlock.Node) {
 			var calls sync.WaitGroup
 			calls.Go(func() { _, _ = simtest.ListOf(c, ctx, "a") })

@@ -18,6 +18,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -145,7 +148,7 @@ func named(name string) func(*quorumlock.Options) {
 	return func(o *quorumlock.Options) { o.Cluster = name }
 }
 
-func withoutID(o *quorumlock.Options) { lab.Tune(o, quorumlock.XIdentityLevel-1, 0) }
+func withoutID(o *quorumlock.Options) { lab.Tune(o, server.IdentityLevel-1, 0) }
 
 // lastWithoutID has replica 5 hold the feature level back.
 func lastWithoutID(o *quorumlock.Options) {
@@ -156,12 +159,12 @@ func lastWithoutID(o *quorumlock.Options) {
 
 // identityIn is the identity of the cluster as a replica has applied it.
 func identityIn(n *quorumlock.Node) (id wire.Identity) {
-	quorumlock.XView(n, 0, func(state lockfsm.View) { id = state.Identity() })
+	probe.View(n, 0, func(state lockfsm.View) { id = state.Identity() })
 	return id
 }
 
-func clusterRefIn(n *quorumlock.Node) quorumlock.XClusterRef {
-	return quorumlock.XClusterRef{Name: link.Cluster(n), ID: fmt.Sprintf("%x", identityIn(n).ID)}
+func clusterRefIn(n *quorumlock.Node) protocol.ClusterRef {
+	return protocol.ClusterRef{Name: link.Cluster(n), ID: fmt.Sprintf("%x", identityIn(n).ID)}
 }
 
 // tapped is a client's end of a link that tells of what it says.
@@ -176,17 +179,17 @@ func (s tapped) Send(frame []byte) error {
 }
 
 // clientAsking opens a client. asks ends its link, and returns the cluster that it asks the next replica for.
-func (b *addressBook) clientAsking() (asks func() quorumlock.XClusterRef) {
-	var last atomic.Pointer[quorumlock.XHello]
+func (b *addressBook) clientAsking() (asks func() protocol.ClusterRef) {
+	var last atomic.Pointer[protocol.Hello]
 	b.client(link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
 		s, err := b.way.Dial(ctx)
 		return tapped{s, func(frame []byte) {
-			if h := new(quorumlock.XHello); frame[0] == quorumlock.XFrameHello && quorumlock.XReadJSON(frame, h) == nil {
+			if h := new(protocol.Hello); frame[0] == protocol.FrameHello && protocol.ReadJSON(frame, h) == nil {
 				last.Store(h)
 			}
 		}}, err
 	}})
-	return func() quorumlock.XClusterRef {
+	return func() protocol.ClusterRef {
 		synctest.Wait()
 		before := last.Load()
 		b.way.Reach(1)
@@ -231,9 +234,9 @@ func TestClusterHasOneID(t *testing.T) {
 		_, nodes := b.young(lastWithoutID)
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
-		raise := wire.Entry{Replica: quorumlock.XSelf(n).Replica, Epoch: quorumlock.XSelf(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, quorumlock.XEngine(n, 0).Propose(t.Context(), wire.AppendEntryOf(quorumlock.XIdentityLevel, nil, &raise)))
-		require.Equal(t, quorumlock.XIdentityLevel, n.Status().Level)
+		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryOf(server.IdentityLevel, nil, &raise)))
+		require.Equal(t, server.IdentityLevel, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.lead(n)
 		require.NotEmpty(t, b.clientAsking()().ID)
@@ -415,22 +418,22 @@ func TestFirstLinkOfAClient(t *testing.T) {
 }
 
 // olderHello sends a hello as versions without cluster ids do, and returns the welcome.
-func (b *addressBook) olderHello(secret []byte, former uint64) (w quorumlock.XWelcome) {
+func (b *addressBook) olderHello(secret []byte, former uint64) (w protocol.Welcome) {
 	s, err := b.way.Dial(b.t.Context())
 	require.NoError(b.t, err)
 	defer s.Close()
-	require.NoError(b.t, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: quorumlock.XIdentityLevel - 1, Client: former})))
+	require.NoError(b.t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, Client: former})))
 	frame, err := s.Receive()
 	require.NoError(b.t, err)
-	require.NoError(b.t, quorumlock.XReadJSON(frame, &w))
+	require.NoError(b.t, protocol.ReadJSON(frame, &w))
 	return w
 }
 
 func TestStrangerOfAnOlderVersion(t *testing.T) {
 	// persist says hello once a second until it is not turned away, and returns after what time that was.
-	persist := func(b *addressBook, secret []byte, former uint64) (quorumlock.XWelcome, time.Duration) {
+	persist := func(b *addressBook, secret []byte, former uint64) (protocol.Welcome, time.Duration) {
 		for begun := time.Now(); ; simtest.Elapse(time.Second) {
-			if w := b.olderHello(secret, former); quorumlock.XWelcomeErr(&w) == nil || time.Since(begun) > time.Minute {
+			if w := b.olderHello(secret, former); (*protocol.Welcome).Err(&w) == nil || time.Since(begun) > time.Minute {
 				return w, time.Since(begun)
 			}
 		}
@@ -448,10 +451,10 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
 		only(b)
 		secret := randomSecret()
-		for range 2 * quorumlock.XProbationHellos {
+		for range 2 * server.ProbationHellos {
 			w := b.olderHello(secret, sessions.FirstClient)
-			require.ErrorIs(t, quorumlock.XWelcomeErr(&w), quorumlock.ErrBusy)
-			simtest.Elapse(2 * quorumlock.XProbationGap)
+			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
+			simtest.Elapse(2 * server.ProbationGap)
 		}
 	})
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {
@@ -474,13 +477,13 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 		b.lead(b.cluster(nil)[1])
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
 		const former = 1 << 51
-		require.NoError(t, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
 		frame, err := s.Receive()
 		require.NoError(t, err)
-		var w quorumlock.XWelcome
-		require.NoError(t, quorumlock.XReadJSON(frame, &w))
+		var w protocol.Welcome
+		require.NoError(t, protocol.ReadJSON(frame, &w))
 		require.Empty(t, w.Refused)
 		require.Less(t, w.Client.Replica, uint64(former))
 	})
@@ -490,13 +493,13 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 type olderReplica struct{ link.Stream }
 
 func (o olderReplica) Send(frame []byte) error {
-	if frame[0] == quorumlock.XFrameHello || frame[0] == quorumlock.XFrameSlot {
+	if frame[0] == protocol.FrameHello || frame[0] == protocol.FrameSlot {
 		var fields map[string]json.RawMessage
-		err := quorumlock.XReadJSON(frame, &fields)
+		err := protocol.ReadJSON(frame, &fields)
 		for _, unknown := range []string{"Home", "Link", "Former", "Client"} {
 			delete(fields, unknown)
 		}
-		return errors.Join(err, o.Stream.Send(quorumlock.XJSONFrame(frame[0], fields)))
+		return errors.Join(err, o.Stream.Send(protocol.JSONFrame(frame[0], fields)))
 	}
 	return o.Stream.Send(frame)
 }

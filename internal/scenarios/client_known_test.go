@@ -16,6 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -62,9 +64,9 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 		})
 		require.NoError(t, err)
 		defer c.Close()
-		self := quorumlock.XSelf(c)
+		self := probe.Self(c)
 		shownBy := func(id uint64, group int) (sum lockfsm.Sum, excerpt []byte) {
-			quorumlock.XView(l.Nodes[id], group, func(state lockfsm.View) {
+			probe.View(l.Nodes[id], group, func(state lockfsm.View) {
 				sum, _ = state.Sum(state.Registry().Process(self.Replica, self.Epoch), wire.Version)
 				excerpt, _ = state.Excerpt(self, wire.Version)
 			})
@@ -101,16 +103,16 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 			synctest.Wait()
 			for group := range 2 {
 				sum, excerpt := shownBy(1+uint64(i%5), group)
-				known, before := quorumlock.XOwnState(c, group)
+				known, before := probe.OwnState(c, group)
 				require.Equal(t, sum, known)
-				heard <- quorumlock.XGroupFrame(quorumlock.XFrameState, group, excerpt)
+				heard <- protocol.GroupFrame(protocol.FrameState, group, excerpt)
 				synctest.Wait()
 				require.NotZero(t, c.Stats().Links, "it has accepted the excerpt")
-				_, after := quorumlock.XOwnState(c, group)
+				_, after := probe.OwnState(c, group)
 				require.Equal(t, before, after)
 			}
 		}
-		require.NotZero(t, quorumlock.XClaims(c))
+		require.NotZero(t, probe.Claims(c))
 		require.EqualValues(t, 1, dials.Load())
 	})
 }
@@ -137,7 +139,7 @@ func TestNextLinkSaysNothingTwice(t *testing.T) {
 			stream, err := l.Dial(ctx)
 			return overheard{stream, func(frame []byte) {
 				switch {
-				case frame[0] != quorumlock.XFrameState:
+				case frame[0] != protocol.FrameState:
 				case len(frame) == 2:
 					empty.Add(1)
 				default:

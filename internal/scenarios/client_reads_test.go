@@ -13,6 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -171,7 +174,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 		}
 		synctest.Wait()
 		for id, n := range l.Nodes {
-			require.Zero(t, quorumlock.XWatching(n, 0).Watchers, "replica %d still watches", id)
+			require.Zero(t, probe.Watching(n, 0).Watchers, "replica %d still watches", id)
 		}
 	})
 }
@@ -189,7 +192,7 @@ func TestSlowClientWatchHoldsUpNothing(t *testing.T) {
 		synctest.Wait()
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		churn(t, l.Nodes[2], quorumlock.XKeptChanges/2+2*quorumlock.XStreamAhead*quorumlock.XStreamAtOnce)
+		churn(t, l.Nodes[2], local.KeptChanges/2+2*protocol.StreamWindow*protocol.StreamBatch)
 		for i := range 3 {
 			h, err := c.Acquire(simtest.Soon(t), fmt.Sprint(i))
 			require.NoError(t, err)

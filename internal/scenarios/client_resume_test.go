@@ -14,6 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -76,7 +79,7 @@ func (x *lineage) close(t *testing.T) {
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, x *lineage)) {
 	inSimWithClientsOf(t, groups, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, l.Nodes, quorumlock.XResumeLevel)
+		simtest.AwaitFeatureLevel(t, l.Nodes, server.ResumeLevel)
 		x := newLineage(l, quorumlock.Options{}, 1)
 		defer x.close(t)
 		test(t, s, l, x)
@@ -138,7 +141,7 @@ func TestResumedClient(t *testing.T) {
 			require.Less(t, took, quorumlock.DefaultSessionTTL+time.Second)
 			got := byName(b)
 			require.Len(t, got, 6)
-			require.Empty(t, quorumlock.XMiscounted(b))
+			require.Empty(t, probe.Miscounted(b))
 			for name, was := range map[string]*quorumlock.Hold{"job": job, "pool": pool, "x": both, "y": both, "plain": plain, "read": reader} {
 				require.NoError(t, got[name].Err())
 				if name == "read" {
@@ -176,7 +179,7 @@ func TestResumedClient(t *testing.T) {
 			require.NoError(t, err)
 			require.Greater(t, again.Token(), got["job"].Token())
 			require.NoError(t, errors.Join(again.Release(ctx), busy.Release(ctx)))
-			require.Empty(t, quorumlock.XMiscounted(b))
+			require.Empty(t, probe.Miscounted(b))
 			require.NoError(t, b.Shutdown(ctx))
 			simtest.Settled(t, l.Nodes)
 		})
@@ -229,8 +232,8 @@ func TestTakenOverClient(t *testing.T) {
 		_, _, err = x.next(short)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, fmt.Sprintf("rely on its locks for %v: give ctx more time", sessions.Lease(quorumlock.DefaultSessionTTL)))
-		testenv.Eventually(t, "it was told", func() bool { return quorumlock.XErr(a) != nil })
-		require.ErrorIs(t, quorumlock.XErr(a), quorumlock.ErrTakenOver)
+		testenv.Eventually(t, "it was told", func() bool { return probe.Err(a) != nil })
+		require.ErrorIs(t, probe.Err(a), quorumlock.ErrTakenOver)
 		require.ErrorIs(t, h.Err(), quorumlock.ErrTakenOver)
 		_, err = a.Acquire(ctx, "other")
 		require.ErrorIs(t, err, quorumlock.ErrTakenOver)
@@ -299,7 +302,7 @@ func TestResumedIsRenewedInAllGroups(t *testing.T) {
 			_, err := s.Acquire(simtest.Soon(t), name)
 			require.NoError(t, err)
 		}
-		for silent := range quorumlock.XOptions(a).Groups {
+		for silent := range probe.Options(a).Groups {
 			require.NoError(t, x.last().Detach(simtest.Soon(t)))
 			short, cancel := context.WithTimeout(simtest.Soon(t), time.Second)
 			way := x.l.NewWay(1, 2, 3, 4, 5)
@@ -333,7 +336,7 @@ func TestResumedOverASecondLink(t *testing.T) {
 			linked++
 			isFirst := linked == 1
 			return overheard{deaf{s, 2}, func(frame []byte) {
-				if isFirst && frame[0] == quorumlock.XFrameLeader {
+				if isFirst && frame[0] == protocol.FrameLeader {
 					simtest.Elapse(time.Second)
 					s.Close()
 				}
@@ -356,7 +359,7 @@ type deaf struct {
 }
 
 func (d deaf) Send(frame []byte) error {
-	if frame[0] == quorumlock.XFrameEntry && frame[1] == d.group {
+	if frame[0] == protocol.FrameEntry && frame[1] == d.group {
 		return nil
 	}
 	return d.Stream.Send(frame)
@@ -382,7 +385,7 @@ func TestResumedByManyAtOnce(t *testing.T) {
 		}
 		all.Wait()
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		alive := slices.DeleteFunc(slices.Clone(x.all), func(n *quorumlock.Node) bool { return quorumlock.XErr(n) != nil })
+		alive := slices.DeleteFunc(slices.Clone(x.all), func(n *quorumlock.Node) bool { return probe.Err(n) != nil })
 		require.Len(t, alive, 1)
 		require.Len(t, alive[0].Resumed(), len(names))
 		for _, h := range alive[0].Resumed() {
@@ -403,7 +406,7 @@ func TestResumedAfterOneThatGaveUp(t *testing.T) {
 			cancel()
 			n, _ := x.must(t)
 			simtest.Elapse(time.Second)
-			require.NoError(t, quorumlock.XErr(n))
+			require.NoError(t, probe.Err(n))
 			require.NoError(t, n.Close())
 		}
 	})
@@ -426,8 +429,8 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 		h, err := b.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		way.Reach(1, 2, 3, 4, 5)
-		testenv.Eventually(t, "it was told", func() bool { return quorumlock.XErr(a) != nil })
-		require.ErrorIs(t, quorumlock.XErr(a), quorumlock.ErrTakenOver)
+		testenv.Eventually(t, "it was told", func() bool { return probe.Err(a) != nil })
+		require.ErrorIs(t, probe.Err(a), quorumlock.ErrTakenOver)
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 
 		// Nobody has begun meanwhile.
@@ -448,13 +451,13 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 type ofOldVersion struct{ link.Stream }
 
 func (o ofOldVersion) Send(frame []byte) error {
-	if frame[0] == quorumlock.XFrameHello {
-		var h quorumlock.XHello
-		if err := quorumlock.XReadJSON(frame, &h); err != nil {
+	if frame[0] == protocol.FrameHello {
+		var h protocol.Hello
+		if err := protocol.ReadJSON(frame, &h); err != nil {
 			return err
 		}
 		h.Mark = 0
-		frame = quorumlock.XJSONFrame(quorumlock.XFrameHello, h)
+		frame = protocol.JSONFrame(protocol.FrameHello, h)
 	}
 	return o.Stream.Send(frame)
 }

@@ -15,6 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -35,17 +38,17 @@ func forge(l *simtest.Links, t *testing.T, first ...[]byte) *forger {
 
 // forgeInSlot begins a link from a replica to the one that owns a slot, or is to own it.
 func forgeInSlot(t *testing.T, from *quorumlock.Node, owner uint64, slot int) *forger {
-	s, err := quorumlock.XHost(from).Connect(simtest.Soon(t), owner)
+	s, err := probe.Host(from).Connect(simtest.Soon(t), owner)
 	require.NoError(t, err)
-	return forgeOver(t, s, quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: slot}))
+	return forgeOver(t, s, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: slot}))
 }
 
 func forgeOver(t *testing.T, s link.Stream, first ...[]byte) *forger {
-	f, w := &forger{t: t, Stream: s}, quorumlock.XWelcome{}
-	for _, frame := range append(first, quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version})) {
+	f, w := &forger{t: t, Stream: s}, protocol.Welcome{}
+	for _, frame := range append(first, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version})) {
 		require.NoError(t, s.Send(frame))
 	}
-	f.next(quorumlock.XFrameWelcome, &w)
+	f.next(protocol.FrameWelcome, &w)
 	require.Empty(t, w.Refused)
 	f.entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
 	return f
@@ -57,15 +60,15 @@ func (f *forger) next(kind byte, v any) {
 		frame, err := f.Receive()
 		require.NoError(f.t, err)
 		if frame[0] == kind {
-			require.NoError(f.t, quorumlock.XReadJSON(frame, v))
+			require.NoError(f.t, protocol.ReadJSON(frame, v))
 			return
 		}
 	}
 }
 
-func (f *forger) ask(q quorumlock.XQuestion) (a quorumlock.XAnswer) {
-	require.NoError(f.t, f.Send(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)))
-	f.next(quorumlock.XFrameAnswer, &a)
+func (f *forger) ask(q protocol.Question) (a protocol.Answer) {
+	require.NoError(f.t, f.Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
+	f.next(protocol.FrameAnswer, &a)
 	return a
 }
 
@@ -78,17 +81,17 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 			}
 			return nil
 		}}
-		strict, fast := forge(l, t), forge(l, t, quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{}))
-		for _, what := range []string{quorumlock.XAskSessions, quorumlock.XAskClients, quorumlock.XAskMembers} {
+		strict, fast := forge(l, t), forge(l, t, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{}))
+		for _, what := range []string{protocol.AskSessions, protocol.AskClients, protocol.AskMembers} {
 			for _, prefix := range []string{"mine/", quorumlock.FastPrefix} {
-				a := strict.ask(quorumlock.XQuestion{What: what, Prefix: prefix})
-				require.ErrorIs(t, quorumlock.XAnswerErr(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
+				a := strict.ask(protocol.Question{What: what, Prefix: prefix})
+				require.ErrorIs(t, (*protocol.Answer).Err(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
 			}
-			a := fast.ask(quorumlock.XQuestion{What: what, Prefix: quorumlock.FastPrefix})
-			require.NoError(t, quorumlock.XAnswerErr(&a))
+			a := fast.ask(protocol.Question{What: what, Prefix: quorumlock.FastPrefix})
+			require.NoError(t, (*protocol.Answer).Err(&a))
 		}
-		a := strict.ask(quorumlock.XQuestion{What: quorumlock.XAskJobs, Prefix: "mine/"})
-		require.NoError(t, quorumlock.XAnswerErr(&a))
+		a := strict.ask(protocol.Question{What: protocol.AskJobs, Prefix: "mine/"})
+		require.NoError(t, (*protocol.Answer).Err(&a))
 	})
 }
 
@@ -96,7 +99,7 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 func (f *forger) say(group int, c ...wire.Command) {
 	f.entry.Batch++
 	f.entry.Commands = c
-	require.NoError(f.t, f.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, group, wire.AppendEntry(nil, &f.entry))))
+	require.NoError(f.t, f.Send(protocol.GroupFrame(protocol.FrameEntry, group, wire.AppendEntry(nil, &f.entry))))
 	simtest.Elapse(time.Second)
 	synctest.Wait()
 }
@@ -109,16 +112,16 @@ func forgedAcquire(hold uint64, name string) wire.Command {
 
 // A group grants a client no name that is granted elsewhere, and no slot.
 func TestClientsKeepToTheirGroup(t *testing.T) {
-	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), quorumlock.XSlotName(0): lab.GroupOf(quorumlock.XSlotName(0), 2)} {
+	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), shard.SlotName(0): lab.GroupOf(shard.SlotName(0), 2)} {
 		t.Run(name, func(t *testing.T) {
 			inSimWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-				if name != quorumlock.XSlotName(0) {
+				if name != shard.SlotName(0) {
 					_, err := client().Acquire(simtest.Soon(t), name)
 					require.NoError(t, err)
 				}
 				forge(l, t).say(group, forgedOpen, forgedAcquire(1, name))
 				granted := false
-				quorumlock.XView(l.Nodes[1], group, func(state lockfsm.View) { granted = state.Queue(name) != nil })
+				probe.View(l.Nodes[1], group, func(state lockfsm.View) { granted = state.Queue(name) != nil })
 				require.False(t, granted)
 			})
 		})
@@ -132,8 +135,8 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 			f := forge(l, t)
 			f.entry.At = at
 			f.say(0, forgedOpen, forgedAcquire(1, "job"))
-			for _, what := range []string{quorumlock.XAskSessions, quorumlock.XAskLock, quorumlock.XAskLocks} {
-				require.False(t, forge(l, t).ask(quorumlock.XQuestion{What: what, Name: "job"}).Failed, what)
+			for _, what := range []string{protocol.AskSessions, protocol.AskLock, protocol.AskLocks} {
+				require.False(t, forge(l, t).ask(protocol.Question{What: what, Name: "job"}).Failed, what)
 			}
 		}
 	})
@@ -192,15 +195,15 @@ func TestSessionInASlotNeedsARenewal(t *testing.T) {
 		parent, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 		require.NoError(t, err)
 		defer parent.Close()
-		c, err := quorumlock.XOpenSlotOver(parent, slot, func(ctx context.Context) (link.Stream, error) {
+		c, err := probe.OpenSlotOver(parent, slot, func(ctx context.Context) (link.Stream, error) {
 			if cut.Load() {
 				return nil, quorumlock.ErrNoQuorum
 			}
-			s, err := quorumlock.XHost(l.Nodes[owner%5+1]).Connect(ctx, owner)
+			s, err := probe.Host(l.Nodes[owner%5+1]).Connect(ctx, owner)
 			if err != nil {
 				return nil, err
 			}
-			return &breaking{s, &cut}, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: slot}))
+			return &breaking{s, &cut}, s.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: slot}))
 		})
 		require.NoError(t, err)
 		defer c.Close()
@@ -223,7 +226,7 @@ type breaking struct {
 }
 
 func (b *breaking) Send(frame []byte) error {
-	if e := new(wire.Entry); frame[0] == quorumlock.XFrameEntry && wire.DecodeEntry(frame[2:], e) == nil {
+	if e := new(wire.Entry); frame[0] == protocol.FrameEntry && wire.DecodeEntry(frame[2:], e) == nil {
 		if e.Batch == 0 {
 			return nil
 		}
@@ -245,16 +248,16 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Cut(1)
 		long := strings.Repeat("x", 1<<16)
-		for _, q := range []quorumlock.XQuestion{{Prefix: long}, {Name: long, After: long}, {Hosted: &quorumlock.XHostedQuestion{Value: long}}} {
-			q.What = quorumlock.XAskWatch
-			require.NoError(t, forge(l, t).Send(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)))
+		for _, q := range []protocol.Question{{Prefix: long}, {Name: long, After: long}, {Hosted: &protocol.HostedQuestion{Value: long}}} {
+			q.What = protocol.AskWatch
+			require.NoError(t, forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
 		}
 		simtest.Elapse(time.Second)
 		synctest.Wait()
-		kept := quorumlock.XOpenQuestions(l.Nodes[1])
+		kept := probe.OpenQuestions(l.Nodes[1])
 		require.Len(t, kept, 2)
 		for _, q := range kept {
-			require.Less(t, len(quorumlock.XJSONFrame(quorumlock.XFrameQuestion, q)), 4*quorumlock.MaxNameLen)
+			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuestion, q)), 4*quorumlock.MaxNameLen)
 		}
 		require.Equal(t, 2, l.Nodes[1].Stats().Links)
 	})
@@ -309,7 +312,7 @@ func TestUnexpectedGrantCountsAllNames(t *testing.T) {
 		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
 		f := forge(l, t)
 		f.entry.Batch, f.entry.Commands = 1, []wire.Command{forgedOpen, take}
-		other := quorumlock.XEngine(l.Nodes[2], 0) // over a former link, whose replica has let it pass
+		other := probe.Engine(l.Nodes[2], 0) // over a former link, whose replica has let it pass
 		require.NoError(t, other.Propose(simtest.Soon(t), wire.AppendEntry(nil, &f.entry)))
 		synctest.Wait()
 		f.say(0, forgedAcquire(2, "few/2"))

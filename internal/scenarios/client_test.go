@@ -18,6 +18,9 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -43,7 +46,7 @@ func inSimWithClients(t *testing.T, test func(t *testing.T, s *simtest.Sim, l *s
 
 func inSimWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node)) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, quorumlock.XBundleLevel)
+		simtest.AwaitFeatureLevel(t, nodes, server.BundleLevel)
 		synctest.Wait()
 		l := simtest.NewLinks(nodes)
 		var clients []*quorumlock.Node
@@ -278,7 +281,7 @@ func TestDeadClientLeavesNothing(t *testing.T) {
 		require.NoError(t, h.Release(ctx))
 		known := func() (clients []uint64) {
 			synctest.Wait() // until every replica has applied what there is
-			quorumlock.XView(l.Nodes[2], 0, func(state lockfsm.View) {
+			probe.View(l.Nodes[2], 0, func(state lockfsm.View) {
 				for p := range state.Registry().Processes() {
 					if sessions.IsClient(p.Replica) {
 						clients = append(clients, p.Replica)
@@ -344,9 +347,9 @@ func TestLyingClientIsCutOff(t *testing.T) {
 		ctx, honest := simtest.Soon(t), client()
 		h, err := honest.Acquire(ctx, "job")
 		require.NoError(t, err)
-		victim := quorumlock.XSelf(honest)
+		victim := probe.Self(honest)
 		entry := func(e wire.Entry) []byte {
-			return quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &e))
+			return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))
 		}
 		self := func(liar sessions.ID, c ...wire.Command) wire.Entry {
 			return wire.Entry{Replica: liar.Replica, Epoch: liar.Epoch, Batch: 1, Commands: c}
@@ -355,9 +358,9 @@ func TestLyingClientIsCutOff(t *testing.T) {
 		for what, lie := range map[string]func(liar sessions.ID) []byte{
 			"nothing":         func(sessions.ID) []byte { return nil },
 			"garbage":         func(sessions.ID) []byte { return []byte("\xff\x00garbage") },
-			"a broken entry":  func(sessions.ID) []byte { return quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, []byte{1, 0xff}) },
-			"no such group":   func(sessions.ID) []byte { return quorumlock.XGroupFrame(quorumlock.XFrameEntry, 9, []byte{1}) },
-			"broken question": func(sessions.ID) []byte { return []byte{quorumlock.XFrameQuestion, '{'} },
+			"a broken entry":  func(sessions.ID) []byte { return protocol.GroupFrame(protocol.FrameEntry, 0, []byte{1, 0xff}) },
+			"no such group":   func(sessions.ID) []byte { return protocol.GroupFrame(protocol.FrameEntry, 9, []byte{1}) },
+			"broken question": func(sessions.ID) []byte { return []byte{protocol.FrameQuestion, '{'} },
 			"another client":  func(sessions.ID) []byte { return entry(self(victim, wire.Command{Op: wire.Close, Session: 1})) },
 			"a replica": func(sessions.ID) []byte {
 				return entry(self(sessions.ID{Replica: 1, Epoch: 1}, wire.Command{Op: wire.Close, Session: 1}))
@@ -373,19 +376,19 @@ func TestLyingClientIsCutOff(t *testing.T) {
 			},
 			"a newer version": func(liar sessions.ID) []byte {
 				e := self(liar)
-				return quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntryOf(wire.Version+1, nil, &e))
+				return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntryOf(wire.Version+1, nil, &e))
 			},
 		} {
 			liar := client()
 			l.Mu.Lock()
 			end := l.Last
 			l.Mu.Unlock()
-			require.NoError(t, end.Send(lie(quorumlock.XSelf(liar))))
+			require.NoError(t, end.Send(lie(probe.Self(liar))))
 			synctest.Wait()
 			l.Mu.Lock()
 			caught := 0
 			for _, err := range l.Ends {
-				if errors.Is(err, quorumlock.XErrLink) {
+				if errors.Is(err, protocol.ErrMalformed) {
 					caught++
 				}
 			}

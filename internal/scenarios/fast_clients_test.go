@@ -14,8 +14,12 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -219,7 +223,7 @@ func TestListsOfBothTiers(t *testing.T) {
 			seen = append(seen, info.Name)
 		}
 		require.Equal(t, names[:3], seen)
-		for _, prefix := range []string{"", "job", quorumlock.XSlotPrefix + "1"} {
+		for _, prefix := range []string{"", "job", shard.SlotPrefix + "1"} {
 			for _, err := range c.List(ctx, prefix) {
 				require.ErrorIs(t, err, quorumlock.ErrDenied, prefix)
 			}
@@ -245,7 +249,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		g, err := at(2).Acquire(ctx, id, "fast/job", 0, plain)
 		require.NoError(t, err)
 		require.Positive(t, g.Lease)
-		require.Less(t, g.Lease, sessions.Trust(quorumlock.XTTLElections*quorumlock.DefaultElectionTimeout))
+		require.Less(t, g.Lease, sessions.Trust(limits.TTLElections*quorumlock.DefaultElectionTimeout))
 		again, err := at(3).Acquire(ctx, id, "fast/job", 0, plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)
@@ -291,7 +295,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		}
 		require.ErrorIs(t, err, quorumlock.ErrQuota)
 		require.GreaterOrEqual(t, got, 3)
-		require.LessOrEqual(t, got, 3*quorumlock.XFastSlots)
+		require.LessOrEqual(t, got, 3*shard.Slots)
 
 		// The owner is cut off from the others. The caller stops before anybody else is granted the lock.
 		long, _, err := at(1).Open(ctx, "long", 20*time.Second)
@@ -333,13 +337,13 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			require.NoError(t, h.Validate(ctx)) // over the last link
 			synctest.Wait()
 			var batch uint64
-			quorumlock.XSlotAt(l.Nodes[slotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
+			probe.SlotAt(l.Nodes[slotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
 				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
 			})
 			l.Mu.Lock()
 			end := l.Last
 			l.Mu.Unlock()
-			require.NoError(t, end.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.Replica, Epoch: own.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
+			require.NoError(t, end.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.Replica, Epoch: own.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
 			testenv.Eventually(t, "it needs another link after "+what, func() bool {
 				l.Mu.Lock()
 				defer l.Mu.Unlock()
@@ -348,7 +352,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		}
 		for info, err := range c.List(ctx, "") {
 			require.NoError(t, err)
-			require.Contains(t, []string{"fast/job", quorumlock.XSlotName(lab.SlotOf("fast/job"))}, info.Name)
+			require.Contains(t, []string{"fast/job", shard.SlotName(lab.SlotOf("fast/job"))}, info.Name)
 		}
 		require.NoError(t, h.Release(ctx))
 	})
@@ -359,14 +363,14 @@ func TestForceCloseAmongSlotsOfSeveralGroups(t *testing.T) {
 	inSimWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		holds := make(map[int]*quorumlock.Hold) // by slot
-		for i := 0; len(holds) < quorumlock.XFastSlots; i++ {
+		for i := 0; len(holds) < shard.Slots; i++ {
 			if name := fmt.Sprint("fast/", i); holds[lab.SlotOf(name)] == nil {
 				h, err := l.Nodes[1].Acquire(ctx, name)
 				require.NoError(t, err)
 				holds[lab.SlotOf(name)] = h
 			}
 		}
-		for slot := quorumlock.XFastSlots - 1; slot >= 0; slot-- {
+		for slot := shard.Slots - 1; slot >= 0; slot-- {
 			require.NoError(t, l.Nodes[2].Admin().ForceClose(ctx, holds[slot].Session().ID(), quorumlock.Audit{By: "anna", Reason: "test"}))
 			synctest.Wait()
 			for other := range slot {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
@@ -35,7 +37,7 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 					freed <- time.Since(sent)
 				}
 			}()
-			for range quorumlock.XTTLElections {
+			for range limits.TTLElections {
 				simtest.Elapse(quorumlock.DefaultElectionTimeout)
 				require.Equal(s.t, token, s.grant(id, kept, number).Token)
 			}
@@ -50,7 +52,7 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		id := s.session("worker", true)
 		s.grant(id, "fast/job", 1)
 		via, owner := s.bystander("fast/job")
-		slot := quorumlock.XSlotAt(s.nodes[owner], lab.SlotOf("fast/job"))
+		slot := probe.SlotAt(s.nodes[owner], lab.SlotOf("fast/job"))
 		require.True(s.t, slot.Stop(s.ctx))
 		short, cancel := context.WithTimeout(s.ctx, 2*time.Second)
 		defer cancel()
@@ -81,7 +83,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 				if owner == heir {
 					heir = 5
 				}
-				require.NoError(s.t, quorumlock.XSlotAt(s.nodes[owner], lab.SlotOf("fast/job")).HandOver(s.ctx, heir))
+				require.NoError(s.t, probe.SlotAt(s.nodes[owner], lab.SlotOf("fast/job")).HandOver(s.ctx, heir))
 			}
 			require.NoError(s.t, s.nodes[holder].Close())
 			simtest.Elapse(time.Second)

@@ -10,7 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -42,7 +45,7 @@ func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSi
 func (x *upgradeSim) strict(id uint64, name string, options ...quorumlock.AcquireOption) *quorumlock.Hold {
 	s, err := x.nodes[id].OpenSession(x.ctx, quorumlock.TTL(time.Minute))
 	require.NoError(x.t, err)
-	h, err := quorumlock.XTryStrict(x.ctx, s, name, options...)
+	h, err := probe.TryStrict(x.ctx, s, name, options...)
 	require.NoError(x.t, err)
 	return h
 }
@@ -71,7 +74,7 @@ func (x *upgradeSim) upgrade() {
 // foreignName returns a fast name whose strict lock is in another group than the lock of its slot.
 func (x *upgradeSim) foreignName() string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint("fast/", i); lab.GroupOf(name, 4) != lab.GroupOf(quorumlock.XSlotName(lab.SlotOf(name)), 4) {
+		if name := fmt.Sprint("fast/", i); lab.GroupOf(name, 4) != lab.GroupOf(shard.SlotName(lab.SlotOf(name)), 4) {
 			return name
 		}
 	}
@@ -103,7 +106,7 @@ func TestLegacyHolderOutlivesItsRemoval(t *testing.T) {
 		_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 		require.NoError(t, old.Err())
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
-		for i := range 4 * quorumlock.XFastSlots {
+		for i := range 4 * shard.Slots {
 			_, err := x.nodes[1].TryAcquire(x.ctx, fmt.Sprint("fast/unrelated/", i))
 			require.NoError(t, err)
 		}
@@ -154,9 +157,9 @@ func TestLegacyTermsAreKept(t *testing.T) {
 
 // A replica that knows the fast tier but not wire.Advance must not be halted by one that does.
 func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
-	inUpgradeSim(t, quorumlock.XFastLevel, func(t *testing.T, x *upgradeSim) {
+	inUpgradeSim(t, fast.FastLevel, func(t *testing.T, x *upgradeSim) {
 		x.restart(wire.Version, 1, 2, 3, 4)
-		for i := range 4 * quorumlock.XFastSlots {
+		for i := range 4 * shard.Slots {
 			_, err := x.nodes[5].TryAcquire(x.ctx, fmt.Sprint("fast/", i))
 			require.NoError(t, err)
 		}

@@ -14,9 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -59,7 +64,7 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 	})
 }
 
-func (x *fastSim) slotAt(id uint64) quorumlock.XSlot { return quorumlock.XSlotAt(x.nodes[id], x.slot) }
+func (x *fastSim) slotAt(id uint64) fast.SlotProbe { return probe.SlotAt(x.nodes[id], x.slot) }
 
 // restart has a replica die and start again at once, which ends all that it had.
 func (x *fastSim) restart(id uint64) {
@@ -129,16 +134,16 @@ func TestFastHeirRestarts(t *testing.T) {
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
 func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
 	o := x.slotAt(1)
-	delay := sessions.Lease(quorumlock.XTTLElections * quorumlock.XOptions(x.nodes[1]).ElectionTimeout)
-	s, err := quorumlock.XHost(x.nodes[1]).Connect(x.ctx, to)
+	delay := sessions.Lease(limits.TTLElections * probe.Options(x.nodes[1]).ElectionTimeout)
+	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
-	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{quorumlock.XFrameOffer, byte(x.slot)}, uint64(delay))))
+	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(x.slot)}, uint64(delay))))
 	frame, err := s.Receive()
 	require.NoError(x.t, err)
 	require.NoError(x.t, json.Unmarshal(frame, &heir))
 	testenv.Eventually(x.t, "it waits", func() (waits bool) {
-		quorumlock.XView(x.nodes[1], lab.GroupOf(quorumlock.XSlotName(x.slot), quorumlock.XOptions(x.nodes[1]).Groups), func(state lockfsm.View) {
-			for c := range state.Queue(quorumlock.XSlotName(x.slot)).Waiters() {
+		probe.View(x.nodes[1], lab.GroupOf(shard.SlotName(x.slot), probe.Options(x.nodes[1]).Groups), func(state lockfsm.View) {
+			for c := range state.Queue(shard.SlotName(x.slot)).Waiters() {
 				waits = waits || c.Session == heir
 			}
 		})
@@ -184,7 +189,7 @@ func TestFastHeirIsGone(t *testing.T) {
 // The owner dies after it has sent the table. The next owner gives up before it could be granted the slot like anybody else who waits: it
 // would have to lose it again, and nobody could have the slot for a second lock delay.
 func TestFastOwnerDiesHandingOver(t *testing.T) {
-	delay := sessions.Lease(quorumlock.XTTLElections * quorumlock.DefaultElectionTimeout)
+	delay := sessions.Lease(limits.TTLElections * quorumlock.DefaultElectionTimeout)
 	for name, test := range map[string]struct {
 		die    func(x *fastSim, heir sessions.ID)
 		within time.Duration
@@ -218,7 +223,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 	inFastSim(t, func(o *quorumlock.Options) { o.Groups = 3 }, func(x *fastSim) {
 		n := x.nodes[2]
-		group := lab.GroupOf(quorumlock.XSlotName(x.slot), 3)
+		group := lab.GroupOf(shard.SlotName(x.slot), 3)
 		for next := group; next == group; { // where any other session would be opened next
 			last, err := n.OpenSession(x.ctx)
 			require.NoError(t, err)
@@ -284,7 +289,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 		simtest.Elapse(10 * time.Millisecond)
 		x.CatchUp(1)
 		require.NoError(t, <-handed)
-		require.NoError(t, s.Send([]byte{quorumlock.XFrameOffer}))
+		require.NoError(t, s.Send([]byte{protocol.FrameOffer}))
 		require.NoError(t, next.Settled())
 		require.ErrorIs(t, x.hold.Err(), quorumlock.ErrLost)
 		x.taken()
@@ -300,7 +305,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		var me sessions.ID
 		batch := uint64(0)
 		say := func(commands ...wire.Command) {
-			for some := range slices.Chunk(commands, quorumlock.XMaxBatchCommands) {
+			for some := range slices.Chunk(commands, limits.MaxBatchCommands) {
 				batch++
 				require.NoError(t, log.Propose(x.ctx, wire.AppendEntry(nil, &wire.Entry{Replica: me.Replica, Epoch: me.Epoch, Batch: batch, Commands: some})))
 			}
@@ -315,7 +320,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 
 		// Each hold lingers, and is released with all the tokens that it could have used.
 		var commands []wire.Command
-		for hold := uint64(1); hold <= quorumlock.XMaxBatchCommands/2; hold++ {
+		for hold := uint64(1); hold <= limits.MaxBatchCommands/2; hold++ {
 			name := fmt.Sprint("fast/lingers/", hold)
 			commands = append(commands, wire.Command{Op: wire.Linger, Session: 1, Hold: hold, Mode: uint8(queue.Exclusive), More: &wire.More{Names: []string{name}}},
 				wire.Command{Op: wire.Release, Session: 1, Hold: hold, Lock: lockfsm.Hash(name)})
@@ -324,7 +329,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		require.NoError(t, x.hold.Validate(x.ctx))
 
 		// All that a session holds is waited for when it ends.
-		const many = quorumlock.XTokenBlock/2 + 1
+		const many = limits.TokenBlock/2 + 1
 		commands = nil
 		for _, session := range []uint64{1, 2} {
 			for i := range uint64(many) {
@@ -362,7 +367,7 @@ func TestFastHoldersAreNotAlarmed(t *testing.T) {
 // A replica that shuts down is offered a slot by another one that does.
 func TestFastOwnersLeaveTogether(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		quorumlock.XLeaveFastTier(x.ctx, x.nodes[2])
+		probe.LeaveFastTier(x.ctx, x.nodes[2])
 		require.Error(t, x.slotAt(1).HandOver(x.ctx, 2))
 	})
 }
@@ -376,9 +381,9 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		o := x.slotAt(1)
 		f := forgeInSlot(t, x.nodes[2], 1, x.slot)
 		defer f.Close()
-		q := &quorumlock.XHostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
+		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
 		var told struct{ Grant link.Grant }
-		require.NoError(t, json.Unmarshal(f.ask(quorumlock.XQuestion{Number: 1, What: quorumlock.XAskHosted, Hosted: q}).Body, &told))
+		require.NoError(t, json.Unmarshal(f.ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)
 		o.Log().Stop()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)
@@ -395,7 +400,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 func TestFastSlotHasOneClient(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
 		t := x.t
-		quorumlock.XOpenSlotClient(x.nodes[4], x.slot)
+		probe.OpenSlotClient(x.nodes[4], x.slot)
 		require.NoError(t, x.nodes[4].Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)
@@ -412,7 +417,7 @@ func TestFastWaitEndsWithShutdown(t *testing.T) {
 			waited <- err
 		}()
 		synctest.Wait()
-		quorumlock.XLeaveFastTier(x.ctx, n) // the first step of Shutdown; the others take their time
+		probe.LeaveFastTier(x.ctx, n) // the first step of Shutdown; the others take their time
 		require.ErrorIs(t, <-waited, quorumlock.ErrClosed)
 		require.NoError(t, n.Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())

@@ -15,16 +15,20 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // slotSession returns the session that owns a slot as far as a replica has applied the log. It is zero if none does.
 func slotSession(n *quorumlock.Node, slot int) (owner sessions.ID) {
-	quorumlock.XView(n, lab.GroupOf(quorumlock.XSlotName(slot), quorumlock.XOptions(n).Groups), func(state lockfsm.View) {
-		if l := state.Queue(quorumlock.XSlotName(slot)); l != nil {
+	probe.View(n, lab.GroupOf(shard.SlotName(slot), probe.Options(n).Groups), func(state lockfsm.View) {
+		if l := state.Queue(shard.SlotName(slot)); l != nil {
 			for c := range l.Holders() {
 				owner = c.Session
 			}
@@ -37,8 +41,8 @@ func slotOwner(n *quorumlock.Node, slot int) uint64 { return slotSession(n, slot
 
 // slotOrder returns in which order the replicas that have not shut down are asked to own a slot.
 func slotOrder(n *quorumlock.Node, slot int) []uint64 {
-	departed := quorumlock.XHost(n).Departed()
-	ids := slices.SortedFunc(maps.Keys(quorumlock.XEngine(n, 0).Members()), func(a, b uint64) int { return quorumlock.XCompareOwners(slot, a, b) })
+	departed := probe.Host(n).Departed()
+	ids := slices.SortedFunc(maps.Keys(probe.Engine(n, 0).Members()), func(a, b uint64) int { return fast.CompareOwners(slot, a, b) })
 	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
 }
 
@@ -85,7 +89,7 @@ func TestFastOwnerDies(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		holds := make(map[int]*quorumlock.Hold) // by slot
-		for i := 0; len(holds) < quorumlock.XFastSlots; i++ {
+		for i := 0; len(holds) < shard.Slots; i++ {
 			name := fmt.Sprint("fast/", i)
 			if holds[lab.SlotOf(name)] != nil {
 				continue
@@ -96,7 +100,7 @@ func TestFastOwnerDies(t *testing.T) {
 		}
 		synctest.Wait() // the log has come to replica 1
 		var dead uint64
-		for slot := range quorumlock.XFastSlots {
+		for slot := range shard.Slots {
 			if id := slotOwner(nodes[1], slot); id != 1 {
 				dead = id
 			}
@@ -166,7 +170,7 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 				from := time.Now()
 				_, err := n.Acquire(x.ctx, name)
 				require.NoError(t, err)
-				require.Less(t, time.Since(from), 2*quorumlock.XGreetTime)
+				require.Less(t, time.Since(from), 2*protocol.HandshakeTimeout)
 				break
 			}
 		}
@@ -176,7 +180,7 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 // A replica shuts down and returns. In time it has its slots again, and who holds something notices nothing.
 func TestFastSlotsReturn(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		owners := func() (owners [quorumlock.XFastSlots]uint64) {
+		owners := func() (owners [shard.Slots]uint64) {
 			synctest.Wait() // the log has come to replica 4
 			for slot := range owners {
 				owners[slot] = slotOwner(x.nodes[4], slot)
@@ -195,9 +199,9 @@ func TestFastSlotsReturn(t *testing.T) {
 		require.NotContains(t, owners(), uint64(1))
 		x.nodes[1] = x.Open(t, x.options[1])
 		require.NoError(t, x.nodes[1].Ready(x.ctx))
-		simtest.Elapse(quorumlock.XFastIdle * quorumlock.DefaultElectionTimeout * 9 / 10)
+		simtest.Elapse(fast.FastIdle * quorumlock.DefaultElectionTimeout * 9 / 10)
 		require.NotContains(t, owners(), uint64(1), "it may be about to stop again")
-		simtest.Elapse(quorumlock.XFastSlots * quorumlock.XFastIdle * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(shard.Slots * fast.FastIdle * quorumlock.DefaultElectionTimeout)
 		require.Equal(t, before, owners())
 		ctx := simtest.Soon(x.t)
 		for _, h := range append(holds, x.hold) {

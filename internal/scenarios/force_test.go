@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -330,7 +331,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, name)
 			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
 		}
-		require.Zero(t, quorumlock.XRetained(nodes[1], 0).Calls)
+		require.Zero(t, probe.Retained(nodes[1], 0).Calls)
 		for _, call := range []func(ctx context.Context) error{
 			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
 			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },

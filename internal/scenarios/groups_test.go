@@ -16,7 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -34,7 +36,7 @@ func inGroups(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 // nameIn returns a name of a group that begins with a prefix.
 func nameIn(n *quorumlock.Node, group int, prefix string) string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint(prefix, i); lab.GroupOf(name, quorumlock.XOptions(n).Groups) == group {
+		if name := fmt.Sprint(prefix, i); lab.GroupOf(name, probe.Options(n).Groups) == group {
 			return name
 		}
 	}
@@ -42,9 +44,9 @@ func nameIn(n *quorumlock.Node, group int, prefix string) string {
 
 // openIn tells for each group whether a session is open there, as a node has applied it.
 func openIn(n *quorumlock.Node, s *quorumlock.Session) []bool {
-	open := make([]bool, quorumlock.XOptions(n).Groups)
+	open := make([]bool, probe.Options(n).Groups)
 	for group := range open {
-		quorumlock.XView(n, group, func(state lockfsm.View) {
+		probe.View(n, group, func(state lockfsm.View) {
 			for p := range state.Registry().Processes() {
 				for known := range p.Sessions() {
 					open[group] = open[group] || known.ID == s.ID()
@@ -282,7 +284,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 		}
 		require.ErrorIs(t, all.Downgrade(ctx), quorumlock.ErrMode)
-		require.ErrorIs(t, all.HandOver(ctx, quorumlock.XSelf(nodes[2])), quorumlock.ErrMode)
+		require.ErrorIs(t, all.HandOver(ctx, probe.Self(nodes[2])), quorumlock.ErrMode)
 		require.NoError(t, nodes[2].Admin().RequestYield(ctx, names[3], quorumlock.Audit{By: "someone", Reason: "please"}))
 		require.Equal(t, quorumlock.YieldRequest{Audit: quorumlock.Audit{By: "someone", Reason: "please"}}, <-all.YieldRequests())
 
@@ -296,7 +298,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
-		require.Zero(t, quorumlock.XClaims(nodes[3]))
+		require.Zero(t, probe.Claims(nodes[3]))
 
 		require.NoError(t, all.Release(ctx))
 		require.NoError(t, all.Release(ctx))
@@ -500,7 +502,7 @@ func TestWatchOverGroups(t *testing.T) {
 				require.NoError(t, h.Release(ctx))
 			}
 		}
-		time.Sleep(quorumlock.XReadPace) // of a stream of changes, the last ones are told after a while
+		time.Sleep(local.ReadPace) // of a stream of changes, the last ones are told after a while
 		synctest.Wait()
 		stop()
 		wg.Wait()
@@ -511,7 +513,7 @@ func TestWatchOverGroups(t *testing.T) {
 			}
 		}
 		for group := range 3 {
-			require.Zero(t, quorumlock.XWatching(nodes[2], group), "nothing is kept when nobody watches")
+			require.Zero(t, probe.Watching(nodes[2], group), "nothing is kept when nobody watches")
 		}
 	})
 }
@@ -521,8 +523,8 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
-		room := quorumlock.XKeptChangesIn(n, 1)
-		require.EqualValues(t, 10*quorumlock.XToldAtOnce, room)
+		room := probe.KeptChangesIn(n, 1)
+		require.EqualValues(t, 10*local.ToldAtOnce, room)
 		name := nameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)
 		require.NoError(t, err)
@@ -544,7 +546,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 		})
 		<-missing
 		other := nameIn(n, 1, "churn")
-		for range room/2 + 2*quorumlock.XToldAtOnce {
+		for range room/2 + 2*local.ToldAtOnce {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
 		missing <- struct{}{}
@@ -712,8 +714,8 @@ func TestAcquireAllTakesOptions(t *testing.T) {
 func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
 		o.Groups, o.SessionTTL = 3, time.Minute
-		if awake := quorumlock.XTrust(*o); o.ReplicaID == 1 {
-			quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+		if awake := probe.Trust(*o); o.ReplicaID == 1 {
+			probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		n := nodes[1]
@@ -732,9 +734,9 @@ func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 func TestSetIsReleasedAfterMaxHold(t *testing.T) {
 	for _, asleep := range []bool{false, true} { // then the call notices it before any timer
 		simtest.RunWith(t, func(o *quorumlock.Options, slept func() time.Duration) {
-			trust := quorumlock.XTrust(*o)
+			trust := probe.Trust(*o)
 			o.Groups = 2
-			quorumlock.XSetTrust(o, func() time.Duration { return trust() + slept() })
+			probe.SetTrust(o, func() time.Duration { return trust() + slept() })
 		}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 			ctx, n := simtest.Soon(t), nodes[1]
 			names := []string{"a", "b", "c", "d", "e"}

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/queue"
@@ -31,13 +32,13 @@ func (c *rawSlotClient) link() {
 	var err error
 	c.stream, err = c.b.way.Dial(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, c.stream.Send(quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{})))
-	require.NoError(t, c.stream.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
+	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
+	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
 	if c.id.IsZero() {
 		frame, err := c.stream.Receive()
 		require.NoError(t, err)
-		var w quorumlock.XWelcome
-		require.NoError(t, quorumlock.XReadJSON(frame, &w))
+		var w protocol.Welcome
+		require.NoError(t, protocol.ReadJSON(frame, &w))
 		c.id = w.Client
 		c.send(wire.Command{Op: wire.Open, Session: 1, TTL: 60_000, Owner: "raw"})
 		simtest.Elapse(time.Millisecond)
@@ -47,7 +48,7 @@ func (c *rawSlotClient) link() {
 func (c *rawSlotClient) send(commands ...wire.Command) {
 	c.batch++
 	e := wire.Entry{Replica: c.id.Replica, Epoch: c.id.Epoch, Batch: c.batch, Commands: commands}
-	require.NoError(c.b.t, c.stream.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &e))))
+	require.NoError(c.b.t, c.stream.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))))
 }
 
 // inSlotZero returns names of slot 0 with a prefix.

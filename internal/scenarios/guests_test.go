@@ -19,8 +19,12 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -48,16 +52,16 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 			end := l.Last
 			l.Mu.Unlock()
 			sent := 0
-			for ; sent < 10*quorumlock.XMaxIdle; sent++ {
-				e := wire.Entry{Replica: quorumlock.XSelf(liar).Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
-				if end.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
+			for ; sent < 10*server.MaxIdle; sent++ {
+				e := wire.Entry{Replica: probe.Self(liar).Replica, Epoch: 1, Batch: number(sent), Commands: []wire.Command{{Op: wire.Close, Session: 99}}}
+				if end.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &e))) != nil {
 					break
 				}
 			}
 			testenv.Eventually(t, what+" ends the link", func() bool {
 				l.Mu.Lock()
 				defer l.Mu.Unlock()
-				return errors.Is(errors.Join(l.Ends...), quorumlock.XErrIdle)
+				return errors.Is(errors.Join(l.Ends...), server.ErrIdle)
 			})
 			require.NoError(t, liar.Close())
 		}
@@ -108,11 +112,11 @@ func TestClientWithoutTTL(t *testing.T) {
 	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		stream, err := l.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: quorumlock.XClientLevel})))
+		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: server.ClientLevel})))
 		_, _ = stream.Receive()
 		stream.Close()
 		simtest.Elapse(time.Hour)
-		quorumlock.XView(l.Nodes[1], 0, func(state lockfsm.View) {
+		probe.View(l.Nodes[1], 0, func(state lockfsm.View) {
 			for p := range state.Registry().Processes() {
 				require.False(t, sessions.IsClient(p.Replica))
 			}
@@ -184,7 +188,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 		defer cancel()
 		_, err := as(short, "greedy")
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
-		require.ErrorContains(t, err, quorumlock.XErrFull.Error())
+		require.ErrorContains(t, err, server.ErrFull.Error())
 
 		acquire("modest", "modest")
 		for _, way := range ways {
@@ -195,7 +199,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 			require.NoError(t, h.Validate(ctx))
 		}
 		require.Equal(t, 4, l.Nodes[1].Stats().Links)
-		require.Equal(t, 3, quorumlock.XGuests(l.Nodes[1])["greedy"].Links)
+		require.Equal(t, 3, probe.Guests(l.Nodes[1])["greedy"].Links)
 	})
 }
 
@@ -231,7 +235,7 @@ func TestQuotasOfClients(t *testing.T) {
 		require.NoError(t, second.Release(ctx))
 
 		for _, c := range []*quorumlock.Node{a, b} {
-			h, err := c.Acquire(ctx, "own/"+quorumlock.XOptions(c).Owner)
+			h, err := c.Acquire(ctx, "own/"+probe.Options(c).Owner)
 			require.NoError(t, err)
 			refused(c, quorumlock.QuotaHolds, "own/x")
 			require.NoError(t, h.Release(ctx))
@@ -254,7 +258,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		first, err := a.Acquire(ctx, "first")
 		require.NoError(t, err)
 		n := l.Nodes[1]
-		quorumlock.XBoundGuests(n, 8)
+		probe.BoundGuests(n, 8)
 		var holds []*quorumlock.Hold
 		for i := 0; err == nil; i++ { // beside the session of each
 			var h *quorumlock.Hold
@@ -276,12 +280,12 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// Who is at its bound may still open a few sessions, and loses its link with more.
-		quorumlock.XBoundGuests(n, 1)
+		probe.BoundGuests(n, 1)
 		liar := forge(l, t)
 		liar.open(1, 1)
 		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
-		liar.open(2, quorumlock.XFewSessions+1)
-		require.ErrorIs(t, l.WhyEnded(), quorumlock.XErrFull)
+		liar.open(2, server.FewSessions+1)
+		require.ErrorIs(t, l.WhyEnded(), server.ErrFull)
 
 		require.NoError(t, first.Validate(ctx))
 	})
@@ -306,7 +310,7 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 		var opening sync.WaitGroup
 		var last atomic.Pointer[quorumlock.Session]
 		var opened atomic.Int64
-		for range quorumlock.XMaxBatchCommands { // each batch renews all sessions, so there are few
+		for range limits.MaxBatchCommands { // each batch renews all sessions, so there are few
 			opening.Go(func() {
 				for {
 					s, err := b.OpenSession(ctx)
@@ -320,17 +324,17 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 			})
 		}
 		opening.Wait()
-		require.EqualValues(t, quorumlock.XMaxClientSessions, opened.Load())
+		require.EqualValues(t, limits.MaxClientSessions, opened.Load())
 		require.NoError(t, last.Load().Close(ctx))
 		_, err = b.OpenSession(ctx)
 		require.NoError(t, err)
 
 		// One that does not loses its link.
 		liar := forge(l, t)
-		liar.open(1, 2*quorumlock.XMaxClientSessions)
-		require.NotErrorIs(t, l.WhyEnded(), quorumlock.XErrLink)
-		liar.open(2*quorumlock.XMaxClientSessions+1, 2*quorumlock.XMaxClientSessions+1)
-		require.ErrorIs(t, l.WhyEnded(), quorumlock.XErrLink)
+		liar.open(1, 2*limits.MaxClientSessions)
+		require.NotErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
+		liar.open(2*limits.MaxClientSessions+1, 2*limits.MaxClientSessions+1)
+		require.ErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
 		require.NoError(t, first.Validate(ctx))
 	})
 }
@@ -341,10 +345,10 @@ func (f *forger) open(first, last uint64) {
 	for number := first; number <= last; number++ {
 		opens = append(opens, wire.Command{Op: wire.Open, Session: number, TTL: 60_000})
 	}
-	for some := range slices.Chunk(opens, quorumlock.XMaxBatchCommands) {
+	for some := range slices.Chunk(opens, limits.MaxBatchCommands) {
 		f.entry.Batch++
 		f.entry.Commands = some
-		require.NoError(f.t, f.Send(quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
+		require.NoError(f.t, f.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
 		synctest.Wait()
 	}
 }
@@ -352,7 +356,7 @@ func (f *forger) open(first, last uint64) {
 // nothingCounted requires that no quota is in use.
 func nothingCounted(l *simtest.Links, t *testing.T) {
 	for id, n := range l.Nodes {
-		for name, g := range quorumlock.XGuests(n) {
+		for name, g := range probe.Guests(n) {
 			for _, u := range g.Quotas {
 				require.Zero(t, u, "%d %s", id, name)
 			}
@@ -364,12 +368,12 @@ func nothingCounted(l *simtest.Links, t *testing.T) {
 func FuzzFrames(f *testing.F) {
 	self := sessions.ID{Replica: sessions.FirstClient, Epoch: 1}
 	entry := func(group int, batch uint64, c ...wire.Command) []byte {
-		return quorumlock.XGroupFrame(quorumlock.XFrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
+		return protocol.GroupFrame(protocol.FrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
 	}
 	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: uint8(quorumlock.ModeExclusive)})
 	for _, frame := range [][]byte{
-		nil, {quorumlock.XFrameEntry}, {quorumlock.XFrameQuestion}, quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{}), quorumlock.XJSONFrame(quorumlock.XFrameQuestion, quorumlock.XQuestion{What: quorumlock.XAskLock, Name: "a"}),
-		quorumlock.XJSONFrame(quorumlock.XFrameQuestion, quorumlock.XQuestion{What: quorumlock.XAskLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
+		nil, {protocol.FrameEntry}, {protocol.FrameQuestion}, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{}), protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{What: protocol.AskLock, Name: "a"}),
+		protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{What: protocol.AskLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
 		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
 		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
 		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, More: &wire.More{Names: []string{"a", "secret"}}}),
@@ -413,8 +417,8 @@ func FuzzFrames(f *testing.F) {
 					}
 					for i := range e.Commands {
 						c := &e.Commands[i]
-						require.Equal(t, e.Replica != 1, quorumlock.XOfClient(e.Replica, c), "%v", c.Op)
-						_, names := quorumlock.XAccesses(c)
+						require.Equal(t, e.Replica != 1, protocol.ClientMayPropose(e.Replica, c), "%v", c.Op)
+						_, names := server.Accesses(c)
 						for _, name := range names {
 							require.NotContains(t, name, "secret")
 						}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -26,7 +28,7 @@ type hostingAt struct {
 // inSimHosting runs a test with five nodes that serve hosted sessions.
 func inSimHosting(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, at func(id uint64) link.Hosting)) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, quorumlock.XHostedLevel)
+		simtest.AwaitFeatureLevel(t, nodes, server.HostedLevel)
 		synctest.Wait()
 		test(t, s, func(id uint64) link.Hosting {
 			return hostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
@@ -285,9 +287,9 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		simtest.Elapse(20 * time.Second)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
-		enrolments := quorumlock.XGuests(n)["greedy"].Enrolments
-		enrolments.ReserveN(time.Now(), quorumlock.XEnrolmentBurst)
-		enrolments.ReserveN(time.Now(), 2*quorumlock.XMaxEnrolments)
+		enrolments := probe.Guests(n)["greedy"].Enrolments
+		enrolments.ReserveN(time.Now(), server.EnrolmentBurst)
+		enrolments.ReserveN(time.Now(), 2*server.MaxEnrolments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.Equal(t, 1, n.Stats().Hosted)
@@ -435,7 +437,7 @@ func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
 // A new cluster is ready a moment before its feature level rises. The first call waits for that.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		require.Less(t, nodes[1].Status().Level, quorumlock.XHostedLevel)
+		require.Less(t, nodes[1].Status().Level, server.HostedLevel)
 		_, _, err := link.HostSessions(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
 		require.NoError(t, err)
 	})

@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -170,14 +172,14 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		zombie, _ := s.aside(via, id, name, 0, time.Minute)
 		simtest.Elapse(time.Second)
 		require.Equal(s.t, []string{"owner-1", "worker"}, s.claims(name))
-		quorumlock.XBreakSlotLink(s.nodes[via], lab.SlotOf(name))
+		probe.BreakSlotLink(s.nodes[via], lab.SlotOf(name))
 		s.Cut(via)
 		simtest.Elapse(time.Millisecond)
 		require.NoError(s.t, h.Release(s.ctx))
 		require.NoError(s.t, s.at(1).Release(s.ctx, id, name, s.grant(id, name, 0).Token))
 		require.Empty(s.t, s.claims(name))
 		s.Heal()
-		require.ErrorIs(s.t, (<-zombie).err, quorumlock.XErrDelayed)
+		require.ErrorIs(s.t, (<-zombie).err, server.ErrDelayed)
 		require.Empty(s.t, s.claims(name))
 	})
 }

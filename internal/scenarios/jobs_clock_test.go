@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
@@ -43,7 +44,7 @@ func inClocks(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 			if id == 3 {
 				ahead += year
 			}
-			lab.InstallClock(&o, aheadClock{clock.New(), ahead}, quorumlock.XTrust(o))
+			lab.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.Trust(o))
 			nodes[id] = s.Open(t, o)
 		}
 		defer closeAll(t, nodes)
@@ -85,7 +86,7 @@ func TestAClockThatWasAheadIsTold(t *testing.T) {
 
 		require.NoError(t, nodes[1].Close())
 		o := s.Options(1)
-		lab.InstallClock(&o, aheadClock{clock.New(), 2 * year}, quorumlock.XTrust(o))
+		lab.InstallClock(&o, aheadClock{clock.New(), 2 * year}, probe.Trust(o))
 		nodes[1] = s.Open(t, o)
 		require.NoError(t, nodes[1].Ready(simtest.Soon(t)))
 		require.NotEmpty(t, nodes[1].Status().Warnings, "after a restart too")

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -173,7 +174,7 @@ func TestStoppedReplicaDoesNotLead(t *testing.T) {
 		for range 3 {
 			s.Alter(func() { s.Lead(4) })
 			simtest.Elapse(quorumlock.DefaultElectionTimeout)
-			leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+			leader, _ := probe.Engine(nodes[1], 0).Leader()
 			require.NotEqual(t, uint64(4), leader)
 		}
 		require.NoError(t, nodes[5].Close())

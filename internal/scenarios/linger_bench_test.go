@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -16,7 +17,7 @@ func BenchmarkLinger(b *testing.B) {
 	s := simtest.NewLog(1, 1)
 	n := s.Open(b, s.Options(1))
 	defer n.Close()
-	testenv.Eventually(b, "the level rises", func() bool { return n.Status().Level >= quorumlock.XLingerLevel })
+	testenv.Eventually(b, "the level rises", func() bool { return n.Status().Level >= holder.LingerLevel })
 	opts := []quorumlock.AcquireOption{quorumlock.Linger(time.Hour)}
 	names := make([]string, 64)
 	for i := range names {

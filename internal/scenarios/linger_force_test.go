@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
@@ -15,7 +16,7 @@ import (
 // is fenced by the next holder's token, and is revoked once the replica catches up.
 func TestForcedLingerOnALaggingReplica(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		lagging := leader%5 + 1
 		acquire := func() *quorumlock.Hold {
 			h, err := nodes[lagging].TryAcquire(simtest.Soon(t), "doc", quorumlock.Linger(time.Minute))

@@ -13,7 +13,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -21,7 +23,7 @@ import (
 // inSimAtLevel is simtest.Run once the replicas agree that they all know of locks that linger.
 func inSimAtLevel(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node)) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, nodes, quorumlock.XLingerLevel)
+		simtest.AwaitFeatureLevel(t, nodes, holder.LingerLevel)
 		synctest.Wait()
 		test(t, s, nodes)
 	})
@@ -111,7 +113,7 @@ func TestLingerServesWaitersFirst(t *testing.T) {
 func TestLingerRecallGivenUp(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		keeper := uint64(1)
-		if leader, _ := quorumlock.XEngine(nodes[1], 0).Leader(); leader == keeper {
+		if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 			keeper = 2
 		}
 		asks := keeper%5 + 1
@@ -189,7 +191,7 @@ func TestLingerExpires(t *testing.T) {
 		t.Run(fmt.Sprint("in use ", inUse), func(t *testing.T) {
 			inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				keeper := uint64(1)
-				if leader, _ := quorumlock.XEngine(nodes[1], 0).Leader(); leader == keeper {
+				if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 					keeper = 2
 				}
 				linger := quorumlock.Linger(time.Hour)
@@ -375,7 +377,7 @@ func TestLingerCostsOneEntryMore(t *testing.T) {
 
 // While a replica of an older version may be there, a release releases.
 func TestLingerBelowItsLevel(t *testing.T) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { lab.Tune(o, quorumlock.XLingerLevel-1, 0) },
+	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { lab.Tune(o, holder.LingerLevel-1, 0) },
 		func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 			simtest.Elapse(time.Minute)
 			h := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Hour), quorumlock.LockDelay(time.Minute))
@@ -407,9 +409,9 @@ func TestLingerIsBounded(t *testing.T) {
 	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const over = 10
 		linger := quorumlock.Linger(time.Hour)
-		for from := 0; from < quorumlock.XMaxKept+over; from += 1000 {
+		for from := 0; from < holder.MaxKept+over; from += 1000 {
 			var all sync.WaitGroup
-			for i := from; i < min(from+1000, quorumlock.XMaxKept+over); i++ {
+			for i := from; i < min(from+1000, holder.MaxKept+over); i++ {
 				all.Go(func() {
 					h, err := nodes[1].Acquire(simtest.Soon(t), fmt.Sprint("job ", i), linger)
 					if err == nil {
@@ -424,13 +426,13 @@ func TestLingerIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		s := nodes[1].Stats()
-		require.Equal(t, quorumlock.XMaxKept, s.Lingering)
+		require.Equal(t, holder.MaxKept, s.Lingering)
 		lingers := func(i int) bool {
 			info, err := nodes[1].Describe(simtest.Soon(t), fmt.Sprint("job ", i))
 			require.NoError(t, err)
 			return len(info.Holders) == 1 && info.Holders[0].Lingers
 		}
-		require.True(t, lingers(quorumlock.XMaxKept+over-1))
+		require.True(t, lingers(holder.MaxKept+over-1))
 		left := 0
 		for i := range 1000 {
 			if !lingers(i) {
@@ -579,15 +581,15 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 func TestLingerChangeOfAFormerHold(t *testing.T) {
 	var atLook atomic.Pointer[func()]
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
-		trust := quorumlock.XTrust(*o)
-		quorumlock.XSetTrust(o, func() time.Duration {
+		trust := probe.Trust(*o)
+		probe.SetTrust(o, func() time.Duration {
 			if f := atLook.Swap(nil); f != nil {
 				(*f)()
 			}
 			return trust()
 		})
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, quorumlock.XLingerLevel)
+		simtest.AwaitFeatureLevel(t, nodes, holder.LingerLevel)
 		former := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute))
 		var h *quorumlock.Hold
 		between := func() {
@@ -615,6 +617,6 @@ func TestLingerForgetsWhatOthersHave(t *testing.T) {
 				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))
 			}
 		}
-		require.Less(t, quorumlock.XRetained(nodes[1], 0).Lingering, 100)
+		require.Less(t, probe.Retained(nodes[1], 0).Lingering, 100)
 	})
 }

@@ -18,8 +18,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -54,7 +59,7 @@ func holdNumbered(t *testing.T, n *quorumlock.Node, prefix string, first, end in
 // indexed returns how many names a node has in the index of each prefix.
 func indexed(n *quorumlock.Node) map[string]int {
 	sizes := make(map[string]int)
-	for prefix, x := range quorumlock.XIndexes(n) {
+	for prefix, x := range probe.Indexes(n) {
 		sizes[prefix] = x.Names
 	}
 	return sizes
@@ -81,14 +86,14 @@ func TestPagesAgainstModel(t *testing.T) {
 					require.NoError(t, err)
 				}
 				if step%50 == 49 {
-					simtest.Elapse(2 * quorumlock.XIndexLife)
+					simtest.Elapse(2 * local.IndexLife)
 				}
 				prefix, after := prefixes[rng.IntN(len(prefixes))], []string{"", draw()}[rng.IntN(2)]
 				want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(name string) bool {
 					return !strings.HasPrefix(name, prefix) || name <= after
 				})
 				got := slices.DeleteFunc(namesAfter(t, listers[rng.IntN(len(listers))], prefix, after, -1), func(name string) bool {
-					return strings.HasPrefix(name, quorumlock.XSlotPrefix)
+					return strings.HasPrefix(name, shard.SlotPrefix)
 				})
 				require.Equal(t, want, got, "step %d, prefix %q, after %q", step, prefix, after)
 			}
@@ -101,7 +106,7 @@ func TestConcurrentPagers(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
 		var pagers sync.WaitGroup
-		for p := range quorumlock.XMaxIndexes + 8 {
+		for p := range local.MaxIndexes + 8 {
 			prefix := fmt.Sprint(p, "/")
 			pagers.Go(func() {
 				holdNumbered(t, n, prefix, 0, 20)
@@ -162,16 +167,16 @@ func TestIndexExpires(t *testing.T) {
 		poll := func(prefix string) {
 			for range 4 {
 				namesAfter(t, n, prefix, "", 1)
-				simtest.Elapse(quorumlock.XIndexLife / 2)
+				simtest.Elapse(local.IndexLife / 2)
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
-		tracked := quorumlock.XIndexes(n)["a"].Tracked
+		tracked := probe.Indexes(n)["a"].Tracked
 		poll("a")
 		require.True(t, tracked(), "it stays while it is used")
 		poll("a/000001")
 		require.Equal(t, map[string]int{"a/000001": 1}, indexed(n), "a narrow list keeps no wide index")
-		simtest.Elapse(quorumlock.XIndexLife)
+		simtest.Elapse(local.IndexLife)
 		require.Empty(t, indexed(n))
 		require.False(t, tracked())
 	})
@@ -180,7 +185,7 @@ func TestIndexExpires(t *testing.T) {
 func TestIndexForgetsFreeNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		holdNumbered(t, n, "a/", 0, 2*quorumlock.XListChunk)
+		holdNumbered(t, n, "a/", 0, 2*local.ListChunk)
 		churn := func(round int) {
 			holds := holdNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
 			namesAfter(t, n, "a/", "", 1)
@@ -192,10 +197,10 @@ func TestIndexForgetsFreeNames(t *testing.T) {
 		}
 		for round := range 6 {
 			churn(round)
-			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*quorumlock.XListChunk)+quorumlock.XIndexSlack, "those that no list passes")
+			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*local.ListChunk)+local.IndexSlack, "those that no list passes")
 		}
-		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*quorumlock.XListChunk)
-		require.Equal(t, 2*quorumlock.XListChunk, indexed(n)["a/"], "those that a list has passed")
+		require.Len(t, namesAfter(t, n, "a/", "", -1), 2*local.ListChunk)
+		require.Equal(t, 2*local.ListChunk, indexed(n)["a/"], "those that a list has passed")
 	})
 }
 
@@ -216,11 +221,11 @@ func TestListAfterSnapshot(t *testing.T) {
 func TestListDoesNotChaseNewNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n, seen := nodes[1], 0
-		holdNumbered(t, n, "a/", 0, quorumlock.XListChunk+1)
+		holdNumbered(t, n, "a/", 0, local.ListChunk+1)
 		for l, err := range n.List(t.Context(), "a/") {
 			require.NoError(t, err)
 			seen++
-			require.LessOrEqual(t, seen, quorumlock.XListChunk+1)
+			require.LessOrEqual(t, seen, local.ListChunk+1)
 			holdNumbered(t, n, "a/z"+l.Name, 0, 1)
 		}
 	})
@@ -258,7 +263,7 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		longest := make(chan int, 1)
 		longest <- 0
 		var o quorumlock.Options
-		quorumlock.XSetTrust(&o, quorumlock.XTrust(s.Options(1)))
+		probe.SetTrust(&o, probe.Trust(s.Options(1)))
 		opened, err := link.Open(simtest.Soon(t), &o, nil, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.Dial(ctx)
 			return measured{stream, longest}, err
@@ -277,7 +282,7 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		require.Equal(t, locks, shown)
 		frame := <-longest
 		longest <- frame
-		require.Less(t, frame, 2*quorumlock.XPartSize)
+		require.Less(t, frame, 2*protocol.ChunkSize)
 	})
 }
 
@@ -289,7 +294,7 @@ type stallsOnce struct {
 
 func (c stallsOnce) Err() error {
 	if c.left.Add(-1) == 0 {
-		simtest.Elapse(3 * quorumlock.XFastIdle * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(3 * fast.FastIdle * quorumlock.DefaultElectionTimeout)
 	}
 	return nil
 }

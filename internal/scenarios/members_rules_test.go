@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/members"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -94,13 +96,13 @@ func TestMembersTakeVotes(t *testing.T) {
 		nodes[7] = s.Joins(t, 7, func(*quorumlock.Options) {})
 		require.NoError(t, nodes[7].Ready(ctx))
 		require.NoError(t, nodes[6].Ready(ctx))
-		simtest.Elapse(3 * quorumlock.XMemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.Len(t, nodes[1].Status().Voters, 5)
 		require.NoError(t, nodes[1].Admin().RemoveReplica(ctx, 2))
 		simtest.Elapse(time.Second)
 		require.Contains(t, nodes[1].Status().Voters, uint64(7))
 		require.NoError(t, nodes[1].Admin().RemoveReplica(ctx, 3))
-		simtest.Elapse(3 * quorumlock.XMemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.Len(t, nodes[1].Status().Voters, 4)
 		require.NotContains(t, nodes[1].Status().Voters, uint64(6))
 	})
@@ -148,7 +150,7 @@ func TestMembersChangedAtOnce(t *testing.T) {
 			}
 			asking.Wait()
 			s.Alter(func() { s.Faults = simlog.Faults{} })
-			simtest.Elapse(3 * quorumlock.XMemberPause)
+			simtest.Elapse(3 * members.MemberPause)
 			s.Mu.Lock()
 			gone, votes, voters := maps.Clone(s.Gone), maps.Clone(s.Votes), s.Voters()
 			s.Mu.Unlock()
@@ -178,16 +180,16 @@ func TestZoneWarning(t *testing.T) {
 			o.Logger = out.Logger()
 		}
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.Elapse(3 * quorumlock.XMemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.Empty(t, nodes[1].Status().Warnings)
 		require.False(t, out.Has("msg=zones"))
 		require.NoError(t, nodes[2].Admin().RemoveReplica(simtest.Soon(t), 5))
-		simtest.Elapse(3 * quorumlock.XMemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.Len(t, nodes[1].Status().Warnings, 1)
 		require.True(t, out.Has("msg=zones", "has 2 of 4 votes"))
 		require.NoError(t, nodes[2].Admin().RemoveReplica(simtest.Soon(t), 4))
 		require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), 2))
-		simtest.Elapse(3 * quorumlock.XMemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.Empty(t, nodes[1].Status().Warnings)
 	})
 }
@@ -198,7 +200,7 @@ func outOfTheFirst(t *testing.T, n *quorumlock.Node, ids ...uint64) {
 	for _, id := range ids {
 		m, err := simtest.Membership(simtest.Soon(t), n, 0)
 		require.NoError(t, err)
-		require.NoError(t, quorumlock.XEngine(n, 0).Change(simtest.Soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
+		require.NoError(t, probe.Engine(n, 0).Change(simtest.Soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
 	}
 }
 
@@ -256,19 +258,19 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), id))
 		}
-		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, quorumlock.XPairLevel)
+		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, members.PairLevel)
 		s.Alter(func() { s.Unmet = 6 })
 		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 6, simlog.Address(6)))
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
-		time.Sleep(3 * quorumlock.XMemberPause)
-		require.ErrorContains(t, quorumlock.XMayVote(joined, 0), "does not name the storage of replica 6 yet")
+		time.Sleep(3 * members.MemberPause)
+		require.ErrorContains(t, probe.MayVote(joined, 0), "does not name the storage of replica 6 yet")
 		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))
 		require.NotContains(t, simtest.PairedIn(nodes[1]), uint64(6))
 		s.Alter(func() { s.Unmet = 0 })
-		time.Sleep(3 * quorumlock.XMemberPause)
+		time.Sleep(3 * members.MemberPause)
 		m, err = simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.True(t, m.Votes(6))

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -16,7 +17,7 @@ import (
 func TestMembersBadCalls(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 7, simlog.Address(7)))
-		leader, term := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, term := probe.Engine(nodes[1], 0).Leader()
 		for _, to := range []uint64{0, 6, 7} { // the last one has no vote
 			require.ErrorIs(t, nodes[1].Admin().TransferLeadership(simtest.Soon(t), to), quorumlock.ErrNotMember)
 		}
@@ -28,7 +29,7 @@ func TestMembersBadCalls(t *testing.T) {
 		//lint:ignore SA1012 that is what is tested
 		_, err = nodes[1].Admin().Members(nil) //nolint
 		require.ErrorIs(t, err, invalid("ctx"))
-		now, nowTerm := quorumlock.XEngine(nodes[2], 0).Leader()
+		now, nowTerm := probe.Engine(nodes[2], 0).Leader()
 		require.Equal(t, []uint64{leader, term}, []uint64{now, nowTerm})
 
 		s.Cut(1)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -177,7 +178,7 @@ func TestNewerEntryStopsTheReplica(t *testing.T) {
 
 // machineOf is the state machine of the first group, as the simulated log drives it.
 func machineOf(n *quorumlock.Node) raft.StateMachine {
-	return quorumlock.XEngine(n, 0).(*simlog.Replica).M
+	return probe.Engine(n, 0).(*simlog.Replica).M
 }
 
 func snapshotOf(t *testing.T, n *quorumlock.Node) []byte {
@@ -209,7 +210,7 @@ func TestStatus(t *testing.T) {
 		require.Equal(t, uint64(2), st.ReplicaID)
 		require.Equal(t, uint64(1), st.Epoch)
 		require.True(t, st.Ready)
-		leader, term := quorumlock.XEngine(nodes[2], 0).Leader()
+		leader, term := probe.Engine(nodes[2], 0).Leader()
 		require.Len(t, st.Groups, 1)
 		require.NotZero(t, st.Groups[0].Applied)
 		require.Equal(t, quorumlock.GroupStatus{Leader: leader, Term: term, Applied: st.Groups[0].Applied, Locks: 1, Token: h.Token(), Grants: 1}, st.Groups[0])

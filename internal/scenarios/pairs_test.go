@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -46,7 +47,7 @@ func TestExpiryDoesNotWaitForTheBook(t *testing.T) {
 		for _, n := range nodes {
 			require.NoError(t, n.Ready(simtest.Soon(t)))
 		}
-		leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		holder := leader%3 + 1
 		simtest.Acquired(t, nodes[holder], "job")
 		require.NoError(t, nodes[holder].Close(), "which tells nobody")

@@ -13,6 +13,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -158,7 +160,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		s.Cut(1)
 		ctx, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for i := range quorumlock.XWindow { // so that nothing more is sent
+		for i := range limits.Window { // so that nothing more is sent
 			wg.Go(func() { _, _ = n.ClaimTick(ctx, fmt.Sprint("job ", i), 1) })
 			synctest.Wait()
 		}
@@ -166,7 +168,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 			_, err := n.OpenSession(testenv.Canceled(t, time.Nanosecond))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		require.NoError(t, leftovers(n, 2*quorumlock.XWindow))
+		require.NoError(t, leftovers(n, 2*limits.Window))
 
 		for i := range many {
 			wg.Go(func() {
@@ -179,7 +181,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		require.ErrorIs(t, own.Close(testenv.Canceled(t, time.Nanosecond)), quorumlock.ErrNoQuorum)
 		synctest.Wait()
 		require.Zero(t, n.Stats().Unsent)
-		require.NoError(t, leftovers(n, 2*quorumlock.XWindow))
+		require.NoError(t, leftovers(n, 2*limits.Window))
 		leave()
 		wg.Wait()
 		s.Heal()
@@ -190,7 +192,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 // leftovers tells if a node keeps more than so many things for calls.
 func leftovers(n *quorumlock.Node, most int) error {
 	for group := range n.Status().Groups {
-		r := quorumlock.XRetained(n, group)
+		r := probe.Retained(n, group)
 		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
 			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
@@ -247,8 +249,8 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		simtest.Elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		require.LessOrEqual(t, quorumlock.XRetained(n, 0).Asks, 2*len(stayed))
-		require.LessOrEqual(t, quorumlock.XRetained(n, 0).Acquires, 2*len(stayed))
+		require.LessOrEqual(t, probe.Retained(n, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, probe.Retained(n, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(simtest.Soon(t)))
 		wg.Wait()
@@ -278,11 +280,11 @@ func TestBusyWithCalls(t *testing.T) {
 		})
 		synctest.Wait()
 		s.Cut(1)
-		for i := range quorumlock.XWindow {
+		for i := range limits.Window {
 			wg.Go(func() { _, _ = n.ClaimTick(simtest.Soon(t), fmt.Sprint("under way ", i), 1) })
 			synctest.Wait()
 		}
-		quorumlock.XFillCalls(n)
+		probe.FillCalls(n)
 		start := time.Now()
 		_, err = n.ClaimTick(simtest.Soon(t), "other", 1)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
@@ -316,14 +318,14 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 				go func() { _, err := heir.Acquire(simtest.Soon(t), "job"); got <- err }()
 				synctest.Wait()
 				s.Alter(func() { s.Faults.Late = 1 }) // reads are answered
-				for i := range quorumlock.XWindow {
+				for i := range limits.Window {
 					if !c.sent {
 						go func() { _, _ = nodes[1].ClaimTick(simtest.Soon(t), fmt.Sprint("job ", i), 1) }()
 						synctest.Wait()
 					}
 				}
 				if c.busy {
-					quorumlock.XFillCalls(nodes[1])
+					probe.FillCalls(nodes[1])
 				}
 				err = h.HandOver(testenv.Canceled(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -131,7 +132,7 @@ func TestQuotaOfHolds(t *testing.T) {
 		require.NoError(t, <-done)
 		_, err = n.TryAcquire(simtest.Soon(t), "d")
 		require.NoError(t, err)
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Empty(t, probe.Miscounted(n))
 	})
 }
 
@@ -166,7 +167,7 @@ func TestQuotaOfWaiters(t *testing.T) {
 		synctest.Wait()
 		require.Zero(t, n.Stats().Quotas[0].Waiters)
 		require.Equal(t, 2, n.Stats().Quotas[0].Holds)
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Empty(t, probe.Miscounted(n))
 	})
 }
 
@@ -209,8 +210,8 @@ func TestQuotasApplyTogether(t *testing.T) {
 		_, err = two.Acquire(simtest.Soon(t), "one more")
 		quotaError(t, err, quorumlock.QuotaRate)
 		require.NoError(t, two.Close(simtest.Soon(t)))
-		require.Equal(t, 1, quorumlock.XRetained(n, 0).Sessions, "only the first")
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Equal(t, 1, probe.Retained(n, 0).Sessions, "only the first")
+		require.Empty(t, probe.Miscounted(n))
 
 		use := n.Stats().Quotas
 		require.Len(t, use, 4)
@@ -239,9 +240,9 @@ func TestQuotaOfSeveralNames(t *testing.T) {
 		require.ErrorContains(t, err, "quota exceeded: 3 holds")
 		_, err = n.AcquireAll(simtest.Soon(t), []string{"b1", "b2"})
 		require.Greater(t, quotaError(t, err, quorumlock.QuotaRate).RetryAfter, 900*time.Second, "one of two is left")
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Empty(t, probe.Miscounted(n))
 		require.NoError(t, h.Release(simtest.Soon(t)))
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Empty(t, probe.Miscounted(n))
 		require.Zero(t, n.Stats().Quotas[0].Holds)
 	})
 }
@@ -287,7 +288,7 @@ func quotasCount(t *testing.T, groups int) {
 				require.NoError(t, err)
 				done++
 			default:
-				require.Empty(t, quorumlock.XMiscounted(n))
+				require.Empty(t, probe.Miscounted(n))
 				switch i % 40 {
 				case 2, 6, 10, 14:
 					s.Pause(1, true) // what it asked for is done, and a snapshot hides how
@@ -309,7 +310,7 @@ func quotasCount(t *testing.T, groups int) {
 		}
 		simtest.Elapse(time.Minute)
 		require.Zero(t, n.Status().Holds+n.Status().Waits)
-		require.Empty(t, quorumlock.XMiscounted(n))
+		require.Empty(t, probe.Miscounted(n))
 		for _, use := range n.Stats().Quotas {
 			require.Zero(t, use.Holds+use.Waiters)
 			refused := uint64(0)

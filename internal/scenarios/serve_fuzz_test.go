@@ -14,6 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -21,28 +23,28 @@ import (
 // However a link begins, with a hello or as a link to a slot, the replica goes on and others keep their locks.
 func FuzzHellos(f *testing.F) {
 	secret := make([]byte, 32)
-	greeting := func(change func(*quorumlock.XHello)) []byte {
-		h := quorumlock.XHello{Secret: secret, TTL: time.Minute, Level: wire.Version, Link: 1}
+	greeting := func(change func(*protocol.Hello)) []byte {
+		h := protocol.Hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Link: 1}
 		change(&h)
-		return quorumlock.XJSONFrame(quorumlock.XFrameHello, h)
+		return protocol.JSONFrame(protocol.FrameHello, h)
 	}
-	plain := greeting(func(*quorumlock.XHello) {})
-	ask := quorumlock.XJSONFrame(quorumlock.XFrameQuestion, quorumlock.XQuestion{Number: 1, What: quorumlock.XAskLocks, Prefix: quorumlock.FastPrefix, After: "fast/"})
-	toSlot := quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: lab.SlotOf("fast/a")})
+	plain := greeting(func(*protocol.Hello) {})
+	ask := protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{Number: 1, What: protocol.AskLocks, Prefix: quorumlock.FastPrefix, After: "fast/"})
+	toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: lab.SlotOf("fast/a")})
 	for _, frames := range [][3][]byte{
 		{},
 		{plain, ask, plain},
-		{greeting(func(h *quorumlock.XHello) { h.Mark = 5 }), {quorumlock.XFrameConfirm}, ask},
-		{greeting(func(h *quorumlock.XHello) { h.Mark, h.Client, h.First, h.Former = 1<<63, 1<<63, 1<<63, 1<<63 }), {quorumlock.XFrameConfirm}},
-		{greeting(func(h *quorumlock.XHello) {
-			h.Known, h.Home = make([]lockfsm.Sum, 3), &quorumlock.XClusterRef{Name: "other", ID: "id"}
+		{greeting(func(h *protocol.Hello) { h.Mark = 5 }), {protocol.FrameConfirm}, ask},
+		{greeting(func(h *protocol.Hello) { h.Mark, h.Client, h.First, h.Former = 1<<63, 1<<63, 1<<63, 1<<63 }), {protocol.FrameConfirm}},
+		{greeting(func(h *protocol.Hello) {
+			h.Known, h.Home = make([]lockfsm.Sum, 3), &protocol.ClusterRef{Name: "other", ID: "id"}
 		})},
-		{greeting(func(h *quorumlock.XHello) { h.Secret, h.TTL, h.Level = nil, -1, 0 })},
+		{greeting(func(h *protocol.Hello) { h.Secret, h.TTL, h.Level = nil, -1, 0 })},
 		{toSlot, plain, ask},
-		{toSlot, plain, quorumlock.XGroupFrame(quorumlock.XFrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Batch: 1}))},
-		{toSlot, []byte("hnull"), {quorumlock.XFrameEntry}},
-		{quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: 1, Home: &quorumlock.XClusterRef{Name: "other"}, Secret: secret}), plain},
-		{quorumlock.XJSONFrame(quorumlock.XFrameSlot, quorumlock.XSlotHello{Slot: quorumlock.XFastSlots})},
+		{toSlot, plain, protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Batch: 1}))},
+		{toSlot, []byte("hnull"), {protocol.FrameEntry}},
+		{protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: 1, Home: &protocol.ClusterRef{Name: "other"}, Secret: secret}), plain},
+		{protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: shard.Slots})},
 	} {
 		f.Add(frames[0], frames[1], frames[2])
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -49,7 +51,7 @@ func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
 		s, err := b.way.Dial(b.t.Context())
 		require.NoError(b.t, err)
 		require.NoError(b.t, s.Send(first.hello))
-		simtest.Elapse(2 * quorumlock.XGreetTime)
+		simtest.Elapse(2 * protocol.HandshakeTimeout)
 	}
 }
 
@@ -90,7 +92,7 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 		h := b.hold(b.client(link.Route{Identity: id}), "job")
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(quorumlock.XJSONFrame(quorumlock.XFrameHello, quorumlock.XHello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: quorumlock.XIdentityLevel - 1, Mark: 7})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, Mark: 7})))
 		s.Close()
 		simtest.Elapse(time.Second)
 		require.NoError(t, h.Validate(simtest.Soon(t)))

@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -151,7 +153,7 @@ func TestLeaderChangeLosesNoSession(t *testing.T) {
 
 func TestStalledLeaderExpiresNobody(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		other := leader%5 + 1
 		h, err := nodes[other].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -209,7 +211,7 @@ func TestFormerIncarnationIsToldSo(t *testing.T) {
 func TestShutdownFreesAtOnceAndHandsOver(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		_, err := nodes[leader].Acquire(ctx, "job")
 		require.NoError(t, err)
 		var wg sync.WaitGroup
@@ -222,7 +224,7 @@ func TestShutdownFreesAtOnceAndHandsOver(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, nodes[leader].Shutdown(ctx))
 		wg.Wait()
-		now, _ := quorumlock.XEngine(nodes[leader%5+1], 0).Leader()
+		now, _ := probe.Engine(nodes[leader%5+1], 0).Leader()
 		require.NotEqual(t, leader, now)
 		_, err = nodes[leader].Acquire(ctx, "job")
 		require.ErrorIs(t, err, quorumlock.ErrClosed)
@@ -349,8 +351,8 @@ func (c slowContext) Value(key any) any {
 // asks it for Err; and with n.mu held nobody waits for the parent.
 func TestContextOfABlockedParent(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		awake := quorumlock.XTrust(*o)
-		quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+		awake := probe.Trust(*o)
+		probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -392,8 +394,8 @@ func TestContextOfABlockedParent(t *testing.T) {
 // its lease, and no other: as in a process that was stopped, no timer has run.
 func TestAWokenHolderKnowsBeforeItsTimers(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		awake := quorumlock.XTrust(*o)
-		quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+		awake := probe.Trust(*o)
+		probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -439,7 +441,7 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		n := s.Open(t, o)
 		defer n.Close()
 		synctest.Wait()
-		mock.Add(quorumlock.XTokenLead)
+		mock.Add(holder.TokenLead)
 		h, err := n.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		done := h.Done()

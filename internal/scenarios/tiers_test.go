@@ -11,7 +11,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
@@ -191,7 +193,7 @@ func TestSlots(t *testing.T) {
 		ctx := simtest.Soon(t)
 		slots, err := nodes[1].Slots(ctx)
 		require.NoError(t, err)
-		require.Len(t, slots, quorumlock.XFastSlots)
+		require.Len(t, slots, shard.Slots)
 		for i, s := range slots {
 			require.Equal(t, quorumlock.SlotInfo{Slot: i}, s)
 		}
@@ -228,7 +230,7 @@ func TestSlots(t *testing.T) {
 			require.EqualValues(t, 1, got.Refusals[quorumlock.RefusalHeld])
 		}
 		check()
-		simtest.Elapse(4 * quorumlock.XFastIdle * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
+		simtest.Elapse(4 * fast.FastIdle * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
 		check()
 		slots, err = nodes[3].Slots(simtest.Soon(t))
 		require.NoError(t, err)

@@ -15,7 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -128,7 +130,7 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 					require.Less(t, lost.at, granted, "the holder stops first")
 					held := lost.at.Sub(got.at)
 					require.InDelta(t, float64(d)*7/8/r.holder, float64(held), float64(50*time.Millisecond), "%v", held)
-					late := float64(quorumlock.XCheckEvery(quorumlock.DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
+					late := float64(local.CheckEvery(quorumlock.DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
 					require.InDelta(t, float64(d)/r.leader, float64(granted.Sub(got.at)), late)
 					require.NoError(t, next.Err())
 				})
@@ -301,8 +303,8 @@ func TestDoUnderMaxHold(t *testing.T) {
 // run, and one whose session was lost before says that.
 func TestMaxHoldIsSleptOver(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		if awake := quorumlock.XTrust(*o); o.ReplicaID == 5 {
-			quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+		if awake := probe.Trust(*o); o.ReplicaID == 5 {
+			probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		s, err := nodes[5].OpenSession(simtest.Soon(t), quorumlock.TTL(time.Hour))
@@ -361,8 +363,8 @@ func TestNothingRunsForWhatIsOver(t *testing.T) {
 		simtest.Elapse(2 * time.Minute)
 		for id, n := range nodes {
 			var times int
-			quorumlock.XView(n, 0, func(state lockfsm.View) { times = len(state.Times()) })
-			noted, next := quorumlock.XTimers(n, 0)
+			probe.View(n, 0, func(state lockfsm.View) { times = len(state.Times()) })
+			noted, next := probe.Timers(n, 0)
 			require.Equal(t, []int{0, 0, 0}, []int{times, noted, next}, id)
 		}
 		simtest.Settled(t, nodes)
@@ -478,7 +480,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	}{
 		"expired": {true, func(t *testing.T, w world) {
 			w.s.Cut(5)
-			simtest.Elapse(8*time.Second + quorumlock.XCheckEvery(quorumlock.DefaultElectionTimeout, quorumlock.DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
+			simtest.Elapse(8*time.Second + local.CheckEvery(quorumlock.DefaultElectionTimeout, quorumlock.DefaultSessionTTL) + 50*time.Millisecond) // the lease, and a look
 		}},
 		"given up by its own process": {true, func(t *testing.T, w world) {
 			w.sleep(quorumlock.DefaultSessionTTL)
@@ -495,7 +497,7 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 			require.NoError(t, w.nodes[2].Admin().ForceClose(simtest.Soon(t), w.h.Session().ID(), quorumlock.Audit{By: "ops", Reason: "test"}))
 		}},
 		"MaxHold": {true, func(*testing.T, world) {
-			simtest.Elapse(16*time.Second + quorumlock.XCheckEvery(quorumlock.DefaultElectionTimeout, 0) + 50*time.Millisecond)
+			simtest.Elapse(16*time.Second + local.CheckEvery(quorumlock.DefaultElectionTimeout, 0) + 50*time.Millisecond)
 		}},
 		"released": {false, func(t *testing.T, w world) { require.NoError(t, w.h.Release(simtest.Soon(t))) }},
 		"closed":   {false, func(t *testing.T, w world) { require.NoError(t, w.h.Session().Close(simtest.Soon(t))) }},
@@ -505,8 +507,8 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	} {
 		t.Run(end, func(t *testing.T) {
 			simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-				if awake := quorumlock.XTrust(*o); o.ReplicaID == 5 {
-					quorumlock.XSetTrust(o, func() time.Duration { return awake() + asleep() })
+				if awake := probe.Trust(*o); o.ReplicaID == 5 {
+					probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 				h, err := nodes[5].Acquire(simtest.Soon(t), "job", quorumlock.LockDelay(d), quorumlock.MaxHold(16*time.Second))
@@ -627,7 +629,7 @@ func TestLateWordsEndNoTime(t *testing.T) {
 		round()
 		simtest.Elapse(d + time.Second)
 		dues := 0
-		leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		for _, b := range s.Entries() {
 			var e wire.Entry
 			require.NoError(t, wire.DecodeEntry(b, &e))
@@ -686,7 +688,7 @@ func TestTimesOfASnapshotReadBeforeTheBoot(t *testing.T) {
 func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
 	for _, ttl := range []time.Duration{5 * time.Second, quorumlock.DefaultSessionTTL, time.Minute} {
 		simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-			leader, _ := quorumlock.XEngine(nodes[1], 0).Leader()
+			leader, _ := probe.Engine(nodes[1], 0).Leader()
 			holder, next := nodes[leader%5+1], nodes[(leader+1)%5+1]
 			s, err := holder.OpenSession(simtest.Soon(t), quorumlock.TTL(ttl))
 			require.NoError(t, err)
@@ -697,7 +699,7 @@ func TestCrashedHolderIsFoundAtTheNextLook(t *testing.T) {
 			closed := time.Now()
 			_, err = next.Acquire(simtest.Soon(t), "job")
 			require.NoError(t, err)
-			require.Less(t, time.Since(closed), sessions.Lease(ttl)+quorumlock.XCheckEvery(quorumlock.DefaultElectionTimeout, ttl)+100*time.Millisecond)
+			require.Less(t, time.Since(closed), sessions.Lease(ttl)+local.CheckEvery(quorumlock.DefaultElectionTimeout, ttl)+100*time.Millisecond)
 			require.Greater(t, time.Since(closed), sessions.Trust(ttl)-time.Second)
 		})
 	}

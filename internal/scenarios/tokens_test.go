@@ -12,8 +12,14 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/backup"
+	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -43,7 +49,7 @@ func nameInSlot(slot, i int) string {
 }
 
 func counterOf(n *quorumlock.Node) (counter fencing.Token) {
-	quorumlock.XView(n, 0, func(state lockfsm.View) { counter = state.Token() })
+	probe.View(n, 0, func(state lockfsm.View) { counter = state.Token() })
 	return counter
 }
 
@@ -58,10 +64,10 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 	e := wire.Entry{Replica: 7, Epoch: 1}
 	say := func(c wire.Command) {
 		e.Commands, e.At = []wire.Command{c}, time.Now().UnixMilli()
-		require.NoError(t, quorumlock.XEngine(n, 0).Propose(simtest.Soon(t), wire.AppendEntry(nil, &e)))
+		require.NoError(t, probe.Engine(n, 0).Propose(simtest.Soon(t), wire.AppendEntry(nil, &e)))
 		synctest.Wait()
 	}
-	quorumlock.XView(n, 0, func(state lockfsm.View) {
+	probe.View(n, 0, func(state lockfsm.View) {
 		if p := state.Registry().Process(e.Replica, e.Epoch); p != nil {
 			e.Batch = p.Batch
 		}
@@ -87,14 +93,14 @@ func cycle(t *testing.T, n *quorumlock.Node, name string, opts ...quorumlock.Acq
 // tokenUsers use up tokens as fast as they can, and call check after each step.
 var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func()){
 	"first blocks of all slots": func(t *testing.T, n *quorumlock.Node, check func()) {
-		for slot := range quorumlock.XFastSlots {
+		for slot := range shard.Slots {
 			cycle(t, n, nameInSlot(slot, 0))
 			check()
 		}
 	},
 	"lingering names in both tiers": func(t *testing.T, n *quorumlock.Node, check func()) {
 		names := []string{"strict"}
-		for slot := range quorumlock.XFastSlots {
+		for slot := range shard.Slots {
 			names = append(names, nameInSlot(slot, 0))
 		}
 		var all sync.WaitGroup
@@ -128,8 +134,8 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 	},
 	"plain fast grants": func(t *testing.T, n *quorumlock.Node, check func()) {
 		cycle(t, n, "fast/job")
-		advanceCounter(t, n, quorumlock.XTokenAt(time.Now().Add(quorumlock.XTokenSlack))) // it saves the grants that lead there
-		name := nameInSlot((lab.SlotOf("fast/job")+1)%quorumlock.XFastSlots, 0)
+		advanceCounter(t, n, holder.TokenAt(time.Now().Add(holder.TokenSlack))) // it saves the grants that lead there
+		name := nameInSlot((lab.SlotOf("fast/job")+1)%shard.Slots, 0)
 		for range 8 {
 			for range wire.Block {
 				cycle(t, n, name)
@@ -155,8 +161,8 @@ func TestTokensStayWithinTheirLead(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := openAlone(t, unchanged)
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
-				advanceCounter(t, n, quorumlock.XTokenAt(time.Now()))
-				use(t, n, func() { require.LessOrEqual(t, leadOf(n), quorumlock.XTokenLead) })
+				advanceCounter(t, n, holder.TokenAt(time.Now()))
+				use(t, n, func() { require.LessOrEqual(t, leadOf(n), holder.TokenLead) })
 			})
 		})
 	}
@@ -170,10 +176,10 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 			n := openAlone(t, unchanged)
 			require.Greater(t, cycle(t, n, "invoice"), before)
 			testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
-			advanceCounter(t, n, quorumlock.XTokenAt(time.Now()))
+			advanceCounter(t, n, holder.TokenAt(time.Now()))
 			tokenUsers["first blocks of all slots"](t, n, func() {})
 			before = counterOf(n)
-			require.Greater(t, leadOf(n), quorumlock.XTokenSlack)
+			require.Greater(t, leadOf(n), holder.TokenSlack)
 			require.NoError(t, n.Close())
 		}
 	})
@@ -181,13 +187,13 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 
 // Slots leave out no token, and the counter is the maximum of their ceilings. Below advanceLevel they reserve by another command.
 func TestFastTokensAreContiguous(t *testing.T) {
-	for _, level := range []byte{quorumlock.XFastLevel, wire.Version} {
+	for _, level := range []byte{fast.FastLevel, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {
 			n := openAlone(t, func(o *quorumlock.Options) { lab.Tune(o, level, 0) })
 			simtest.Elapse(time.Minute)
 			names := []string{nameInSlot(0, 0), nameInSlot(1, 0)}
 			last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}
-			for range 3 * quorumlock.XMinTokenBlock {
+			for range 3 * fast.MinTokenBlock {
 				for i, name := range names {
 					if last[i]++; cycle(t, n, name) != last[i] {
 						t.Fatalf("level %d: %s left out %s", level, name, last[i])
@@ -196,7 +202,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 			}
 			synctest.Wait()
 			require.GreaterOrEqual(t, counterOf(n), last[1])
-			require.LessOrEqual(t, counterOf(n), last[1]+quorumlock.XEntryTokens+2*quorumlock.XTokenBlock)
+			require.LessOrEqual(t, counterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
 			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
@@ -205,8 +211,8 @@ func TestFastTokensAreContiguous(t *testing.T) {
 // The next table numbers its clients from the ceiling on, so clients that never acquire count too.
 func TestFastCeilingCoversClients(t *testing.T) {
 	inFastSim(t, unchanged, func(x *fastSim) {
-		owner, ahead := x.nodes[1], uint64(3*quorumlock.XTokenBlock)
-		owned := quorumlock.XSlotAt(owner, x.slot)
+		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
+		owned := probe.SlotAt(owner, x.slot)
 		engine, view := owned.Log().Group(0), owned.View
 		var next uint64
 		view(func(state lockfsm.View) { next, _ = state.NextClient() })
@@ -218,7 +224,7 @@ func TestFastCeilingCoversClients(t *testing.T) {
 		require.Equal(t, next+ahead, client.Replica)
 		require.NoError(t, x.hold.Validate(x.ctx))
 		synctest.Wait()
-		slot, err := owner.Describe(x.ctx, fmt.Sprint(quorumlock.XSlotPrefix, x.slot))
+		slot, err := owner.Describe(x.ctx, fmt.Sprint(shard.SlotPrefix, x.slot))
 		require.NoError(t, err)
 		require.Greater(t, counterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
 	})
@@ -226,24 +232,24 @@ func TestFastCeilingCoversClients(t *testing.T) {
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.
 func TestTokensAheadOfTheClockCostNoHold(t *testing.T) {
-	for _, ahead := range []time.Duration{0, quorumlock.XTokenHorizon / 2, quorumlock.XTokenHorizon + quorumlock.XTokenSlack, time.Hour, quorumlock.XTokenJump * time.Microsecond} {
+	for _, ahead := range []time.Duration{0, holder.TokenHorizon / 2, holder.TokenHorizon + holder.TokenSlack, time.Hour, backup.TokenJump * time.Microsecond} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := openAlone(t, func(o *quorumlock.Options) { o.ElectionTimeout = quorumlock.XMinElectionTimeout })
+				n := openAlone(t, func(o *quorumlock.Options) { o.ElectionTimeout = limits.MinElectionTimeout })
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
-				advanceCounter(t, n, quorumlock.XTokenAt(time.Now().Add(ahead)))
+				advanceCounter(t, n, holder.TokenAt(time.Now().Add(ahead)))
 				beside, busy := simtest.Acquired(t, n, nameInSlot(0, 0)), nameInSlot(0, 1)
 				begun, last := time.Now(), fencing.Token(0)
-				const grants = 2 * quorumlock.XTokenBlock
+				const grants = 2 * limits.TokenBlock
 				for range grants {
 					asked, token := time.Now(), cycle(t, n, busy, quorumlock.Linger(time.Minute))
-					if took := time.Since(asked); took > quorumlock.XMaxTokenWait || token <= last {
+					if took := time.Since(asked); took > holder.MaxTokenWait || token <= last {
 						t.Fatalf("token %s after %s took %v", token, last, took)
 					}
 					last = token
 				}
 				require.NoError(t, beside.Err())
-				require.Less(t, time.Since(begun), grants*quorumlock.XTokenTime+quorumlock.XTokenHorizon)
+				require.Less(t, time.Since(begun), grants*holder.TokenTime+holder.TokenHorizon)
 			})
 		})
 	}

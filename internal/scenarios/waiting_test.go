@@ -13,6 +13,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -385,9 +387,9 @@ func TestRefusalCostsNoMoreInALongQueue(t *testing.T) {
 			}
 			simtest.Elapse(time.Second)
 			synctest.Wait() // what others do at this moment would be counted too
-			quorumlock.XView(nodes[2], 0, func(state lockfsm.View) {
+			probe.View(nodes[2], 0, func(state lockfsm.View) {
 				for own := range state.Queue("job").Holders() {
-					n = testing.AllocsPerRun(10, func() { quorumlock.XHeldError(state, own, "job") })
+					n = testing.AllocsPerRun(10, func() { machine.HeldError(state, own, "job") })
 				}
 			})
 			return n

@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -287,7 +289,7 @@ func watchAll(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		}
 	}
 	for _, n := range nodes {
-		require.Zero(t, quorumlock.XWatching(n, 0), "the ring is there only while somebody watches")
+		require.Zero(t, probe.Watching(n, 0), "the ring is there only while somebody watches")
 	}
 }
 
@@ -379,7 +381,7 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 		defer cancel()
 		kept, err := nodes[2].Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		churn(t, nodes[2], quorumlock.XKeptChanges/2+10)
+		churn(t, nodes[2], local.KeptChanges/2+10)
 		synctest.Wait()
 		close(gate)
 		synctest.Wait()
@@ -391,11 +393,11 @@ func TestSlowReaderIsToldThatItMissedSomething(t *testing.T) {
 			require.Contains(t, p.text(), "kept")
 		})
 		// What fits is not missed.
-		churn(t, nodes[2], quorumlock.XKeptChanges/2-100)
+		churn(t, nodes[2], local.KeptChanges/2-100)
 		simtest.Elapse(time.Second) // a reader lets a stream of changes gather
 		r.look(func(p *snapshot) {
 			require.Equal(t, 1, p.missed)
-			require.GreaterOrEqual(t, p.kinds[quorumlock.EventGranted], quorumlock.XKeptChanges/2-100)
+			require.GreaterOrEqual(t, p.kinds[quorumlock.EventGranted], local.KeptChanges/2-100)
 		})
 		require.NoError(t, kept.Release(simtest.Soon(t)))
 		cancel()
@@ -436,13 +438,13 @@ func TestWatchEnds(t *testing.T) {
 		gone := func() {
 			t.Helper()
 			for id, n := range nodes {
-				require.Zero(t, quorumlock.XWatching(n, 0), id)
+				require.Zero(t, probe.Watching(n, 0), id)
 			}
 		}
 		for _, kind := range []quorumlock.EventKind{quorumlock.EventSnapshot, quorumlock.EventSynced} {
 			for e, err := range nodes[1].Watch(t.Context(), "") {
 				require.NoError(t, err)
-				require.True(t, quorumlock.XWatching(nodes[1], 0).Ring)
+				require.True(t, probe.Watching(nodes[1], 0).Ring)
 				if e.Kind == kind {
 					break
 				}

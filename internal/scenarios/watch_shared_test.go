@@ -11,13 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
 // Readers share what was read once. Each is told everything, in order, however far
 // apart they are.
 func TestManyReadersAreToldTheSame(t *testing.T) {
-	const readers, rounds = 8, 3 * quorumlock.XToldAtOnce
+	const readers, rounds = 8, 3 * local.ToldAtOnce
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -51,13 +53,13 @@ func TestManyReadersAreToldTheSame(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			return !slices.ContainsFunc(told, func(x []string) bool { return len(x) < len(want) })
-		}, 1000*quorumlock.XReadPace, quorumlock.XReadPace)
+		}, 1000*local.ReadPace, local.ReadPace)
 		cancel()
 		all.Wait()
 		for i := range readers {
 			require.Equal(t, want, told[i])
 		}
-		require.Zero(t, quorumlock.XWatching(nodes[2], 0), "nothing is kept when nobody watches")
+		require.Zero(t, probe.Watching(nodes[2], 0), "nothing is kept when nobody watches")
 	})
 }
 

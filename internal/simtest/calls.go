@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -58,10 +59,10 @@ func Acquired(t *testing.T, n *quorumlock.Node, name string, opts ...quorumlock.
 // Membership asks a group for its members until a majority answers.
 func Membership(ctx context.Context, n *quorumlock.Node, group int) (raft.Membership, error) {
 	for {
-		try, cancel := context.WithTimeout(ctx, quorumlock.XOptions(n).ElectionTimeout)
-		m, err := quorumlock.XEngine(n, group).Membership(try)
+		try, cancel := context.WithTimeout(ctx, probe.Options(n).ElectionTimeout)
+		m, err := probe.Engine(n, group).Membership(try)
 		cancel()
-		if err == nil || errors.Is(err, raft.ErrLeft) || quorumlock.XErr(n) != nil {
+		if err == nil || errors.Is(err, raft.ErrLeft) || probe.Err(n) != nil {
 			return m, err
 		}
 		select {
@@ -75,8 +76,8 @@ func Membership(ctx context.Context, n *quorumlock.Node, group int) (raft.Member
 // PairedIn returns the storages that the log names, as a node has applied it in all its groups.
 func PairedIn(n *quorumlock.Node) map[uint64][16]byte {
 	var all map[uint64][16]byte
-	for group := range quorumlock.XOptions(n).Groups {
-		quorumlock.XView(n, group, func(state lockfsm.View) {
+	for group := range probe.Options(n).Groups {
+		probe.View(n, group, func(state lockfsm.View) {
 			own := state.Storages()
 			if all == nil {
 				all = own

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -51,7 +52,7 @@ func Settled(t testing.TB, nodes map[uint64]*quorumlock.Node) {
 func leftOver(nodes map[uint64]*quorumlock.Node) string {
 	var first []lab.State
 	for id, n := range nodes {
-		if wrong := quorumlock.XMiscounted(n); wrong != "" {
+		if wrong := probe.Miscounted(n); wrong != "" {
 			return fmt.Sprintf("node %d: %s", id, wrong)
 		}
 		in := lab.Look(n)
@@ -77,7 +78,7 @@ func leftOver(nodes map[uint64]*quorumlock.Node) string {
 
 // inUse counts the locks, and the holds and waits, in a group's state as a node has applied it.
 func inUse(n *quorumlock.Node, group int) (locks, claims int) {
-	quorumlock.XView(n, group, func(state lockfsm.View) {
+	probe.View(n, group, func(state lockfsm.View) {
 		locks = state.Locks()
 		for p := range state.Registry().Processes() {
 			for s := range p.Sessions() {
@@ -93,9 +94,9 @@ func inUse(n *quorumlock.Node, group int) (locks, claims int) {
 func AwaitFeatureLevel(t testing.TB, nodes map[uint64]*quorumlock.Node, level byte) {
 	t.Helper()
 	for id, n := range nodes {
-		for group := range quorumlock.XOptions(n).Groups {
+		for group := range probe.Options(n).Groups {
 			testenv.Eventually(t, fmt.Sprintf("replica %d reaches level %d", id, level), func() (reached bool) {
-				quorumlock.XView(n, group, func(state lockfsm.View) { reached = state.Level() >= level })
+				probe.View(n, group, func(state lockfsm.View) { reached = state.Level() >= level })
 				return reached
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -33,7 +34,7 @@ func (s *Sim) Options(id uint64) quorumlock.Options {
 		Owner: fmt.Sprintf("owner-%d", id),
 	}
 	start := time.Now()
-	quorumlock.XSetTrust(&o, func() time.Duration { return time.Since(start) + time.Hour })
+	probe.SetTrust(&o, func() time.Duration { return time.Since(start) + time.Hour })
 	return o
 }
 
@@ -41,7 +42,7 @@ func (s *Sim) Options(id uint64) quorumlock.Options {
 // and the log is applied to it from the start.
 func (s *Sim) Open(t testing.TB, o quorumlock.Options) *quorumlock.Node {
 	t.Helper()
-	quorumlock.XSetOpener(&o, s.opener)
+	probe.SetOpener(&o, s.opener)
 	n, err := quorumlock.Open(o)
 	if err != nil {
 		t.Fatal(err)

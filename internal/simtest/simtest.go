@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -47,8 +48,8 @@ func New(t *testing.T, seed uint64, isBrisk bool, change ...func(*quorumlock.Opt
 		for _, f := range change {
 			f(&o)
 		}
-		awake := quorumlock.XTrust(o)
-		quorumlock.XSetTrust(&o, func() time.Duration {
+		awake := probe.Trust(o)
+		probe.SetTrust(&o, func() time.Duration {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return awake() + s.skew[id]

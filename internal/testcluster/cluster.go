@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -31,7 +32,7 @@ type Cluster struct {
 
 // SnapshotEvery has a snapshot made after so many entries.
 func SnapshotEvery(entries uint64) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) { lab.Tune(o, quorumlock.XLevel(*o), entries) }
+	return func(o *quorumlock.Options) { lab.Tune(o, probe.Level(*o), entries) }
 }
 
 // Open opens five nodes and waits until all are ready and at their final feature level.
@@ -57,7 +58,7 @@ func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *
 			ReplicaID: id, Address: addr, Members: members, Dir: t.TempDir(),
 			Logger: testenv.Logger(t),
 		}
-		quorumlock.XSetFaults(&o, c.Faults)
+		probe.SetFaults(&o, c.Faults)
 		for _, f := range change {
 			f(&o)
 		}
@@ -68,7 +69,7 @@ func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *
 	if len(c.Options[1].Members) == len(members) { // a missing member holds the level back
 		level := byte(wire.Version)
 		for _, n := range c.Nodes {
-			level = min(level, quorumlock.XOptions(n).Level)
+			level = min(level, probe.Options(n).Level)
 		}
 		simtest.AwaitFeatureLevel(t, c.Nodes, level)
 	}
@@ -141,7 +142,7 @@ func (c *Cluster) Leader() uint64 {
 	testenv.Eventually(c.T, "one leader for all", func() bool {
 		seen := make(map[uint64]bool)
 		for _, id := range c.IDs() {
-			leader, _ = quorumlock.XEngine(c.Node(id), 0).Leader()
+			leader, _ = probe.Engine(c.Node(id), 0).Leader()
 			seen[leader] = true
 		}
 		return len(seen) == 1 && c.Node(leader) != nil
@@ -176,8 +177,8 @@ func (c *Cluster) Lead(ctx context.Context, asked, to uint64, groups ...int) {
 func (c *Cluster) AwaitNoQuorum(ids ...uint64) {
 	c.T.Helper()
 	for _, id := range ids {
-		for group := range quorumlock.XOptions(c.Node(id)).Groups {
-			engine := quorumlock.XEngine(c.Node(id), group)
+		for group := range probe.Options(c.Node(id)).Groups {
+			engine := probe.Engine(c.Node(id), group)
 			testenv.Eventually(c.T, fmt.Sprintf("replica %d misses its quorum", id), func() bool {
 				leader, _ := engine.Leader()
 				return !engine.Hears() && !slices.Contains(ids, leader)

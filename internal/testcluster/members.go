@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -25,7 +26,7 @@ func (c *Cluster) Joiner(id uint64) (address string) {
 // AwaitFailure waits until a replica has given up, as one does that was removed.
 func (c *Cluster) AwaitFailure(id uint64) {
 	c.T.Helper()
-	testenv.Eventually(c.T, "the replica gives up", func() bool { return quorumlock.XErr(c.Node(id)) != nil })
+	testenv.Eventually(c.T, "the replica gives up", func() bool { return probe.Err(c.Node(id)) != nil })
 }
 
 // AwaitMember waits until node asked shows a member as want says.
@@ -46,7 +47,7 @@ func (c *Cluster) AwaitDead(asked, id uint64) {
 		ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 		defer cancel()
 		m, err := simtest.Membership(ctx, c.Node(asked), 0)
-		return err == nil && !quorumlock.XHost(c.Node(asked)).Alive(ctx, m.IDs())[id]
+		return err == nil && !probe.Host(c.Node(asked)).Alive(ctx, m.IDs())[id]
 	})
 }
 
@@ -75,7 +76,7 @@ func (c *Cluster) RemovedOfAll(asked uint64) (removed map[uint64]bool) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "a majority answers", func() bool {
 		var err error
-		removed, err = quorumlock.XHost(c.Node(asked)).(*replica.Replica).RemovedOfAll()
+		removed, err = probe.Host(c.Node(asked)).(*replica.Replica).RemovedOfAll()
 		return err == nil
 	})
 	return removed

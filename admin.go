@@ -1,0 +1,164 @@
+package quorumlock
+
+import (
+	"context"
+	"io"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// An Admin administers the cluster through one of its replicas: members, leaders, backups,
+// and the locks of others. Node.Admin returns it. It is safe for concurrent use. Once its
+// node is closed, its calls return ErrClosed.
+//
+// Each call takes effect for the whole cluster, and can be made on any replica. When ctx
+// ends first, a call returns at once with an error that matches ctx's error. Its change may
+// still take effect a moment later, and repeating the call is harmless.
+type Admin node.Admin
+
+func (a *Admin) impl() *node.Admin { return (*node.Admin)(a) }
+
+// AddReplica adds a new replica to the cluster, and returns once it is a member. Start the
+// replica with Options.Join and an empty Dir, before or after the call. id must never have
+// been used; address is where the other replicas dial it. The replica has no vote at first.
+// It is given one when it has caught up, if fewer than MaxVoters replicas have one and its
+// Options.NonVoting is not set.
+//
+// The call waits until this node is ready (Ready), so no replica joins before a backup is
+// restored. It is idempotent: it succeeds if id is a member already. The address of a
+// member that was never heard can be corrected this way.
+//
+// Errors match ErrMember if the replica cannot be added, and ErrUsedReplica too if id was
+// removed; nothing was changed then. If ctx ends first they match ctx's error, and
+// ErrUnfinished or ErrNoQuorum: the change may still be made a moment later.
+func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error {
+	return a.impl().AddReplica(ctx, id, address)
+}
+
+// RemoveReplica removes a replica from the cluster permanently, dead or alive, and returns
+// once it is out. Its id can never be used again. If the replica runs, or comes back, the
+// others refuse it: its calls return ErrRemoved, and its locks are lost. If it leads,
+// leadership is transferred first.
+//
+// It changes nothing, and returns an error matching ErrLastVoter, if no other replica has a
+// vote; ErrMajority, if too few of the other voters can be reached, since no further change
+// would be possible; or ErrNotMember. It succeeds if the replica was removed already.
+//
+// With several groups, all are checked before the first is changed. If another replica is
+// lost in between, the replica may be out of some groups only: repeat the call to finish.
+// If ctx ends first the error matches ctx's error, and ErrUnfinished or ErrNoQuorum: the
+// change may still be made a moment later.
+func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
+	return a.impl().RemoveReplica(ctx, id)
+}
+
+// ReplaceReplica replaces a dead replica by a new one. It removes the dead one, adds the
+// new one, waits until that has caught up, and returns once it has the vote of the dead
+// one. Start the new replica with Options.Join and an empty Dir. Replacement.OnStep reports
+// progress. After an error or a crash, the same call continues where it was.
+//
+// It changes nothing, and returns an error matching ErrReplicaAlive, if a reachable replica
+// heard the dead one within the last two election timeouts. To move a replica that works,
+// add the new one first and then remove the old one. Other errors are those of
+// RemoveReplica and AddReplica.
+func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
+	return a.impl().ReplaceReplica(ctx, r)
+}
+
+// TransferLeadership makes replica to the leader of the given groups, or of all groups if
+// none is given, and returns when this replica has heard that it leads. Groups are numbered
+// from 0, as in Status.Groups. It can be called on any node, and does nothing if to leads
+// already. No session and no hold ends by it.
+//
+// Once a majority has answered, the call takes at most an election timeout, whatever ctx
+// allows. The leader accepts no entries for up to half of that time, too short to cost a
+// session.
+//
+// Errors match ErrNotMember if to has no vote; ErrGroups for a group that does not exist;
+// ErrTransfer if to did not become leader in time, because it is down or behind, and ctx's
+// error too if ctx ended first (leadership may still move a moment later); ctx's error if
+// no majority answered before, see ErrNoQuorum; or ErrClosed.
+func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int) error {
+	return a.impl().TransferLeadership(ctx, to, groups...)
+}
+
+// ForceRelease ends the hold of a name that has this token, without its holder's consent.
+// The holder loses the hold with a *RevokedError that has audit, possibly after the next
+// grant. The next hold has a larger token, so a store that checks tokens refuses late
+// writes of the former holder; one that does not is unprotected. See LockDelay.
+//
+// A hold on several names ends as a whole. Readers that share a token end together: no
+// store could tell them apart. A lingering lock ends with any token of its block, and its process
+// may acquire it again from memory until it learns of the loss, with tokens below the next hold's.
+//
+// It returns ErrNotHeld if nobody holds the name with this token; ErrInvalid; ErrBusy;
+// ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown
+// whether the hold ends: see ErrNoQuorum.
+func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
+	return a.impl().ForceRelease(ctx, name, token, audit)
+}
+
+// ForceClose ends a session without its owner's consent, and with it all its holds and
+// waits. It returns ErrNotHeld if there is no such session; other errors are those of
+// ForceRelease.
+func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
+	return a.impl().ForceClose(ctx, id, audit)
+}
+
+// RequestYield asks the holders of a name to give it up: they receive the request on
+// Hold.YieldRequests, and decide. It returns ErrNotHeld if nobody holds the name; other
+// errors are those of ForceRelease.
+func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
+	return a.impl().RequestYield(ctx, name, audit)
+}
+
+// Resize changes the number of permits of a counted lock that is in use. Added permits are
+// granted to waiters at once. If there are fewer, holders keep theirs, and nothing is
+// granted until enough are released. Waiters for more permits than the new limit are
+// refused with ErrPermits.
+//
+// It returns ErrInvalid for a limit that is not 1 to MaxPermits; ErrNotHeld if nobody holds
+// or waits for the name; ErrMode if the name is in use in another mode; ErrBusy; ErrClosed;
+// an error matching ctx's error if ctx ended first; or on a client ErrNoQuorum if its link ended
+// first. In the last two cases it is unknown whether the limit changes.
+func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
+	return a.impl().Resize(ctx, name, limit)
+}
+
+// Members returns the replicas of the cluster in the order of their ids. It is
+// linearizable: it shows every change that was complete before the call. Addresses, and
+// what the replicas report about themselves, are as this replica knows them. Status.Groups
+// has the leaders. With AllowStale it shows those with a vote. Errors match ErrClosed, or ctx's error when ctx ended first: see
+// ErrNoQuorum.
+func (a *Admin) Members(ctx context.Context) ([]Member, error) { return a.impl().Members(ctx) }
+
+// CheckQuorum asks all Raft groups at once whether a majority answers. It returns one
+// result for each group, in the order of Status.Groups: nil, ErrClosed, or an error
+// matching ctx's error if ctx ended first, see ErrNoQuorum.
+func (a *Admin) CheckQuorum(ctx context.Context) []error { return a.impl().CheckQuorum(ctx) }
+
+// ForgetJob makes the cluster forget a job and its last tick. Any tick of it can then be
+// claimed again, old ones too. Use it for a job that nobody runs any more, and after a
+// wrong clock claimed a tick in the future. In that case, correct the clock first, then
+// forget the job, then claim the present time by ClaimTime, so that no earlier run is
+// claimed twice. The log does not record who called it.
+//
+// It returns ErrNotHeld for an unknown job, and on a client ErrNoQuorum if its link ended before
+// the answer: the job may be forgotten or not. Other errors are those of ClaimTick.
+func (a *Admin) ForgetJob(ctx context.Context, job string) error {
+	return a.impl().ForgetJob(ctx, job)
+}
+
+// Backup writes the state of the cluster to w while the cluster goes on: everything that
+// was committed before the call, and for each Raft group a consistent snapshot. See
+// Options.Restore for its use, and InspectBackup for its contents. It can be called on any
+// node.
+//
+// The state is first written to an unnamed file in Options.Dir, and from there to w, so a
+// slow w delays neither the log nor the locks. The disk needs room for one more snapshot
+// until Backup returns. When ctx ends, Backup returns after the next write to w with
+// ErrBackup and ctx's error; what w has then is recognised as an incomplete backup. Other
+// errors are those of w, of that file and of Describe.
+func (a *Admin) Backup(ctx context.Context, w io.Writer) error { return a.impl().Backup(ctx, w) }

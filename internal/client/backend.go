@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// Propose implements holder.Backend. It sends the entry if there is a link, and waits for nothing. What is lost is sent again
+// by whoever misses its effect.
+func (u *Uplink) Propose(_ context.Context, group int, entry []byte) {
+	if stream := u.Current(); stream != nil {
+		u.sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
+	}
+}
+
+// push is Propose for a slot. An owner in this process gets the entry as it is.
+func (u *Uplink) push(group int, e wire.Entry) {
+	stream := u.Current()
+	if stream == nil {
+		return
+	}
+	if owner, ok := link.Near(stream).(protocol.InProcessServer); ok {
+		owner.ApplyEntry(group, e)
+		return
+	}
+	room := frameRoom.Get().(*[]byte)
+	*room = wire.AppendEntry(append((*room)[:0], protocol.FrameEntry, byte(group)), &e)
+	u.sendOver(stream, *room)
+	frameRoom.Put(room)
+}
+
+// Barrier implements holder.Backend.
+func (u *Uplink) Barrier(ctx context.Context, group int) error {
+	return u.ask(ctx, protocol.Question{What: protocol.AskQuorum, Group: group}, new(any))
+}
+
+// Accepts implements holder.Backend. In a slot, a replica forces locks through its client.
+func (u *Uplink) Accepts(self sessions.ID, c wire.Command) bool {
+	return protocol.ClientMayPropose(self.Replica, &c) || u.inSlot && (c.Op == wire.Revoke || c.Op == wire.Evict)
+}
+
+// Hears implements holder.Backend.
+func (u *Uplink) Hears(group int) bool {
+	leader, _ := u.Leader(group)
+	return leader != 0 && u.Linked()
+}
+
+// Leader returns who leads a group, as the other end has said.
+func (u *Uplink) Leader(group int) (replica, term uint64) {
+	u.Holder.Mu.Lock()
+	defer u.Holder.Mu.Unlock()
+	return u.Holder.Groups()[group].LeaderLocked()
+}
+
+// NoQuorum implements holder.Backend.
+func (u *Uplink) NoQuorum() error { return u.Holder.LastOutage() }
+
+// Reconnected implements holder.Backend. A client renews with each link, since the next one may end soon too: while all
+// replicas are restarted in turn, or there is no leader.
+func (u *Uplink) Reconnected(since time.Duration) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.since > since
+}
+
+// Holds implements holder.Backend.
+func (u *Uplink) Holds(ctx context.Context, c holder.ClaimRef) (bool, error) {
+	info, err := u.Describe(ctx, c.Name)
+	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == c.Session && x.Hold == c.Seq }), err
+}
+
+// Blocker implements holder.Backend. A client knows only what the notices of a claim have said.
+func (u *Uplink) Blocker(c holder.ClaimRef) locktype.HeldError {
+	return locktype.HeldError{Name: c.Name}
+}
+
+// LastTick implements holder.Backend. It asks once: the claim has its answer already.
+func (u *Uplink) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
+	if a, ok := u.try(ctx, protocol.Question{What: protocol.AskTick, Name: job}); ok && !a.Failed && a.Err() == nil {
+		_ = json.Unmarshal(a.Body, &info)
+	}
+	return info
+}
+
+// Release implements holder.Backend.
+func (u *Uplink) Release() error {
+	if u.release != nil {
+		u.release()
+	}
+	return nil
+}

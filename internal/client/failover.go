@@ -1,0 +1,109 @@
+package client
+
+import (
+	"errors"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// This file has how long a client waits for a replica. It has to get past two that are ill before its trust ends. The argument is
+// in docs/design/clients.md.
+
+const (
+	// IllAttempts is how many attempts in a row can meet two ill replicas: one ends a round of the addresses, and both begin the next.
+	IllAttempts = 3
+)
+
+// trustLeft is how long the client can rely on its shortest session without another renewal. It is negative if that is over.
+func (u *Uplink) trustLeft() time.Duration {
+	until := time.Duration(math.MaxInt64)
+	for _, g := range u.Holder.Groups() {
+		until = min(until, g.Lease().TrustEnd)
+	}
+	return until - u.Holder.Trust()
+}
+
+// shortestTTL is that of the client and its sessions.
+func (u *Uplink) shortestTTL() time.Duration {
+	shortest := u.hello.TTL
+	for _, g := range u.Holder.Groups() {
+		shortest = min(shortest, g.Lease().ShortestTTL)
+	}
+	return shortest
+}
+
+// greetTimeout is how long an attempt to link may take, after so many that failed, and so many of these that timed out.
+func (u *Uplink) greetTimeout(tries, timeouts int) time.Duration {
+	hr := u.Holder
+	if hr == nil {
+		return protocol.HandshakeTimeout
+	}
+	// There are sessions to be lost: the next replica may be quicker, unless all are far away.
+	timeout := min(max(u.shortestTTL()/10, protocol.HandshakeTimeout/8)<<min(tries/2, 3), protocol.HandshakeTimeout)
+	if left := u.trustLeft(); left > 0 && timeouts < IllAttempts {
+		// The next replica may be as far away as the last one. But that link may also have been slow by chance.
+		distant := min(u.greeted*3/2, left/2) // only this goroutine changes greeted
+		return min(timeout, max(left/5, distant, hr.ElectionTimeout/8))
+	}
+	return timeout
+}
+
+// patience is for how much longer a client waits for a renewal to be acknowledged in a group.
+func (u *Uplink) patience(g *holder.Group) time.Duration {
+	hr, l := u.Holder, g.Lease()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	wait := l.ShortestTTL / 2
+	switch left := l.TrustEnd - u.since; {
+	case l.Renewed >= u.since: // this link has renewed the client
+		return l.Renewed + wait - hr.Trust()
+	case left > 0:
+		// Nothing shows yet that this link is better than the last, so half of the trust is kept for another. But a
+		// healthy replica needs time to answer, and one of an older version gathers even the first renewal for a round.
+		least := u.greeted + hr.ElectionTimeout/5
+		if !u.inSlot {
+			least += protocol.RenewalRound(u.hello.TTL, hr.ElectionTimeout)
+		}
+		wait = max(left/2, least)
+	default: // nothing is at stake, and the last owner of a slot may have promised next to no time
+		wait = max(wait, hr.ElectionTimeout)
+	}
+	return u.since + wait - hr.Trust()
+}
+
+// outagePause is the pause after a replica without a quorum has refused the client. Once that cannot be a matter of two ill
+// replicas, all clients of the cluster are trying, and each attempt costs the few replicas that are left a handshake.
+func (u *Uplink) outagePause(tries int) time.Duration {
+	if u.Holder == nil || tries < IllAttempts {
+		return 0
+	}
+	return u.Holder.ElectionTimeout
+}
+
+// capPause shortens a pause between attempts as the trust runs out, or the client could sleep through the return of the quorum.
+func (u *Uplink) capPause(pause time.Duration) time.Duration {
+	if hr := u.Holder; hr != nil {
+		if left := u.trustLeft(); left > 0 {
+			return min(pause, max(left/4, hr.ElectionTimeout/20))
+		}
+	}
+	return pause
+}
+
+// An outageRefusal is the answer of a replica that has no quorum. It says who is missing.
+type outageRefusal string
+
+func (r outageRefusal) Error() string { return string(r) }
+
+// welcomeError returns the error for the reason that a welcome gives.
+func welcomeError(reason string) error {
+	if missing, ok := strings.CutPrefix(reason, errs.ErrNoQuorum.Error()+": "); ok {
+		return outageRefusal(missing)
+	}
+	return errors.New(reason)
+}

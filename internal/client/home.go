@@ -1,0 +1,278 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// assumedAddresses is how many addresses a client is taken to have if its route does not say.
+	assumedAddresses = 8
+	// minSurvey is the least number of attempts in a survey: one address may lead to any of several replicas.
+	minSurvey = 8
+)
+
+var errForeign = errors.New("replica is of another cluster")
+
+// A home is the cluster that a client belongs to, and what the client has seen of others. Only the goroutine that
+// makes and reads its links changes it. A client of a slot has none: see slotLink.
+type home struct {
+	route    link.Route
+	remember func([]byte) error  // stores the cluster beside an identity; may be nil
+	stored   protocol.ClusterRef // what it was given last
+	now      atomic.Pointer[residence]
+
+	since  time.Duration // by the trust clock: the last renewal there, as of the last attempt
+	survey []sighting    // the latest attempts since then
+	warned bool          // of another cluster, since the last link
+}
+
+// A residence is a client's stay in one cluster. It is not changed once it is shared.
+type residence struct {
+	cluster protocol.ClusterRef // zero before the first welcome, unless it is pinned or stored
+	secret  []byte
+	moves   int             // how many stays came before
+	left    context.Context // ends when the client follows another cluster
+	leave   context.CancelFunc
+}
+
+// A sighting is the outcome of one attempt to link.
+type sighting struct {
+	own   bool
+	other string // the name of another cluster that answered, or ""
+}
+
+func newHome(route link.Route, secret []byte) *home {
+	h := &home{route: route}
+	cluster := protocol.ClusterRef{Name: route.Cluster}
+	if id := route.Identity; id != nil {
+		h.remember = id.Remember
+		var stored protocol.ClusterRef
+		if json.Unmarshal(id.Cluster, &stored) == nil && (route.Cluster == "" || stored.Name == route.Cluster) {
+			cluster, h.stored = stored, stored
+		}
+	}
+	h.moveIn(cluster, secret)
+	return h
+}
+
+func (h *home) moveIn(cluster protocol.ClusterRef, secret []byte) {
+	r := &residence{cluster: cluster, secret: secret}
+	r.left, r.leave = context.WithCancel(context.Background())
+	if former := h.now.Load(); former != nil {
+		r.moves = former.moves + 1
+		former.leave()
+	}
+	h.now.Store(r)
+	h.survey = nil
+}
+
+// asked returns the cluster that a hello asks for, or nil for any.
+func (h *home) asked() *protocol.ClusterRef {
+	if r := h.now.Load(); r.cluster.Name != "" {
+		return &r.cluster
+	}
+	return nil
+}
+
+// surveyLength is the number of attempts in which each address is tried twice.
+func (h *home) surveyLength() int {
+	addresses := assumedAddresses
+	if h.route.Addresses != nil {
+		addresses = h.route.Addresses()
+	}
+	return max(2*addresses, minSurvey)
+}
+
+// attempt notes an attempt to link, which has shown nothing yet. renewed is when the cluster renewed the client last.
+func (h *home) attempt(renewed time.Duration) {
+	if renewed > h.since {
+		h.since, h.survey = renewed, nil
+	}
+	h.survey = append(h.survey, sighting{})
+	h.survey = h.survey[max(len(h.survey)-h.surveyLength(), 0):]
+}
+
+// succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's.
+func (h *home) succeededBy(w *protocol.Welcome) bool {
+	if len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
+		return false
+	}
+	// Every address was tried between two answers of it. So it was not just the first to answer when this host's network came back.
+	if !slices.Contains(h.survey[:len(h.survey)/2], sighting{other: w.Cluster}) {
+		return false
+	}
+	if w.Parent != "" && w.Parent == h.now.Load().cluster.ID { // a minority of the lost cluster may still answer
+		return true
+	}
+	shown := 0
+	for _, s := range h.survey {
+		if s.own {
+			return false
+		}
+		if s.other == w.Cluster {
+			shown++
+		}
+	}
+	return 2*shown > len(h.survey) // an equal name says little, since most clusters have the default
+}
+
+// renewed returns when the last renewal was sent that the cluster acknowledged.
+func (u *Uplink) renewed() (last time.Duration) {
+	if u.Holder == nil {
+		return 0
+	}
+	for _, g := range u.Holder.Groups() {
+		last = max(last, g.Lease().Renewed)
+	}
+	return last
+}
+
+// trusts reports whether the client may still rely on its cluster, for itself or for a session.
+func (u *Uplink) trusts() bool {
+	return u.Holder != nil && (u.Holder.TrustsSessions() || u.Holder.Trust() < u.home.since+sessions.Trust(u.hello.TTL))
+}
+
+// isHome reports whether a welcome is of the client's cluster.
+func (u *Uplink) isHome(w *protocol.Welcome) bool {
+	hr, own := u.Holder, u.home.now.Load().cluster
+	switch {
+	case w.Stranger, own.Name != "" && w.Cluster != own.Name, hr != nil && w.Groups != len(hr.Groups()):
+		return false
+	case own.ID != "":
+		return w.ID == own.ID
+	case hr == nil || u.moved || w.Refused != "":
+		return true
+	}
+	// A replica of an older version enrols anybody. The client's own cluster never lowers its number, and does not forget it
+	// within its trust.
+	l, self := hr.Groups()[0].Lease(), hr.ID()
+	known := l.Acked && hr.Trust() < l.Renewed+sessions.Trust(u.hello.TTL)
+	return w.Client == self || w.Client.Replica > self.Replica && !known
+}
+
+// checkHome returns an error unless a welcome is of the client's cluster. If another one has taken its place, the next
+// hello asks for that.
+func (u *Uplink) checkHome(w *protocol.Welcome) error {
+	h, hr := u.home, u.Holder
+	seen, own, other := &h.survey[len(h.survey)-1], h.now.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+	if seen.own = u.isHome(w); seen.own {
+		return nil
+	}
+	seen.other = w.Cluster
+	if !w.Serves && w.Refused != "" || u.trusts() || !h.succeededBy(w) {
+		err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
+		if other == own {
+			err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
+		}
+		if !h.warned {
+			h.warned = true
+			u.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
+		}
+		return err
+	}
+	if hr != nil && w.Groups != len(hr.Groups()) { // names would be looked for in the wrong groups
+		hr.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(hr.Groups())))
+		return errs.ErrGroups
+	}
+	u.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
+	u.hello.Former, u.hello.Client = max(u.hello.Former, u.hello.Client), 0
+	if !u.Resumable() {
+		u.hello.Secret = newSecret()
+	}
+	h.moveIn(other, u.hello.Secret)
+	if hr != nil {
+		u.moved, h.since = true, hr.Trust()
+		u.onMove()
+		hr.LoseAll()
+	}
+	return errMoved
+}
+
+// settle notes the cluster that has welcomed the client, or has got an id since.
+func (u *Uplink) settle(cluster protocol.ClusterRef) {
+	h := u.home
+	r := *h.now.Load()
+	if r.cluster.ID == "" {
+		r.cluster = cluster
+		h.now.Store(&r)
+	}
+	if h.remember == nil || r.cluster == h.stored {
+		return
+	}
+	h.stored = r.cluster
+	text, _ := json.Marshal(r.cluster) // it has nothing that could fail
+	if err := h.remember(text); err != nil {
+		u.log.Warn("the cluster is not stored beside the identity: the next process accepts any", "err", err)
+	}
+}
+
+// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
+type slotLink struct {
+	link.Stream
+	of      *residence
+	stop    func() bool
+	checked bool
+}
+
+// dialSlot asks any replica for a link to a slot.
+func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Stream, error) {
+	dial := h.route.DialSlot
+	if dial == nil {
+		dial = h.route.Dial
+	}
+	s, err := dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := h.now.Load()
+	hello.Home, hello.Secret = &r.cluster, r.secret
+	if err := s.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return &slotLink{Stream: s, of: r, stop: context.AfterFunc(r.left, s.Close)}, nil
+}
+
+func (l *slotLink) Receive() ([]byte, error) {
+	frame, err := l.Stream.Receive()
+	if err = cmp.Or(err, l.of.left.Err()); err != nil || l.checked {
+		return frame, err
+	}
+	l.checked = true
+	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has compared
+		return l.Receive()
+	}
+	// A replica of an older version compares nothing. It is of no cluster that has an id, and a slot's name begins with its cluster's.
+	var w protocol.Welcome
+	own := l.of.cluster
+	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil || w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
+		return nil, fmt.Errorf("%w than %s", errForeign, own)
+	}
+	return frame, nil
+}
+
+// table returns a name for the slot's table that no table of an earlier cluster had, even with the same name and tokens.
+func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.of.moves) }
+
+func (l *slotLink) Close() {
+	l.stop()
+	l.Stream.Close()
+}
+
+// SlotDialer returns the way to the owner of a slot: any replica knows it.
+func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
+}

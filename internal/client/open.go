@@ -1,0 +1,173 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	mathrand "math/rand/v2"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/health"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A Config has the options of a client. The cluster supplies its number and the election timeout.
+type Config struct {
+	Process    proc.Config
+	Quotas     []locktype.Quota
+	OnJeopardy func(s *holder.Session, until time.Time)
+}
+
+// Connect returns a client of a cluster once a replica has welcomed it. The caller then calls start.
+func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error) {
+	u := newUplink(cfg.Process, route.Dial)
+	if id := route.Identity; id != nil {
+		u.hello.Secret, u.hello.Mark, u.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
+	}
+	u.home = newHome(route, u.hello.Secret)
+	w, e, err := u.open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	u.home.since = e.Trust()
+	u.assemble(e, w, holder.Config{
+		Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
+		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
+	})
+	return u, nil
+}
+
+// Start keeps the client linked from now on, and returns once nobody else relies on what it resumes. onMove is called when
+// it follows another cluster. After an error the node is closed.
+func (u *Uplink) Start(ctx context.Context, onMove func()) error {
+	u.onMove = onMove
+	u.run()
+	u.Holder.Goroutines.Go(func() { health.Log(u.Holder.Env, u) })
+	if !u.Resumable() {
+		return nil
+	}
+	if err := u.Holder.TakeOver(ctx, u.relied); err != nil {
+		return errors.Join(err, u.Holder.Close())
+	}
+	return nil
+}
+
+// OpenSlot returns a running client of a slot of the fast tier, for the process whose holder is parent. binding is as in
+// holder.Config.
+func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (sessions.ID, bool)) (*Uplink, error) {
+	cfg := Config{Process: parent.Config}
+	cfg.Process.Log = parent.Log.With("slot", slot)
+	u := newUplink(cfg.Process, dial)
+	u.inSlot, u.log = true, slog.New(slog.DiscardHandler) // see news
+	w, e, err := u.open(parent.Ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	u.assemble(e, w, parent.SlotConfig(u.push, binding))
+	u.run()
+	return u, nil
+}
+
+func newUplink(c proc.Config, dial link.Dial) *Uplink {
+	return &Uplink{
+		dial: dial, jitter: c.Jitter, log: c.Log, questions: make(map[uint64]chan protocol.Answer),
+		hello: protocol.Hello{Secret: newSecret(), TTL: min(c.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: c.MaxLevel},
+	}
+}
+
+// open makes the first link, and checks the options against the cluster's election timeout.
+func (u *Uplink) open(ctx context.Context, cfg Config) (*protocol.Welcome, *proc.Env, error) {
+	if err := check.Context(ctx); err != nil {
+		return nil, nil, err
+	}
+	stream, w, err := u.connect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if w.TTL > 0 { // the cluster may know the client by a shorter one
+		u.hello.TTL = min(u.hello.TTL, w.TTL)
+	}
+	c := cfg.Process
+	c.ReplicaID, c.ElectionTimeout = w.Client.Replica, w.ElectionTimeout
+	if err := check.Collect(func(fault func(string, ...any)) {
+		check.Process(fault, c.Owner, c.SessionTTL, c.ElectionTimeout)
+		quota.Check(fault, cfg.Quotas)
+	}); err != nil {
+		stream.Close()
+		return nil, nil, fmt.Errorf("%w: %w", errs.ErrOptions, err)
+	}
+	u.begun, u.relied = stream, w.Relied
+	return &w, proc.New(c), nil
+}
+
+// assemble makes the holder of the incarnation that was welcomed.
+func (u *Uplink) assemble(e *proc.Env, w *protocol.Welcome, cfg holder.Config) {
+	cfg.Groups, cfg.ProcessTTL, cfg.MaxSessions, cfg.Resumable = w.Groups, u.hello.TTL, limits.MaxClientSessions, u.Resumable()
+	cfg.RetryPause = e.ElectionTimeout // an entry was only sent: what came of it is not known yet
+	u.Holder = holder.New(e, cfg, u)
+	e.Mu.Lock()
+	defer e.Mu.Unlock()
+	u.Holder.IdentifyLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
+	u.Holder.CountFromLocked(w.First)
+}
+
+func (u *Uplink) run() {
+	u.Holder.Start()
+	u.use(u.begun) // so that it is linked from the first moment
+	u.Holder.Goroutines.Go(u.reconnectLoop)
+}
+
+// Shutdown closes the sessions, and then the node. A client knows no voters, so it waits until its sessions have expired at most.
+func (u *Uplink) Shutdown(ctx context.Context) error {
+	_, err := u.Holder.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
+		for ctx.Err() == nil {
+			if lapsed() {
+				return true
+			}
+			if !u.Holder.Sleep(u.Holder.ElectionTimeout/4, ctx.Done()) {
+				break
+			}
+		}
+		return false
+	})
+	return errors.Join(err, u.Holder.Close())
+}
+
+// Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.
+func (u *Uplink) Detach(ctx context.Context) error {
+	err := u.Holder.Detach(ctx)
+	if err == nil {
+		err = u.ask(ctx, protocol.Question{What: protocol.AskDetach}, new(any))
+	}
+	if errors.Is(err, errs.ErrTakenOver) { // the answer got lost
+		err = nil
+	}
+	return errors.Join(err, u.Holder.Close())
+}
+
+// LastAsked is the number of the last request or question.
+func (u *Uplink) LastAsked() uint64 {
+	claims := u.Holder.LastClaim()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return claims + u.asked
+}
+
+// Retire lets nobody use the client any more, unless it has something under way.
+func (u *Uplink) Retire() bool {
+	return u.Holder.Retire(func() bool {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		return len(u.questions) > 0
+	})
+}

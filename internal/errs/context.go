@@ -1,0 +1,25 @@
+package errs
+
+import "errors"
+
+// ctxError joins the library's own error with that of the caller's ctx, so that
+// errors.Is finds both.
+type ctxError struct {
+	err    error
+	ctxErr error
+}
+
+// WithContext returns an error that matches both err and ctxErr.
+func WithContext(err, ctxErr error) error { return &ctxError{err, ctxErr} }
+
+// ReplaceContext returns err with another ctx error, if WithContext made it.
+func ReplaceContext(err, ctxErr error) error {
+	if late, ok := errors.AsType[*ctxError](err); ok {
+		return WithContext(late.err, ctxErr)
+	}
+	return err
+}
+
+func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error() }
+
+func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }

@@ -1,0 +1,19 @@
+package errs
+
+import (
+	"errors"
+	"fmt"
+)
+
+// The errors of earlier releases, which an InvalidError still matches.
+var (
+	ErrName         = errors.New("quorumlock: bad name")
+	ErrNameTwice    = fmt.Errorf("%w: given twice", ErrName)
+	ErrTooManyNames = fmt.Errorf("%w: too many names", ErrName)
+	ErrDuration     = errors.New("quorumlock: bad duration")
+	ErrReason       = errors.New("quorumlock: who wants it, and why?")
+	ErrValue        = errors.New("quorumlock: bad value")
+	ErrNilContext   = errors.New("quorumlock: nil context")
+	ErrUpgrade      = fmt.Errorf("%w: a shared hold cannot become exclusive, since two that try would wait for each other: "+
+		"release it and acquire", ErrMode)
+)

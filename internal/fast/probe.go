@@ -1,0 +1,79 @@
+package fast
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/memlog"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// This file shows the tests in other packages what the API hides. Nothing else calls it.
+
+// ProbeOpenSlotClient does what a call does that has found no client of a slot.
+func ProbeOpenSlotClient(t *Tier, slot int) { <-t.open(slot).done }
+
+// ProbeBreakSlotLink closes the present link of a node to a slot.
+func ProbeBreakSlotLink(t *Tier, slot int) { t.using[slot].Load().Current().Close() }
+
+// An SlotProbe is a slot that a replica owns, or tries to.
+type SlotProbe struct{ o *ownedSlot }
+
+// Settled waits until it is known whether the replica owns the slot, and returns why it does not.
+func (s SlotProbe) Settled() error {
+	<-s.o.settled
+	return s.o.err
+}
+
+// Hold is the strict lock of the slot; nil if it was never granted.
+func (s SlotProbe) Hold() *holder.Hold { return s.o.hold }
+
+// Log is the log of the slot's table.
+func (s SlotProbe) Log() *memlog.Log { return s.o.term.Log }
+
+// View calls f with the slot's table.
+func (s SlotProbe) View(f func(lockfsm.View)) { s.o.table.Groups[0].Machine.View(f) }
+
+// Stop stops the slot until GoOn. A hand-over waits for that before it sends the table.
+func (s SlotProbe) Stop(ctx context.Context) bool { return s.o.stop(ctx) }
+
+// GoOn undoes Stop.
+func (s SlotProbe) GoOn() { s.o.goOn() }
+
+// HandOver gives the slot with its table to another replica.
+func (s SlotProbe) HandOver(ctx context.Context, to uint64) error { return s.o.handOver(ctx, to) }
+
+// SendTable is a step of HandOver: it sends the name of the table and its snapshot, but not the frame that ends them.
+func (s SlotProbe) SendTable(to link.Stream) error {
+	if err := to.Send([]byte(s.o.table.Cluster)); err != nil {
+		return err
+	}
+	return s.o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: to}, nil)
+}
+
+// GiveTo is a step of HandOver: it hands the strict lock over without reading first whether the heir waits.
+func (s SlotProbe) GiveTo(ctx context.Context, heir sessions.ID) error {
+	return s.o.hold.HandOverTo(ctx, heir)
+}
+
+// DropSpareTokens lowers the ceiling of the slot's tokens to what the next entry needs.
+func (s SlotProbe) DropSpareTokens() {
+	fsm := s.o.table.Groups[0].Machine
+	fsm.Update(func() { s.o.supply.ceiling = s.o.supply.needed(fsm.ViewLocked()) })
+}
+
+// OpenHosted does what a call does that has found its hosted session unknown in the slot.
+func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.HostedQuestion) error {
+	return server.ProbeOpenHosted(ctx, s.o.server, q)
+}
+
+// ProbeSlotAt returns a slot of a replica, which must own it or try to.
+func ProbeSlotAt(t *Owner, slot int) SlotProbe {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return SlotProbe{t.owned[slot]}
+}

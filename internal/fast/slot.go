@@ -1,0 +1,219 @@
+package fast
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/memlog"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// An ownedSlot is a slot that this replica owns, or tries to.
+type ownedSlot struct {
+	t       *Owner
+	slot    int
+	settled chan struct{} // closed once it is known whether this replica owns it
+	err     error
+
+	delay   time.Duration // of the slot's lock: what this owner or one before it promised is over then
+	session *holder.Session
+	hold    *holder.Hold
+	term    server.SlotTerm
+	table   *local.State // nil until it is open
+	server  *server.Server
+
+	stopping chan struct{} // has a token while it is stopped
+	better   sessions.ID   // who was to have the slot at the last look
+
+	supply tokenSupply
+}
+
+// group returns the strict group of the slot's lock.
+func (o *ownedSlot) group() *local.Group { return o.t.local.GroupOf(shard.SlotName(o.slot)) }
+
+// run owns the slot for as long as it can.
+func (o *ownedSlot) run(take func(*ownedSlot) error) {
+	t, ls := o.t, o.t.local
+	o.err = take(o)
+	close(o.settled)
+	if o.err == nil {
+		ls.Log.Info("owns a slot of the fast tier", "slot", o.slot)
+		t.owns.Add(1)
+		o.keep()
+		t.owns.Add(-1)
+		ls.Log.Info("owns the slot no more", "slot", o.slot, "err", cmp.Or(o.hold.Err(), o.table.Err()))
+	}
+	if o.table != nil {
+		_ = o.table.Holder.Close()
+	}
+	t.mu.Lock()
+	t.owned[o.slot] = nil
+	t.mu.Unlock()
+	if o.session != nil { // if it still has the slot, that counts as a loss: see RemoteClient
+		ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
+		defer cancel()
+		_ = o.session.Close(ctx)
+	}
+}
+
+// keep returns once this replica owns the slot no more, or nobody needs it.
+func (o *ownedSlot) keep() {
+	ls := o.t.local
+	idle := ls.Clock.Ticker(FastIdle * ls.ElectionTimeout)
+	defer idle.Stop()
+	for {
+		select {
+		case <-o.hold.Done():
+		case <-o.table.Ctx.Done():
+		case <-ls.Ctx.Done():
+		case <-idle.C:
+			if !o.idle() {
+				o.rebalance()
+			} else if o.stop(ls.Ctx) {
+				if o.idle() { // else somebody came at this moment
+					_ = o.hold.Release(ls.Ctx) // nobody relies on anything in it
+				}
+				o.goOn()
+			}
+			continue
+		}
+		return
+	}
+}
+
+// stop has nobody be promised anything from here on, until goOn. One at a time may do that: a table that is on its way to another owner
+// would be outdated if somebody else let the slot go on. It reports false if the slot is lost, or ctx ends first.
+func (o *ownedSlot) stop(ctx context.Context) bool {
+	select {
+	case o.stopping <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	if o.hold.Err() != nil {
+		<-o.stopping
+		return false
+	}
+	o.term.Log.Stop()
+	return true
+}
+
+// goOn has the slot go on, if this replica still has it.
+func (o *ownedSlot) goOn() {
+	if o.hold.Err() == nil {
+		o.term.Log.Resume()
+	} else {
+		o.table.Holder.Fail(errs.ErrClosed)
+	}
+	<-o.stopping
+}
+
+// idle reports whether nobody is linked to the slot, or holds or waits for a name in it.
+func (o *ownedSlot) idle() (idle bool) {
+	o.table.Groups[0].Machine.View(func(state lockfsm.View) { idle = state.Locks() == 0 })
+	return idle && o.server.Links() == 0
+}
+
+// enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
+func (o *ownedSlot) enter(ctx context.Context) (r holder.Request, err error) {
+	so := o.t.local.Holder.SessionDefaults()
+	so.TTL, so.Remote = limits.TTLElections*o.t.local.ElectionTimeout, true
+	so.FirstGroup = o.group().Group // else its end might be a close there, with no lock delay, after it has been granted the slot
+	o.session, err = o.t.local.Holder.OpenSessionWith(ctx, so)
+	o.delay = max(o.delay, sessions.Lease(so.TTL))
+	r = holder.Request{Name: shard.SlotName(o.slot), Options: holder.OptionsOf(nil)}
+	r.Options.Delay = o.delay
+	return r, err
+}
+
+// take becomes the owner, with a table in which nothing is held.
+func (o *ownedSlot) take() (err error) {
+	if o.t.OwnerOf(o.slot) != 0 {
+		return errNotOwner
+	}
+	ctx, cancel := o.t.local.Clock.WithTimeout(o.t.local.Ctx, 2*limits.TTLElections*o.t.local.ElectionTimeout)
+	defer cancel()
+	table, err := o.t.legacy.firstTable(ctx, o.slot)
+	if err != nil {
+		return err
+	}
+	r, err := o.enter(ctx)
+	if err != nil {
+		return err
+	}
+	o.hold, _, err = o.session.AcquireIn(ctx, r, false)
+	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
+		o.hold, _, err = o.session.AcquireIn(ctx, r, true) // the former owner was lost, and its clients may not know
+	}
+	if err != nil {
+		return err
+	}
+	return o.open(ctx, fmt.Sprintf("%s, %s, %s", o.t.local.Cluster, r.Name, o.hold.Token()), table)
+}
+
+// open assembles the slot, with the table of the former owner or with an empty one: a state over a log in memory, and its server.
+func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) error {
+	if err := o.reserveFirst(ctx); err != nil {
+		return err
+	}
+	c := o.t.local.Config
+	c.Cluster, c.Log = cluster, c.Log.With("slot", o.slot)
+	ls := local.New(proc.New(c), holder.Config{Groups: 1}, local.Hooks{
+		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
+	})
+	o.term.Slot, o.term.Left = o.slot, o.hold.Remaining
+	srv := server.New(ls, server.Config{
+		Reader: ls, Quorum: context.Background, Slot: &o.term,
+		Members: func(context.Context) ([]locktype.Member, error) {
+			return []locktype.Member{{ID: c.ReplicaID, Voting: true}}, nil
+		},
+	})
+	id := raft.Identity{Epoch: uint64(o.hold.Token())}
+	if err := o.openLog(ctx, ls.Groups[0], table, id.Epoch); err != nil {
+		ls.Abort()
+		return err
+	}
+	ls.Attach(o.term.Log, id)
+	ls.Start(false)
+	o.table, o.server = ls, srv
+	return ls.Holder.Ready(ctx)
+}
+
+// openLog loads the table, and begins the log of this owner at the feature level of the cluster.
+func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
+	self, fsm, level := o.t.local.ReplicaID, g.Machine, o.group().Level()
+	if table != nil {
+		if err := fsm.Restore(0, table, o.t.local.Ctx.Done()); err != nil {
+			return err
+		}
+	}
+	o.provide(fsm)
+	g.OnLeader(self, 1)
+	o.term.Log = memlog.New(self, fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
+	return o.term.Log.Group(0).Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+}
+
+// amendOverdue adds what the strict tier knows to what is over in the slot.
+func (o *ownedSlot) amendOverdue(g *local.Group, due local.Overdue) local.Overdue {
+	strict := o.group()
+	due.Times = o.t.legacy.extendDelays(g, due.Times)
+	due.Sessions = append(due.Sessions, orphans(g, strict)...)
+	if level := strict.Level(); level > g.Level() {
+		due.Level = level
+	}
+	return due
+}

@@ -1,0 +1,237 @@
+package fast
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// FastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
+	// the owner a slot that nobody uses.
+	FastIdle = 30
+)
+
+const (
+	// FastLevel is the lowest feature level that knows the tier.
+	FastLevel = 8
+)
+
+// A Tier is a process's way into the fast tier: it has a client for each slot that is in use. It wraps the reader of the strict tier.
+type Tier struct {
+	holder  *holder.Holder // in the strict tier
+	strict  protocol.Reader
+	dialer  func(protocol.SlotHello) link.Dial
+	binding func() (sessions.ID, bool)                 // as in holder.Config
+	using   [shard.Slots]atomic.Pointer[client.Uplink] // its clients of slots; nil while it uses none
+	counts  fastCount
+
+	mu      sync.Mutex // taken before Env.Mu
+	opening [shard.Slots]*slotOpening
+	leaving bool // this node shuts down
+}
+
+// A slotOpening is the client of a slot on its way, for all who wait for it.
+type slotOpening struct {
+	done chan struct{}
+	err  error
+}
+
+// NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
+func NewTier(hr *holder.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
+	return &Tier{holder: hr, strict: strict, dialer: dialer}
+}
+
+// clients yields the clients of the slots that are in use.
+func (t *Tier) clients(yield func(*client.Uplink) bool) {
+	for slot := range t.using {
+		if c := t.using[slot].Load(); c != nil && !yield(c) {
+			return
+		}
+	}
+}
+
+// Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
+func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+	if len(r.Names) > 0 {
+		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)), fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
+	}
+	slot := shard.SlotOf(r.Name)
+	if s, err = t.holder.SessionForSlots(ctx, s); err != nil {
+		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+	}
+	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
+		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) {
+			return h, queued, err
+		}
+	}
+	return t.acquireIn(ctx, slot, s, r, wait)
+}
+
+func (t *Tier) acquireIn(ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+	err = t.ask(ctx, slot, func(c *client.Uplink) (err error) {
+		var own *holder.Session
+		if s != nil {
+			if own, err = s.InSlot(ctx, c.Holder); err != nil {
+				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+			}
+		}
+		h, queued, err = c.Holder.Acquire(ctx, own, r, wait)
+		return err
+	})
+	return h, queued, err
+}
+
+// ask asks a slot for something, by this process's client of it.
+func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.Uplink) error) error {
+	for {
+		c, err := t.client(ctx, slot)
+		if err != nil {
+			return fmt.Errorf("slot %d of the fast tier: %w", slot, err)
+		}
+		if err = question(c); !errors.Is(err, errs.ErrClosed) || t.holder.Err() != nil || c.Holder.Err() == nil && !c.Holder.Retired() {
+			return err
+		}
+		t.using[slot].CompareAndSwap(c, nil) // it ended since nobody used it, while this call began
+	}
+}
+
+// client returns this process's client of a slot.
+func (t *Tier) client(ctx context.Context, slot int) (*client.Uplink, error) {
+	for {
+		if c := t.using[slot].Load(); c != nil {
+			return c, nil
+		}
+		if err := t.holder.Groups()[0].AwaitLevel(ctx, FastLevel, `names that begin with "`+shard.FastPrefix+`"`); err != nil {
+			return nil, err
+		}
+		o := t.open(slot)
+		select {
+		case <-o.done:
+			if o.err != nil {
+				return nil, cmp.Or(t.holder.Err(), o.err)
+			}
+		case <-ctx.Done():
+			return nil, t.holder.NoAnswer(ctx.Err())
+		}
+	}
+}
+
+// open opens the client of a slot, for all who ask at once.
+func (t *Tier) open(slot int) *slotOpening {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if o := t.opening[slot]; o != nil {
+		return o
+	}
+	o := &slotOpening{done: make(chan struct{})}
+	if t.using[slot].Load() != nil { // another call has opened it since this one looked
+		close(o.done)
+		return o
+	}
+	if t.leaving { // nobody would free what a new client holds
+		return &slotOpening{done: proc.Closed, err: errs.ErrClosed}
+	}
+	t.opening[slot] = o
+	if !t.holder.Go(func() { t.use(slot, o) }) {
+		o.err = t.holder.Err()
+		close(o.done)
+	}
+	return o
+}
+
+// use runs the client of a slot until this node ends.
+func (t *Tier) use(slot int, opening *slotOpening) {
+	hr := t.holder
+	c, err := client.OpenSlot(hr, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.binding)
+	if opening.err = err; err == nil {
+		t.counts.begins(c, hr)
+	}
+	t.mu.Lock()
+	if err == nil && !t.leaving { // else leave has missed it, and nobody is to use it
+		t.using[slot].Store(c)
+	}
+	t.opening[slot] = nil
+	t.mu.Unlock()
+	close(opening.done)
+	if err != nil {
+		return
+	}
+	defer t.counts.ended(c)
+	for last, now := uint64(0), uint64(1); hr.Sleep(FastIdle * hr.ElectionTimeout); last = now {
+		if now = c.LastAsked(); now == last && c.Retire() {
+			t.using[slot].CompareAndSwap(c, nil)
+			break
+		}
+	}
+	if err := hr.Err(); err != nil {
+		c.Holder.Fail(err)
+	}
+	_ = c.Shutdown(hr.Ctx)
+}
+
+// Leave gives back what this process holds in the tier. It takes an election timeout at most.
+func (t *Tier) Leave(ctx context.Context) {
+	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
+	defer cancel()
+	t.mu.Lock()
+	t.leaving = true
+	t.mu.Unlock()
+	var all sync.WaitGroup
+	for c := range t.clients {
+		all.Go(func() { _ = c.Shutdown(ctx) })
+	}
+	all.Wait()
+}
+
+// LoseAll ends every session in the tier, since this client has left its cluster.
+func (t *Tier) LoseAll() {
+	for c := range t.clients {
+		c.Holder.LoseAll()
+	}
+}
+
+// AddStatus adds the holds and waits in the tier.
+func (t *Tier) AddStatus(s *locktype.Status) {
+	for c := range t.clients {
+		holds, waits := c.Holder.InUse()
+		s.Holds, s.Waits = s.Holds+holds, s.Waits+waits
+	}
+}
+
+// Manage asks the owner of a fast name's slot for an operator's command about it.
+func (t *Tier) Manage(ctx context.Context, name string, c wire.Command) error {
+	return t.ask(ctx, shard.SlotOf(name), func(own *client.Uplink) error { return own.Holder.GroupOf(name).Call(ctx, name, c) })
+}
+
+// Evict ends a session of a slot. No two slots have a client with the same number, and neither has the strict tier.
+func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
+	slots, err := t.slotOwners(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range slots {
+		if s.Owner == 0 {
+			continue
+		}
+		if err := t.ask(ctx, s.Slot, func(own *client.Uplink) error { return own.Holder.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+			return err
+		}
+	}
+	return errs.ErrNotHeld
+}

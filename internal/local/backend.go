@@ -1,0 +1,90 @@
+package local
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// Propose implements holder.Backend. A forwarded proposal that its leader dropped is never heard of again, so an attempt is short.
+func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
+	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
+	defer cancel()
+	if err := ls.Groups[group].Engine.Propose(ctx, entry); err != nil {
+		ls.Log.Debug("proposal to be repeated", "err", err)
+	}
+}
+
+// Barrier implements holder.Backend.
+func (ls *State) Barrier(ctx context.Context, group int) error {
+	g := ls.Groups[group]
+	return g.RetryRead(ctx, g.Engine.Barrier)
+}
+
+// Accepts implements holder.Backend. A replica may propose anything.
+func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
+
+// Hears implements holder.Backend.
+func (ls *State) Hears(group int) bool { return ls.Groups[group].Engine.Hears() }
+
+// NoQuorum implements holder.Backend.
+func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
+
+// Reconnected implements holder.Backend. The log is in this process.
+func (ls *State) Reconnected(time.Duration) bool { return false }
+
+// Holds implements holder.Backend. There is never another claim with the same number.
+func (ls *State) Holds(ctx context.Context, c holder.ClaimRef) (held bool, err error) {
+	g := ls.GroupOf(c.Name)
+	if err := g.Barrier(ctx); err != nil {
+		return false, err
+	}
+	g.Machine.View(func(state lockfsm.View) {
+		own := state.Claim(c.Session, c.Name, c.Seq)
+		held = own != nil && own.Holds()
+	})
+	return held, nil
+}
+
+// Blocker implements holder.Backend.
+func (ls *State) Blocker(c holder.ClaimRef) (held locktype.HeldError) {
+	ls.GroupOf(c.Name).Machine.View(func(state lockfsm.View) {
+		own := state.Claim(c.Session, c.Name, c.Seq)
+		held = *machine.HeldError(state, own, firstBusy(own, c.Name))
+	})
+	return held
+}
+
+// firstBusy returns which of a wait's names is in its way: the first one that
+// another session holds, or that others wait for before it.
+func firstBusy(own *queue.Claim, first string) string {
+	if own == nil || !own.Joint() || own.Holds() {
+		return first
+	}
+	for _, p := range own.Parts() {
+		if l := p.Queue(); l.Holding() > 0 || len(l.Delays()) > 0 || p.Ahead() > 0 {
+			return l.Name
+		}
+	}
+	return first
+}
+
+// LastTick implements holder.Backend.
+func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo) {
+	ls.GroupOf(job).Machine.View(func(state lockfsm.View) {
+		if j := state.Job(job); j != nil {
+			info = machine.JobInfo(j)
+		}
+	})
+	return info
+}
+
+// Release implements holder.Backend.
+func (ls *State) Release() error { return ls.Host.Close() }

@@ -1,0 +1,141 @@
+package local
+
+import (
+	"crypto/rand"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A State is this process's copy of the replicated state: on a replica that of the strict tier, and on the owner
+// of a slot that of the slot. It is the backend of the process's holder.
+type State struct {
+	*proc.Env
+	Holder *holder.Holder
+	Groups []*Group
+	Host   raft.Host // nil until attach
+
+	hooks    Hooks
+	observer Observer
+	led      chan struct{} // has a token when this replica came to lead
+	indexes  listIndexes   // of names, while somebody lists
+}
+
+// Hooks are what the composition adds to a State. All but NoQuorum may be nil.
+type Hooks struct {
+	// NoQuorum returns ErrNoQuorum with who is missing.
+	NoQuorum func() error
+	// OnLevel is told the feature level of a group when it may have changed. The state machine's lock and Env.Mu are held.
+	OnLevel func(level byte)
+	// OnLead is called for each group that this replica leads, at each look for expired leases. It may block.
+	OnLead func(group int)
+	// Guard is shown the state after each entry, before anybody learns of its effects. An error stops the node.
+	Guard func(state lockfsm.View) error
+	// Amend may change what the leader of a group has found to be over.
+	Amend func(g *Group, due Overdue) Overdue
+}
+
+// An Observer follows a State for other processes. Its methods are called with Env.Mu held, all but LeaderChanged with
+// the state machine's lock too, and must not block.
+type Observer interface {
+	// EffectApplied is called for each effect of an entry, in log order.
+	EffectApplied(group int, e *lockfsm.Effect)
+	// EntryApplied is called after the last of them.
+	EntryApplied(group int)
+	// StateReplaced is called after a snapshot was installed.
+	StateReplaced(group int)
+	// LeaderChanged is called when a group has another leader or term.
+	LeaderChanged(group int)
+}
+
+// New returns an empty state and its holder. The caller then calls observe, starts an engine on machines, and calls
+// attach and start.
+func New(e *proc.Env, cfg holder.Config, hooks Hooks) *State {
+	ls := &State{Env: e, hooks: hooks, led: make(chan struct{}, 1)}
+	ls.Holder = holder.New(e, cfg, ls)
+	for _, g := range ls.Holder.Groups() {
+		ls.Groups = append(ls.Groups, newLocalGroup(ls, g))
+	}
+	return ls
+}
+
+// Observe sets the observer.
+func (ls *State) Observe(o Observer) { ls.observer = o }
+
+// Machines returns the state machines of the groups.
+func (ls *State) Machines() []raft.StateMachine {
+	machines := make([]raft.StateMachine, len(ls.Groups))
+	for i, g := range ls.Groups {
+		machines[i] = g.Machine
+	}
+	return machines
+}
+
+// Attach takes the engine that drives the machines. It may have applied entries already.
+func (ls *State) Attach(host raft.Host, id raft.Identity) {
+	ls.Mu.Lock()
+	defer ls.Mu.Unlock()
+	ls.Host = host
+	for i, g := range ls.Groups {
+		g.Engine = host.Group(i)
+	}
+	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID, Epoch: id.Epoch}, id.Backup)
+}
+
+// Start begins this incarnation in each group, and expires leases in those that it leads. With bootstrap, it gives a
+// new cluster its first token.
+func (ls *State) Start(bootstrap bool) {
+	ls.Holder.Start()
+	for _, g := range ls.Groups {
+		ls.Goroutines.Go(func() { g.begin(bootstrap) })
+	}
+	ls.Goroutines.Go(ls.leaderLoop)
+}
+
+// GroupOf returns the group of a name.
+func (ls *State) GroupOf(name string) *Group { return ls.Groups[ls.Holder.GroupOf(name).Index] }
+
+// GroupStatus returns what this replica knows of each group.
+func (ls *State) GroupStatus() []locktype.GroupStatus {
+	all := make([]locktype.GroupStatus, len(ls.Groups))
+	for i, g := range ls.Groups {
+		of := &all[i]
+		of.Leader, of.Term = g.Engine.Leader()
+		of.Snapshot = g.Engine.Snapshotted()
+		g.Machine.View(func(state lockfsm.View) {
+			of.Applied, of.SnapshotAt = g.Machine.ProgressLocked()
+			of.Locks, of.Token, of.Waiting, of.Grants, of.Queued = state.Locks(), state.Token(), state.Waiting(), g.grants, g.queued
+		})
+	}
+	return all
+}
+
+// Leading returns the groups that this replica leads.
+func (ls *State) Leading() (groups []*Group) {
+	ls.Mu.Lock()
+	defer ls.Mu.Unlock()
+	for _, g := range ls.Groups {
+		if g.leadsLocked() {
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}
+
+// Identity returns the cluster's identity as this replica has applied it. The log of the first group holds it.
+func (ls *State) Identity() (id wire.Identity) {
+	ls.Groups[0].Machine.View(func(state lockfsm.View) { id = state.Identity() })
+	return id
+}
+
+// IdentifyCommand draws an id for a cluster that descends from parent, which is zero for none.
+func IdentifyCommand(parent [16]byte) wire.Command {
+	id := &wire.Identity{Parent: parent}
+	_, _ = rand.Read(id.ID[:]) // it never fails
+	return wire.Command{Op: wire.Identify, More: &wire.More{Identity: id}}
+}

@@ -1,0 +1,168 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/proc"
+)
+
+// TransferLeadership makes a voter the leader of the groups with these numbers, or of all for none.
+func (ro *Roster) TransferLeadership(ctx context.Context, to uint64, numbers []int) error {
+	var chosen []*memberGroup
+	for _, i := range numbers {
+		chosen = append(chosen, ro.groups[i])
+	}
+	if chosen == nil {
+		chosen = ro.groups
+	}
+	// The read is also a round of heartbeats, which tells the others what is
+	// committed: a replica that has still to apply something declines to lead.
+	if err := proc.Parallel(chosen, func(g *memberGroup) error {
+		m, err := g.membership(ctx)
+		if err == nil && !m.Votes(to) {
+			err = fmt.Errorf("%w with a vote: %d", errs.ErrNotMember, to)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout)
+	defer cancel()
+	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.Engine.Transfer(try, to) })
+	switch {
+	case err == nil || errors.Is(err, errs.ErrClosed):
+		return err
+	case ro.Err() != nil:
+		return ro.Err()
+	case ctx.Err() != nil:
+		return errs.WithContext(fmt.Errorf("%w to replica %d", errs.ErrTransfer, to), ctx.Err())
+	}
+	return fmt.Errorf("%w to replica %d", errs.ErrTransfer, to)
+}
+
+// offer asks a replica to lead in the place of the one that does. That it declines, or is
+// not heard of within an election timeout, is no error.
+func (g *memberGroup) offer(ctx context.Context, to uint64) error {
+	// A round of heartbeats tells the others what is committed. A replica that
+	// has still to apply something declines to lead, and while a leader waits
+	// for one to take over it tells nobody anything.
+	if err := g.Barrier(ctx); err != nil {
+		return err
+	}
+	try, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout)
+	defer cancel()
+	if err := g.Engine.Transfer(try, to); err != nil {
+		g.roster.Log.Info("could not hand over leadership", "to", to, "err", err)
+	}
+	return nil
+}
+
+// TransferAll has others lead what this one leads, for at most an election timeout: a cluster whose
+// leader just goes elects a new one in that time.
+func (ro *Roster) TransferAll(ctx context.Context) {
+	ctx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, g := range ro.groups {
+		all.Go(func() { g.handOver(ctx) })
+	}
+	all.Wait()
+}
+
+// handOver asks first whom the log needs least to catch up. The engine takes no entries while it waits for one to take over, and
+// asks the next one only after an election timeout: so there is one try that counts.
+func (g *memberGroup) handOver(ctx context.Context) {
+	for _, id := range g.Engine.Successors() {
+		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID || ctx.Err() != nil {
+			return
+		}
+		if g.roster.local.Host.Departed()[id] {
+			continue
+		}
+		if err := g.offer(ctx, id); err != nil {
+			return
+		}
+	}
+}
+
+// resignLoop sees to it that this replica does not lead once it has stopped at a level
+// that it does not know: it would end nobody's session. It goes on voting and keeping the
+// log, until it is closed.
+func (ro *Roster) resignLoop() {
+	<-ro.Ctx.Done()
+	for errors.Is(ro.Err(), errs.ErrFormat) && ro.UntilClose.Err() == nil {
+		for _, g := range ro.leading() {
+			g.resign()
+		}
+		again := ro.Clock.Timer(ro.ElectionTimeout / 2)
+		select {
+		case <-again.C:
+		case <-ro.UntilClose.Done():
+		}
+		again.Stop()
+	}
+}
+
+// resign asks the other replicas in turn to lead.
+func (g *memberGroup) resign() {
+	for _, id := range g.Engine.Successors() {
+		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID {
+			return
+		}
+		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2)
+		_ = g.Engine.Transfer(ctx, id) // or the next one
+		cancel()
+	}
+}
+
+// AwaitQuorumGone returns true once nobody is left who could end some sessions, and false
+// when ctx ends before.
+//
+// A replica that is cut off hears nobody, and has to wait: the cut may be over in a moment.
+// What tells the others' end from it is that they said goodbye, or that they do not answer
+// while those who do are, with those who said goodbye, a majority: then those who do not
+// answer are none, and a majority needs some of those who have gone.
+func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool {
+	missing := make(map[uint64]time.Duration) // since when each does not answer
+	for ctx.Err() == nil {
+		if lapsed() {
+			return true
+		}
+		gone := make(map[uint64]bool)
+		departed := ro.local.Host.Departed()
+		voters := slices.Collect(maps.Keys(ro.groups[0].Engine.Members()))
+		for _, id := range voters {
+			if since, ok := missing[id]; departed[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
+				gone[id] = true
+			}
+		}
+		if 2*(len(voters)-len(gone)) <= len(voters) {
+			return true
+		}
+		alive := ro.local.Host.Alive(ctx, voters)
+		there := 0
+		for _, id := range voters {
+			if alive[id] || departed[id] {
+				there++
+			}
+		}
+		for _, id := range voters {
+			if _, ok := missing[id]; alive[id] || 2*there <= len(voters) {
+				delete(missing, id)
+			} else if !ok {
+				missing[id] = ro.Trust()
+			}
+		}
+		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.left) {
+			return false
+		}
+	}
+	return false
+}

@@ -1,0 +1,135 @@
+package members
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Roster manages the members of the cluster from one replica: changes, votes, leadership and the feature level.
+type Roster struct {
+	*proc.Env
+	local   *local.State
+	monitor *Monitor
+	groups  []*memberGroup
+	moved   chan struct{} // has a token when the members may have changed
+	left    chan struct{} // has a token when another replica has said goodbye
+	storage [16]byte      // of this replica's directory; set by start
+}
+
+// A memberGroup is a group as its membership is changed.
+type memberGroup struct {
+	*local.Group
+	roster      *Roster
+	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
+}
+
+// NewRoster returns the roster of a replica. It does nothing before start is called.
+func NewRoster(ls *local.State, mon *Monitor) *Roster {
+	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
+	for _, g := range ls.Groups {
+		ro.groups = append(ro.groups, &memberGroup{Group: g, roster: ro})
+	}
+	return ro
+}
+
+// Start starts the loops of a replica whose directory has this storage id. With wantsVote, it takes a vote once one is free.
+func (ro *Roster) Start(storage [16]byte, wantsVote bool) {
+	ro.storage = storage
+	ro.Goroutines.Go(func() { ro.memberLoop(wantsVote) })
+	ro.Goroutines.Go(ro.levelLoop)
+	ro.Goroutines.Go(ro.resignLoop)
+}
+
+// OnMembers is called by the engine when the members may have changed.
+func (ro *Roster) OnMembers() { proc.Signal(ro.moved) }
+
+// OnDeparted is called by the engine when another replica has said goodbye.
+func (ro *Roster) OnDeparted() { proc.Signal(ro.left) }
+
+// leading returns the groups that this replica leads.
+func (ro *Roster) leading() (groups []*memberGroup) {
+	for _, g := range ro.local.Leading() {
+		groups = append(groups, ro.groups[g.Index])
+	}
+	return groups
+}
+
+// memberLoop takes a vote for this replica, if it has none and there is one to take, and
+// warns of what Status.Warnings has.
+func (ro *Roster) memberLoop(wantsVote bool) {
+	if ro.local.Holder.Ready(ro.Ctx) != nil {
+		return
+	}
+	var warned []risk
+	for pause := time.Duration(0); ro.Sleep(pause, ro.moved); {
+		pause = MemberPause
+		risks := ro.monitor.risks(ro.groups[0].Engine.Members())
+		for _, risk := range risks {
+			if !slices.Contains(warned, risk) {
+				ro.Log.Warn(risk.about, "risk", risk.what)
+			}
+		}
+		warned = risks
+		if wantsVote {
+			done, err := ro.takeVotes()
+			if err != nil {
+				ro.Log.Debug("no vote yet", "err", err)
+				pause = ro.ElectionTimeout
+			}
+			wantsVote = !done
+		}
+	}
+}
+
+// MemberPause is how often the members are looked at though nothing happened: what a
+// replica says of itself makes no event.
+const MemberPause = 10 * time.Second
+
+// membership is a look at the membership of a group that is linearizable.
+func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
+	left := false
+	err = g.RetryRead(ctx, func(try context.Context) (err error) {
+		m, err = g.Engine.Membership(try)
+		if left = errors.Is(err, raft.ErrLeft); left {
+			return nil
+		}
+		return err
+	})
+	if left {
+		return m, raft.ErrLeft
+	}
+	return m, err
+}
+
+// List returns the members in the order of their ids.
+func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
+	if err := check.Context(ctx); err != nil {
+		return nil, err
+	}
+	var m raft.Membership
+	if g := ro.groups[0]; protocol.IsStale(ctx) {
+		for id, address := range g.Engine.Members() {
+			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host.Zone(id), Voting: true})
+		}
+	} else if known, err := g.membership(ctx); err != nil {
+		return nil, err
+	} else {
+		m = known
+	}
+	var all []locktype.Member
+	for _, x := range m.Members {
+		all = append(all, locktype.Member{ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel})
+	}
+	slices.SortFunc(all, func(a, b locktype.Member) int { return cmp.Compare(a.ID, b.ID) })
+	return all, nil
+}

@@ -1,0 +1,119 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// Acquire implements quorumlock.Node.Acquire.
+func (n *Node) Acquire(ctx context.Context, name string, opts ...holder.AcquireOption) (*holder.Hold, error) {
+	return n.onOwnSession(ctx, []string{name}, true, opts)
+}
+
+// TryAcquire implements quorumlock.Node.TryAcquire.
+func (n *Node) TryAcquire(ctx context.Context, name string, opts ...holder.AcquireOption) (*holder.Hold, error) {
+	return n.onOwnSession(ctx, []string{name}, false, opts)
+}
+
+// Do implements quorumlock.Node.Do.
+func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...holder.AcquireOption) (err error) {
+	if fn == nil {
+		return check.Nil("fn")
+	}
+	h, err := n.Acquire(ctx, name, opts...)
+	if err != nil {
+		return err
+	}
+	held, cancel := h.Context(ctx)
+	defer func() {
+		lost := h.Err()
+		cancel()
+		_ = h.Release(ctx)
+		if lost != nil {
+			err = errors.Join(err, lost)
+		}
+	}()
+	return fn(held, h.Token())
+}
+
+// AcquireAll implements quorumlock.Node.AcquireAll.
+func (n *Node) AcquireAll(ctx context.Context, names []string, opts ...holder.AcquireOption) (*holder.Hold, error) {
+	return n.onOwnSession(ctx, names, true, opts)
+}
+
+// TryAcquireAll implements quorumlock.Node.TryAcquireAll.
+func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...holder.AcquireOption) (*holder.Hold, error) {
+	return n.onOwnSession(ctx, names, false, opts)
+}
+
+func (n *Node) onOwnSession(ctx context.Context, names []string, wait bool, opts []holder.AcquireOption) (*holder.Hold, error) {
+	r, err := n.holder.CheckRequest(ctx, names, opts)
+	if err != nil {
+		return nil, err
+	}
+	return n.Route(ctx, nil, r, wait)
+}
+
+// An Tracer is quorumlock.Tracer with the types of this package.
+type Tracer interface {
+	AcquireStart(ctx context.Context, names []string, mode queue.Mode, try bool) context.Context
+	AcquireEnd(ctx context.Context, h *holder.Hold, queued bool, err error)
+}
+
+// Route implements holder.Router. It tells the tracer, if there is one.
+func (n *Node) Route(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (*holder.Hold, error) {
+	if n.tracer == nil {
+		h, _, err := n.acquire(ctx, s, r, wait)
+		return h, err
+	}
+	names := r.Names
+	if names == nil {
+		names = []string{r.Name}
+	}
+	if own := n.tracer.AcquireStart(ctx, names, r.Options.Mode, !wait); own != nil {
+		ctx = own
+	}
+	h, queued, err := n.acquire(ctx, s, r, wait)
+	n.tracer.AcquireEnd(ctx, h, queued, err)
+	return h, err
+}
+
+func (n *Node) acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+	if r.IsFast() {
+		return n.tier.Acquire(ctx, s, r, wait)
+	}
+	return n.holder.Acquire(ctx, s, r, wait)
+}
+
+// ClaimTick implements quorumlock.Node.ClaimTick.
+func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
+	won, _, err := n.holder.ClaimTick(ctx, job, tick)
+	return won, err
+}
+
+// ClaimTime implements quorumlock.Node.ClaimTime.
+func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
+	if planned.IsZero() {
+		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
+	}
+	now := n.holder.Clock.Now()
+	if planned.Sub(now) > limits.MaxTickAhead {
+		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
+	}
+	won, last, err := n.holder.ClaimTick(ctx, job, planned.UnixMilli())
+	if err != nil || won {
+		return won, err
+	}
+	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
+		return false, &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
+	}
+	return false, nil
+}

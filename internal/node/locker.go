@@ -1,0 +1,62 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
+)
+
+// Locker implements quorumlock.Node.Locker.
+func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
+	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
+}
+
+type syncLocker struct {
+	n    *Node
+	name string
+	lost func(error)
+	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
+	hold atomic.Pointer[holder.Hold]
+}
+
+// Lock implements sync.Locker.
+func (l *syncLocker) Lock() {
+	l.turn <- struct{}{}
+	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+		hold, err := l.n.Acquire(context.Background(), l.name)
+		if err == nil {
+			l.hold.Store(hold)
+			return
+		}
+		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
+		upgrading := errors.Is(err, errs.ErrFormat) && l.n.holder.Err() == nil
+		if !errs.Retryable(err) && !upgrading {
+			<-l.turn
+			panic(err)
+		}
+		l.n.holder.Sleep(backoff)
+	}
+}
+
+// Unlock implements sync.Locker.
+func (l *syncLocker) Unlock() {
+	hold := l.hold.Swap(nil)
+	if hold == nil {
+		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
+	}
+	defer func() { <-l.turn }()
+	err := hold.ReleaseNoWait()
+	if err == nil {
+		return
+	}
+	if l.lost == nil {
+		panic(err)
+	}
+	l.lost(err)
+}

@@ -1,0 +1,147 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quorumlock/quorumlock/internal/backup"
+	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/members"
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A replicaRole is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
+type replicaRole struct {
+	local   *local.State
+	server  *server.Server
+	roster  *members.Roster
+	monitor *members.Monitor
+	fast    *fast.Owner
+
+	dir          string
+	certificates *peer.Certificates // nil without TLS
+}
+
+// An Opener starts the engine for the state machines of the groups: replica.Open, or a simulated one in tests.
+type Opener func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error)
+
+// OpenReplica assembles a replica, and starts it on the engine that open returns.
+func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
+	var restore *backup.Restoration
+	if engine.Restore != "" {
+		if restore, engine.RestoreErr = backup.Read(engine.Restore, engine.Groups); restore != nil {
+			engine.Backup = restore.Sum()
+		}
+	}
+	r := newReplica(c, &engine)
+	ls := r.local
+	n := newNode(ls.Holder, r.fast.Tier, r.fast, c.Tracer, r)
+	host, id, err := open(engine, ls.Machines(), raft.Events{
+		Leader: r.onLeader, Refused: ls.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
+		Connected: r.fast.Accept, Synced: ls.Holder.CountSync,
+	})
+	if err != nil {
+		ls.Abort()
+		return nil, err
+	}
+	ls.Attach(host, id)
+	r.fast.Identify(ls.Holder.ID())
+
+	ls.Start(id.Backup == "") // what is restored from a backup brings its own tokens
+	r.roster.Start(id.Storage, len(engine.Members) == 0 && !engine.NonVoting)
+	r.monitor.Start(r.server.BroadcastOutage)
+	ls.Goroutines.Go(r.server.IdentityLoop)
+	if id.Backup != "" && restore != nil {
+		ls.Goroutines.Go(func() { restore.Run(ls, id.Backup) })
+	}
+	return n, nil
+}
+
+// newReplica wires the roles together. Nothing runs yet.
+func newReplica(c Config, engine *replica.Config) *replicaRole {
+	e := proc.New(c.Process)
+	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates}
+	r.local = local.New(e, holder.Config{
+		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
+		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
+	}, local.Hooks{
+		NoQuorum: func() error { return r.monitor.NoQuorum() },
+		OnLevel:  func(level byte) { r.fast.NoteLevelLocked(level) },
+		OnLead:   func(group int) { r.roster.PairStorages(group) },
+	})
+	r.monitor = members.NewMonitor(r.local, engine.Address)
+	r.roster = members.NewRoster(r.local, r.monitor)
+	r.fast = fast.NewOwner(r.local, r.monitor)
+	r.server = server.New(r.local, server.Config{Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast})
+	return r
+}
+
+func (r *replicaRole) onLeader(group int, leader, term uint64) {
+	switch changed := r.local.Groups[group].OnLeader(leader, term); {
+	case changed && leader == 0:
+		r.monitor.OnLeaderless()
+	case changed && group == 0:
+		r.local.Log.Info("leader", "replica", leader, "term", term)
+	}
+}
+
+func (r *replicaRole) clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+	return r.server.Clients(ctx)
+}
+
+func (r *replicaRole) members(ctx context.Context) ([]locktype.Member, error) {
+	return r.roster.List(ctx)
+}
+
+func (r *replicaRole) leader() uint64 {
+	leader, _ := r.local.Groups[0].Engine.Leader()
+	return leader
+}
+
+func (r *replicaRole) addStatus(s *locktype.Status) {
+	r.monitor.AddStatus(s)
+	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
+	if r.certificates != nil {
+		s.Certificate = r.certificates.Until()
+	}
+}
+
+func (r *replicaRole) addStats(s *locktype.Stats) {
+	r.server.AddStats(s)
+	r.fast.AddStats(s)
+}
+
+func (r *replicaRole) serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
+	return r.server.Serve(ctx, caller, s)
+}
+
+func (r *replicaRole) hosting(caller *link.Caller) link.NumberedHosting {
+	return r.server.Hosting(caller)
+}
+
+func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
+	return r.monitor.WithQuorum(ctx)
+}
+
+// shutdown gives up, in this order, the slots, the sessions and the leadership: each needs what comes after it.
+func (r *replicaRole) shutdown(ctx context.Context) error {
+	r.fast.Leave(ctx)
+	deserted, err := r.local.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone)
+	if err == nil && !deserted {
+		r.roster.TransferAll(ctx)
+	}
+	r.local.Host.Goodbye() // also when ctx has ended: it is short, and spares the others a wait
+	return errors.Join(err, r.local.Holder.Close())
+}
+
+func (r *replicaRole) detach(context.Context) error { return errNotResumable }

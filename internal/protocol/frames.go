@@ -1,0 +1,171 @@
+package protocol
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// The first byte of a frame says what follows.
+const (
+	FrameHello    = 'h' // client: a hello
+	FrameEntry    = 'e' // client: the number of a group, and an entry for its log
+	FrameQuestion = 'q' // client: a question
+	FrameWelcome  = 'w' // replica: a welcome
+	FrameState    = 's' // replica: the number of a group, and an excerpt of its state
+	FrameNotices  = 'n' // replica: effects that came after it
+	FrameLeader   = 'l' // replica: a LeaderNotice
+	FrameAnswer   = 'a' // replica: an answer
+	FrameVerdict  = 'v' // replica: a verdict
+	FrameOffer    = 'o' // replica to replica, first of all: which slot it hands over
+	FrameSlot     = 'f' // to a replica, first of all: a SlotHello
+	FrameCluster  = 'c' // replica: a clusterRef, once the cluster has an id, and first of all over a link to a slot
+	FrameConfirm  = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
+)
+
+// ErrMalformed ends a link over which something came that neither end says.
+var ErrMalformed = errors.New("quorumlock: malformed frame of a client")
+
+// JSONFrame returns a frame of a kind with v as JSON.
+func JSONFrame(kind byte, v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // no type here can fail
+	}
+	return append([]byte{kind}, b...)
+}
+
+// ReadJSON decodes what JSONFrame has encoded.
+func ReadJSON(frame []byte, v any) error {
+	if err := json.Unmarshal(frame[1:], v); err != nil {
+		return fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	return nil
+}
+
+// GroupFrame is a frame that is about one group.
+func GroupFrame(kind byte, group int, b []byte) []byte {
+	frame := make([]byte, 0, 2+len(b))
+	return append(append(frame, kind, byte(group)), b...)
+}
+
+// SplitGroup returns which of so many groups a frame is about, and what it says.
+func SplitGroup(frame []byte, groups int) (group int, body []byte, err error) {
+	if len(frame) < 2 || int(frame[1]) >= groups {
+		return 0, nil, fmt.Errorf("%w: no such group", ErrMalformed)
+	}
+	return int(frame[1]), frame[2:], nil
+}
+
+// NoticeOf is what a client is told of an effect. Its texts are those of the effect.
+func NoticeOf(group int, e *lockfsm.Effect) wire.Notice {
+	return wire.Notice{Group: uint64(group), Kind: uint8(e.Kind), Cause: uint8(e.Cause), Session: e.Session, Hold: e.Hold,
+		N: e.N, Token: e.Token, Name: e.Name, Note: e.Note}
+}
+
+// EffectOf is the inverse of NoticeOf.
+func EffectOf(x *wire.Notice) lockfsm.Effect {
+	return lockfsm.Effect{Kind: lockfsm.Kind(x.Kind), Cause: lockfsm.Cause(x.Cause), Session: x.Session, Hold: x.Hold,
+		N: x.N, Token: x.Token, Name: x.Name, Note: x.Note}
+}
+
+// ClientMayPropose reports whether a client may give a command. The others end what belongs to somebody else, or are for
+// replicas alone.
+func ClientMayPropose(client uint64, c *wire.Command) bool {
+	switch c.Op {
+	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.Take, wire.Linger, wire.Settle, wire.Start,
+		wire.Downgrade, wire.Publish, wire.HandOver, wire.Claim, wire.Ask, wire.Resize, wire.Forget:
+		return true
+	case wire.Evict:
+		return c.More.Who.Replica == client
+	}
+	return false
+}
+
+// A LeaderNotice says who leads, and while nobody does, who is missing.
+type LeaderNotice struct {
+	Group         int
+	Replica, Term uint64
+	Missing       string `json:",omitempty"`
+}
+
+// RequestID is what a replica took out of a batch: an acquire or a call, by its number.
+type RequestID struct {
+	Group               int
+	Session, Hold, Call uint64
+}
+
+// A Verdict says why.
+type Verdict struct {
+	RequestID
+	Late bool // it is not decided yet, and another verdict follows
+	Refusal
+}
+
+// A Refusal is why a replica does not do what a client asks. The zero refusal is none.
+type Refusal struct {
+	Denied string               `json:",omitempty"` // by the application, and why
+	Busy   string               `json:",omitempty"`
+	Quota  *locktype.QuotaError `json:",omitempty"`
+}
+
+// RefusalFor returns the refusal that carries err over a link.
+func RefusalFor(err error) (r Refusal) {
+	switch {
+	case err == nil, errors.As(err, &r.Quota):
+		return r
+	case errors.Is(err, link.ErrCrowded):
+		return Refusal{Busy: err.Error()}
+	}
+	return Refusal{Denied: cmp.Or(err.Error(), "no reason given")}
+}
+
+// Err returns the error that the refusal carries, or nil.
+func (r *Refusal) Err() error {
+	switch {
+	case r.Denied != "":
+		return fmt.Errorf("%w: %s", errs.ErrDenied, r.Denied)
+	case r.Quota != nil:
+		return r.Quota
+	case r.Busy != "":
+		return fmt.Errorf("%w: %s", errs.ErrBusy, r.Busy)
+	}
+	return nil
+}
+
+// Kind is what the refusal counts as.
+func (r *Refusal) Kind() locktype.Refusal {
+	switch {
+	case r.Denied != "":
+		return locktype.RefusalDenied
+	case r.Quota != nil:
+		return locktype.RefusalQuota
+	}
+	return locktype.RefusalBusy
+}
+
+// RenewalRound is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more
+// if it hears nothing for an election timeout. Even the second renewal is to be in time: the client gives the link up after
+// half its TTL. No honest client has a TTL that asks for more than four rounds in an election timeout.
+func RenewalRound(ttl, election time.Duration) time.Duration {
+	return max(min(ttl/4-election, election*4/5), election/4)
+}
+
+// A InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
+type InProcessServer interface {
+	// ApplyEntry applies an entry. It takes a value, since a pointer would escape to the heap.
+	ApplyEntry(group int, e wire.Entry)
+}
+
+// A InProcessClient is the client of a InProcessServer. It takes notices without their encoding.
+type InProcessClient interface {
+	ApplyNotices(notices []wire.Notice)
+}

@@ -1,0 +1,93 @@
+package protocol
+
+import (
+	"encoding/hex"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// HandshakeTimeout is how long one replica has to welcome a client, at most.
+	HandshakeTimeout = 2 * time.Second
+)
+
+// A Hello is the first frame of a client.
+type Hello struct {
+	Secret []byte // by which the client is known again
+	TTL    time.Duration
+	Level  byte // the highest feature level that it speaks
+
+	Mark   uint64 // of a client that can be resumed: tells its incarnation from those that begin at the same time
+	Client uint64 // which it was, and from where it counted, over a link before
+	First  uint64
+
+	Known []lockfsm.Sum // by group: what it knows to have there
+
+	// Older versions send none of these.
+	Link   uint64      // counts the attempts of the process, from 1
+	Home   *ClusterRef `json:",omitempty"` // the cluster that it wants; nil for any
+	Former uint64      `json:",omitempty"` // its highest number in other clusters
+}
+
+// A Welcome is the answer to a hello.
+type Welcome struct {
+	Client          sessions.ID
+	Cluster         string // its name
+	Replica         uint64 // that speaks
+	Groups          int
+	ElectionTimeout time.Duration
+	Refused         string // why not, or ""
+	Refusal
+
+	ID, Parent string `json:",omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
+	Stranger   bool   `json:",omitempty"` // the client is of another cluster
+	Serves     bool   `json:",omitempty"` // and that is the only reason to refuse it
+
+	// To a client that can be resumed:
+	First     uint64        // from where this incarnation counts its batches
+	TTL       time.Duration // by which the cluster knows it
+	Relied    bool          // a former incarnation has not given up what it holds
+	TakenOver bool          // another one has begun after this one
+}
+
+// A SlotHello says to which slot of the fast tier a client is to be linked. A replica that passes the link on says whose it is.
+type SlotHello struct {
+	Slot       int
+	Name, Host string
+
+	// From a client, unless it is of an older version: its cluster, and its secret there.
+	Home   *ClusterRef `json:",omitempty"`
+	Secret []byte      `json:",omitempty"`
+}
+
+// ReadSlotHello decodes a frame with a SlotHello.
+func ReadSlotHello(frame []byte) (h SlotHello, err error) {
+	if err = ReadJSON(frame, &h); err == nil && (h.Slot < 0 || h.Slot >= shard.Slots) {
+		err = ErrMalformed
+	}
+	return h, err
+}
+
+// A ClusterRef names a cluster. The name alone does not tell it from one that was created again.
+type ClusterRef struct {
+	Name string
+	ID   string `json:",omitempty"` // in hex; empty if the cluster has none, or it is not known
+}
+
+func (c ClusterRef) String() string {
+	if c.ID == "" {
+		return c.Name
+	}
+	return c.Name + " with id " + c.ID
+}
+
+// FormatID returns an id as frames carry it.
+func FormatID(id [16]byte) string {
+	if id == ([16]byte{}) {
+		return ""
+	}
+	return hex.EncodeToString(id[:])
+}

@@ -1,0 +1,133 @@
+package protocol
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// A Reader answers the reads of the API, with the semantics that quorumlock.Node documents. A replica reads its own
+// state, a client asks over its link, and the fast tier wraps either.
+type Reader interface {
+	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
+	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]
+	Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool)
+	Sessions(ctx context.Context) ([]locktype.SessionInfo, error)
+	Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error)
+}
+
+const (
+	// StreamWindow is how many answers to one question may be on their way to a client, and StreamBatch how many locks
+	// and events are in one. The first answers of a list have FirstStreamBatch.
+	StreamWindow     = 4
+	StreamBatch      = 256
+	FirstStreamBatch = 16
+)
+
+// A Question is a read. What it asks says which of the other fields count.
+type Question struct {
+	Number uint64
+	What   string
+	Group  int
+	Name   string
+	Prefix string
+	After  string          // the last name that was read
+	Hosted *HostedQuestion `json:",omitempty"`
+}
+
+// Clipped cuts off what is too long to change the answer, since a question may be kept for long.
+func (q Question) Clipped() Question {
+	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
+		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
+	}
+	return q
+}
+
+// What a question can ask.
+const (
+	AskLock     = "lock"  // Name
+	AskLocks    = "locks" // Prefix, After: page after page, and then an empty one
+	AskSessions = "sessions"
+	AskClients  = "clients"
+	AskMembers  = "members"
+	AskJobs     = "jobs"   // Prefix
+	AskTick     = "tick"   // Name: the last one of a job, as the replica has it
+	AskQuorum   = "quorum" // Group: whether a majority answers
+	AskWatch    = "watch"  // Prefix: events in answer after answer
+	AskMore     = "more"   // Number, of a question with many answers: one was read
+	AskEnd      = "end"    // Number, of such a question
+	AskHosted   = "hosted" // Hosted: of a replica, what a hosted session wants in a slot
+	AskSlot     = "slot"   // of the owner of one: how much is in it
+	AskDetach   = "detach" // nothing: the client gives up what it holds, for its next incarnation
+)
+
+// An Answer to a question. A watch has many.
+type Answer struct {
+	Number  uint64
+	Failed  bool // the replica could not tell in time: another one may
+	Unknown bool // it does not know the question
+	Refusal
+	Body json.RawMessage
+}
+
+// Err returns the error of a question that another replica would not answer either, or nil.
+func (a *Answer) Err() error {
+	if a.Unknown {
+		return fmt.Errorf("%w: the replica behind the link is of an older version, which cannot answer this: upgrade it", errs.ErrFormat)
+	}
+	return a.Refusal.Err()
+}
+
+// A SentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
+type SentEvent struct {
+	locktype.Event
+	Cause lockfsm.Cause `json:",omitempty"`
+	Note  string        `json:",omitempty"`
+}
+
+// A HostedQuestion is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
+// for it, and keeps nothing of it: the next call may come to another replica.
+type HostedQuestion struct {
+	Op                        wire.Op // Take, Release or Close
+	Session                   string  // by which the owner knows it
+	Owner, Guest, Lock, Value string
+	Token                     fencing.Token // to be released
+	TTL, Wait, Delay          time.Duration
+	Mode                      queue.Mode
+	Permits, Limit            int
+	MaxQueue                  uint32
+	Quotas                    []locktype.Quota // which the owner counts for each slot by itself
+
+	Number uint64        // of the claim, in a numbered session
+	Age    time.Duration // for how long the asking replica has had the request
+	Rejoin bool          // it has asked before, and the caller may have released the lock since
+}
+
+// A HostedAnswer is the answer to a HostedQuestion.
+type HostedAnswer struct {
+	Grant link.Grant
+	Why   lockfsm.Cause
+	Held  *locktype.HeldError  `json:",omitempty"`
+	Mode  *locktype.ModeError  `json:",omitempty"`
+	Quota *locktype.QuotaError `json:",omitempty"`
+	Late  bool                 `json:",omitempty"` // see server.ErrDelayed
+}
+
+type staleKey struct{}
+
+// AllowStale returns a context with which a reader on a replica asks no quorum.
+func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
+
+// IsStale reports whether ctx comes from AllowStale.
+func IsStale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

@@ -1,0 +1,118 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// may asks the application whether the client may do something, and waits for its answer.
+func (s *served) may(ctx context.Context, verb, name string) error {
+	if s.gate == nil {
+		return nil
+	}
+	return link.Wait(ctx, []*link.Decision{s.gate.Ask(verb, name)})
+}
+
+// admit takes out of a batch what the client may not do, and what is not decided yet, and tells the client. See
+// docs/design/clients.md for why a batch may go on without a part of it.
+func (s *served) admit(g *serverGroup, entry []byte, e *wire.Entry) []byte {
+	asked, all := make([][]*link.Decision, len(e.Commands)), []*link.Decision(nil)
+	for i := range e.Commands {
+		if verb, names := Accesses(&e.Commands[i]); s.gate != nil {
+			for _, name := range names {
+				asked[i] = append(asked[i], s.gate.Ask(verb, name))
+			}
+			all = append(all, asked[i]...)
+		}
+	}
+	link.Pause(s.ctx, all)
+	kept := make([]wire.Command, 0, len(e.Commands))
+	counted := make(map[protocol.RequestID]bool)
+	for i, c := range e.Commands {
+		decided, err := link.Now(asked[i])
+		if decided && err == nil {
+			err = s.count(g, e.Batch, &c, counted)
+		}
+		if decided && err == nil {
+			kept = append(kept, c)
+			continue
+		}
+		v := protocol.Verdict{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Refusal: protocol.RefusalFor(err)}
+		if c.More != nil && c.More.Call != 0 {
+			v.RequestID = protocol.RequestID{Group: g.Index, Call: c.More.Call}
+		}
+		if !decided {
+			s.await(v, asked[i])
+			continue
+		}
+		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+	}
+	if len(kept) == len(e.Commands) {
+		return entry
+	}
+	e.Commands = kept
+	return wire.AppendEntryOf(wire.VersionOf(entry), nil, e)
+}
+
+// Accesses returns for what the client needs permission.
+func Accesses(c *wire.Command) (verb string, names []string) {
+	switch c.Op {
+	case wire.Acquire:
+		return link.VerbAcquire, []string{c.Name}
+	case wire.Take, wire.Linger:
+		return link.VerbAcquire, c.More.Names
+	case wire.Claim:
+		return link.VerbClaim, []string{c.Name}
+	case wire.Ask, wire.Resize, wire.Forget:
+		return link.VerbManage, []string{c.Name}
+	}
+	return "", nil
+}
+
+// await tells the client that something is not decided yet, and later what was decided.
+func (s *served) await(v protocol.Verdict, asked []*link.Decision) {
+	select {
+	case s.late <- struct{}{}:
+	default: // too much waits already
+		v.Refusal = protocol.RefusalFor(link.ErrCrowded)
+		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+		return
+	}
+	v.Late = true
+	s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+	s.work.Go(func() {
+		defer func() { <-s.late }()
+		v.Late, v.Refusal = false, protocol.RefusalFor(link.Wait(s.ctx, asked))
+		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+	})
+}
+
+// count admits an acquire of the client to the quotas. counted has the acquires before it in its entry.
+func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted map[protocol.RequestID]bool) error {
+	verb, names := Accesses(x)
+	switch {
+	case verb != link.VerbAcquire:
+		return nil
+	case s.full != nil || s.tally.quotas == nil:
+		return s.full
+	}
+	id := protocol.RequestID{Group: g.Index, Session: x.Session, Hold: x.Hold}
+	if counted[id] {
+		return errNumberReused
+	}
+	counted[id] = true
+	kept := make([]string, len(names))
+	for i, name := range names {
+		kept[i] = strings.Clone(name) // they may be part of a long frame
+	}
+	s.srv.Mu.Lock()
+	defer s.srv.Mu.Unlock()
+	return s.tally.admit(id, batch, kept, x.Wait)
+}
+
+var errNumberReused = fmt.Errorf("%w: two requests under one number", protocol.ErrMalformed)

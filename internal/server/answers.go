@@ -1,0 +1,259 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// hearQuestion has a question answered beside. What else the client says, its renewals above all, never waits for that.
+func (s *served) hearQuestion(q protocol.Question) error {
+	switch q.What {
+	case protocol.AskWatch, protocol.AskLocks, protocol.AskHosted, protocol.AskMore, protocol.AskEnd:
+		return s.hearOfStream(q)
+	}
+	select {
+	case s.questions <- struct{}{}:
+		s.work.Go(func() {
+			defer func() { <-s.questions }()
+			ctx, cancel := s.srv.Clock.WithTimeout(s.ctx, 4*s.srv.ElectionTimeout)
+			defer cancel()
+			s.reply(s.answerTo(ctx, q))
+		})
+	default:
+		s.reply(protocol.Answer{Number: q.Number, Failed: true})
+	}
+	return nil
+}
+
+func (s *served) reply(a protocol.Answer) { s.put(protocol.JSONFrame(protocol.FrameAnswer, a)) }
+
+// answerTo answers a question, if the client may ask it.
+func (s *served) answerTo(ctx context.Context, q protocol.Question) protocol.Answer {
+	a := protocol.Answer{Number: q.Number}
+	var v any
+	err := s.mayAsk(ctx, q, "")
+	switch {
+	case ctx.Err() != nil: // an empty answer would say that nobody has the lock
+		err = ctx.Err()
+	case err != nil:
+		a.Refusal = protocol.RefusalFor(err)
+		return a
+	case q.What == protocol.AskDetach:
+		err = s.detach(ctx)
+	default:
+		v, err = s.srv.readFor(ctx, q)
+	}
+	if a.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil {
+		a.Failed = !a.Unknown
+		return a
+	}
+	a.Body, err = json.Marshal(v)
+	a.Failed = err != nil
+	return a
+}
+
+// mayAsk asks the application whether the client may ask something. whole is the prefix of all that is behind the link.
+func (s *served) mayAsk(ctx context.Context, q protocol.Question, whole string) error {
+	switch q.What {
+	case protocol.AskLock:
+		return s.may(ctx, link.VerbDescribe, q.Name)
+	case protocol.AskTick:
+		return s.may(ctx, link.VerbClaim, q.Name)
+	case protocol.AskQuorum, protocol.AskDetach:
+		return nil
+	case protocol.AskLocks:
+		if q.Prefix == shard.SlotPrefix { // who owns the slots is no secret: a client has to know it for any list of the fast tier
+			return nil
+		}
+	case protocol.AskWatch, protocol.AskJobs:
+	default: // no prefix narrows the answer
+		q.Prefix = whole
+	}
+	return s.may(ctx, link.VerbList, q.Prefix)
+}
+
+// readFor answers a question, as this replica would answer its own process.
+func (srv *Server) readFor(ctx context.Context, q protocol.Question) (any, error) {
+	switch q.What {
+	case protocol.AskLock:
+		return srv.cfg.Reader.Describe(ctx, q.Name)
+	case protocol.AskSessions:
+		return srv.cfg.Reader.Sessions(ctx)
+	case protocol.AskClients:
+		return srv.Clients(ctx)
+	case protocol.AskMembers:
+		return srv.cfg.Members(ctx)
+	case protocol.AskJobs:
+		return srv.cfg.Reader.Jobs(ctx, q.Prefix)
+	case protocol.AskTick:
+		return srv.local.LastTick(ctx, q.Name), nil
+	case protocol.AskSlot:
+		if srv.cfg.Slot != nil {
+			return srv.countSlot(), nil
+		}
+	case protocol.AskQuorum:
+		if q.Group >= 0 && q.Group < len(srv.groups) {
+			return nil, srv.groups[q.Group].Barrier(ctx)
+		}
+	}
+	return nil, protocol.ErrMalformed
+}
+
+// hearOfStream begins a stream of answers, ends it, or goes on with it. What has ended already is of no interest.
+func (s *served) hearOfStream(q protocol.Question) error {
+	w := s.streams[q.Number]
+	switch q.What {
+	case protocol.AskWatch, protocol.AskLocks, protocol.AskHosted:
+		switch {
+		case w != nil:
+			return fmt.Errorf("%w: a question twice", protocol.ErrMalformed)
+		case q.What == protocol.AskHosted && q.Hosted == nil, q.Hosted != nil && !s.caller.Replica:
+			return fmt.Errorf("%w: no replica asks", protocol.ErrMalformed)
+		case len(s.streams) >= maxStreams && !s.caller.Replica:
+			s.reply(protocol.Answer{Number: q.Number, Refusal: protocol.Refusal{Busy: "too many watches and lists at once"}})
+			return nil
+		}
+		w = &answering{s: s, question: q, room: make(chan struct{}, protocol.StreamWindow)}
+		for range protocol.StreamWindow {
+			w.room <- struct{}{}
+		}
+		w.ctx, w.end = context.WithCancel(s.ctx)
+		s.streams[q.Number] = w
+		s.work.Go(w.run)
+	case protocol.AskEnd:
+		if w != nil {
+			w.end()
+			delete(s.streams, q.Number)
+		}
+	case protocol.AskMore:
+		if w == nil {
+			return nil
+		}
+		select {
+		case w.room <- struct{}{}:
+		default:
+			return fmt.Errorf("%w: more answers read than sent", protocol.ErrMalformed)
+		}
+	}
+	return nil
+}
+
+// An answering is a question of a client that has many answers.
+type answering struct {
+	s        *served
+	question protocol.Question
+	ctx      context.Context
+	end      context.CancelFunc
+	room     chan struct{} // has a token for each answer that may be sent
+}
+
+func (w *answering) run() {
+	defer w.end()
+	err := w.s.mayAsk(w.ctx, w.question, "")
+	switch {
+	case w.ctx.Err() != nil:
+	case err != nil:
+		w.s.reply(protocol.Answer{Number: w.question.Number, Refusal: protocol.RefusalFor(err)})
+	case w.question.What == protocol.AskWatch:
+		w.tellEvents()
+	case w.question.What == protocol.AskHosted:
+		w.s.reply(w.s.srv.answerHosted(w.ctx, w.question))
+	default:
+		w.tellLocks()
+	}
+}
+
+// tellSome sends an answer once the client has read enough of those before.
+func (w *answering) tellSome(v any) bool {
+	select {
+	case <-w.room:
+	case <-w.ctx.Done():
+		return false
+	}
+	body, err := json.Marshal(v)
+	w.s.reply(protocol.Answer{Number: w.question.Number, Failed: err != nil, Body: body})
+	return err == nil
+}
+
+func (w *answering) tellLocks() {
+	// A client's lists are read in turn, since each costs much, but none waits for the client to read another.
+	turn := &w.s.listing
+	tell := func(some []locktype.LockInfo) bool {
+		turn.Unlock()
+		defer turn.Lock()
+		return w.tellSome(some)
+	}
+	turn.Lock()
+	defer turn.Unlock()
+	tellParts := func(some []locktype.LockInfo) bool {
+		for part := range protocol.Chunks(some) {
+			if !tell(part) {
+				return false
+			}
+		}
+		return true
+	}
+	// The answers start small and grow with the list: what is sent ahead is wasted on a client that wants one page.
+	var some []locktype.LockInfo
+	sent := 0
+	for l, err := range w.s.srv.local.ListAfter(w.ctx, w.question.Prefix, w.question.After) {
+		if err != nil {
+			return // the link ends, or the client has gone
+		}
+		if some = append(some, l); len(some) == min(max(sent/8, protocol.FirstStreamBatch), protocol.StreamBatch) {
+			if !tellParts(some) {
+				return
+			}
+			some, sent = some[:0], sent+len(some)
+		}
+	}
+	if tellParts(some) {
+		tell([]locktype.LockInfo{})
+	}
+}
+
+// tellEvents sends what a watch tells. While the client reads nothing, the watch falls behind like any other.
+func (w *answering) tellEvents() {
+	var some []protocol.SentEvent
+	size, length := 0, 0
+	flush := func() bool {
+		if size == 0 {
+			return true
+		}
+		defer func() { some, size, length = some[:0], 0, 0 }()
+		return w.tellSome(some)
+	}
+	w.s.srv.local.WatchBuffered(w.ctx, w.question.Prefix, func(e locktype.Event, err error) bool {
+		if err != nil {
+			return false
+		}
+		x := protocol.SentEvent{Event: e}
+		x.Cause, x.Note = machine.CauseOf(e.Cause)
+		some = append(some, x)
+		size, length = size+1+len(e.Locks), length+protocol.EventSize(&e)
+		return size < protocol.StreamBatch && length < protocol.ChunkSize || flush()
+	}, flush)
+}
+
+// countSlot is what the owner of a slot says of it.
+func (srv *Server) countSlot() (s locktype.SlotInfo) {
+	srv.groups[0].Machine.View(func(state lockfsm.View) {
+		s.Names = state.Locks()
+		for p := range state.Registry().Processes() {
+			for own := range p.Sessions() {
+				holds, waits := state.Counts(own.ID)
+				s.Holds, s.Waits = s.Holds+holds, s.Waits+waits
+			}
+		}
+	})
+	return s
+}

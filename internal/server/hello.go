@@ -1,0 +1,211 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// welcome makes a client known, and has it told what concerns it from now on.
+func (s *served) welcome(late *clock.Timer) error {
+	frame, err := s.stream.Receive()
+	if err != nil {
+		return err
+	}
+	if len(frame) > 0 && frame[0] == protocol.FrameSlot && s.srv.cfg.Slots != nil {
+		late.Stop()
+		h, err := protocol.ReadSlotHello(frame)
+		if err == nil {
+			err = s.relayWithQuorum(h)
+		}
+		return err
+	}
+	full := s.enter()
+	if len(frame) == 0 || frame[0] != protocol.FrameHello {
+		return fmt.Errorf("%w: no hello", protocol.ErrMalformed)
+	}
+	if err := protocol.ReadJSON(frame, &s.hello); err != nil {
+		return err
+	}
+	srv := s.srv
+	w := protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID, Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
+	if s.hello.Mark != 0 {
+		s.readAhead()
+	}
+	if err = s.screen(&w, full); err == nil {
+		s.id, err = s.enrol()
+	}
+	if err == nil && s.hello.Mark != 0 {
+		err = s.resume(&w)
+	}
+	if s.ctx.Err() != nil { // nobody has denied anything
+		return err
+	}
+	if err != nil {
+		w.Refused, w.TakenOver = err.Error(), err == errs.ErrTakenOver
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
+	}
+	w.Client = s.id
+	if err := s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
+		return err
+	}
+	srv.Mu.Lock()
+	if before := srv.served[s.id.Replica]; before != nil {
+		if before.follows(s) {
+			srv.Mu.Unlock()
+			return errAbandoned
+		}
+		before.end(errOtherLink)
+		before.tally.clear()
+	}
+	if srv.served == nil {
+		srv.served = make(map[uint64]*served)
+	}
+	srv.served[s.id.Replica] = s
+	for _, g := range srv.groups {
+		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
+	}
+	srv.Mu.Unlock()
+	if now := srv.clusterRef(); now.ID != w.ID { // IdentityLoop may have missed this link
+		s.put(protocol.JSONFrame(protocol.FrameCluster, now))
+	}
+	for _, g := range srv.groups {
+		g.show(s)
+	}
+	srv.groups[0].passOn(s, 0) // which tells all replicas of the link
+	return nil
+}
+
+// enrol returns who a client is, and makes it known if it is not. It tries for an election timeout.
+func (s *served) enrol() (id sessions.ID, err error) {
+	srv, ctx, h := s.srv, s.ctx, &s.hello
+	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < ClientLevel {
+		return id, fmt.Errorf("%w: secret of %d bytes, TTL %v, level %d", protocol.ErrMalformed, len(h.Secret), h.TTL, h.Level)
+	}
+	key := keyOf(s.caller.Name, h.Secret)
+	begun := srv.Age()
+	for i, g := range srv.groups {
+		for own := g.client(key); ; own = g.client(key) {
+			if own != (sessions.ID{}) {
+				if i > 0 && own != id { // another group has forgotten it, and this one is about to
+					return id, errForgotten
+				}
+				id = own
+				break
+			}
+			switch {
+			case ctx.Err() != nil:
+				return id, ctx.Err()
+			case g.Level() < ClientLevel:
+				return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas", errs.ErrFormat, g.Level(), ClientLevel)
+			case srv.Age()-begun > srv.ElectionTimeout:
+				return id, srv.local.NoQuorum()
+			}
+			if err := s.guest.enrolments.Wait(ctx); err != nil {
+				return id, err
+			}
+			number := id.Replica
+			if i == 0 {
+				if number, err = g.numberAbove(max(h.Client, h.Former)); err != nil {
+					return id, err
+				}
+			}
+			g.ProposeCommands(wire.Command{
+				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
+			if g.client(key) == (sessions.ID{}) { // it was dropped
+				srv.Sleep(limits.MinBackoff, ctx.Done())
+			}
+		}
+	}
+	return id, nil
+}
+
+// keyOf returns by what the cluster knows a client again. If the client has a certificate, its secret counts only with
+// the name in that. The two kinds of keys never meet, since all secrets have the length of a sum.
+func keyOf(name string, secret []byte) [16]byte {
+	sum := sha256.Sum256(secret)
+	if name != "" {
+		sum = sha256.Sum256(append([]byte(name+"\x00"), sum[:]...))
+	}
+	return [16]byte(sum[:16])
+}
+
+func (g *serverGroup) client(key [16]byte) (id sessions.ID) {
+	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
+	return id
+}
+
+func (g *serverGroup) nextClient() (next, request uint64) {
+	g.Machine.View(func(state lockfsm.View) { next, request = state.NextClient() })
+	return next, request
+}
+
+// A hello may be acted on long after its client has given the attempt up: the network or Authorize can hold it back. This file keeps
+// such a hello from ending what came after it.
+
+var errAbandoned = errors.New("quorumlock: client has given this link up")
+
+// helloPause is how long a replica waits for the end of a link that arrives right behind its hello.
+const helloPause = 10 * time.Millisecond
+
+// readAhead reads the frame after the hello, so that the link ends as soon as the client hangs up.
+func (s *served) readAhead() {
+	ahead := make(chan []byte, 1)
+	s.ahead = ahead
+	s.work.Go(func() {
+		if frame, err := s.stream.Receive(); err != nil {
+			s.end(err)
+		} else {
+			ahead <- frame
+		}
+	})
+}
+
+// receive returns the next frame of the client.
+func (s *served) receive() ([]byte, error) {
+	ahead := s.ahead
+	if ahead == nil {
+		return s.stream.Receive()
+	}
+	s.ahead = nil
+	select {
+	case frame := <-ahead:
+		return frame, nil
+	case <-s.ctx.Done():
+		return nil, context.Cause(s.ctx)
+	}
+}
+
+// confirm returns nil if the client still waits for its welcome. The caller has chosen the number of the incarnation before. An attempt
+// that begins after this one was given up gets that number at least, so this one cannot follow it.
+func (s *served) confirm() error {
+	if s.hello.Link == 0 { // an older version cannot be asked
+		s.srv.Sleep(helloPause, s.ctx.Done())
+		return s.ctx.Err()
+	}
+	if err := s.stream.Send([]byte{protocol.FrameConfirm}); err != nil {
+		return err
+	}
+	frame, err := s.receive()
+	if err == nil && (len(frame) == 0 || frame[0] != protocol.FrameConfirm) {
+		return fmt.Errorf("%w: no confirmation", protocol.ErrMalformed)
+	}
+	return err
+}
+
+// follows reports whether s is a later link of its client than other.
+func (s *served) follows(other *served) bool {
+	return cmp.Or(cmp.Compare(s.first/sessions.Numbers, other.first/sessions.Numbers), cmp.Compare(s.hello.Link, other.hello.Link)) > 0
+}

@@ -1,0 +1,376 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// HostedLevel is the lowest feature level that knows hosted sessions.
+const HostedLevel = 7
+
+// hosting serves sessions of processes that do not run this library. This replica counts what they use, and keeps nothing
+// else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
+// argument is in docs/design/hosted-sessions.md.
+type hosting struct {
+	srv    *Server
+	caller *link.Caller
+}
+
+// Hosting returns the hosted sessions of a caller.
+func (srv *Server) Hosting(caller *link.Caller) link.NumberedHosting { return hosting{srv, caller} }
+
+// A hostedSession is one of them, as the state machine has it.
+type hostedSession struct {
+	id       sessions.ID
+	ttl      time.Duration
+	owner    string
+	numbered bool
+}
+
+// Open implements link.NumberedHosting, as all exported methods of hosting.
+func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openAs(ctx, wire.OpenHosted, owner, ttl)
+}
+
+func (h hosting) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return h.openAs(ctx, wire.OpenNumbered, owner, ttl)
+}
+
+func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.Duration) (string, time.Duration, error) {
+	srv := h.srv
+	ttl = cmp.Or(ttl, srv.SessionTTL).Truncate(time.Millisecond)
+	if err := check.TTL(ttl, srv.ElectionTimeout); err != nil {
+		value, rule, _ := strings.Cut(err.Error(), ": ")
+		return "", 0, check.Invalid("TTL", value, rule)
+	}
+	if !wire.ValidText(owner, wire.MaxOwner) {
+		return "", 0, check.Invalid("Owner", check.Quote(owner), fmt.Sprintf("must be UTF-8 of at most %d bytes", wire.MaxOwner))
+	}
+	if err := h.enter(ctx); err != nil {
+		return "", 0, err
+	}
+	secret := rand.Text()
+	s, err := h.open(ctx, wire.Command{Op: op, TTL: holder.Milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
+	if h.use(s, true); err != nil {
+		return "", 0, err
+	}
+	return secret, sessions.Trust(ttl), nil
+}
+
+// open opens a session in every group. The first one gives the client its number. If one of them does not, nothing is left
+// in the others.
+func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err error) {
+	for i, g := range h.srv.groups {
+		if err = g.canHost(ctx, c.Op == wire.OpenNumbered); err == nil {
+			c.Replica = s.id.Replica
+			err = g.openHosted(ctx, c)
+		}
+		if err != nil {
+			for _, before := range h.srv.groups[:i] {
+				before.Revert(s.about(wire.Close, "", 0))
+			}
+			return hostedSession{}, err
+		}
+		s.id = g.client(c.More.Storage)
+		s.id.Seq = 1
+	}
+	return s, nil
+}
+
+// openHosted opens a session in one group, under a new client number if c has none.
+func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
+	if c.Replica != 0 {
+		_, err := g.speak(ctx, c)
+		return err
+	}
+	for {
+		var expected uint64
+		expected, c.Replica = g.nextClient()
+		_, err := g.speak(ctx, c)
+		if refusal, ok := errors.AsType[*hostedRefusal](err); !ok || refusal.why != lockfsm.CauseStranger {
+			return err
+		}
+		if next, _ := g.nextClient(); next == expected { // else another client took the number first
+			return err
+		}
+	}
+}
+
+// use returns what is counted of a session here, or nil if it has ended. If it is new, its guest has a place for it already.
+func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
+	srv, first := h.srv, false
+	srv.groups[0].Machine.View(func(state lockfsm.View) {
+		srv.Mu.Lock()
+		defer srv.Mu.Unlock()
+		g := srv.guestLocked(h.caller)
+		u = srv.hosted[s.id.Replica]
+		if first = u == nil && state.Registry().Session(s.id) != nil; first {
+			u = &hostedUse{tally: g.newTally(), opened: isNew, calls: make(map[string][]*hostedCall)}
+			if srv.hosted == nil {
+				srv.hosted = make(map[uint64]*hostedUse)
+			}
+			srv.hosted[s.id.Replica] = u
+			g.served++
+		} else if isNew {
+			g.opened--
+			srv.forgetGuestLocked(g)
+		}
+	})
+	if first && !isNew && u.quotas != nil {
+		for _, g := range srv.groups {
+			g.Machine.Update(func() {
+				srv.Mu.Lock()
+				defer srv.Mu.Unlock()
+				g.recountHostedLocked(s.id.Replica)
+			})
+		}
+	}
+	return u
+}
+
+// canHost returns nil if all replicas know hosted sessions, or numbered ones. This one may have to catch up first.
+func (g *serverGroup) canHost(ctx context.Context, numbered bool) error {
+	level, feature := byte(HostedLevel), "sessions over the wire"
+	if numbered {
+		if g.srv.cfg.Slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
+			return nil
+		}
+		level, feature = lockfsm.NumberedLevel, "numbered sessions"
+	}
+	if g.Level() >= level {
+		return nil
+	}
+	if err := g.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	return g.AwaitLevel(ctx, level, feature)
+}
+
+// key is what the state machine knows a hosted session by. It is never that of a client, which has a secret too, and
+// another one for each caller.
+func (h hosting) key(secret string) [16]byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "hosted session %q of %q", secret, h.caller.Name))
+	return [16]byte(sum[:16])
+}
+
+// A spoken is a command for a hosted session that was applied.
+type spoken struct {
+	hold uint64 // which claim it was about
+	call uint64 // its number among the calls of this replica
+}
+
+// speak has the cluster do something for a hosted session.
+func (g *serverGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
+	for {
+		more := *c.More
+		c.More = &more
+		a, err := g.Exchange(ctx, c.Name, c)
+		switch {
+		case err != nil:
+			return spoken{}, err
+		case a.Cause == 0:
+			return spoken{a.Hold, more.Call}, nil
+		case a.Cause != lockfsm.CauseGap:
+			return spoken{}, &hostedRefusal{a.Cause}
+		}
+		// It was applied, and a snapshot hid the answer. Without a number, a second Take could follow the caller's release.
+		if wire.Op(more.What) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
+			c.More = new(more)
+			c.More.What = uint8(wire.Rejoin)
+		}
+	}
+}
+
+// A hostedRefusal is the state machine's answer to a hosted session.
+type hostedRefusal struct{ why lockfsm.Cause }
+
+func (r *hostedRefusal) Error() string { return machine.ErrorOf(r.why).Error() }
+
+func (r *hostedRefusal) Unwrap() error { return machine.ErrorOf(r.why) }
+
+// find returns a session. What this replica does not know may have been opened through another one a moment ago.
+func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err error) {
+	if secret == "" {
+		return s, check.Invalid("session_id", `""`, "must be that of an open session")
+	}
+	g := h.srv.groups[0]
+	if err := g.canHost(ctx, false); err != nil {
+		return s, err
+	}
+	for late := range 2 {
+		if late == 1 {
+			if err := g.ReadBarrier(ctx); err != nil {
+				return s, err
+			}
+		}
+		g.Machine.View(func(state lockfsm.View) {
+			id := state.Client(h.key(secret))
+			id.Seq = 1
+			if known := state.Registry().Session(id); known != nil {
+				s = hostedSession{id, known.TTL, known.Owner, state.Numbered(id)}
+			}
+		})
+		if s.ttl != 0 {
+			return s, nil
+		}
+	}
+	return s, errNotHosted
+}
+
+var errNotHosted = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
+
+// ErrDelayed refuses a request without a number that may be a late copy.
+var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo what its caller has done since: repeat it", errs.ErrNoQuorum)
+
+// about is a command for the session.
+func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
+	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}
+}
+
+// check returns an error unless a call has a number exactly if its session is numbered.
+func (s hostedSession) check(number uint64) error {
+	switch {
+	case s.numbered && number == 0:
+		return check.Invalid("number", "0", "must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
+	case !s.numbered && number != 0:
+		return check.Invalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
+	}
+	return nil
+}
+
+func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
+	lease, lost, err := h.Renew(ctx, secret)
+	if len(lost) > 0 {
+		return 0, errForcedOut(lost)
+	}
+	return lease, err
+}
+
+func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
+	begun := h.srv.Trust()
+	s, err := h.find(ctx, secret)
+	if err != nil {
+		return 0, nil, err
+	}
+	h.srv.Sleep(h.srv.untilRound(s.ttl, 0), ctx.Done())
+	sent := h.srv.Trust()
+	if _, err := h.srv.speakInAll(ctx, s, nil, s.about(wire.Renew, "", 0)); err != nil {
+		return 0, nil, err
+	}
+	lost, live := h.srv.lostHolds(s)
+	switch {
+	case !live: // it has ended since the renewal, and the list of its losses with it
+		return 0, nil, errNotHosted
+	case len(lost) > 0 && !s.numbered:
+		return 0, nil, errForcedOut(lost)
+	}
+	return h.srv.leaseOf(s, begun, sent), lost, nil
+}
+
+// lostHolds returns the holds of a session that were forced out and not released yet, and whether it lives in all groups.
+func (srv *Server) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
+	live = true
+	for _, g := range srv.groups {
+		g.Machine.View(func(state lockfsm.View) {
+			live = live && state.Registry().Session(s.id) != nil
+			for _, l := range state.Lost(s.id) {
+				lost = append(lost, link.Claim{Name: l.Name, Number: l.Hold})
+			}
+		})
+	}
+	return lost, live
+}
+
+// errForcedOut tells a caller of a loss that no answer of its session can name.
+func errForcedOut(lost []link.Claim) error {
+	what := "a lock"
+	if len(lost) > 0 {
+		what = strconv.Quote(lost[0].Name)
+	}
+	return fmt.Errorf("%w: an operator released %s by force: stop using it, and release it, or the session is not renewed", errs.ErrNotHeld, what)
+}
+
+// untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an
+// entry that way.
+func (srv *Server) untilRound(ttl, from time.Duration) time.Duration {
+	round := min(ttl/32, srv.ElectionTimeout/8)
+	return from + round - (srv.Age()+from)%round
+}
+
+// speakInAll does something for the session in one group, and renews it in all others: its caller has one lease for
+// whatever it holds. With no group, it says the same in all.
+func (srv *Server) speakInAll(ctx context.Context, s hostedSession, in *serverGroup, c wire.Command) (said spoken, err error) {
+	err = proc.Parallel(srv.groups, func(g *serverGroup) (err error) {
+		switch in {
+		case g:
+			said, err = g.speak(ctx, c)
+		case nil:
+			_, err = g.speak(ctx, c)
+		default:
+			_, err = g.speak(ctx, s.about(wire.Renew, "", 0))
+		}
+		return err
+	})
+	if errors.Is(err, errs.ErrRevoked) {
+		lost, _ := srv.lostHolds(s)
+		err = errForcedOut(lost)
+	}
+	return said, err
+}
+
+// leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
+// began. This replica sent the last renewal later. The owner of a slot can promise nothing beyond the time for which it owns that.
+func (srv *Server) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
+	lease := sessions.Trust(s.ttl) + holder.Trusted(sent-begun)
+	if own := srv.cfg.Slot; own != nil {
+		now := srv.Trust()
+		lease = max(min(lease, holder.Trusted(now-begun+own.Left())), 0)
+	}
+	return lease
+}
+
+// Close asks the slots also if the session has ended: this may be the repeat of a call that did not reach them all.
+func (h hosting) Close(ctx context.Context, secret string) error {
+	s, err := h.find(ctx, secret)
+	if err == nil {
+		_, err = h.srv.speakInAll(ctx, s, nil, s.about(wire.Close, "", 0))
+	}
+	if h.srv.cfg.Slots != nil && (err == nil || errors.Is(err, errs.ErrSessionExpired)) {
+		return cmp.Or(h.closeInSlots(ctx, secret), err)
+	}
+	return err
+}
+
+// hostedPage is how many locks a caller is shown at once.
+const hostedPage = 1000
+
+func (h hosting) Page(ctx context.Context, prefix, after string) (any, error) {
+	page := make([]locktype.LockInfo, 0, hostedPage)
+	for l, err := range h.srv.cfg.Reader.ListAfter(ctx, prefix, after) {
+		if err != nil {
+			return nil, err
+		}
+		if page = append(page, l); len(page) == hostedPage {
+			break
+		}
+	}
+	return page, nil
+}

@@ -1,0 +1,295 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A hostedClaim is a hold or a wait of a hosted session. The zero one is nothing.
+type hostedClaim struct {
+	seq   uint64
+	token fencing.Token // 0 while it waits
+	slots []int
+
+	shared, tries bool
+	abandoned     bool // it ends soon, unless a call rejoins it
+}
+
+func (g *serverGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
+	g.Machine.View(func(state lockfsm.View) {
+		var c *queue.Claim
+		if s.numbered {
+			c = state.NumberedClaim(s.id, which.Name, which.Number)
+		} else {
+			c = state.Hosted(s.id, which.Name)
+		}
+		if c != nil {
+			own = hostedClaim{c.Seq, c.Token, machine.Permits(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
+		}
+	})
+	return own
+}
+
+func (h hosting) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
+	return h.AcquireClaim(ctx, secret, link.Claim{Name: name}, wait, options)
+}
+
+func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+	return h.acquire(ctx, wire.Take, secret, c, wait, options)
+}
+
+// acquire serves a request by wire.Take or wire.Rejoin.
+func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+	srv := h.srv
+	x := hostedCall{srv: srv, number: c.Number, begun: srv.Trust()}
+	r, err := srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options.([]holder.AcquireOption))
+	if err != nil {
+		return link.Grant{}, err
+	}
+	if x.session, err = h.find(ctx, secret); err == nil {
+		err = x.session.check(c.Number)
+	}
+	if err != nil {
+		return link.Grant{}, err
+	}
+	if srv.cfg.Slots != nil && shard.IsFast(c.Name) {
+		o := &r.Options
+		return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.HostedQuestion{Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
+			Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value})
+	}
+	if x.use = h.use(x.session, false); x.use == nil {
+		return link.Grant{}, errNotHosted
+	}
+	x.group, x.request, x.until = srv.groupOf(c.Name), r, x.begun+wait
+	x.listen()
+	defer x.leave()
+	return x.acquire(ctx, op)
+}
+
+// A hostedCall is an acquire of a hosted session that is under way here.
+type hostedCall struct {
+	srv     *Server
+	group   *serverGroup
+	session hostedSession
+	use     *hostedUse
+	request holder.Request
+	number  uint64        // the caller's; 0 for none
+	news    chan struct{} // has a token when something was done to the session's claim
+	counted *charge       // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
+
+	asked    spoken // by which it made or found the claim
+	timedOut bool   // it has asked to end the wait
+
+	// All are by the trust clock.
+	begun time.Duration // when the call came
+	until time.Duration // it does not wait for longer
+	sent  time.Duration // when the session was renewed last, in all groups
+}
+
+func (x *hostedCall) listen() {
+	x.news = make(chan struct{}, 1)
+	x.srv.Mu.Lock()
+	defer x.srv.Mu.Unlock()
+	x.use.calls[x.request.Name] = append(x.use.calls[x.request.Name], x)
+}
+
+func (x *hostedCall) leave() {
+	x.srv.Mu.Lock()
+	defer x.srv.Mu.Unlock()
+	x.uncountLocked()
+	rest := slices.DeleteFunc(x.use.calls[x.request.Name], func(other *hostedCall) bool { return other == x })
+	if x.use.calls[x.request.Name] = rest; len(rest) == 0 {
+		delete(x.use.calls, x.request.Name)
+	}
+	x.srv.forgetHostedLocked(x.session.id.Replica)
+}
+
+func (x *hostedCall) look() hostedClaim {
+	return x.group.hosted(x.session, link.Claim{Name: x.request.Name, Number: x.number})
+}
+
+// acquire asks for the lock once, and looks in the state machine for what comes of it. If the claim ends, so does the call:
+// the caller may have had its answer from another replica, and have released the lock.
+func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
+	if err := x.count(); err != nil {
+		return link.Grant{}, x.request.Refused(err)
+	}
+	err := x.ask(ctx, op)
+	if errors.Is(err, errs.ErrSessionExpired) {
+		err = errNotHosted
+	} else if err == errHeld && op == wire.Rejoin {
+		err = ErrDelayed
+	}
+	for err == nil {
+		own := x.look()
+		switch {
+		case ctx.Err() != nil: // there is nobody to be told
+			err = fmt.Errorf("acquire %q: %w", x.request.Name, x.group.NoAnswer(ctx.Err()))
+		case own.seq != x.asked.hold && x.group.Level() < lockfsm.NumberedLevel && x.srv.Trust() < x.until:
+			if err = x.count(); err != nil { // under the former rules, the late cancel of another call ends the wait
+				return link.Grant{}, x.request.Refused(err)
+			}
+			err = x.ask(ctx, wire.Take)
+		case own.seq != x.asked.hold: // any other claim may be taken back by the call that made it
+			return link.Grant{}, x.ended()
+		case x.timedOut && (own.token == 0 || own.abandoned): // a later call waits in this one's place, or did
+			return link.Grant{Waiting: x.session.numbered}, x.refused(errHeld)
+		case own.abandoned:
+			err = x.ask(ctx, wire.Rejoin)
+		case own.token != 0:
+			var lease time.Duration
+			if lease, err = x.lease(ctx); err == nil {
+				return link.Grant{Token: own.token, Slots: own.slots, Lease: lease}, nil
+			}
+		case x.session.numbered && x.srv.Trust() >= x.due() && (own.tries || x.srv.Trust() < x.until):
+			return link.Grant{Waiting: true}, x.refused(errHeld)
+		default:
+			err = x.wait(ctx, own)
+		}
+	}
+	if x.asked.hold != 0 && !x.session.numbered {
+		x.group.Revert(x.session.cancel(x.request.Name, x.asked))
+	}
+	return link.Grant{}, x.refused(err)
+}
+
+var errHeld = &hostedRefusal{lockfsm.CauseHeld}
+
+// ask makes or finds the claim, and renews the session.
+func (x *hostedCall) ask(ctx context.Context, op wire.Op) error {
+	o := &x.request.Options
+	c := x.session.about(op, x.request.Name, x.number)
+	c.Mode, c.Wait, c.Limit = uint8(o.Mode), x.until > x.begun, uint64(o.MaxQueue)
+	c.More.Permits, c.More.Of, c.More.Delay, c.More.Value = uint64(o.Permits), uint64(o.Limit), holder.Milliseconds(o.Delay), o.Value
+	x.sent = x.srv.Trust()
+	said, err := x.srv.speakInAll(ctx, x.session, x.group, c)
+	if said.hold != 0 { // also if the session is over in another group, or there is no answer from there
+		x.asked = said
+	}
+	if no, ok := err.(*hostedRefusal); ok && no.why == lockfsm.CauseGone { // there was nothing to rejoin
+		return errHeld
+	}
+	return err
+}
+
+// ended is the error of a call whose claim has ended without a grant.
+func (x *hostedCall) ended() error {
+	if _, live := x.srv.lostHolds(x.session); !live {
+		return x.request.Refused(errs.ErrSessionExpired)
+	}
+	return x.refused(errHeld)
+}
+
+// due is when the session is to be renewed. The call of a numbered session returns then: only its caller may do that.
+func (x *hostedCall) due() time.Duration { return x.sent + sessions.RenewEvery(x.session.ttl) }
+
+// wait waits for news, and does what is due: it ends the wait when its time is over, and renews a session without numbers
+// with its wait. One that only tries waits for the word of a process that may have the lock idle.
+func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
+	now := x.srv.Trust()
+	switch {
+	case now >= x.until && !own.tries:
+		c := x.session.cancel(x.request.Name, x.asked)
+		c.Wait = true // if it was granted at this moment, there is somebody to be told
+		x.timedOut = true
+		_, err := x.group.speak(ctx, c)
+		return err
+	case now >= x.due() && !x.session.numbered:
+		_, err := x.srv.speakInAll(ctx, x.session, x.group, x.session.about(wire.Renew, x.request.Name, own.seq))
+		if err == nil {
+			x.sent = now
+		}
+		return err
+	}
+	pause := x.due() - now
+	if !x.session.numbered {
+		pause = x.srv.untilRound(x.session.ttl, pause)
+	}
+	if !own.tries {
+		pause = min(pause, x.until-now)
+	}
+	if !x.srv.Sleep(pause, x.news, ctx.Done()) {
+		return x.srv.Err()
+	}
+	return nil
+}
+
+// lease returns that of a grant. It counts from before the request, less an eighth of the wait for the caller's clock, so
+// little or nothing may be left of it. Then the session is renewed once more, with a reprieve for what its TTL does not cover.
+// That is at most the lease of twice the TTL, since a dead caller keeps all its locks for so long.
+func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
+	srv, s := x.srv, x.session
+	lease, waited, least := srv.leaseOf(s, x.begun, x.sent), srv.Trust()-x.begun, sessions.Trust(s.ttl)/2
+	if lease-waited >= least || s.numbered || srv.cfg.Slot != nil ||
+		slices.ContainsFunc(srv.groups, func(g *serverGroup) bool { return g.Level() < lockfsm.NumberedLevel }) {
+		return lease, nil
+	}
+	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
+	margin := waited - holder.Trusted(waited)
+	if reprieve := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond); holder.Trusted(reprieve) > max(covered, margin) {
+		c.More.Delay, covered = holder.Milliseconds(reprieve), holder.Trusted(reprieve)
+	}
+	_, err := srv.speakInAll(ctx, s, nil, c)
+	return holder.Trusted(waited) + covered, err
+}
+
+// undoLocked takes back what came of a command for a hosted session whose caller has gone. Env.Mu is held.
+func (g *serverGroup) undoLocked(c *wire.Command, hold uint64) {
+	if c.Op != wire.OnBehalf && g.srv.cfg.Slot == nil { // in a slot, another call may have opened the same one
+		s := hostedSession{id: g.Machine.ViewLocked().Client(c.More.Storage)}
+		s.id.Seq = 1
+		g.RevertLocked(s.about(wire.Close, "", 0))
+	} else if hold != 0 && c.Hold == 0 { // a numbered claim is its caller's to end
+		g.RevertLocked(hostedSession{id: c.More.Who}.cancel(c.Name, spoken{hold, c.More.Call}))
+	}
+}
+
+// cancel is the command by which a call takes back what it has asked for.
+func (s hostedSession) cancel(name string, asked spoken) wire.Command {
+	c := s.about(wire.Cancel, name, asked.hold)
+	c.Limit = asked.call
+	return c
+}
+
+// refused is the error of a call that did not get the lock.
+func (x *hostedCall) refused(err error) error {
+	no, ok := err.(*hostedRefusal)
+	if !ok {
+		return err
+	}
+	name := x.request.Name
+	err = x.request.Refused(no.Unwrap())
+	x.group.Machine.View(func(state lockfsm.View) {
+		switch no.why {
+		case lockfsm.CauseEnded:
+			err = errClaimEnded(name, x.number)
+		case lockfsm.CauseHeld:
+			err = machine.HeldError(state, nil, name)
+		case lockfsm.CauseMode, lockfsm.CauseLimit:
+			if l := state.Queue(name); l != nil {
+				err = &locktype.ModeError{Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()), AskedMode: x.request.Options.Mode, AskedLimit: x.request.Options.Limit}
+			}
+		}
+	})
+	return err
+}
+
+func errClaimEnded(name string, number uint64) error {
+	return fmt.Errorf("acquire %q, number %d: %w", name, number, link.ErrClaimEnded)
+}

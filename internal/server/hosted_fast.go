@@ -1,0 +1,164 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
+func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion) (link.Grant, error) {
+	srv, told := h.srv, (*protocol.HostedAnswer)(nil)
+	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
+	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
+	wait, asked, closed := q.Wait, false, false
+	err := srv.cfg.Slots.Forward(ctx, slot, func(linked bool) *protocol.Question {
+		if told != nil {
+			return nil
+		}
+		// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
+		if closed = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); closed {
+			return nil
+		}
+		q.Age = srv.Trust() - arrived
+		q.Wait = max(wait-q.Age, 0)
+		// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
+		q.Rejoin = asked && q.Number == 0 && q.Age > srv.ElectionTimeout/2
+		asked = asked || linked
+		return &protocol.Question{What: protocol.AskHosted, Hosted: &q}
+	}, func(a protocol.HostedAnswer) bool {
+		told = &a
+		return false
+	})
+	switch {
+	case err != nil:
+		return link.Grant{}, err
+	case closed:
+		return link.Grant{}, errNotHosted
+	case told.Held != nil:
+		err = told.Held
+	case told.Mode != nil:
+		err = told.Mode
+	case told.Quota != nil:
+		err = told.Quota
+	case told.Late:
+		err = ErrDelayed
+	case told.Why == lockfsm.CauseEnded:
+		err = errClaimEnded(q.Lock, q.Number)
+	case told.Why != 0:
+		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Why))
+	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
+		told.Grant.Lease += holder.Trusted(q.Age)
+	}
+	return told.Grant, err
+}
+
+// closeInSlots frees what a hosted session has in the fast tier. It waits for each owner until that has answered, or has
+// lost the slot and so its table.
+func (h hosting) closeInSlots(ctx context.Context, secret string) error {
+	srv := h.srv
+	var all errgroup.Group
+	for slot := range shard.Slots {
+		all.Go(func() error {
+			for srv.cfg.Slots.OwnerOf(slot) != 0 {
+				try, cancel := srv.Clock.WithTimeout(ctx, srv.ElectionTimeout/2)
+				_, err := h.askSlot(try, slot, hostedSession{}, secret, srv.Trust(), protocol.HostedQuestion{Op: wire.Close})
+				again := try.Err() != nil && ctx.Err() == nil
+				cancel()
+				switch {
+				case err == nil, errors.Is(err, errs.ErrSessionExpired):
+					return nil
+				case !again:
+					return fmt.Errorf("the session is closed, but slot %d of the fast tier may still have locks of it: repeat the call: %w", slot, err)
+				}
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+// answerHosted answers as the owner of the slot.
+func (srv *Server) answerHosted(ctx context.Context, q protocol.Question) protocol.Answer {
+	var a protocol.HostedAnswer
+	var err error
+	h := hosting{srv, &link.Caller{Host: "hosted, " + q.Hosted.Guest, Quotas: q.Hosted.Quotas, MaxClients: math.MaxInt}}
+	a.Grant, err = h.inSlot(ctx, q.Hosted)
+	switch {
+	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
+	case err == ErrDelayed:
+		a.Late, a.Why = true, lockfsm.CauseGone // which is what a replica of an older version reads
+	case errors.Is(err, link.ErrClaimEnded):
+		a.Why = lockfsm.CauseEnded
+	default:
+		for a.Why = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(a.Why)); a.Why++ {
+			if a.Why == lockfsm.CauseNoWaiter { // it is not about the lock, and the next owner may know
+				return protocol.Answer{Number: q.Number, Failed: true}
+			}
+		}
+	}
+	body, err := json.Marshal(a)
+	return protocol.Answer{Number: q.Number, Failed: err != nil, Body: body}
+}
+
+// inSlot serves a question with the code for strict names.
+func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link.Grant, err error) {
+	arrived, c := h.srv.Trust()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
+	serve := func() {
+		switch q.Op {
+		case wire.Take:
+			op := wire.Take
+			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
+				op = wire.Rejoin
+			}
+			g, err = h.acquire(ctx, op, q.Session, c, q.Wait, []holder.AcquireOption{func(o *holder.AcquireOptions) {
+				*o = holder.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
+			}})
+		case wire.Release:
+			err = h.release(ctx, q.Session, c, q.Token, arrived)
+		default:
+			err = h.Close(ctx, q.Session)
+		}
+	}
+	// A numbered release opens the session too, so that its Acquire has no effect if it is still on its way.
+	if serve(); err == errNotHosted && (q.Op == wire.Take || q.Number != 0) {
+		if err = h.openInSlot(ctx, q); err == nil {
+			serve()
+		}
+	}
+	switch {
+	case !errors.Is(err, errs.ErrSessionExpired), q.Op == wire.Take:
+		return g, err
+	case q.Op == wire.Release:
+		return g, errs.ErrNotHeld
+	}
+	return g, nil
+}
+
+// openInSlot opens the session that stands for a hosted one in the slot. Its TTL bounds the lease of each lock, and no
+// owner can promise more than that of its own session.
+func (h hosting) openInSlot(ctx context.Context, q *protocol.HostedQuestion) error {
+	c := wire.Command{Op: wire.OpenHosted, TTL: holder.Milliseconds(min(q.TTL, limits.TTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
+		More: &wire.More{Storage: h.key(q.Session)}}
+	if q.Number != 0 {
+		c.Op = wire.OpenNumbered
+	}
+	_, err := h.open(ctx, c)
+	return err
+}

@@ -1,0 +1,140 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. Env.Mu guards all of it.
+type hostedUse struct {
+	tally
+	opened bool                     // here
+	over   bool                     // it has ended
+	calls  map[string][]*hostedCall // that are under way here, by the name that they want
+}
+
+// enter finds a place for a new session. A guest may have as many as it leaves to the others, so these always find one.
+func (h hosting) enter(ctx context.Context) error {
+	srv := h.srv
+	srv.Mu.Lock()
+	guest, left := srv.guestLocked(h.caller), h.caller.MaxClients
+	for _, g := range srv.guests {
+		left -= g.opened
+	}
+	full := guest.opened >= left
+	if !full {
+		guest.opened++
+	}
+	srv.Mu.Unlock()
+	if full {
+		srv.complaints.Do(func() { srv.Log.Warn("too many sessions over the wire", "name", h.caller.Name, "host", h.caller.Host) })
+		return fmt.Errorf("%w: too many sessions of this caller are open: close those that it needs no more", errs.ErrBusy)
+	}
+	patience, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
+	defer cancel()
+	if guest.enrolments.Wait(patience) == nil {
+		return nil
+	}
+	h.use(hostedSession{}, true)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, MaxEnrolments)
+}
+
+// count admits the call to the bounds of its guest, unless it asks again for what the session has.
+func (x *hostedCall) count() error {
+	if x.look().seq != 0 {
+		return nil
+	}
+	if err := x.srv.spend(x.use.guest, 1); err != nil {
+		return err
+	}
+	x.srv.Mu.Lock()
+	defer x.srv.Mu.Unlock()
+	q := x.use.quotas
+	if q == nil || x.counted != nil {
+		return nil
+	}
+	c := x.use.newCharge([]string{x.request.Name}, x.until > x.begun)
+	if err := q.Admit(c.ticket, c.wait); err != nil {
+		return err
+	}
+	x.counted = c
+	return nil
+}
+
+// tellHostedLocked has calls look again that an effect concerns, and keeps count of what it changes. Env.Mu is held.
+func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
+	u := g.srv.hosted[e.Session.Replica]
+	if u == nil {
+		return
+	}
+	for _, x := range u.calls[e.Name] {
+		proc.Signal(x.news)
+		if (e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued) && (x.number == 0 || x.number == e.Hold) { // and so counts from now on as what it is
+			x.uncountLocked()
+		}
+	}
+	if e.Kind == lockfsm.Timed && e.What == lockfsm.Grace { // a call that still waits is to rejoin the claim
+		u.wakeLocked()
+	}
+	u.follow(g.Index, e)
+	if e.Kind == lockfsm.Ended {
+		g.recountHostedLocked(e.Session.Replica)
+	}
+}
+
+// recountHostedLocked counts what a session has by what the state shows, and has its calls look again. The state machine's
+// lock and Env.Mu are held.
+func (g *serverGroup) recountHostedLocked(client uint64) {
+	u := g.srv.hosted[client]
+	if u == nil {
+		return
+	}
+	u.wakeLocked()
+	p := g.Machine.ViewLocked().Registry().Process(client, wire.HostedEpoch)
+	if p == nil {
+		p = new(sessions.Process)
+	}
+	u.recount(g.Index, g.Machine.ViewLocked(), p)
+	u.over = u.over || g.Index == 0 && p.Len() == 0
+	g.srv.forgetHostedLocked(client)
+}
+
+// forgetHostedLocked forgets a session that has ended, once no call looks for it. Env.Mu is held.
+func (srv *Server) forgetHostedLocked(client uint64) {
+	u := srv.hosted[client]
+	if u == nil || !u.over || len(u.calls) > 0 {
+		return
+	}
+	delete(srv.hosted, client)
+	u.clear()
+	u.guest.served--
+	if u.opened {
+		u.guest.opened--
+	}
+	srv.forgetGuestLocked(u.guest)
+}
+
+func (x *hostedCall) uncountLocked() {
+	if x.counted != nil {
+		x.use.quotas.Release(x.counted.ticket, x.counted.waiting())
+		x.counted = nil
+	}
+}
+
+// wakeLocked has all calls of the session look again. Env.Mu is held.
+func (u *hostedUse) wakeLocked() {
+	for _, calls := range u.calls {
+		for _, x := range calls {
+			proc.Signal(x.news)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// resume has the incarnation of a client that can be resumed begin in each group, or finds that it has. The first group
+// decides which incarnation is the next.
+func (s *served) resume(w *protocol.Welcome) error {
+	srv, h := s.srv, &s.hello
+	if h.Client == s.id.Replica {
+		s.first = h.First
+	}
+	begun, next, confirmed := srv.Age(), uint64(0), false
+	for _, g := range srv.groups {
+		for {
+			p, err := g.processOf(s.id)
+			turn := p.Batch / sessions.Numbers
+			if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.Mark { // the welcome got lost
+				s.first = p.Batch
+			}
+			if s.first != 0 {
+				next = s.first
+			} else if next == 0 {
+				next = (turn+1)*sessions.Numbers + h.Mark
+			}
+			switch {
+			case err != nil:
+				return err
+			case s.first == 0 && h.Client > s.id.Replica && turn > 0: // this replica has not heard yet that it was forgotten
+				return errForgotten
+			case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.First != 0 && turn > 0:
+				return errs.ErrTakenOver
+			case s.first == 0 && p.Batch > next-h.Mark:
+				return errRace
+			case turn == next/sessions.Numbers && p.Batch >= next:
+				w.Relied = w.Relied || p.Renewal%sessions.Numbers != 0
+				if w.TTL == 0 || p.TTL < w.TTL {
+					w.TTL = p.TTL
+				}
+			case s.ctx.Err() != nil:
+				return s.ctx.Err()
+			case g.Level() < ResumeLevel:
+				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas", errs.ErrFormat, g.Level(), ResumeLevel)
+			case srv.Age()-begun > srv.ElectionTimeout:
+				return srv.local.NoQuorum()
+			case s.first == 0 && !confirmed:
+				if err := s.confirm(); err != nil {
+					return err
+				}
+				begun, confirmed = srv.Age(), true
+				continue
+			default:
+				g.beginFrom(s, next)
+				continue
+			}
+			break
+		}
+	}
+	w.First = s.first
+	return nil
+}
+
+// errRace has a client try again, which begins after the other one then. Its replica does not do that for it: the process may be dead,
+// and the other one its successor.
+var errRace = errors.New("quorumlock: another process has resumed this client at the same time")
+
+// detach notes in the log that the client relies on nothing any more.
+func (s *served) detach(ctx context.Context) error {
+	if s.first == 0 {
+		return protocol.ErrMalformed
+	}
+	for _, g := range s.srv.groups {
+		for turn := s.first / sessions.Numbers; ; g.beginFrom(s, (turn+1)*sessions.Numbers) {
+			if p, err := g.processOf(s.id); err != nil || ctx.Err() != nil {
+				return errors.Join(err, ctx.Err())
+			} else if p.Batch/sessions.Numbers > turn {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// beginFrom proposes that another incarnation of a client begins, once.
+func (g *serverGroup) beginFrom(s *served, first uint64) {
+	g.ProposeCommands(wire.Command{
+		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, More: new(wire.More)})
+	if p, err := g.processOf(s.id); err == nil && p.Batch < first { // it was dropped
+		g.srv.Sleep(limits.MinBackoff, s.ctx.Done())
+	}
+}
+
+// processOf returns what the state has of a client.
+func (g *serverGroup) processOf(id sessions.ID) (p sessions.Process, err error) {
+	g.Machine.View(func(state lockfsm.View) {
+		if own := state.Registry().Process(id.Replica, id.Epoch); own != nil {
+			p = *own
+		} else {
+			err = errForgotten
+		}
+	})
+	return p, err
+}

@@ -1,0 +1,164 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/memlog"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Server serves other processes from a local.State: Go clients over links, and hosted sessions.
+type Server struct {
+	*proc.Env
+	cfg        Config
+	local      *local.State
+	groups     []*serverGroup
+	complaints rate.Sometimes // about clients
+	metered    link.Meter     // of links
+	showing    sync.Mutex     // held while a client is shown the state for the first time; taken before all others
+
+	// Env.Mu guards all below.
+	served        map[uint64]*served    // clients whose links end here
+	linked        int                   // how many there are, with those that are not known yet
+	relayed       int                   // links of clients to slots of the fast tier that this replica passes on
+	hosted        map[uint64]*hostedUse // sessions of other languages that were served here, by client
+	guests        map[string]*guest     // to whom they belong
+	routes        map[uint64]linkedTo   // through which replicas clients speak
+	acquaintances acquaintances         // clients that the state does not have
+}
+
+// A Config has what differs between the server of a replica and that of a slot.
+type Config struct {
+	Reader  protocol.Reader // on a replica, of both tiers
+	Members func(ctx context.Context) ([]locktype.Member, error)
+	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
+
+	// One of these is nil.
+	Slots Slots     // on a replica
+	Slot  *SlotTerm // in a slot
+}
+
+// A Slots is the way from a replica to the owners of the slots of the fast tier.
+type Slots interface {
+	// Dial returns the way to the owner of a slot.
+	Dial(h protocol.SlotHello) link.Dial
+	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
+	OwnerOf(slot int) uint64
+	// Forward puts the questions of next to the owner of a slot until it returns nil, and passes the answer to each.
+	// next is called again whenever the link ends, and is told whether there is one.
+	Forward(ctx context.Context, slot int, next func(linked bool) *protocol.Question, each func(protocol.HostedAnswer) bool) error
+}
+
+// A serverGroup is a group with what is under way in it for clients.
+type serverGroup struct {
+	*local.Group
+	srv *Server
+
+	// Env.Mu guards these.
+	clients  relay                          // what it has to say for clients
+	blockers map[string]*locktype.HeldError // what clients are told of locks that an entry did not give them
+}
+
+// New returns the server of a state, and makes it the state's observer.
+func New(ls *local.State, cfg Config) *Server {
+	srv := &Server{Env: ls.Env, cfg: cfg, local: ls, complaints: rate.Sometimes{First: 10, Interval: time.Second}}
+	for _, g := range ls.Groups {
+		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})
+	}
+	ls.Observe(srv)
+	ls.Holder.OnAbandoned(func(group int, c *wire.Command, hold uint64) { srv.groups[group].undoLocked(c, hold) })
+	return srv
+}
+
+func (srv *Server) groupOf(name string) *serverGroup {
+	return srv.groups[srv.local.GroupOf(name).Index]
+}
+
+// checkQuorum returns an error that says who is missing if this replica knows that it has no quorum. Env.Mu is not held.
+func (srv *Server) checkQuorum() error {
+	if srv.cfg.Quorum().Err() != nil {
+		return srv.local.NoQuorum()
+	}
+	return nil
+}
+
+// Links returns how many clients are linked, or about to be.
+func (srv *Server) Links() int {
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	return srv.linked
+}
+
+// AddStats fills in the counters of links and hosted sessions. The first call starts the counting.
+func (srv *Server) AddStats(s *locktype.Stats) {
+	srv.metered.On.Store(true)
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	s.Links, s.LinkReceived, s.LinkSent = len(srv.served), srv.metered.Received.Load(), srv.metered.Sent.Load()
+	for _, g := range srv.guests {
+		s.Hosted += g.opened
+	}
+}
+
+// ClientLevel is the lowest feature level that knows clients.
+const ClientLevel = 6
+
+// ResumeLevel is the lowest one that knows clients that can be resumed.
+const ResumeLevel = 8
+
+// BundleLevel is the lowest feature level that knows entries with those of several clients.
+const BundleLevel = 8
+
+var (
+	errOtherLink = errors.New("quorumlock: client has another link")
+	errEarly     = errors.New("quorumlock: this replica is not ready")
+	ErrIdle      = fmt.Errorf("%w: its batches have no effect", protocol.ErrMalformed)
+)
+
+var (
+	errSlow      = errors.New("quorumlock: client reads too slowly")
+	errForgotten = errors.New("quorumlock: client was forgotten: it was not renewed")
+	ErrFull      = errors.New("quorumlock: this replica has as many clients as it may have")
+)
+
+const (
+	// maxFrames is how many frames a second are read of a client, and MaxIdle how many of its batches in a row
+	// may have no effect. An honest client comes near neither.
+	maxFrames, MaxIdle = 1 << 15, 100
+	// maxQuestions is how many reads of a client may be under way, and maxStreams how many watches and lists.
+	maxQuestions = 64
+	maxStreams   = 1000
+	// maxTold is of how many holders a client is told that does not get a lock.
+	maxTold = 16
+)
+
+const (
+	// maxLate is how many requests of a client may wait for a decision of the application.
+	maxLate = 1 << 13
+	// maxWaiting is how many bytes may wait for a client that is slow to read, beside what it is shown of the
+	// state. Beyond that its link ends, and it is shown the state when it comes again.
+	maxWaiting = 32 << 20
+)
+
+const (
+	// MaxEnrolments is how many new clients a second a guest may bring, and EnrolmentBurst how many at once.
+	MaxEnrolments, EnrolmentBurst = 512, 4096
+)
+
+// A SlotTerm is the ownership of a slot of the fast tier, as the slot's server needs it.
+type SlotTerm struct {
+	Slot int
+	Left func() time.Duration // for how long this replica certainly owns the slot
+	Log  *memlog.Log
+}

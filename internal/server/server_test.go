@@ -1,0 +1,115 @@
+package server
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/benbjohnson/clock"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// newTestServer returns a server without groups.
+func newTestServer() *Server {
+	return &Server{Env: proc.New(proc.Config{Clock: clock.New(), ElectionTimeout: time.Second})}
+}
+
+// What the application could not decide before the link ended was not denied.
+func TestEndOfALinkIsNoDenial(t *testing.T) {
+	caller := &link.Caller{Authorize: func(ctx context.Context, _, _ string) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}}
+	srv := newTestServer()
+	s := srv.newServed(t.Context(), caller, nil)
+	s.writing = true // nobody reads
+	s.await(protocol.Verdict{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
+	require.Len(t, s.out, 1, "it is late")
+	s.end(errOtherLink)
+	s.work.Wait()
+	require.Empty(t, s.out)
+}
+
+// A replica that cannot answer since the link ended says so: an answer without holders would be that of a free lock.
+func TestQuestionOverALinkThatEnds(t *testing.T) {
+	s := &served{srv: newTestServer(), caller: new(link.Caller), writing: true}
+	s.ctx, s.end = context.WithCancelCause(t.Context())
+	s.end(errOtherLink)
+	for _, q := range []protocol.Question{{What: protocol.AskLock, Name: "a"}, {What: protocol.AskSessions}} {
+		require.True(t, s.answerTo(s.ctx, q).Failed)
+	}
+}
+
+// One renewal of a client may be lost: the next one is acknowledged before the client gives its link up.
+func TestRenewalOfAClientMayBeLost(t *testing.T) {
+	const election = time.Second
+	for ttl := 5 * election; ttl < 100*election; ttl += election / 2 {
+		round := protocol.RenewalRound(ttl, election)
+		require.Less(t, round, election, "or it is sent again although it is under way")
+		require.LessOrEqual(t, sessions.RenewEvery(ttl)+election+round, ttl/2, "TTL %v", ttl)
+	}
+	require.Equal(t, election/4, protocol.RenewalRound(time.Millisecond, election), "or each renewal is an entry of its own")
+}
+
+// saidTo is the replica's end of a link that notes what is sent over it.
+type saidTo struct {
+	link.Stream
+	frames [][]byte
+}
+
+func (s *saidTo) Send(frame []byte) error {
+	s.frames = append(s.frames, frame)
+	return nil
+}
+
+// A link may end while the effects of an entry are told. The client would take those that it misses for requests that were left out
+// of its batch, and ask for them again.
+func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
+	for _, ends := range []bool{false, true} {
+		srv, to := newTestServer(), new(saidTo)
+		s := srv.newServed(t.Context(), new(link.Caller), to)
+		srv.Mu.Lock()
+		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Batch), N: 1})
+		if ends {
+			s.end(errs.ErrClosed)
+		}
+		s.tellLocked(&wire.Notice{Kind: uint8(lockfsm.Granted), Hold: 1})
+		srv.Mu.Unlock()
+		s.work.Wait()
+		require.Equal(t, ends, len(to.frames) == 0)
+	}
+}
+
+func TestLongBatchesLetShortOnesPass(t *testing.T) {
+	g := &serverGroup{srv: newTestServer()}
+	a, b, c := &served{}, &served{}, &served{}
+	add := func(of *served, size int) relayed {
+		r := relayed{of, make([]byte, size)}
+		g.clients.waiting = append(g.clients.waiting, r)
+		return r
+	}
+	a1, a2, b1, a3, c1, c2 := add(a, limits.MaxClientEntry), add(a, limits.MaxClientEntry), add(b, 10), add(a, 10), add(c, limits.MaxBatchBytes-100), add(c, 100)
+	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed(true))
+	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(true), "in the order in which each client said them")
+	b1, c1 = add(b, 10), add(c, 10)
+	require.Equal(t, []relayed{b1}, g.nextRelayed(false), "an old replica knows no bundles")
+	require.Equal(t, []relayed{c1}, g.nextRelayed(false))
+	require.Empty(t, g.nextRelayed(true))
+	require.Equal(t, -1, g.clients.senders)
+}
+
+// A refusal of a hosted session has the text of its cause, and nothing that others have said.
+func TestHostedRefusalIsItsCause(t *testing.T) {
+	err := &hostedRefusal{lockfsm.CauseHeld}
+	require.ErrorIs(t, err, errs.ErrHeld)
+	require.EqualError(t, err, errs.ErrHeld.Error())
+}

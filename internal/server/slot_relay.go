@@ -1,0 +1,193 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// relayWithQuorum is relay for as long as this replica has a quorum. Without one it may not reach the owner either.
+func (s *served) relayWithQuorum(h protocol.SlotHello) error {
+	if err := s.srv.checkQuorum(); err != nil {
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error()})))
+	}
+	quorum := s.srv.cfg.Quorum()
+	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
+	return s.relay(h)
+}
+
+// relay links a client of this replica to the owner of a slot. This replica decides what the client may do, and the owner
+// bounds what it can use up.
+func (s *served) relay(h protocol.SlotHello) error {
+	defer s.leaveSlot()
+	err := s.vouch(&h)
+	if err != nil {
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error()})))
+	}
+	err = s.enterSlot()
+	if err == nil {
+		err = s.may(s.ctx, link.VerbConnect, "")
+	}
+	if err != nil {
+		w := protocol.Welcome{Refused: err.Error(), Refusal: protocol.RefusalFor(err)}
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
+	}
+	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
+	to, err := s.srv.cfg.Slots.Dial(h)(s.ctx)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	defer context.AfterFunc(s.ctx, to.Close)()
+	counts := s.tally.quotas != nil
+	shown := make(chan struct{}) // closed once what the client has in the slot is counted
+	s.work.Go(func() {
+		var client sessions.ID
+		for {
+			frame, err := to.Receive()
+			if err == nil && counts {
+				err = s.countTold(&client, frame)
+			}
+			if err != nil {
+				s.end(err)
+				return
+			}
+			if counts && frame[0] == protocol.FrameState && !proc.IsClosed(shown) {
+				close(shown)
+			}
+			s.put(frame)
+		}
+	})
+	for pace := rate.NewLimiter(maxFrames, maxFrames); ; err = pace.Wait(s.ctx) {
+		if err != nil {
+			return err
+		}
+		frame, err := s.stream.Receive()
+		if err == nil && counts && len(frame) > 0 && frame[0] == protocol.FrameEntry { // or each new link would bring a new quota
+			select {
+			case <-shown:
+			case <-s.ctx.Done():
+				err = context.Cause(s.ctx)
+			}
+		}
+		if err == nil {
+			frame, err = s.allowed(frame)
+		}
+		if err == nil && frame != nil {
+			err = to.Send(frame)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// allowed returns what of a frame of the client is passed on, or nil for nothing.
+func (s *served) allowed(frame []byte) ([]byte, error) {
+	switch {
+	case len(frame) < 2:
+		return nil, protocol.ErrMalformed
+	case frame[0] == protocol.FrameEntry && (s.gate != nil || s.tally.quotas != nil):
+		var e wire.Entry
+		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
+			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
+		}
+		return protocol.GroupFrame(protocol.FrameEntry, 0, s.admit(s.srv.groups[0], frame[2:], &e)), nil
+	case frame[0] == protocol.FrameHello && s.tally.quotas != nil: // what it has is counted from what it is shown
+		var h map[string]json.RawMessage
+		err := protocol.ReadJSON(frame, &h)
+		delete(h, "Known")
+		return protocol.JSONFrame(protocol.FrameHello, h), err
+	case frame[0] == protocol.FrameQuestion && s.gate != nil:
+		var q protocol.Question
+		if err := protocol.ReadJSON(frame, &q); err != nil {
+			return nil, err
+		}
+		if q.What == protocol.AskMore || q.What == protocol.AskEnd {
+			break
+		}
+		if err := s.mayAsk(s.ctx, q.Clipped(), shard.FastPrefix); err != nil {
+			s.reply(protocol.Answer{Number: q.Number, Refusal: protocol.RefusalFor(err)})
+			return nil, nil
+		}
+	}
+	return frame, nil
+}
+
+// enterSlot finds room for a link to a slot. There is room for one to each slot beside the link of each client, and half of it for one
+// guest at most, unless it has more clients here.
+func (s *served) enterSlot() error {
+	srv, all := s.srv, shard.Slots*s.caller.MaxClients
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	g := srv.guestLocked(s.caller)
+	if srv.relayed >= all || g.relayed >= max(all/2, shard.Slots*g.links) {
+		return ErrFull
+	}
+	srv.relayed++
+	g.relayed++
+	s.tally = g.newTally()
+	return nil
+}
+
+func (s *served) leaveSlot() {
+	srv := s.srv
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	if g := s.guest; g != nil {
+		s.clear()
+		s.tally = tally{}
+		srv.relayed--
+		g.relayed--
+		srv.forgetGuestLocked(g)
+	}
+}
+
+// countTold keeps count of what a client has in a slot, from what the owner tells it.
+func (s *served) countTold(client *sessions.ID, frame []byte) error {
+	if len(frame) < 2 {
+		return protocol.ErrMalformed
+	}
+	switch frame[0] {
+	case protocol.FrameWelcome:
+		var w protocol.Welcome
+		err := protocol.ReadJSON(frame, &w)
+		*client = w.Client
+		return err
+	case protocol.FrameState:
+		state, err := lockfsm.RestoreExcerpt(bytes.NewReader(frame[2:]), wire.Version)
+		if err != nil {
+			return err
+		}
+		s.srv.Mu.Lock()
+		defer s.srv.Mu.Unlock()
+		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil {
+			s.tally.recount(0, state.View(), p)
+		}
+	case protocol.FrameNotices:
+		notices, err := wire.DecodeNotices(frame[1:])
+		if err != nil {
+			return err
+		}
+		s.srv.Mu.Lock()
+		defer s.srv.Mu.Unlock()
+		for i := range notices {
+			e := protocol.EffectOf(&notices[i])
+			s.tally.follow(0, &e)
+		}
+	}
+	return nil
+}

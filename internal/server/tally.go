@@ -1,0 +1,180 @@
+package server
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A tally is what a client has that counts for the quotas of its guest. Env.Mu guards it, and its methods need that.
+type tally struct {
+	guest   *guest
+	quotas  *quota.Set    // nil if there are none
+	account quota.Account // has the use of those that are for each client
+	claims  map[protocol.RequestID]*charge
+	fresh   []protocol.RequestID // of which nothing was heard
+	applied map[int]uint64       // by group: the last batch whose effects were followed
+
+	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
+}
+
+// A charge is a request of a client that counts for the quotas.
+type charge struct {
+	ticket quota.Ticket // has all its names, also if that is one
+	batch  uint64
+	wait   bool
+	state  chargeState
+}
+
+// A chargeState says what the log has made of a request.
+type chargeState uint8
+
+const (
+	chargeSent chargeState = iota
+	chargeQueued
+	chargeGranted
+)
+
+// waiting reports whether it counts as a waiter.
+func (c *charge) waiting() bool { return c.wait && c.state != chargeGranted }
+
+// newCharge returns the charge of a request for some names, which is not counted yet.
+func (t *tally) newCharge(names []string, wait bool) *charge {
+	return &charge{ticket: quota.Ticket{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+}
+
+// admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
+// accept once the first has ended.
+func (t *tally) admit(id protocol.RequestID, batch uint64, names []string, wait bool) error {
+	if batch <= t.applied[id.Group] { // it has no effect
+		return nil
+	}
+	if c := t.claims[id]; c != nil {
+		if had := c.ticket.Names; c.batch != batch || had[0] != names[0] || c.wait != wait || len(names) > 1 && !slices.Equal(had, names) {
+			return errNumberReused
+		}
+		return nil
+	}
+	c := t.newCharge(names, wait)
+	if err := t.quotas.Admit(c.ticket, wait); err != nil {
+		return err
+	}
+	c.batch = batch
+	t.note(id, c)
+	t.fresh = append(t.fresh, id)
+	return nil
+}
+
+func (t *tally) note(id protocol.RequestID, c *charge) {
+	if t.claims == nil {
+		t.claims = make(map[protocol.RequestID]*charge)
+	}
+	t.claims[id] = c
+}
+
+// drop gives back what a claim counted for.
+func (t *tally) drop(id protocol.RequestID) {
+	if c := t.claims[id]; c != nil {
+		t.quotas.Release(c.ticket, c.waiting())
+		delete(t.claims, id)
+	}
+}
+
+func (t *tally) clear() {
+	for id := range t.claims {
+		t.drop(id)
+	}
+}
+
+// follow keeps count of what an effect changes.
+func (t *tally) follow(group int, e *lockfsm.Effect) {
+	if t.quotas == nil {
+		return
+	}
+	id := protocol.RequestID{Group: group, Session: e.Session.Seq, Hold: e.Hold}
+	switch c := t.claims[id]; e.Kind {
+	case lockfsm.Granted, lockfsm.Queued:
+		if c == nil { // another replica let it pass
+			c = t.newCharge([]string{strings.Clone(e.Name)}, true)
+			t.note(id, c)
+			t.quotas.Charge(c.ticket, true)
+		} else if e.Name != "" && !slices.Contains(c.ticket.Names, e.Name) { // a further name of such a one
+			t.quotas.Release(c.ticket, c.waiting())
+			c.wait, c.state, c.ticket.Names = true, chargeQueued, append(c.ticket.Names, strings.Clone(e.Name))
+			t.quotas.Charge(c.ticket, true)
+		}
+		if e.Kind == lockfsm.Granted {
+			if c.waiting() {
+				t.quotas.Granted(c.ticket)
+			}
+			c.state = chargeGranted
+		} else if c.state == chargeSent {
+			c.state = chargeQueued
+		}
+	case lockfsm.Refused:
+		if c != nil && (c.state == chargeSent || e.N == 1) { // else its number was used a second time
+			t.drop(id)
+		}
+	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends nothing
+		t.drop(id)
+	case lockfsm.Ended:
+		for other := range t.claims {
+			if other.Group == group && other.Session == id.Session {
+				t.drop(other)
+			}
+		}
+	case lockfsm.Batch: // all is known of those before
+		if e.Cause != 0 { // it was not applied
+			return
+		}
+		t.applied[group] = e.N
+		t.fresh = slices.DeleteFunc(t.fresh, func(other protocol.RequestID) bool {
+			c := t.claims[other]
+			switch {
+			case c == nil || c.state != chargeSent:
+				return true
+			case other.Group == group && c.batch < e.N: // it was left out
+				t.drop(other)
+				return true
+			}
+			return false
+		})
+	}
+}
+
+// recount counts what the state of a group has of the client.
+func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
+	if t.quotas == nil {
+		return
+	}
+	t.applied[group] = p.Batch
+	for id := range t.claims {
+		if id.Group == group {
+			t.drop(id)
+		}
+	}
+	for own := range p.Sessions() {
+		state.Claims(own.ID, func(x *queue.Claim, name string) {
+			id := protocol.RequestID{Group: group, Session: own.ID.Seq, Hold: x.Seq}
+			if c := t.claims[id]; c != nil {
+				c.ticket.Names = append(c.ticket.Names, strings.Clone(name))
+				return
+			}
+			c := t.newCharge([]string{strings.Clone(name)}, !x.Holds())
+			if c.state = chargeQueued; x.Holds() {
+				c.state = chargeGranted
+			}
+			t.note(id, c)
+		})
+	}
+	for id, c := range t.claims {
+		if id.Group == group {
+			t.quotas.Charge(c.ticket, c.waiting())
+		}
+	}
+}

@@ -1,0 +1,233 @@
+package quorumlock
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
+)
+
+// A Node is this process's replica of the cluster, and the way to its locks. It is safe for
+// concurrent use. Open starts it; Shutdown or Close ends it.
+type Node node.Node
+
+func (n *Node) impl() *node.Node { return (*node.Node)(n) }
+
+// Open starts this replica and returns at once. Calls on the node wait until the cluster
+// has a majority; Ready waits for that alone.
+//
+// Open returns an error matching ErrOptions, listing every fault, before it touches
+// anything; ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if Dir does not fit
+// this replica; ErrBackup, ErrFormat or the file system's error if Restore cannot be read;
+// or the network's error if Listen cannot be bound.
+func Open(opts Options) (*Node, error) {
+	opts, err := opts.complete()
+	if err != nil {
+		return nil, err
+	}
+	if opts.start == nil {
+		opts.start = replica.Open
+	}
+	n, err := node.OpenReplica(opts.nodeConfig(), opts.config(), opts.start)
+	return (*Node)(n), err
+}
+
+// Dev returns the options of a cluster of one replica on a developer's machine: Open(Dev()) needs nothing else. The replica
+// listens on a free port of loopback, and its Dir is a temporary directory, which Close and Shutdown remove. Set other
+// options, or another Dir that is kept, before you call Open.
+//
+// It is not for production, where each process would have a cluster, and so locks, of its own. docs/FIRST-HOUR.md leads
+// from one replica to five.
+func Dev() Options {
+	address, dir := "127.0.0.1:0", filepath.Join(os.TempDir(), "quorumlock-"+rand.Text())
+	if l, err := net.Listen("tcp", address); err == nil { // else Open refuses port 0
+		address = l.Addr().String()
+		_ = l.Close()
+	}
+	return Options{
+		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
+		ElectionTimeout: limits.MinElectionTimeout, // it elects itself, so nothing can be late
+		start: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+			host, id, err := replica.Open(c, m, ev)
+			if err != nil {
+				return nil, id, errors.Join(err, os.RemoveAll(dir))
+			}
+			return temporary{host, dir}, id, nil
+		},
+	}
+}
+
+// A temporary host removes its directory when it ends.
+type temporary struct {
+	raft.Host
+	dir string
+}
+
+func (t temporary) Close() error { return errors.Join(t.Host.Close(), os.RemoveAll(t.dir)) }
+
+// Ready waits until this replica can lock: a majority answers, the locks of the process's
+// former incarnation are free, and a backup (Options.Restore) is restored. It returns an
+// error matching ctx's error if ctx ends first (see ErrNoQuorum), or the reason why this
+// node will never be ready: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat,
+// ErrBackup or ErrClosed.
+func (n *Node) Ready(ctx context.Context) error { return n.impl().Ready(ctx) }
+
+// Acquire takes the lock of a name, and waits in arrival order until it is free. The hold
+// belongs to the node's own session.
+//
+// Locks are not reentrant. A caller that holds the lock and acquires it again waits for
+// itself until ctx ends.
+//
+// When ctx ends first, the call leaves nothing behind. The error matches ctx's error, and
+// ErrHeld if the call waited in the queue: it is then a *HeldError, which names the
+// holders. Otherwise see ErrNoQuorum. If the lock was granted at that very moment, Acquire
+// returns the hold. Other errors match ErrInvalid, ErrMode, ErrPermits, ErrQueueFull,
+// ErrBusy, ErrQuota, ErrSessionExpired, ErrRevoked or ErrClosed.
+func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
+	return asHold(n.impl().Acquire(ctx, name, opts...))
+}
+
+// TryAcquire takes the lock of a name if it is free and nobody waits for it. Otherwise it
+// returns a *HeldError, which matches ErrHeld. It waits only for the cluster's answer. For
+// ctx and other errors see Acquire.
+//
+// If another process keeps the lock (Linger), only that process knows whether it is idle, and
+// TryAcquire waits for its answer. If the process has died, TryAcquire waits until its lease
+// ends, for up to the TTL. Give ctx a deadline.
+func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
+	return asHold(n.impl().TryAcquire(ctx, name, opts...))
+}
+
+// Do runs fn while it holds the lock of a name, and releases the lock when fn returns or
+// panics. It waits for the lock as Acquire does, with the same errors. The context given to
+// fn ends when the lock is lost. The token is for the stores that fn writes to.
+//
+// Do returns fn's error. If the lock was lost before fn returned, the error matches ErrLost
+// too, even when fn returned nil: its last steps may have run without the lock. With a nil
+// fn, Do returns an error matching ErrInvalid and does not ask for the lock. A release that
+// could not be confirmed is not an error: it continues in the background.
+func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
+	return n.impl().Do(ctx, name, fn, opts...)
+}
+
+// AcquireAll takes the locks of several names at once, at most MaxNames, in any order. It
+// does not keep names. Several names can only be held exclusively: Shared and Limit are
+// refused with ErrMode. The other options apply to each name. A single name is taken as by
+// Acquire.
+//
+// The call joins the wait queues of all names in one step, and is granted all of them
+// together when it is first in every queue. So callers with overlapping sets cannot
+// deadlock. The one hold has a token for each name, and releases them together. Errors are
+// those of Acquire, and ErrInvalid if there is no name, one is given twice, or there are
+// more than MaxNames.
+//
+// Names in different groups (Options.Groups) are taken group by group, always in the same
+// order. That cannot deadlock either, but the first names are held while the call waits for
+// the rest. The result is one hold, which is lost as a whole. If some names are lost before
+// all are granted, the others are released and the error matches ErrLost. MaxHold and
+// MinHold run from the grant in each group. A LockDelay applies to the lost names, not to
+// those released with them.
+func (n *Node) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
+	return asHold(n.impl().AcquireAll(ctx, names, opts...))
+}
+
+// TryAcquireAll takes the locks of several names if all of them are free, and otherwise
+// none. Names in different groups are taken group by group, and released if a later one is
+// not free. See AcquireAll and TryAcquire.
+func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
+	return asHold(n.impl().TryAcquireAll(ctx, names, opts...))
+}
+
+// OpenSession opens a session. When ctx ends first, it leaves no session behind, and
+// returns an error matching ctx's error: see ErrNoQuorum. Other errors match ErrOptions for
+// a TTL or owner outside their limits, ErrBusy or ErrClosed.
+func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
+	s, err := n.impl().OpenSession(ctx, opts...)
+	return (*Session)(s), err
+}
+
+// ClaimTick claims a tick of a job. For each job and tick it returns true to exactly one
+// call in the whole cluster, ever. Ticks are numbers that grow: claiming one claims all
+// earlier ones too. No clock and no lease is involved, so neither differences between
+// clocks, short jobs nor late callers matter. To claim a time, use ClaimTime, which detects
+// a wrong clock: a tick that is far too large blocks all later ones (see Admin.ForgetJob).
+//
+// A tick runs at most once: if the caller that claimed it dies, it does not run. After an
+// error matching ctx's error (see ErrNoQuorum), the tick may be claimed although no caller
+// was told. Other errors match ErrInvalid, ErrTooManyJobs, ErrBusy and ErrClosed.
+func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
+	return n.impl().ClaimTick(ctx, job, tick)
+}
+
+// ClaimTime claims the run of a job that is planned for a time. planned is the time that the
+// schedule names, the same on every replica. Never pass time.Now() itself: every later
+// caller would claim a run of its own.
+//
+// ClaimTime is ClaimTick with the Unix time in milliseconds, with the same promise and
+// errors. It also returns a *TickError, which matches ErrTickAhead, if a clock is wrong: if
+// planned is more than MaxTickAhead after this process's wall clock, in which case nothing
+// is claimed, or if the last claimed time is. In the second case every claim would fail
+// until that time. Correct the clock, then call Admin.ForgetJob.
+func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
+	return n.impl().ClaimTime(ctx, job, planned)
+}
+
+// Status returns what this replica knows. It asks no other replica and does not block, so
+// it may be out of date.
+func (n *Node) Status() Status { return n.impl().Status() }
+
+// Stats returns the counters of this replica. The first call starts the counting, and
+// returns zeros. Until then nothing is counted, at no cost. A call holds the node's mutex
+// while it copies some three thousand bytes.
+func (n *Node) Stats() Stats { return n.impl().Stats() }
+
+// Admin returns the handle for administering the cluster, for operators and their tools.
+func (n *Node) Admin() *Admin { return (*Admin)(n.impl().Admin()) }
+
+// Resumed returns the holds that a client with an identity (see remote.Options) has taken over from its former process. They
+// belong to the same sessions and have new tokens, so that stores refuse what the former process still writes. It
+// includes locks that were granted when the process ended and that no call returned. Not among them are those with a MaxHold,
+// of which nobody knows how much is left: they are released.
+func (n *Node) Resumed() []*Hold {
+	var holds []*Hold
+	for _, h := range n.impl().Resumed() {
+		holds = append(holds, (*Hold)(h))
+	}
+	return holds
+}
+
+// Detach ends a client that has an identity (see remote.Options), and leaves its sessions and locks in the
+// cluster for the next process that connects with the identity. That process has them at once if it connects
+// within three quarters of their TTL. All holds are over for this process when Detach begins, and waits end.
+//
+// If ctx ends first, the error matches ctx's error. The next process then has to wait until this one cannot
+// rely on the locks any more, as after a crash. The node is closed in any case.
+func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
+
+// Shutdown ends the node cleanly. It closes every session, so that the next waiters get
+// their locks at once, transfers leadership, tells the other replicas that this one stops,
+// and then calls Close. If ctx ends before the cluster has confirmed the end of the
+// sessions, the node is closed all the same, and the error matches ctx's error (see
+// ErrNoQuorum): the locks are then free within the TTL.
+//
+// Shutdown does not wait for the impossible, and returns no error for it: when too many
+// replicas are down or have shut down for a majority, or when no majority was heard for the
+// TTL, after which the locks are free anyway. So all replicas can be stopped at the same
+// time. Their locks are free once they run again, at the latest after the TTL.
+func (n *Node) Shutdown(ctx context.Context) error { return n.impl().Shutdown(ctx) }
+
+// Close stops the node at once. Its holds are lost, its calls return ErrClosed, and no
+// goroutine of it is left when Close returns. The cluster is not told: the locks are free
+// within the TTL, or when this replica starts again. Shutdown frees them at once. Close is
+// idempotent, and every call waits for the end. The node's callbacks may call it. It does
+// not wait for them, except for the Logger's handler, for at most a second.
+func (n *Node) Close() error { return n.impl().Close() }
