@@ -18,8 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// The functions below contain the code of docs/LOCKS.md and docs/SCALING.md, line by line,
-// so it compiles.
+// The functions below contain the code of docs/LOCKS.md, line by line, so it compiles.
 func TestDocumentsShowWhatCompiles(t *testing.T) {
 	lines := func(s string) string {
 		all := strings.Split(s, "\n")
@@ -30,16 +29,11 @@ func TestDocumentsShowWhatCompiles(t *testing.T) {
 	}
 	locks, err := os.ReadFile("docs/LOCKS.md")
 	require.NoError(t, err)
-	scaling, err := os.ReadFile("docs/SCALING.md")
-	require.NoError(t, err)
 	source, err := os.ReadFile("readme_test.go")
 	require.NoError(t, err)
-	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks)+string(scaling), -1)
-	require.Len(t, snippets, 15)
+	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks), -1)
+	require.Len(t, snippets, 11)
 	for _, s := range snippets {
-		if strings.Contains(s[1], "remote.") {
-			continue // another module has it: see the examples there
-		}
 		for part := range strings.SplitSeq(s[1], "\n...\n") {
 			require.Contains(t, lines(string(source)), lines(part))
 		}

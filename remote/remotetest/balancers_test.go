@@ -33,13 +33,12 @@ type balancer struct {
 	clientURLs   []string
 }
 
-// startBalancer runs the configuration that docs/PROXIES.md gives for a program, in front of five URLs.
+// startBalancer runs the configuration that examples/gateway has for a program, in front of five URLs.
 func startBalancer(t *testing.T, program string, replicas []string) balancer {
-	page, err := os.ReadFile("../../docs/PROXIES.md")
+	name := map[string]string{"haproxy": "haproxy.cfg", "nginx": "nginx.conf"}[program]
+	example, err := os.ReadFile(filepath.Join("../../examples/gateway", name))
 	require.NoError(t, err)
-	_, conf, found := strings.Cut(string(page), "```"+program+"\n")
-	require.True(t, found)
-	conf, _, _ = strings.Cut(conf, "```")
+	conf := string(example)
 	for i, url := range replicas {
 		conf = strings.ReplaceAll(conf, fmt.Sprintf("10.0.0.%d:7100", i+1), strings.TrimPrefix(url, "http://"))
 	}
