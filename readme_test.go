@@ -43,11 +43,11 @@ func TestDocumentsShowWhatCompiles(t *testing.T) {
 var _ = []any{readers, slots, several, bounds, lingering, savesWork, whoHolds, watch, puttingRight, openWithQuotas, waitForQuota}
 
 func readers(ctx context.Context, node *quorumlock.Node) error {
-	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // beside other readers
+	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // shared with other readers
 
 	writer, err := node.Acquire(ctx, "catalog") // alone
 
-	err = writer.Downgrade(ctx) // to a reader, with no moment at which nobody holds it
+	err = writer.Downgrade(ctx) // becomes a reader without releasing the lock
 	_ = reader
 	return err
 }
@@ -84,7 +84,7 @@ func openWithQuotas() (*quorumlock.Node, error) {
 func waitForQuota(err error) {
 	var over *quorumlock.QuotaError
 	if errors.As(err, &over) {
-		log.Println("again in", over.RetryAfter) // 0 for holds and waiters, whose end nobody knows
+		log.Println("again in", over.RetryAfter) // 0 for the limits on holds and waiters
 	}
 }
 
@@ -93,7 +93,7 @@ func slots(ctx context.Context, node *quorumlock.Node) error {
 	if err != nil {
 		return err
 	}
-	shard := hold.Slots()[0] // 0 to 15, the lowest that was free, and nobody else's
+	shard := hold.Slots()[0] // 0 to 15: the lowest free slot
 	err = work(ctx, shard, hold.Token())
 	return err
 }

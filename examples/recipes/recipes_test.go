@@ -29,7 +29,7 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 		defer stop()
 		hold, err := node.Acquire(patience, resource(r), quorumlock.MaxQueue(20))
 		if err != nil {
-			status := app.HTTPStatus(err) // 409 after 5 s in vain, 429 if 20 wait already, 503 without a majority
+			status := app.HTTPStatus(err) // 409 after waiting 5 s, 429 if 20 are waiting, 503 without a quorum
 			http.Error(w, http.StatusText(status), status)
 			return
 		}
@@ -73,7 +73,7 @@ type invoiceWorker struct {
 func (w *invoiceWorker) Work(ctx context.Context, job *river.Job[invoiceArgs]) error {
 	hold, err := w.node.TryAcquire(ctx, "customer/"+job.Args.Customer)
 	if errors.Is(err, quorumlock.ErrHeld) {
-		return river.JobSnooze(5 * time.Second) // which is no failed attempt, and keeps no worker waiting
+		return river.JobSnooze(5 * time.Second) // uses up no attempt, and blocks no worker
 	}
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func atMostTen(ctx context.Context, node *quorumlock.Node, call func(context.Con
 func unlessRunning(ctx context.Context, node *quorumlock.Node, job string, run func(context.Context) error) error {
 	hold, err := node.TryAcquire(ctx, "job/"+job, quorumlock.MinHold(time.Minute), quorumlock.MaxHold(time.Hour))
 	if errors.Is(err, quorumlock.ErrHeld) {
-		return nil // another replica runs it, or began to less than a minute ago
+		return nil // another replica runs it, or started it less than a minute ago
 	}
 	if err != nil {
 		return err
