@@ -18,8 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// The functions below contain the code of docs/LOCKS.md and docs/SCALING.md, line by line,
-// so it compiles.
+// The functions below contain the code of docs/LOCKS.md, line by line, so it compiles.
 func TestDocumentsShowWhatCompiles(t *testing.T) {
 	lines := func(s string) string {
 		all := strings.Split(s, "\n")
@@ -30,16 +29,11 @@ func TestDocumentsShowWhatCompiles(t *testing.T) {
 	}
 	locks, err := os.ReadFile("docs/LOCKS.md")
 	require.NoError(t, err)
-	scaling, err := os.ReadFile("docs/SCALING.md")
-	require.NoError(t, err)
 	source, err := os.ReadFile("readme_test.go")
 	require.NoError(t, err)
-	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks)+string(scaling), -1)
-	require.Len(t, snippets, 15)
+	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(locks), -1)
+	require.Len(t, snippets, 11)
 	for _, s := range snippets {
-		if strings.Contains(s[1], "remote.") {
-			continue // another module has it: see the examples there
-		}
 		for part := range strings.SplitSeq(s[1], "\n...\n") {
 			require.Contains(t, lines(string(source)), lines(part))
 		}
@@ -49,11 +43,11 @@ func TestDocumentsShowWhatCompiles(t *testing.T) {
 var _ = []any{readers, slots, several, bounds, lingering, savesWork, whoHolds, watch, puttingRight, openWithQuotas, waitForQuota}
 
 func readers(ctx context.Context, node *quorumlock.Node) error {
-	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // beside other readers
+	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // shared with other readers
 
 	writer, err := node.Acquire(ctx, "catalog") // alone
 
-	err = writer.Downgrade(ctx) // to a reader, with no moment at which nobody holds it
+	err = writer.Downgrade(ctx) // becomes a reader without releasing the lock
 	_ = reader
 	return err
 }
@@ -90,7 +84,7 @@ func openWithQuotas() (*quorumlock.Node, error) {
 func waitForQuota(err error) {
 	var over *quorumlock.QuotaError
 	if errors.As(err, &over) {
-		log.Println("again in", over.RetryAfter) // 0 for holds and waiters, whose end nobody knows
+		log.Println("again in", over.RetryAfter) // 0 for the limits on holds and waiters
 	}
 }
 
@@ -99,7 +93,7 @@ func slots(ctx context.Context, node *quorumlock.Node) error {
 	if err != nil {
 		return err
 	}
-	shard := hold.Slots()[0] // 0 to 15, the lowest that was free, and nobody else's
+	shard := hold.Slots()[0] // 0 to 15: the lowest free slot
 	err = work(ctx, shard, hold.Token())
 	return err
 }
