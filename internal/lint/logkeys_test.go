@@ -56,9 +56,9 @@ func isLogger(x ast.Expr) bool {
 }
 
 // Who searches logs, or alarms by them, relies on their keys: they are what
-// docs/NUMBERS.md says, no more and no less.
+// docs/MONITORING.md says, no more and no less.
 func TestLogKeysAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "NUMBERS.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "MONITORING.md"))
 	require.NoError(t, err)
 	_, table, ok := strings.Cut(string(page), "## Log lines")
 	require.True(t, ok)
@@ -73,7 +73,7 @@ func TestLogKeysAreDocumented(t *testing.T) {
 		}
 		for key, places := range logged(f) {
 			used[key] = true
-			require.True(t, documented[key], "%v: key %q is not in docs/NUMBERS.md", places, key)
+			require.True(t, documented[key], "%v: key %q is not in docs/MONITORING.md", places, key)
 		}
 	}
 	for key := range documented {
