@@ -17,7 +17,7 @@ var testName = regexp.MustCompile("`((?:Test|Fuzz)[A-Z]\\w*)`")
 // unproved are the words by which a row says that it has no test, and why.
 var unproved = regexp.MustCompile(`^(not built|does not apply)`)
 
-// misproved returns what docs/PROOF.md names that is not there, and the rows of its
+// misproved returns what docs/TESTING.md names that is not there, and the rows of its
 // reports that name nothing.
 func misproved(page string, tests map[string]bool) (wrong []string, rows int) {
 	for _, m := range testName.FindAllStringSubmatch(page, -1) {
@@ -79,7 +79,7 @@ func unlisted(page string, comments map[string]string) (wrong []string) {
 	return wrong
 }
 
-// What docs/PROOF.md says is tested must be a test, and what a test says it is about must
+// What docs/TESTING.md says is tested must be a test, and what a test says it is about must
 // be there.
 func TestProofNamesTests(t *testing.T) {
 	tests, comments := make(map[string]bool), make(map[string]string)
@@ -91,7 +91,7 @@ func TestProofNamesTests(t *testing.T) {
 			}
 		}
 	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "PROOF.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "TESTING.md"))
 	require.NoError(t, err)
 	wrong, rows := misproved(string(page), tests)
 	require.Empty(t, wrong)
