@@ -24,12 +24,12 @@ type chart struct {
 func (c chart) Area() string { return fmt.Sprintf("%sV%dH0Z", c.Line, chartHeight) }
 
 // charts draws the last hour, or what there is of it. There are none until something was seen.
-func (p *past) charts() (all []chart, begun time.Time) {
+func (p *past) charts() (all []chart, latency latencyChart, begun time.Time) {
 	p.mu.Lock()
 	samples := slices.Clone(p.samples)
 	p.mu.Unlock()
 	if len(samples) == 0 {
-		return nil, begun
+		return nil, latency, begun
 	}
 	add := func(title string, value func(s sample) float64) *chart {
 		values := make([]float64, len(samples))
@@ -48,7 +48,7 @@ func (p *past) charts() (all []chart, begun time.Time) {
 		n += s.elections
 	}
 	elections.Now = strconv.Itoa(n)
-	return all, samples[0].begun
+	return all, drawLatency(samples), samples[0].begun
 }
 
 // line draws values from left to right, the largest at the top.

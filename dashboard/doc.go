@@ -61,4 +61,9 @@
 // From New until the node is closed, the handler remembers the last hour: it looks at
 // Node.Status every 5 s, and reads Node.Watch while there are at most 100,000 locks and 2,000
 // changes a second. It needs some 10 MB, and a client (package remote) remembers nothing.
+//
+// The latency chart shows the median and the 99th percentile of Stats.Waits in each interval:
+// the time from call to grant, including queueing, of this process's acquires in the strict
+// tier. Both are estimates from power-of-two buckets, within a factor of two. An interval
+// without grants is a gap. The handler calls Node.Stats for it, which starts the counting.
 package dashboard

@@ -41,10 +41,11 @@ func (c condition) Word() string { return looks[c.Level][1] }
 type overviewPage struct {
 	clusterPage
 	api.Overview
-	Condition condition `json:"-"`
-	Charts    []chart   `json:"-"`
-	Since     time.Time `json:"-"` // of the charts
-	Looked    bool      `json:"-"` // for those who wait
+	Condition condition    `json:"-"`
+	Charts    []chart      `json:"-"`
+	Latency   latencyChart `json:"-"`
+	Since     time.Time    `json:"-"` // of the charts
+	Looked    bool         `json:"-"` // for those who wait
 }
 
 // overview is the page that one opens first: the cluster, and what may be wrong in it.
@@ -69,7 +70,7 @@ func (h *handler) overview(ctx context.Context, r *http.Request) (any, error) {
 		v.Overview = h.contention.look(ctx, h)
 	}
 	v.News = h.past.lately(newsShown)
-	v.Charts, v.Since = h.past.charts()
+	v.Charts, v.Latency, v.Since = h.past.charts()
 	return v, nil
 }
 

@@ -172,7 +172,7 @@ func TestCharts(t *testing.T) {
 		p.addLocked(p.compareLocked(s, now))
 		p.last, p.looked = s, now
 	}
-	all, since := p.charts()
+	all, _, since := p.charts()
 	require.Len(t, p.samples, keptSamples)
 	require.Equal(t, begun.Add((5000-3600)*time.Second), since)
 	var now []string

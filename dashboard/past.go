@@ -30,7 +30,8 @@ type past struct {
 	node *quorumlock.Node
 
 	mu        sync.Mutex
-	last      quorumlock.Status // at the last look
+	last      quorumlock.Status    // at the last look
+	waits     quorumlock.Histogram // Stats.Waits at the last look
 	looked    time.Time
 	terms     map[int]uint64 // of the last leader of each group
 	samples   []sample
@@ -57,6 +58,7 @@ type sample struct {
 	took               time.Duration
 	grants, queued     uint64
 	waiting, elections int
+	latency            buckets // of this process alone: the log does not say when others called
 }
 
 // keep looks from now on, until the node ends.
@@ -73,6 +75,7 @@ func (p *past) look() (goesOn bool) {
 	if s.Err != nil || s.Client { // a client knows nothing of this
 		return false
 	}
+	waits := p.node.Stats().Waits
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pace := 0.0
@@ -81,10 +84,11 @@ func (p *past) look() (goesOn bool) {
 			p.tellLocked(api.Change{Kind: is.Level, At: now, Cause: is.Text})
 		}
 		d := p.compareLocked(s, now)
+		d.latency = buckets(waits.Counts).minus(p.waits.Counts)
 		pace = float64(d.grants+d.queued) / d.took.Seconds()
 		p.addLocked(d)
 	}
-	p.last, p.looked = s, now
+	p.last, p.waits, p.looked = s, waits, now
 	p.allowance = int(mostChanges * lookPace / time.Second)
 	if s.Ready && !p.following && pace < mostChanges/4 && locksIn(s) <= mostFollowed {
 		p.following = true
@@ -137,7 +141,7 @@ func (p *past) addLocked(d sample) {
 func (s sample) and(next sample) sample {
 	return sample{
 		begun: s.begun, took: s.took + next.took, grants: s.grants + next.grants, queued: s.queued + next.queued,
-		waiting: max(s.waiting, next.waiting), elections: s.elections + next.elections,
+		waiting: max(s.waiting, next.waiting), elections: s.elections + next.elections, latency: s.latency.plus(next.latency),
 	}
 }
 

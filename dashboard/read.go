@@ -180,8 +180,7 @@ func noMajority(answers []error) error {
 	return err
 }
 
-// busiest returns the names requested most through this replica. The first call starts the
-// counting.
+// busiest returns the names requested most through this replica.
 func (h *handler) busiest(context.Context, *http.Request) (any, error) {
 	s := h.node.Stats()
 	v := api.Busiest{Replica: h.node.Status().ReplicaID, Since: s.Since, Names: []api.BusyName{}}

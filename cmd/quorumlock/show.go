@@ -213,7 +213,7 @@ func (t *tool) busiest() func(context.Context, []string) error {
 			rows = append(rows, row(quoted(n.Name), n.Calls, n.replica))
 		}
 		if len(rows) == 0 {
-			_, err := fmt.Fprintln(t.out, "Nothing was requested since the first question, which starts the counting.")
+			_, err := fmt.Fprintln(t.out, "No requests have been counted yet.")
 			return err
 		}
 		return t.table("NAME\tREQUESTS\tTHROUGH REPLICA", rows...)

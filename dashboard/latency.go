@@ -1,0 +1,145 @@
+package dashboard
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+)
+
+// maxTicks is how many labels fit beside the latency chart.
+const maxTicks = 5
+
+// buckets are the counts of a quorumlock.Histogram of microseconds.
+type buckets [len(quorumlock.Histogram{}.Counts)]uint64
+
+// minus returns what was counted after an earlier reading of the same histogram.
+func (b buckets) minus(earlier buckets) buckets {
+	for i, n := range earlier {
+		b[i] -= n
+	}
+	return b
+}
+
+// plus merges two intervals. Samples keep their buckets because percentiles cannot be merged.
+func (b buckets) plus(other buckets) buckets {
+	for i, n := range other {
+		b[i] += n
+	}
+	return b
+}
+
+// percentile estimates the nearest-rank percentile, for p from 1 to 100. It assumes that the values of a bucket are
+// evenly spread, so it is within a factor of two. It returns 0 only if there are no values.
+func (b buckets) percentile(p uint64) time.Duration {
+	var total uint64
+	for _, n := range b {
+		total += n
+	}
+	if total == 0 {
+		return 0
+	}
+	i, rank := 0, (total*p+99)/100
+	for ; rank > b[i]; i++ {
+		rank -= b[i]
+	}
+	upper := time.Microsecond << i
+	if i == 0 {
+		return upper // the histogram's resolution
+	}
+	return upper/2 + time.Duration(float64(upper/2)*(float64(rank)-.5)/float64(b[i]))
+}
+
+// A latencyChart shows the median and the 99th percentile of each sample. Its scale is logarithmic, because an acquire
+// that queues takes a thousand times as long as one that does not.
+type latencyChart struct {
+	P50, P99 string        // of the last sample; empty if it has no grants
+	Interval time.Duration // of the last sample
+	Most     string        // the highest 99th percentile
+	Ticks    []string      // labels of the grid lines from the top; none if no sample has grants
+
+	LineP50, LineP99, Grid string // SVG paths
+}
+
+// drawLatency draws at least one sample.
+func drawLatency(samples []sample) latencyChart {
+	p50, p99 := make([]time.Duration, len(samples)), make([]time.Duration, len(samples))
+	least, most := time.Duration(math.MaxInt64), time.Duration(0)
+	for i, s := range samples {
+		if p50[i], p99[i] = s.latency.percentile(50), s.latency.percentile(99); p50[i] > 0 {
+			least, most = min(least, p50[i]), max(most, p99[i])
+		}
+	}
+	last := len(samples) - 1
+	c := latencyChart{Interval: samples[last].took}
+	if most == 0 {
+		return c
+	}
+	if p50[last] > 0 {
+		c.P50, c.P99 = shortDuration(p50[last]), shortDuration(p99[last])
+	}
+	ticks := logTicks(least, most)
+	bottom, top := float64(ticks[0]), float64(ticks[len(ticks)-1])
+	y := func(d time.Duration) float64 { return chartHeight * math.Log(top/float64(d)) / math.Log(top/bottom) }
+	for i := range ticks {
+		tick := ticks[len(ticks)-1-i]
+		c.Ticks = append(c.Ticks, shortDuration(tick))
+		c.Grid += fmt.Sprintf("M0 %.1fH%d", y(tick), chartWidth)
+	}
+	c.Most, c.LineP50, c.LineP99 = shortDuration(most), steps(p50, y), steps(p99, y)
+	return c
+}
+
+// logTicks returns two to maxTicks evenly spaced powers of ten that enclose a range, in ascending order.
+func logTicks(least, most time.Duration) []time.Duration {
+	bottom := time.Microsecond
+	for bottom*10 <= least {
+		bottom *= 10
+	}
+	for factor := time.Duration(10); ; factor *= 10 {
+		ticks := []time.Duration{bottom, bottom * factor}
+		for ticks[len(ticks)-1] < most {
+			ticks = append(ticks, ticks[len(ticks)-1]*factor)
+		}
+		if len(ticks) <= maxTicks {
+			return ticks
+		}
+	}
+}
+
+// steps draws each value across its interval, and leaves a gap for a zero: an interval without grants has no latency.
+func steps(values []time.Duration, y func(time.Duration) float64) string {
+	var b strings.Builder
+	width := chartWidth / float64(len(values))
+	for i, v := range values {
+		switch {
+		case v == 0:
+			continue
+		case i == 0 || values[i-1] == 0:
+			fmt.Fprintf(&b, "M%.1f %.1f", width*float64(i), y(v))
+		default:
+			fmt.Fprintf(&b, "V%.1f", y(v))
+		}
+		fmt.Fprintf(&b, "H%.1f", width*float64(i+1))
+	}
+	return b.String()
+}
+
+// shortDuration writes a duration with two significant digits: an estimate from buckets has no more.
+func shortDuration(d time.Duration) string {
+	precision := time.Duration(1)
+	for d/precision >= 100 {
+		precision *= 10
+	}
+	unit, name := time.Microsecond, "µs"
+	switch d = d.Round(precision); {
+	case d >= time.Second:
+		unit, name = time.Second, "s"
+	case d >= time.Millisecond:
+		unit, name = time.Millisecond, "ms"
+	}
+	return strconv.FormatFloat(float64(d)/float64(unit), 'f', -1, 64) + " " + name
+}
