@@ -53,10 +53,10 @@ func (k Kind) changesMembers() bool {
 }
 
 var doneTexts = map[string]string{
-	string(ForceRelease): "The hold was ended.",
+	string(ForceRelease): "The hold was force-released.",
 	string(ForceClose):   "The session was closed.",
-	string(RequestYield): "The holders were asked to give the lock up.",
-	string(Transfer):     "The chosen replica leads.",
+	string(RequestYield): "The holders were asked to release the lock.",
+	string(Transfer):     "Leadership was transferred.",
 	string(ForgetJob):    "The job was forgotten.",
 }
 
@@ -87,15 +87,15 @@ const (
 func (h *handler) act(p *reply, kind Kind) {
 	p.json = p.json || mediaType(p.r) == "application/json" // whoever sends it reads it, refusals too
 	if h.opts.Authorize == nil {
-		p.fail(&failure{http.StatusForbidden, "Changes are not enabled: the application must set Authorize in dashboard.Options."})
+		p.fail(&failure{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."})
 		return
 	}
 	if kind.changesMembers() && !h.opts.ChangeMembers {
-		p.fail(&failure{http.StatusForbidden, "Changes of the members are not enabled: the application must set ChangeMembers in dashboard.Options."})
+		p.fail(&failure{http.StatusForbidden, "Membership changes are not enabled: the application must set ChangeMembers in dashboard.Options."})
 		return
 	}
 	if err := h.cross.Check(p.r); err != nil {
-		p.fail(&failure{http.StatusForbidden, "This request comes from another site."})
+		p.fail(&failure{http.StatusForbidden, "Cross-origin requests are not allowed."})
 		return
 	}
 	a, err := h.action(p.w, p.r, kind)
@@ -169,11 +169,11 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 		err = decode(r.Body, &fields)
 	case "application/x-www-form-urlencoded":
 		if kind.changesMembers() {
-			return a, &failure{http.StatusUnsupportedMediaType, "Send application/json: there is no form for it."}
+			return a, &failure{http.StatusUnsupportedMediaType, "This action requires Content-Type application/json."}
 		}
 		err = h.readForm(r, fields)
 	default:
-		return a, &failure{http.StatusUnsupportedMediaType, "Send a form, or application/json."}
+		return a, &failure{http.StatusUnsupportedMediaType, "Content-Type must be application/x-www-form-urlencoded or application/json."}
 	}
 	if err != nil {
 		return a, err
@@ -197,7 +197,7 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 	case Backup:
 	default:
 		if a.Name = fields["name"]; a.Name == "" {
-			err = badRequest("Which lock, or job? name is missing.")
+			err = badRequest("name is required.")
 		}
 	}
 	if err == nil && kind == ForceRelease {
@@ -206,7 +206,7 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 		a.Token = fencing.Token(n)
 	}
 	if err == nil && (strings.TrimSpace(a.By) == "" || strings.TrimSpace(a.Reason) == "") {
-		err = badRequest("Say who you are and why.")
+		err = badRequest("Your name (by) and a reason are required.")
 	}
 	return a, err
 }
@@ -240,10 +240,10 @@ func decode(body io.Reader, fields *map[string]string) error {
 	}
 	d := json.NewDecoder(bytes.NewReader(typed.Text(raw)))
 	if err := d.Decode(fields); err != nil {
-		return badRequest("The body is no JSON object of strings: %v.", err)
+		return badRequest("The body must be a JSON object of strings: %v.", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return badRequest("Something follows the JSON object.")
+		return badRequest("Unexpected data after the JSON object.")
 	}
 	return nil
 }
@@ -262,7 +262,7 @@ func (h *handler) readForm(r *http.Request, fields map[string]string) error {
 	}
 	cookie, err := r.Cookie(tokenCookie)
 	if err != nil || cookie.Value == "" || subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(r.PostForm.Get(tokenField))) != 1 {
-		return &failure{http.StatusForbidden, "The form is not from this page, or its cookie is gone. Go back, reload and try again."}
+		return &failure{http.StatusForbidden, "The form’s CSRF token or cookie is missing or invalid. Go back, reload and try again."}
 	}
 	return nil
 }

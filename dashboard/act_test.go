@@ -47,20 +47,20 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 	}{
 		{"not enabled", nil, good, []string{"Content-Type", asJSON}, 403, "not enabled"},
 		{"denied by the hook", deny, good, []string{"Content-Type", asJSON}, 403, "ann is not on duty"},
-		{"from another site", allowAll, good, []string{"Content-Type", asJSON, "Sec-Fetch-Site", "cross-site"}, 403, "another site"},
-		{"from another origin", allowAll, good, []string{"Content-Type", asJSON, "Origin", "https://evil.example"}, 403, "another site"},
+		{"from another site", allowAll, good, []string{"Content-Type", asJSON, "Sec-Fetch-Site", "cross-site"}, 403, "Cross-origin"},
+		{"from another origin", allowAll, good, []string{"Content-Type", asJSON, "Origin", "https://evil.example"}, 403, "Cross-origin"},
 		{"form without token", allowAll, "name=refused&token=" + token + "&session=" + session + "&by=a&reason=b", []string{"Content-Type", form}, 403, "cookie"},
 		{"form with a token and no cookie", allowAll, "form-token=x&by=a&reason=b", []string{"Content-Type", form}, 403, "cookie"},
 		{"form with empty token and cookie", allowAll, "form-token=&by=a&reason=b", []string{"Content-Type", form, "Cookie", tokenCookie + "="}, 403, "cookie"},
 		{"form with another token", allowAll, "form-token=x&by=a&reason=b", []string{"Content-Type", form, "Cookie", tokenCookie + "=y"}, 403, "cookie"},
 		{"as plain text", allowAll, good, []string{"Content-Type", "text/plain"}, 415, "application/json"},
 		{"no type", allowAll, good, nil, 415, "application/json"},
-		{"no JSON", allowAll, "{", []string{"Content-Type", asJSON}, 400, "no JSON object"},
-		{"two objects", allowAll, good + good, []string{"Content-Type", asJSON}, 400, "follows"},
+		{"no JSON", allowAll, "{", []string{"Content-Type", asJSON}, 400, "must be a JSON object"},
+		{"two objects", allowAll, good + good, []string{"Content-Type", asJSON}, 400, "Unexpected data"},
 		{"too large", allowAll, `{"name":"` + strings.Repeat("x", maxBody) + `"}`, []string{"Content-Type", asJSON}, 400, "too large"},
 		{"empty", allowAll, "{}", []string{"Content-Type", asJSON}, 400, ""},
-		{"no reason", allowAll, strings.Replace(good, `"test"`, `" "`, 1), []string{"Content-Type", asJSON}, 400, "why"},
-		{"nobody", allowAll, strings.Replace(good, `"ann"`, `""`, 1), []string{"Content-Type", asJSON}, 400, "who you are"},
+		{"no reason", allowAll, strings.Replace(good, `"test"`, `" "`, 1), []string{"Content-Type", asJSON}, 400, "a reason"},
+		{"nobody", allowAll, strings.Replace(good, `"ann"`, `""`, 1), []string{"Content-Type", asJSON}, 400, "Your name"},
 	} {
 		h := New(nodes[0], Options{Authorize: c.authorize, ChangeMembers: true})
 		for kind, k := range kinds {
@@ -167,7 +167,7 @@ func TestForcedByForm(t *testing.T) {
 
 	target, token = formOf(t, read(browser.Get(lockPage)), "force-release")
 	after := read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "reason": {"stuck"}}))
-	require.Contains(t, after, "The hold was ended")
+	require.Contains(t, after, "The hold was force-released")
 	require.Equal(t, Action{Kind: ForceRelease, Name: name, Token: hold.Token(), Audit: quorumlock.Audit{By: "ann@example", Reason: "stuck"}}, judged)
 	<-hold.Done()
 	var revoked *quorumlock.RevokedError
@@ -194,7 +194,7 @@ func TestTransferByForm(t *testing.T) {
 		require.Len(t, choices, 2, "all but the leader")
 		target, token := formOf(t, page, "transfer")
 		after := read(browser.PostForm(server.URL+"/"+target, url.Values{"form-token": {token}, "replica": {choices[0][1]}, "by": {"ann"}, "reason": {"maintenance"}}))
-		require.Contains(t, after, "The chosen replica leads")
+		require.Contains(t, after, "Leadership was transferred")
 		require.Equal(t, choices[0][1], strconv.FormatUint(all[1].Status().Groups[0].Leader, 10))
 	})
 }

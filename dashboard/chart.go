@@ -17,6 +17,7 @@ const (
 // A chart is a line through the samples of the last hour.
 type chart struct {
 	Title, Now, Most string
+	Unit             string // follows Now and Most
 	Line             string // an SVG path
 }
 
@@ -41,9 +42,9 @@ func (p *past) charts() (all []chart, latency latencyChart, begun time.Time) {
 		return &all[len(all)-1]
 	}
 	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.took.Seconds() })
-	add("Waiting", func(s sample) float64 { return float64(s.waiting) })
-	add("Contention in %", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) })
-	elections, n := add("Elections", func(s sample) float64 { return float64(s.elections) }), 0
+	add("Waiters", func(s sample) float64 { return float64(s.waiting) })
+	add("Contention", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) }).Unit = "%"
+	elections, n := add("Leader changes", func(s sample) float64 { return float64(s.elections) }), 0
 	for _, s := range samples {
 		n += s.elections
 	}

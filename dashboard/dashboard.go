@@ -131,8 +131,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	reply := &reply{h: h, w: w, r: r, json: wantsJSON, at: name}
 	if !h.hostAllowed(r.Host) {
-		reply.fail(&failure{http.StatusMisdirectedRequest, fmt.Sprintf("This page is not served as %q. "+
-			"If it is to be, the application names that host in dashboard.Options.AllowedHosts.", r.Host)})
+		reply.fail(&failure{http.StatusMisdirectedRequest, fmt.Sprintf("The host %q is not allowed. "+
+			"To allow it, add it to dashboard.Options.AllowedHosts.", r.Host)})
 		return
 	}
 	if kind, ok := kinds[name]; ok {
@@ -148,7 +148,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			h.hold(reply)
 		}
 	case !isPage && name != "events" && !isFile(name):
-		reply.fail(&failure{http.StatusNotFound, "There is no such page."})
+		reply.fail(&failure{http.StatusNotFound, "Page not found."})
 	case !reply.allows(http.MethodGet, http.MethodHead):
 	case name == "events":
 		h.events(reply)
@@ -251,7 +251,7 @@ func (p *reply) allows(methods ...string) bool {
 		}
 	}
 	p.w.Header().Set("Allow", strings.Join(methods, ", "))
-	p.fail(&failure{http.StatusMethodNotAllowed, "This can only be asked for with " + strings.Join(methods, " or ") + "."})
+	p.fail(&failure{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."})
 	return false
 }
 
@@ -259,7 +259,7 @@ func (p *reply) fail(err error) {
 	status := statusOf(err)
 	text := err.Error()
 	if errors.Is(err, quorumlock.ErrNoQuorum) {
-		text = "A majority of the replicas did not answer in time (" + text + ")."
+		text = "No quorum: a majority of the replicas did not respond in time (" + text + ")."
 	}
 	p.page(status, page{template: "error", title: http.StatusText(status)}, failed{Error: text})
 }
@@ -281,7 +281,7 @@ func (p *reply) page(status int, which page, data any) {
 		err = p.render(&body, which, data)
 	}
 	if err != nil {
-		http.Error(p.w, "The page could not be made: "+err.Error(), http.StatusInternalServerError)
+		http.Error(p.w, "The page could not be rendered: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	p.w.Header().Set("Content-Type", contentType)

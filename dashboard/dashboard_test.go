@@ -293,25 +293,25 @@ func TestBadRequests(t *testing.T) {
 		status int
 		says   string
 	}{
-		"/nothing":                  {404, "no such page"},
-		"/../style.css":             {404, "no such page"},
-		"/layout.html":              {404, "no such page"},
+		"/nothing":                  {404, "Page not found"},
+		"/../style.css":             {404, "Page not found"},
+		"/layout.html":              {404, "Page not found"},
 		"/locks?limit=0":            {400, "from 1 to 500"},
 		"/locks?limit=501":          {400, "from 1 to 500"},
 		"/locks?limit=ten":          {400, "from 1 to 500"},
 		"/locks?limit=5&limit=6":    {400, "given 2 times"},
 		"/locks?prefix=%zz":         {400, "cannot be read"},
-		"/sessions?after=no":        {400, "named like"},
+		"/sessions?after=no":        {400, "must look like"},
 		"/lock":                     {400, "invalid name"},
 		"/lock?name=%ff":            {400, "invalid name"},
 		"/lock?name=a&from=-1":      {400, "from must be"},
-		"/session":                  {400, "named like"},
-		"/session?id=1.2":           {400, "named like"},
-		"/session?id=01.2.3":        {400, "named like"},
-		"/session?id=9.9.9":         {404, "no session 9.9.9"},
+		"/session":                  {400, "must look like"},
+		"/session?id=1.2":           {400, "must look like"},
+		"/session?id=01.2.3":        {400, "must look like"},
+		"/session?id=9.9.9":         {404, "Session 9.9.9 was not found"},
 		"/events?prefix=a&prefix=b": {400, "given 2 times"},
 		"/elections?limit=99999":    {400, "from 1 to 500"},
-		"/locks?prefix=" + strings.Repeat("x", quorumlock.MaxNameLen+1): {400, "no name more"},
+		"/locks?prefix=" + strings.Repeat("x", quorumlock.MaxNameLen+1): {400, "the limit is"},
 	} {
 		for _, accept := range []string{"text/html", "application/json"} {
 			w := get(h, target, "Accept", accept)
@@ -361,7 +361,7 @@ func TestUnreachableMember(t *testing.T) {
 		members := decoded[api.Cluster](t, get(h, "/cluster.json")).Members
 		return !slices.ContainsFunc(members, func(m api.Member) bool { return (m.Trouble != "") != (m.Replica == down) })
 	}, patience, 10*time.Millisecond)
-	require.Regexp(t, "could not be reached|not heard for", get(h, "/").Body.String())
+	require.Regexp(t, "connection failed|last contact", get(h, "/").Body.String())
 }
 
 // Without a majority the cluster's page says so at once, and what it knows of itself; the
@@ -381,7 +381,7 @@ func TestNoMajority(t *testing.T) {
 		require.Len(t, v.Members, 3)
 		require.Nil(t, v.Members[0].Sessions, "it cannot be known")
 		page := get(h, "/cluster").Body.String()
-		require.Contains(t, page, "Nothing can be granted until a majority")
+		require.Contains(t, page, "No locks are granted until quorum")
 		require.Contains(t, page, "unknown")
 		testenv.Eventually(t, "the quorum is reported lost", func() bool { return all[0].Status().Health.Level == quorumlock.HealthNoMajority })
 		locks := decoded[api.Locks](t, get(h, "/locks.json"))
@@ -393,17 +393,17 @@ func TestNoMajority(t *testing.T) {
 		for _, path := range []string{"/cluster", "/locks", "/lock?name=held", "/sessions", "/clients", "/elections", "/jobs", "/session?id=" + held.Session().ID().String()} {
 			w := get(h, path)
 			require.Equal(t, http.StatusOK, w.Code, "%s: %s", path, w.Body)
-			require.Contains(t, w.Body.String(), "It may be out of date.", path)
+			require.Contains(t, w.Body.String(), "may be stale", path)
 		}
 		require.Equal(t, []string{"held"}, namesOf(decoded[api.Overview](t, get(h, "/cluster.json")).Contended))
 		w := ask(h, http.MethodPost, "/backup", `{"by":"anna","reason":"nightly"}`, "Content-Type", "application/json")
 		require.Equal(t, http.StatusServiceUnavailable, w.Code, "it ends by itself")
-		require.Contains(t, w.Body.String(), "A majority of the replicas did not answer in time")
+		require.Contains(t, w.Body.String(), "a majority of the replicas did not respond in time")
 		require.Empty(t, w.Header().Get("Content-Disposition"))
 		sim.Heal()
 		require.NoError(t, all[0].Ready(ctxOf(t)))
 		testenv.Eventually(t, "the quorum is back", func() bool { return decoded[api.Cluster](t, get(h, "/cluster.json")).Health == "ok" })
-		require.NotContains(t, get(h, "/locks").Body.String(), "out of date")
+		require.NotContains(t, get(h, "/locks").Body.String(), "may be stale")
 	})
 }
 

@@ -3,12 +3,11 @@
 //
 //	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, dashboard.Options{})))
 //
-// The first page is for a person who is woken at night: how the cluster is and since when,
-// which locks have been waited for longest, whom others wait for, what happened lately, and
-// charts of the last hour. The others show locks, found by any part of a name, an owner or a
-// session, in the order of names, waits, age or queues; one lock with its holders, tokens, wait
-// queue and latest changes; sessions; clients, which are processes without a replica; leaders
-// of elections; jobs; the busiest names; and changes as they happen. To try it:
+// The first page is for a person who is woken at night: health, members, charts of the last
+// hour, the longest waits, the blocking sessions and recent events. The others show locks,
+// searchable by name, owner or session and sorted by name, wait, age or queue length; one lock
+// with its holders, tokens, wait queue and history; sessions; clients, which are processes
+// without a replica; leaders of elections; jobs; the busiest locks; and live events. To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //

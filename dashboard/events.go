@@ -111,7 +111,7 @@ func (h *handler) events(p *reply) {
 		return
 	}
 	client := h.client(p.r)
-	if err := h.watchers.take("open pages of live changes", client, h.opts.MaxWatchers, max(h.opts.MaxWatchers/4, 1)); err != nil {
+	if err := h.watchers.take("open event streams", client, h.opts.MaxWatchers, max(h.opts.MaxWatchers/4, 1)); err != nil {
 		p.fail(err)
 		return
 	}

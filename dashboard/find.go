@@ -97,7 +97,7 @@ func (h *handler) locks(ctx context.Context, r *http.Request) (any, error) {
 	v := api.Locks{Stale: stale(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
 	key := orders[v.Order]
 	if key == nil && v.Order != "" {
-		return nil, badRequest("order must be wait, age or queue, or missing for that by name, not %q.", v.Order)
+		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %q.", v.Order)
 	}
 	if _, v.InUse, err = inUse(ctx, h.node); err != nil {
 		return nil, err
@@ -196,13 +196,13 @@ func (h *handler) snapshot(ctx context.Context, prefix string, each func(*quorum
 	for e, err := range h.node.Watch(ctx, prefix) {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			return &failure{http.StatusServiceUnavailable, "There are more locks than could be looked at in time, or no majority answers."}
+			return &failure{http.StatusServiceUnavailable, "The lock scan timed out: there are too many locks, or quorum is lost."}
 		case err != nil:
 			return err
 		case e.Kind == quorumlock.EventSynced:
 			return nil
 		case e.Kind == quorumlock.EventMissed:
-			return &failure{http.StatusServiceUnavailable, "The locks changed faster than they could be looked at. Try again."}
+			return &failure{http.StatusServiceUnavailable, "The locks changed faster than they could be scanned. Try again."}
 		}
 		for i := range e.Locks {
 			each(&e.Locks[i])

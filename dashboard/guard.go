@@ -64,9 +64,9 @@ func (p *places) take(what, client string, most, each int) error {
 	defer p.mu.Unlock()
 	switch {
 	case p.taken >= most:
-		return &failure{http.StatusServiceUnavailable, fmt.Sprintf("There are %d %s, and no more are allowed.", most, what)}
+		return &failure{http.StatusServiceUnavailable, fmt.Sprintf("Too many %s: the limit is %d.", what, most)}
 	case p.by[client] >= each:
-		return &failure{http.StatusTooManyRequests, fmt.Sprintf("You have %d %s, and no more are allowed for one client.", each, what)}
+		return &failure{http.StatusTooManyRequests, fmt.Sprintf("Too many %s: the limit is %d per client.", what, each)}
 	}
 	if p.by == nil {
 		p.by = make(map[string]int)

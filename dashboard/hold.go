@@ -30,7 +30,7 @@ func (h *handler) hold(p *reply) {
 	control := http.NewResponseController(p.w)
 	// Both are there in net/http; what wraps its ResponseWriter may hide them.
 	if err := errors.Join(control.EnableFullDuplex(), control.SetReadDeadline(time.Now().Add(h.bodyTimeout))); err != nil {
-		p.fail(&failure{http.StatusNotImplemented, "The server does not let this page read and write at once: " + err.Error() + "."})
+		p.fail(&failure{http.StatusNotImplemented, "The server does not support full-duplex requests: " + err.Error() + "."})
 		return
 	}
 	lines := bufio.NewScanner(p.r.Body)
@@ -42,7 +42,7 @@ func (h *handler) hold(p *reply) {
 		p.fail(err)
 		return
 	}
-	if err := h.clients.take("locks held or waited for through this page", "", h.opts.MaxHolds, h.opts.MaxHolds); err != nil {
+	if err := h.clients.take("locks held or waited for through this dashboard", "", h.opts.MaxHolds, h.opts.MaxHolds); err != nil {
 		p.fail(err)
 		return
 	}
@@ -56,19 +56,19 @@ func (h *handler) hold(p *reply) {
 // action, the application's own word comes last.
 func (h *handler) mayHold(p *reply, c *client) error {
 	if h.opts.Authorize == nil || h.opts.MaxHolds <= 0 {
-		return &failure{http.StatusForbidden, "Locks through this page are not enabled: the application must set Authorize and MaxHolds in dashboard.Options."}
+		return &failure{http.StatusForbidden, "Locking through this dashboard is not enabled: the application must set Authorize and MaxHolds in dashboard.Options."}
 	}
 	if err := h.cross.Check(p.r); err != nil {
-		return &failure{http.StatusForbidden, "This request comes from another site."}
+		return &failure{http.StatusForbidden, "Cross-origin requests are not allowed."}
 	}
 	if mediaType(p.r) != api.HoldType {
-		return &failure{http.StatusUnsupportedMediaType, "Send " + api.HoldType + "."}
+		return &failure{http.StatusUnsupportedMediaType, "Content-Type must be " + api.HoldType + "."}
 	}
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %v.", c.lines.Err())
 	}
 	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.ask); err != nil {
-		return badRequest("The first line is no request: %v.", err)
+		return badRequest("The first line is not a valid request: %v.", err)
 	}
 	a := Action{Kind: TakeLock, Name: c.ask.Name, Audit: quorumlock.Audit{By: c.ask.By}}
 	c.owner = c.ask.By
@@ -79,15 +79,15 @@ func (h *handler) mayHold(p *reply, c *client) error {
 	c.lease = time.Duration(c.ask.Lease) * time.Millisecond
 	switch {
 	case a.Name == "":
-		return badRequest("Which lock? name is missing.")
+		return badRequest("name is required.")
 	case strings.TrimSpace(a.By) == "":
-		return badRequest("Say who you are: others see it as the lock's owner.")
+		return badRequest("by is required: it is shown as the lock's owner.")
 	case c.ask.Lease < minLease.Milliseconds() || c.ask.Lease > maxLease.Milliseconds(): // c.lease may have overflowed
 		return badRequest("leaseMs must be %d to %d, not %d.", minLease.Milliseconds(), maxLease.Milliseconds(), c.ask.Lease)
 	case c.ask.Wait < 0:
-		return badRequest("waitMs is %d: must be positive, or 0 for any time.", c.ask.Wait)
+		return badRequest("waitMs is %d: must be positive, or 0 for no limit.", c.ask.Wait)
 	case c.ask.Wait > maxWait.Milliseconds():
-		return badRequest("waitMs is %d: must be at most %d, or 0 for any time.", c.ask.Wait, maxWait.Milliseconds())
+		return badRequest("waitMs is %d: must be at most %d, or 0 for no limit.", c.ask.Wait, maxWait.Milliseconds())
 	case c.ask.Shared && c.ask.Limit != 0:
 		return badRequest("shared is set and limit is %d: a lock is shared or counted, not both.", c.ask.Limit)
 	case (c.ask.Permits != 0) != (c.ask.Limit != 0):

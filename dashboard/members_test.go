@@ -57,17 +57,17 @@ func TestMembersZonesGroupsAndWarnings(t *testing.T) {
 		require.Equal(t, v.MaxLevel, all[0].Status().MaxLevel)
 		require.Len(t, v.Warnings, 1)
 		page := get(h, "/cluster").Body.String()
-		require.Contains(t, page, "A majority of each of 3 groups answers.")
-		for _, shown := range []string{"zone &lt;a&gt;", "zone b", "no vote", "has 2 of 3 votes", "<caption>Groups</caption>", "Feature level",
+		require.Contains(t, page, "All 3 groups have quorum.")
+		for _, shown := range []string{"zone &lt;a&gt;", "zone b", "non-voter", "has 2 of 3 votes", "<caption>Groups</caption>", "Feature level",
 			"<dt>Groups</dt><dd>3</dd>"} {
 			require.Contains(t, page, shown)
 		}
-		require.Equal(t, 3, strings.Count(page, `<span class="badge good">answers</span>`))
+		require.Equal(t, 3, strings.Count(page, `<span class="badge good">available</span>`))
 		require.NotContains(t, page, "<dt>Leader</dt>", "there are three")
 		require.NotContains(t, get(New(all[0], Options{Authorize: allowAll}), "/cluster").Body.String(), `<option value="4">`, "it has no vote")
 		_, oneGroup := simulate(t, 1)
 		page = get(New(oneGroup[0], Options{Authorize: allowAll}), "/cluster").Body.String()
-		for _, several := range []string{"<caption>Groups</caption>", "Majority", "<dt>Groups</dt>", `name="group"`} {
+		for _, several := range []string{"<caption>Groups</caption>", ">Quorum<", "<dt>Groups</dt>", `name="group"`} {
 			require.NotContains(t, page, several, "it has one")
 		}
 		require.Contains(t, page, "<dt>Leader</dt>")
@@ -96,9 +96,9 @@ func TestOlderVersionIsShown(t *testing.T) {
 	(&reply{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), at: "cluster"}).
 		page(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
 	page := w.Body.String()
-	require.Contains(t, page, `data-label="Level">4</td>`)
-	require.Contains(t, page, `data-label="Level">3 <span class="badge warn">older version</span></td>`)
-	require.Contains(t, page, `data-label="Level"><span class="quiet">unknown</span></td>`)
+	require.Contains(t, page, `data-label="Max level">4</td>`)
+	require.Contains(t, page, `data-label="Max level">3 <span class="badge warn">older version</span></td>`)
+	require.Contains(t, page, `data-label="Max level"><span class="quiet">unknown</span></td>`)
 }
 
 // Leadership of one group is handed over by JSON or by the form, and that of the others
@@ -134,7 +134,7 @@ func TestTransferOfOneGroup(t *testing.T) {
 		require.Contains(t, page, `<span class="badge good">leader</span> <span class="quiet">of group 1</span>`)
 		_, token := formOf(t, page, "transfer")
 		fields := url.Values{"form-token": {token}, "by": {"ann"}, "reason": {"maintenance"}, "group": {""}, "replica": {"3"}}
-		require.Contains(t, read(browser.PostForm(server.URL+"/transfer", fields)), "The chosen replica leads")
+		require.Contains(t, read(browser.PostForm(server.URL+"/transfer", fields)), "Leadership was transferred")
 		require.Equal(t, [2]uint64{3, 3}, leaders())
 		require.Nil(t, asked.Groups)
 	})

@@ -29,7 +29,7 @@ func TestWhoWaitsForWhom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, all := simulate(t, 1)
 		h := New(all[0], Options{})
-		require.Contains(t, get(h, "/").Body.String(), "No request waits")
+		require.Contains(t, get(h, "/").Body.String(), "No requests are waiting")
 		take(t, all[0], "blame/election", quorumlock.Value("10.0.0.1:80"))
 		queue(t, all[1], "blame/election", quorumlock.Value("10.0.0.2:80"))
 		for _, name := range []string{"blame/1", "blame/2"} {
@@ -46,7 +46,7 @@ func TestWhoWaitsForWhom(t *testing.T) {
 		first := v.Blockers[0]
 		require.Equal(t, []any{"owner-1", 2, 2, 1}, []any{first.Owner, first.Locks, first.Waiters, first.SessionWaits}, "it waits itself")
 		require.Zero(t, v.Blockers[1].SessionWaits)
-		require.Contains(t, get(h, "/").Body.String(), "Whom others wait for")
+		require.Contains(t, get(h, "/").Body.String(), "Blocking sessions")
 	})
 }
 
@@ -155,7 +155,7 @@ func TestLostLocksAreRemembered(t *testing.T) {
 	require.Len(t, changes, 2)
 	require.Equal(t, []string{"lost", "granted"}, []string{changes[0].Kind, changes[1].Kind})
 	require.Equal(t, "of the past", changes[0].Owner)
-	require.Contains(t, get(h, "/lock?name=past/a").Body.String(), "What happened to it")
+	require.Contains(t, get(h, "/lock?name=past/a").Body.String(), "<caption>History</caption>")
 	require.Contains(t, get(h, "/").Body.String(), "and 2 more")
 }
 
@@ -181,7 +181,7 @@ func TestCharts(t *testing.T) {
 	}
 	require.Equal(t, []string{"10", "3", "25", "1"}, now)
 	require.Len(t, p.news, 1)
-	require.Equal(t, "replica 2 leads", p.news[0].Cause)
+	require.Equal(t, "replica 2 became leader", p.news[0].Cause)
 	for i := range 2 * newsShown {
 		p.tellLocked(api.Change{Kind: "lost", Session: quote(uint64(i)), At: begun.Add(time.Duration(1000+i) * lookPace)})
 	}

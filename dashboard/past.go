@@ -108,9 +108,9 @@ func (p *past) compareLocked(s quorumlock.Status, now time.Time) sample {
 		}
 		if p.terms[i] != 0 {
 			d.elections++
-			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d leads", g.Leader)}
+			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became leader", g.Leader)}
 			if len(s.Groups) > 1 {
-				c.Cause += fmt.Sprintf(" group %d", i)
+				c.Cause += fmt.Sprintf(" of group %d", i)
 			}
 			p.tellLocked(c)
 		}

@@ -33,7 +33,7 @@ func quote(n uint64) string { return strconv.FormatUint(n, 10) }
 func query(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badRequest("The address cannot be read: %v.", err)
+		return nil, badRequest("The query string cannot be parsed: %v.", err)
 	}
 	for key, values := range q {
 		if len(values) > 1 {
@@ -58,7 +58,7 @@ func number(q url.Values, key string, otherwise, least, most int) (int, error) {
 func text(q url.Values, key string) (string, error) {
 	s := q.Get(key)
 	if len(s) > quorumlock.MaxNameLen {
-		return "", badRequest("%s has %d bytes, and no name more than %d.", key, len(s), quorumlock.MaxNameLen)
+		return "", badRequest("%s is %d bytes long; the limit is %d.", key, len(s), quorumlock.MaxNameLen)
 	}
 	return s, nil
 }
@@ -196,7 +196,7 @@ func (h *handler) walk(ctx context.Context) (done func(), err error) {
 	case h.walks <- struct{}{}:
 		return func() { <-h.walks }, nil
 	case <-ctx.Done():
-		return nil, &failure{http.StatusServiceUnavailable, "Too many pages are being read at once. Try again in a while."}
+		return nil, &failure{http.StatusServiceUnavailable, "Too many lock scans are running. Try again later."}
 	}
 }
 
@@ -276,7 +276,7 @@ func (h *handler) clientList(ctx context.Context, r *http.Request) (any, error) 
 	var last uint64
 	if after != "" {
 		if last, err = strconv.ParseUint(after, 10, 64); err != nil {
-			return nil, badRequest("A client has a number, not %q.", after)
+			return nil, badRequest("A client ID must be a number, not %q.", after)
 		}
 	}
 	all, err := h.node.Clients(ctx)
@@ -319,7 +319,7 @@ func (h *handler) session(ctx context.Context, r *http.Request) (any, error) {
 	}
 	at := slices.IndexFunc(live, func(i quorumlock.SessionInfo) bool { return i.ID == id })
 	if at < 0 {
-		return nil, &failure{http.StatusNotFound, "There is no session " + id.String() + ": it has ended, or never was, or holds nothing in the fast tier any more."}
+		return nil, &failure{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended, never existed, or no longer holds a fast-tier lock."}
 	}
 	v := sessionPage{OneSession: api.OneSession{Stale: stale(ctx), Session: viewSession(live[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Done: doneTexts[q.Get("done")]}
 	if v.Holds+v.Waits == 0 {
@@ -394,5 +394,5 @@ func sessionID(s string) (id sessions.ID, err error) {
 			return id, nil
 		}
 	}
-	return sessions.ID{}, badRequest("A session is named like 3.1.2, not %q.", s)
+	return sessions.ID{}, badRequest("A session ID must look like 3.1.2, not %q.", s)
 }

@@ -36,7 +36,7 @@ func TestPagesShowBothTiers(t *testing.T) {
 	require.Equal(t, "fast", decoded[api.Lock](t, get(h, "/lock.json?name=fast/tiers")).Tier)
 	require.Equal(t, "strict", decoded[api.Lock](t, get(h, "/lock.json?name=tiers")).Tier)
 	testenv.Eventually(t, "the cluster's page has slots", func() bool { // a majority may be late to answer
-		return strings.Contains(get(h, "/cluster").Body.String(), "Slots of the fast tier")
+		return strings.Contains(get(h, "/cluster").Body.String(), "Fast-tier slots")
 	})
 	var c api.Cluster
 	testenv.Eventually(t, "the owner of each slot answers in time", func() bool {

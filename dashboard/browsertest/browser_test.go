@@ -224,6 +224,7 @@ func TestPages(t *testing.T) {
 		name string
 		run  func(*testing.T, *browser)
 	}{
+		{"ClusterPage", testClusterPage}, // first, so that the charts are there in every look
 		{"EveryPageInEveryLook", testEveryPageInEveryLook},
 		{"LiveChanges", testLiveChanges},
 		{"PagesRenewThemselves", testPagesRenewThemselves},
@@ -231,6 +232,26 @@ func TestPages(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, openTab(t, b.ctx, b.url)) })
 	}
+}
+
+// The members stand directly under the health, and the latency chart has both lines, with each label on its grid line.
+func testClusterPage(t *testing.T, b *browser) {
+	b.look("cluster", "light", 1280, 800)
+	b.await("#latency .key")
+	require.Equal(t, "Members", eval[string](b, `document.querySelector("#health ~ :not(.health)").caption.textContent`))
+	chart := eval[struct {
+		Lines      []float64
+		Misaligned float64
+	}](b, `(() => {
+		const box = selector => document.querySelector("#latency " + selector).getBoundingClientRect();
+		return {
+			lines: [...document.querySelectorAll("#latency .line")].map(e => e.getTotalLength()),
+			misaligned: Math.abs(box(".ticks :first-child").top - box("svg").top) + Math.abs(box(".ticks :last-child").bottom - box("svg").bottom),
+		};
+	})()`)
+	require.Len(t, chart.Lines, 2)
+	require.Positive(t, min(chart.Lines[0], chart.Lines[1]))
+	require.Less(t, chart.Misaligned, 2.0)
 }
 
 // In light and dark, on a desk and on a phone: text can be read, also to who listens, and nothing sticks out.
@@ -275,7 +296,7 @@ func TestGroups(t *testing.T) {
 	}
 	_, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	require.NoError(t, err)
-	for late, text := time.Now().Add(patience), ""; !strings.Contains(text, "The chosen replica leads"); {
+	for late, text := time.Now().Add(patience), ""; !strings.Contains(text, "Leadership was transferred"); {
 		require.True(t, time.Now().Before(late), "a busy replica may decline, but not forever: %s", text)
 		b.look("cluster", "light", 1200, 900)
 		form := "#actions details"
@@ -334,7 +355,7 @@ func testWithoutJavaScript(t *testing.T, b *browser) {
 	b.run(chromedp.Click("tbody th a"), chromedp.WaitVisible("h1.name"))
 	require.Contains(t, text("main"), "8 waiting")
 	b.look("live", "light", 1200, 800)
-	require.Contains(t, text("noscript"), "Live changes need it")
+	require.Contains(t, text("noscript"), "Live events require JavaScript")
 
 	b.look("lock?name=invoice/4750", "light", 1200, 800)
 	b.run(
@@ -342,8 +363,8 @@ func testWithoutJavaScript(t *testing.T, b *browser) {
 		chromedp.SendKeys("details.danger [name=by]", "ann"), chromedp.SendKeys("details.danger [name=reason]", "stuck"),
 		chromedp.Submit("details.danger form"), chromedp.WaitVisible("[role=status]"),
 	)
-	require.Contains(t, text("main"), "The hold was ended")
-	require.Contains(t, text("main"), "Nobody holds it")
+	require.Contains(t, text("main"), "The hold was force-released")
+	require.Contains(t, text("main"), "This lock is not held")
 	require.Empty(t, b.complaints())
 }
 

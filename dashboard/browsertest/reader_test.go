@@ -65,7 +65,7 @@ func (b *browser) speaksOfLocks() {
 	b.look("locks", "light", 1200, 800)
 	all := b.listen()
 	require.True(b.t, slices.ContainsFunc(all, func(h heard) bool {
-		return h.role == "table" && regexp.MustCompile(`^All locks in use, by name: \d\d\d$`).MatchString(h.name)
+		return h.role == "table" && regexp.MustCompile(`^\d\d\d locks in use, sorted by name$`).MatchString(h.name)
 	}), "%v", all)
 	require.Contains(b.t, all, heard{"columnheader", "Held by"})
 	require.Contains(b.t, all, heard{"searchbox", "Name, owner or session"})

@@ -29,12 +29,12 @@ function link(href, text, className) {
 
 function details(c) {
   const parts = [];
-  if (c.slots) parts.push("slots " + c.slots.join(", "));
+  if (c.slots) parts.push("permit slots " + c.slots.join(", "));
   if (c.limit) parts.push(c.limit + " permits");
   if (c.value) parts.push("“" + show(c.value) + "”");
   if (c.cause) parts.push(show(c.cause.replace(/^quorumlock: /, "")));
-  if (c.kind === "skipped") parts.push(c.count + " more changes than can be shown");
-  if (c.kind === "missed") parts.push("some changes were missed here");
+  if (c.kind === "skipped") parts.push(c.count + " events skipped: too many to display");
+  if (c.kind === "missed") parts.push("some events were missed");
   return parts.join(" · ");
 }
 
@@ -77,7 +77,7 @@ document.getElementById("clear").addEventListener("click", () => feed.replaceChi
 pause.addEventListener("click", () => {
   const paused = pause.getAttribute("aria-pressed") !== "true";
   pause.setAttribute("aria-pressed", String(paused));
-  pause.textContent = paused ? "Go on" : "Pause";
+  pause.textContent = paused ? "Resume" : "Pause";
   if (!paused) add(waiting.splice(0));
 });
 

@@ -51,7 +51,7 @@ function tell() {
   const stale = trouble !== "" || Date.now() - fresh > wait + old;
   document.body.classList.toggle("stale", stale);
   late.hidden = !stale;
-  const text = "This page is out of date: it shows how it was at " + document.querySelector(".asof time").textContent + " UTC. " + trouble;
+  const text = "This page is stale. Last updated at " + document.querySelector(".asof time").textContent + " UTC. " + trouble;
   if (stale && late.textContent !== text) late.textContent = text;
 }
 
@@ -62,7 +62,7 @@ async function look() {
     const answer = await fetch(location.href, { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(old) });
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     const next = page.getElementById("main");
-    if (!next || answer.status >= 500) throw new Error(page.querySelector("[role=alert]:not([hidden])")?.textContent || "The answer was another page.");
+    if (!next || answer.status >= 500) throw new Error(page.querySelector("[role=alert]:not([hidden])")?.textContent || "The server sent an unexpected response.");
     // What the pointer is on does not move away from under it, for a while.
     if (!main.querySelector("a:hover") || Date.now() - fresh > old / 2) {
       renew(main, next);
@@ -70,7 +70,7 @@ async function look() {
     }
     trouble = "";
   } catch (e) {
-    trouble = e instanceof DOMException || e instanceof TypeError ? "Its replica does not answer." : e.message;
+    trouble = e instanceof DOMException || e instanceof TypeError ? "The replica is not responding." : e.message;
   }
   wait = Math.max(pace, 10 * (Date.now() - begun)); // a page that takes long is asked for less often
   tell();
