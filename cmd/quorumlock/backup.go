@@ -22,7 +22,7 @@ import (
 func (t *tool) backup() func(context.Context, []string) error {
 	t.look()
 	dir := t.flags.String("dir", "", "back up the stopped replica in this `directory`")
-	by := t.flags.String("by", self(), "the `name` of who takes the backup, for the application")
+	by := t.flags.String("by", self(), "your `name`, which the application sees")
 	reason := t.flags.String("reason", "backup", "why")
 	return func(ctx context.Context, args []string) error {
 		name, err := need(args, "into which file?")
@@ -39,7 +39,7 @@ func (t *tool) backup() func(context.Context, []string) error {
 		take := func() (quorumlock.BackupInfo, error) { return save(name, write) }
 		if name == "-" {
 			if shown(t.out) {
-				return fmt.Errorf("%w: a backup is no text for a terminal: send it to a file or a program", errUsage)
+				return fmt.Errorf("%w: a backup is binary: redirect it to a file or a pipe", errUsage)
 			}
 			to := t.out
 			t.out = t.err // for what is said of it
@@ -82,7 +82,7 @@ func pass(w io.Writer, write func(io.Writer) error) (info quorumlock.BackupInfo,
 		err = bad
 	}
 	if err != nil {
-		err = fmt.Errorf("the backup is not whole: %w", err)
+		err = fmt.Errorf("the backup is incomplete: %w", err)
 	}
 	return info, err
 }

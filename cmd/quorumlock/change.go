@@ -28,15 +28,15 @@ type change struct {
 
 var (
 	memberChanges = []change{
-		{"add", "add-replica", []string{"replica", "address"}, "it is a member, and may be started with Options.Join"},
-		{"remove", "remove-replica", []string{"replica"}, "it is no member any more"},
-		{"replace", "replace-replica", []string{"dead", "replica", "address"}, "the new one has the dead one's place"},
-		{"lead", "transfer", []string{"replica"}, "it leads"},
+		{"add", "add-replica", []string{"replica", "address"}, "the replica is a member and can be started with Options.Join"},
+		{"remove", "remove-replica", []string{"replica"}, "the replica was removed"},
+		{"replace", "replace-replica", []string{"dead", "replica", "address"}, "the dead replica was replaced"},
+		{"lead", "transfer", []string{"replica"}, "leadership was transferred"},
 	}
-	forget  = change{"forget", "forget-job", []string{"name"}, "any run of it can be claimed again"}
-	release = change{"force-release", "force-release", []string{"name", "token"}, "the hold has ended"}
-	yield   = change{"yield", "request-yield", []string{"name"}, "its holders were asked, and decide"}
-	evict   = change{"close-session", "force-close", []string{"session"}, "all that it held is free"}
+	forget  = change{"forget", "forget-job", []string{"name"}, "any tick of the job can be claimed again"}
+	release = change{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
+	yield   = change{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
+	evict   = change{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
@@ -62,11 +62,11 @@ func (t *tool) closeSession() func(context.Context, []string) error {
 // changes registers the flags of what changes something, and returns what does it.
 func (t *tool) changes() func(context.Context, change, []string) error {
 	t.look()
-	by := t.flags.String("by", self(), "the `name` of who does it, which the application and the victim see")
-	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "why, which they see too")
+	by := t.flags.String("by", self(), "your `name`, which the application and the affected holder see")
+	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, which they also see")
 	return func(ctx context.Context, c change, args []string) error {
 		if len(args) != len(c.wants) {
-			return fmt.Errorf("%w: %s wants %s", errUsage, c.name, strings.ToUpper(strings.Join(c.wants, " ")))
+			return fmt.Errorf("%w: %s requires %s", errUsage, c.name, strings.ToUpper(strings.Join(c.wants, " ")))
 		}
 		fields := map[string]string{"by": *by, "reason": *reason}
 		for i, key := range c.wants {
@@ -82,7 +82,7 @@ func (t *tool) changes() func(context.Context, change, []string) error {
 func (t *tool) members() func(context.Context, []string) error {
 	do := t.changes()
 	wait := t.flags.Duration("wait", 10*time.Minute, "wait at most this long for the change to be complete")
-	yes := t.flags.Bool("yes", false, "do not ask before a replica is removed that is alive")
+	yes := t.flags.Bool("yes", false, "remove a live replica without asking")
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
 			return firstError(t.pages.open(), func() error { return t.showMembers(ctx) })
@@ -199,7 +199,7 @@ func (t *tool) showMembers(ctx context.Context) error {
 	for _, m := range c.Members {
 		rows = append(rows, row(m.Replica, m.Address, m.Zone, role(c, m), level(m), count(m.Sessions), count(m.Holds), count(m.Waits), count(m.Clients), m.Trouble))
 	}
-	if err := t.table("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tTROUBLE", rows...); err != nil {
+	if err := t.table("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
 		return err
 	}
 	return t.warn("", c.Warnings)
@@ -217,9 +217,9 @@ func role(c api.Cluster, m api.Member) string {
 	case m.Voting:
 		return "follower"
 	case m.NonVoting:
-		return "no vote, takes none"
+		return "non-voter, never promoted"
 	}
-	return "no vote"
+	return "non-voter"
 }
 
 // level is the highest that a member speaks: in an upgrade it tells who is still old.

@@ -65,14 +65,14 @@ func TestMembersReplaced(t *testing.T) {
 	}
 	var code int
 	var out, errs string
-	led := regexp.MustCompile(`GROUP +MAJORITY +LEADER[^\n]*\n\S+ +0 +answers +[123] [^\n]*\n\S+ +1 +answers +[123] `)
+	led := regexp.MustCompile(`GROUP +QUORUM +LEADER[^\n]*\n\S+ +0 +available +[123] [^\n]*\n\S+ +1 +available +[123] `)
 	testenv.Eventually(t, "replica 1 knows all zones and both leaders", func() bool {
 		code, out, errs = tried(t, "status", "-url", first.URL)
 		return code == 0 && led.MatchString(out) && strings.Contains(out, `warning: replica 1: zone "zone-0" has 2 of 3 votes`)
 	})
 	require.Regexp(t, `REPLICA +HEALTH +LEADER +TERM[^\n]*\n\S+ +1 +ok +below +below +below `, out)
 	roles := regexp.MustCompile(`\n1 [^\n]* follower +\d+ [^\n]*\n2 [^\n]* leader of 0 1 +\d+ `)
-	testenv.Eventually(t, "replica 2 leads", func() bool { // a busy replica may decline, or lose the lead at once
+	testenv.Eventually(t, "replica 2 became leader", func() bool { // a busy replica may decline, or lose the lead at once
 		if nodes[0].Admin().TransferLeadership(soon(t), 2) != nil {
 			return false
 		}
@@ -158,12 +158,12 @@ func TestMembersAddedAndRemoved(t *testing.T) {
 	code, out, errs := tried(t, "members", "-url", s.URL, "add", "2", at)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "done: add-replica")
-	out = awaitOutput(t, "no vote", "members", "-url", s.URL)
+	out = awaitOutput(t, "non-voter", "members", "-url", s.URL)
 	require.Contains(t, out, at)
 	require.Contains(t, out, "zone-0")
 	code, out, errs = tried(t, "members", "lead", "1", "-url", s.URL)
 	require.Zero(t, code, errs)
-	require.Equal(t, "done: transfer: it leads\n", out)
+	require.Equal(t, "done: transfer: leadership was transferred\n", out)
 	code, out, errs = tried(t, "members", "remove", "-json", "2", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, `"done": "remove-replica"`)
@@ -184,7 +184,7 @@ func TestMembersAddedAndRemoved(t *testing.T) {
 		require.Contains(t, errs, says, args)
 	}
 	for args, says := range map[string]string{
-		"members add 2": "add wants REPLICA ADDRESS", "members replace 1 2": "DEAD REPLICA ADDRESS", "members remove": "remove wants",
+		"members add 2": "add requires REPLICA ADDRESS", "members replace 1 2": "DEAD REPLICA ADDRESS", "members remove": "remove requires",
 		"members change": `unexpected argument "change"`, "members remove -nothing 2": "not defined",
 	} {
 		code, _, errs := tried(t, strings.Fields(args)...)
@@ -253,7 +253,7 @@ func TestMembersUnfinished(t *testing.T) {
 	code, out, errs := tried(t, "members", "replace", "-url", s.URL+","+s.URL, "3", "4", "127.0.0.1:1")
 	require.Zero(t, code, errs)
 	require.Equal(t, len(answers), asked)
-	require.Equal(t, "done: replace-replica: the new one has the dead one's place\n", out)
+	require.Equal(t, "done: replace-replica: the dead replica was replaced\n", out)
 	require.Equal(t, 1, strings.Count(errs, "to be started"))
 	require.Equal(t, 1, strings.Count(errs, "to catch up"))
 }

@@ -27,7 +27,7 @@ func (t *tool) completion() func(context.Context, []string) error {
 		}
 		script, err := scripts.ReadFile("completion/quorumlock." + shell)
 		if err != nil {
-			return fmt.Errorf("%w: no script for %q, but for bash, fish and zsh", errUsage, shell)
+			return fmt.Errorf("%w: unsupported shell %q: use bash, fish or zsh", errUsage, shell)
 		}
 		_, err = t.out.Write(script)
 		return err

@@ -34,7 +34,7 @@ func (p *pages) addresses() (list []*url.URL, err error) {
 		list = append(list, u)
 	}
 	if len(list) == 0 {
-		return nil, fmt.Errorf("%w: no address of the dashboard: use -url, or set %s", errUsage, urlVar)
+		return nil, fmt.Errorf("%w: no dashboard address: use -url, or set %s", errUsage, urlVar)
 	}
 	return list, nil
 }
@@ -66,7 +66,7 @@ func (p *pages) tls() (*tls.Config, error) {
 		}
 		conf.RootCAs = cmp.Or(conf.RootCAs, x509.NewCertPool())
 		if !conf.RootCAs.AppendCertsFromPEM(typed.PEM(pem)) {
-			return nil, fmt.Errorf("%s holds no certificate", name)
+			return nil, fmt.Errorf("%s contains no certificate", name)
 		}
 	}
 	if p.cert == "" && p.key == "" {

@@ -30,7 +30,7 @@ func TestDeprecatedKeysOfEarlierDashboards(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, page) }))
 			defer s.Close()
 			require.Regexp(t, `ok +2 +3 +4 +5 +60\n`, outputOf(t, "status", "-url", s.URL))
-			require.Regexp(t, `\n1 .* takes none .*\n2 .* leader `, outputOf(t, "members", "-url", s.URL))
+			require.Regexp(t, `\n1 .* never promoted .*\n2 .* leader `, outputOf(t, "members", "-url", s.URL))
 			var got []api.Cluster
 			require.NoError(t, json.Unmarshal([]byte(outputOf(t, "status", "-json", "-url", s.URL)), &got))
 			require.Equal(t, []api.Cluster{{

@@ -23,7 +23,7 @@ type line struct {
 	over   chan struct{} // closed when nothing of it is left
 }
 
-var errCut = errors.New("the connection to the page was cut")
+var errCut = errors.New("the connection to the dashboard was lost")
 
 // dial asks one page for a lock. It returns once the page has agreed to ask the cluster.
 func (p *pages) dial(ctx context.Context, u *url.URL, ask api.HoldRequest) (*line, error) {
@@ -41,7 +41,7 @@ func (p *pages) dial(ctx context.Context, u *url.URL, ask api.HoldRequest) (*lin
 	if err != nil {
 		cancel()
 		if !inTime {
-			err = fmt.Errorf("%s: no answer in %v. Does something between here and the page keep requests back until they are complete? Then give the replica's own address: %w", u.Redacted(), p.timeout, err)
+			err = fmt.Errorf("%s: no answer in %v. If a proxy buffers requests to the dashboard, use the replica's own address: %w", u.Redacted(), p.timeout, err)
 		}
 		return nil, err
 	}

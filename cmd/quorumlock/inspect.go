@@ -39,14 +39,14 @@ func (t *tool) directory(info quorumlock.DirectoryInfo) error {
 		row("cluster", info.Cluster),
 		row("replica", info.Replica, how),
 		row("host", info.Hostname),
-		row("lives", info.Epoch)); err != nil {
+		row("epoch", info.Epoch)); err != nil {
 		return err
 	}
 	var rows []string
 	for _, id := range slices.Sorted(maps.Keys(merged(info.InitialMembers, info.Peers))) {
 		rows = append(rows, row(id, info.InitialMembers[id], info.Peers[id]))
 	}
-	if err := t.table("\nREPLICA\tFOUNDED AT\tHEARD AT", rows...); err != nil {
+	if err := t.table("\nREPLICA\tINITIAL ADDRESS\tLAST KNOWN ADDRESS", rows...); err != nil {
 		return err
 	}
 	rows = nil
@@ -115,9 +115,9 @@ func (t *tool) restore() func(context.Context, []string) error {
 			return err
 		}
 		_, err = fmt.Fprintf(t.out, `
-The backup is whole. A new cluster begins with it like this, on each replica alike: stop every process of
-the old cluster; an empty Dir; all Members; a new name as Cluster; and Options.Restore, the path of a copy of
-this file (each compares its sum with the others'). docs/OPERATIONS.md has all of it.
+The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with an
+empty Dir, all Members, a new Cluster name, and Options.Restore set to the path of a copy of this file
+(the replicas compare checksums). See docs/OPERATIONS.md.
 `)
 		return err
 	}
@@ -128,7 +128,7 @@ func (t *tool) contents(info quorumlock.BackupInfo) error {
 	if err := t.table(row("CLUSTER", info.Cluster),
 		row("written", info.At.Format("2006-01-02 15:04:05 MST")),
 		row("level", info.Level),
-		row("sum", info.Sum)); err != nil {
+		row("checksum", info.Sum)); err != nil {
 		return err
 	}
 	var rows []string

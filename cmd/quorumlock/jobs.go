@@ -9,7 +9,7 @@ import (
 
 func (t *tool) jobs() func(context.Context, []string) error {
 	do := t.changes()
-	show := list(t, "jobs.json", "prefix", "NAME\tLAST TICK\tCLAIMED BY\tCLAIMED FOR\tSTUCK FOR",
+	show := list(t, "jobs.json", "prefix", "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR",
 		func(p api.Jobs) ([]api.Job, string) { return p.Jobs, p.Next },
 		func(j api.Job) string {
 			stuck := ""

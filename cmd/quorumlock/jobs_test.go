@@ -23,7 +23,7 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 	}
 	code, out, errs := tried(t, "jobs", "-url", s.URL)
 	require.Zero(t, code, errs)
-	require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +CLAIMED FOR +STUCK FOR\nnightly +\d{13} +replica 1 +\d+s +(999h59m|1000h0m)\d+s\nweekly +\d{13} +replica 1 +\d+s +-\n`, out)
+	require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +AGE +STUCK FOR\nnightly +\d{13} +replica 1 +\d+s +(999h59m|1000h0m)\d+s\nweekly +\d{13} +replica 1 +\d+s +-\n`, out)
 	awaitOutput(t, `warning: replica 1: job "nightly"`, "status", "-url", s.URL)
 	code, out, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "clock", "nightly")
 	require.Zero(t, code, errs)

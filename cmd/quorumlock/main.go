@@ -72,11 +72,11 @@ var commands = []command{
 	{"sessions", "[OWNER]", "the live sessions; with OWNER, those whose owner contains it", "sessions payments", (*tool).sessions},
 	{"close-session", "ID", "end a session without its owner's consent, and all that it holds",
 		`close-session -reason "process hangs" 3.1.2`, (*tool).closeSession},
-	{"clients", "[OWNER]", "the processes without a replica, and through which one each locks", "clients worker", (*tool).clients},
+	{"clients", "[OWNER]", "the processes without a replica, and the replica that each is connected to", "clients worker", (*tool).clients},
 	{"elections", "[PREFIX]", "the locks whose holder or candidates publish a value, such as an address", "elections leader/", (*tool).elections},
 	{"jobs", "[PREFIX]|[forget NAME]", "the jobs and their last ticks; or forget a job", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},
 	{"busiest", "", "the names requested most through each replica in -url", "busiest", (*tool).busiest},
-	{"watch", "[PREFIX]", "changes as they happen", "watch -json invoice/", (*tool).watch},
+	{"watch", "[PREFIX]", "stream lock events", "watch -json invoice/", (*tool).watch},
 	{"inspect", "DIR", "inspect the directory of a stopped replica", "inspect /var/lib/app/quorumlock", (*tool).inspect},
 	{"backup", "FILE|-", "write a backup of the cluster, or of a stopped replica", "backup - | gzip >locks.gz", (*tool).backup},
 	{"restore", "FILE|-", "verify a backup, and explain how to start a new cluster from it", "restore locks.backup", (*tool).restore},
@@ -149,11 +149,11 @@ func start(ctx context.Context, args []string, out, errs io.Writer) int {
 	}
 	at := find(args[0])
 	if strings.HasPrefix(args[0], "-") {
-		fmt.Fprintf(errs, "quorumlock: which command? %q stands after it; quorumlock help shows them\n", args[0])
+		fmt.Fprintf(errs, "quorumlock: the command must come before %q; see quorumlock help\n", args[0])
 		return exitUsage
 	}
 	if at < 0 {
-		fmt.Fprintf(errs, "quorumlock: there is no command %q; quorumlock help shows them\n", args[0])
+		fmt.Fprintf(errs, "quorumlock: unknown command %q; see quorumlock help\n", args[0])
 		return exitUsage
 	}
 	return perform(ctx, commands[at], args[1:], out, errs)
@@ -176,7 +176,7 @@ func perform(ctx context.Context, c command, args []string, out, errs io.Writer)
 		err = do(ctx, args)
 	}
 	if t.pages.stale.Load() {
-		fmt.Fprintln(errs, "warning: no majority answers. This is what the replica knew before, and may have changed. The fast tier is not shown.")
+		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. The fast tier is not shown.")
 	}
 	if err == nil {
 		return 0

@@ -183,7 +183,7 @@ func TestLooking(t *testing.T) {
 	}
 	well := status(0, "-url", s.URL)
 	require.Contains(t, well, "ok")
-	require.Contains(t, well, "FAST TIER: SLOT")
+	require.Contains(t, well, "FAST-TIER SLOT")
 	require.Contains(t, ok("locks"), "fast/cached")
 	require.Contains(t, ok("lock", "fast/cached"), "fast/cached is held, 0 waiting, in the fast tier")
 	require.Equal(t, 4, strings.Count(awaitOutput(t, "leader", "members", "-url", s.URL), "\n"))
@@ -217,7 +217,7 @@ func TestLooking(t *testing.T) {
 	code, out, errs := tried(t, "locks", "evil", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, h.Token().String(), "what it knew before")
-	require.Contains(t, errs, "warning: no majority answers")
+	require.Contains(t, errs, "warning: no quorum")
 }
 
 // More locks than a page holds are read page by page.
@@ -333,7 +333,7 @@ func TestStaleAnswers(t *testing.T) {
 	code, out, errs := tried(t, "locks", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "a")
-	require.Contains(t, errs, "warning: no majority answers")
+	require.Contains(t, errs, "warning: no quorum")
 
 	// One that has a majority knows better, and the page of a process that is stopped keeps nobody waiting.
 	stopped := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
@@ -410,7 +410,7 @@ func TestBadArguments(t *testing.T) {
 		{"", exitUsage, "status"},
 		{"help", 0, ""},
 		{"help run", 0, ""},
-		{"nothing", exitUsage, `no command "nothing"`},
+		{"nothing", exitUsage, `unknown command "nothing"`},
 		{"status", exitUsage, urlVar},
 		{"status x", exitUsage, `unexpected argument "x"`},
 		{"status -url ftp://x", exitUsage, "a URL with http or https"},
@@ -426,16 +426,16 @@ func TestBadArguments(t *testing.T) {
 		{"locks -limit all", exitUsage, `-limit is "all": must be a whole number`},
 		{"locks -json=maybe", exitUsage, "must be true or false"},
 		{"status -url x -cert tls.crt", exitFailed, "both -cert and -key"},
-		{"status -url http://x -header y", exitUsage, "a colon"},
+		{"status -url http://x -header y", exitUsage, "Name: value"},
 		{"status -nothing", exitUsage, "not defined"},
 		{"-url http://x status x", exitUsage, `unexpected argument "x"`},
-		{"-limit 3 locks", exitUsage, `"-limit" stands after it`},
+		{"-limit 3 locks", exitUsage, `must come before "-limit"`},
 		{"--version", 0, ""},
 		{"version x", exitUsage, `"x"`},
-		{"completion csh", exitUsage, `no script for "csh"`},
+		{"completion csh", exitUsage, `unsupported shell "csh"`},
 		{"force-release -url http://x a", exitUsage, "which hold? quorumlock lock a shows the tokens"},
-		{"yield -url http://x", exitUsage, "yield wants NAME"},
-		{"close-session -url http://x", exitUsage, "close-session wants SESSION"},
+		{"yield -url http://x", exitUsage, "yield requires NAME"},
+		{"close-session -url http://x", exitUsage, "close-session requires SESSION"},
 		{"lock -url http://x", exitUsage, "which lock"},
 		{"locks -url http://x a b", exitUsage, `"b"`},
 		{"run", exitTrouble, "NAME -- COMMAND"},

@@ -66,7 +66,7 @@ func (p *pages) open() (err error) {
 	for _, line := range p.headers {
 		key, value, ok := strings.Cut(typed.Value(line), ":")
 		if !ok {
-			return fmt.Errorf("%w: a header has a name, a colon and a value", errUsage) // not shown: it may be a secret
+			return fmt.Errorf("%w: a header must have the form \"Name: value\"", errUsage) // not shown: it may be a secret
 		}
 		p.header.Add(strings.TrimSpace(key), strings.TrimSpace(value))
 	}
@@ -153,7 +153,7 @@ func (p *pages) decode(base *url.URL, answer *http.Response, into any) error {
 		err = json.Unmarshal(typed.Text(body), into)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: not a page of quorumlock: %w", base.Redacted(), err)
+		return fmt.Errorf("%s: not a quorumlock dashboard: %w", base.Redacted(), err)
 	}
 	return nil
 }

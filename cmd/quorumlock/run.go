@@ -24,14 +24,14 @@ const (
 )
 
 const runText = `
-While COMMAND runs, nobody else holds NAME. It finds the hold's token in $QUORUMLOCK_TOKEN and
-should hand that to each store it writes to. If the lock is lost, or nothing proves any
-more that it is not, COMMAND and what it has started (its process group) get SIGTERM, and SIGKILL
-after -grace, before anyone else is granted the lock.
+NAME is held while COMMAND runs. COMMAND finds the fencing token in $QUORUMLOCK_TOKEN and should
+pass it to each store that it writes to. If the lock is lost, or can no longer be confirmed,
+COMMAND's process group gets SIGTERM, and SIGKILL after -grace, before anyone else is granted
+the lock.
 
-The exit status is that of COMMAND, or 128 and the number of the signal that ended it;
-75 if others have the lock; 124 if the lock was lost; 125 if COMMAND was not started,
-126 if it cannot be, 127 if there is none.
+The exit status is that of COMMAND, or 128 plus the number of the signal that ended it;
+75 if others hold the lock; 124 if the lock was lost; 125 if COMMAND was not started,
+126 if it cannot be executed, 127 if it was not found.
 `
 
 // A runner runs one command under a lock.
@@ -53,7 +53,7 @@ func lockThread() { runtime.LockOSThread() }
 func (t *tool) run() func(context.Context, []string) error {
 	t.pages.register(t.flags)
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
-	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits without end")
+	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
 	t.flags.BoolVar(&r.ask.Try, "try", false, "do not wait for the lock")
 	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGTERM after half of it")
 	t.flags.DurationVar(&r.lease.grace, "grace", 0, "from SIGTERM to SIGKILL; at most a quarter of the lease, which is the default")
@@ -91,7 +91,7 @@ func (r *runner) check(args []string) (command []string, err error) {
 	case r.lease.grace < 0 || r.lease.grace > r.lease.length/4:
 		return nil, fmt.Errorf("%w: -grace is %v: at most a quarter of -lease, %v", errUsage, r.lease.grace, r.lease.length/4)
 	case r.wait < 0 || r.wait > 0 && r.ask.Try:
-		return nil, fmt.Errorf("%w: -wait is for a positive time, and not with -try", errUsage)
+		return nil, fmt.Errorf("%w: -wait must be positive and cannot be combined with -try", errUsage)
 	}
 	if err := r.checkCount(); err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (r *runner) acquire(ctx context.Context) error {
 		if err == nil || !joined || now() >= r.until || errors.As(err, new(refusal)) {
 			return err
 		}
-		r.say("%v: again", err)
+		r.say("%v: retrying", err)
 		if err := r.pause(time.Second); err != nil {
 			return err
 		}
@@ -238,7 +238,7 @@ func (r *runner) queue() error {
 			}
 		case <-r.tick.C:
 			if now() > r.lease.heard+r.lease.length {
-				return fmt.Errorf("the page was silent for %v", r.lease.length)
+				return fmt.Errorf("no response from the dashboard for %v", r.lease.length)
 			}
 			if r.lease.due() {
 				r.line.tell(r.lease.ping())
@@ -266,7 +266,7 @@ func (r *runner) release() {
 				return
 			}
 		case <-patience.C:
-			r.say("nothing was heard of the release of %q: it will be free within %v", r.ask.Name, r.lease.length)
+			r.say("the release of %q was not confirmed: it will be free within %v", r.ask.Name, r.lease.length)
 			return
 		}
 	}

@@ -67,7 +67,7 @@ func list[P, T any](t *tool, path, search, head string, split func(P) ([]T, stri
 }
 
 func (t *tool) locks() func(context.Context, []string) error {
-	return list(t, "locks.json", "prefix", "NAME\tSTATE\tMODE\tHELD BY\tTOKEN\tFOR\tWAITING",
+	return list(t, "locks.json", "prefix", "NAME\tSTATE\tMODE\tHELD BY\tTOKEN\tHELD FOR\tWAITERS",
 		func(p api.Locks) ([]api.Lock, string) { return p.Locks, p.Next },
 		func(l api.Lock) string {
 			h := firstHolder(l)
@@ -76,7 +76,7 @@ func (t *tool) locks() func(context.Context, []string) error {
 }
 
 func (t *tool) elections() func(context.Context, []string) error {
-	return list(t, "elections.json", "prefix", "NAME\tLEADER\tVALUE\tTOKEN\tFOR\tCANDIDATES",
+	return list(t, "elections.json", "prefix", "NAME\tLEADER\tVALUE\tTOKEN\tLEADER FOR\tCANDIDATES",
 		func(p api.Elections) ([]api.Lock, string) { return p.Elections, p.Next },
 		func(l api.Lock) string {
 			h := firstHolder(l)
@@ -93,7 +93,7 @@ func (t *tool) sessions() func(context.Context, []string) error {
 }
 
 func (t *tool) clients() func(context.Context, []string) error {
-	return list(t, "clients.json", "owner", "OWNER\tCLIENT\tTHROUGH REPLICA\tFOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
+	return list(t, "clients.json", "owner", "OWNER\tCLIENT\tREPLICA\tCONNECTED FOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
 		func(p api.Clients) ([]api.Client, string) { return p.Clients, p.Next },
 		func(c api.Client) string {
 			through := ""
@@ -163,7 +163,7 @@ func (t *tool) lock() func(context.Context, []string) error {
 		if len(rows) == 0 {
 			return nil
 		}
-		return t.table("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tFOR", rows...)
+		return t.table("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...)
 	}
 }
 
@@ -216,6 +216,6 @@ func (t *tool) busiest() func(context.Context, []string) error {
 			_, err := fmt.Fprintln(t.out, "No requests have been counted yet.")
 			return err
 		}
-		return t.table("NAME\tREQUESTS\tTHROUGH REPLICA", rows...)
+		return t.table("NAME\tREQUESTS\tREPLICA", rows...)
 	}
 }

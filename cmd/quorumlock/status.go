@@ -80,7 +80,7 @@ func (t *tool) showStatus(all []seen) error {
 		err = t.remarks(all)
 	}
 	if err == nil && len(groups) > 0 {
-		err = t.table("\nURL\tGROUP\tMAJORITY\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
+		err = t.table("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
 	return firstError(err, func() error { return t.slots(all) })
 }
@@ -97,9 +97,9 @@ func only(groups []api.Group) []any {
 // majority is what a page of the cluster says too.
 func majority(g api.Group) string {
 	if g.Majority {
-		return "answers"
+		return "available"
 	}
-	return "does not answer"
+	return "lost"
 }
 
 // remarks says what is not well, and what does not hurt yet. What several replicas say is
@@ -167,7 +167,7 @@ func (t *tool) slots(all []seen) error {
 			}
 			rows = append(rows, row(append([]any{x.Slot, x.Owner, ago(x.Since)}, counts...)...))
 		}
-		return t.table("\nFAST TIER: SLOT\tOWNER\tFOR\tLOCKS\tHOLDS\tWAITS", rows...)
+		return t.table("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (r *runner) supervise(c *child) (code int, err error) {
 				r.line.tell(r.lease.ping())
 			}
 		case s := <-r.signals:
-			r.say("passing on %v", s)
+			r.say("forwarding %v", s)
 			c.signal(s)
 		case <-c.done:
 			c.finish()

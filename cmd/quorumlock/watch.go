@@ -18,7 +18,7 @@ import (
 // taken for dead.
 const silence = 45 * time.Second
 
-var errEnded = errors.New("the page ended the stream")
+var errEnded = errors.New("the dashboard closed the stream")
 
 // again is how long watch waits before it asks all pages once more.
 const again = time.Second
@@ -35,7 +35,7 @@ func (t *tool) watch() func(context.Context, []string) error {
 				heard, err := t.follow(ctx, u, prefix)
 				if heard && ctx.Err() == nil {
 					began = true
-					fmt.Fprintf(t.err, "quorumlock: %s: %s; asking the next replica. Changes until it answers are missing.\n", u.Redacted(), api.Printable(err.Error()))
+					fmt.Fprintf(t.err, "quorumlock: %s: %s; trying the next replica. Events are missed until it responds.\n", u.Redacted(), api.Printable(err.Error()))
 				}
 				return err
 			})
@@ -57,7 +57,7 @@ func (t *tool) watch() func(context.Context, []string) error {
 func (t *tool) follow(ctx context.Context, u *url.URL, prefix string) (heard bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(t.pages.timeout, func() { cancel(fmt.Errorf("%s is silent", u.Redacted())) })
+	watchdog := time.AfterFunc(t.pages.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
 	defer watchdog.Stop()
 	answer, err := t.pages.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "", nil)
 	if err == nil {
@@ -108,7 +108,7 @@ func (t *tool) change(body string) error {
 		}
 	}
 	if c.Count > 0 {
-		parts = append(parts, fmt.Sprintf("%d changes were left out", c.Count))
+		parts = append(parts, fmt.Sprintf("%d events skipped", c.Count))
 	}
 	_, err := fmt.Fprintln(t.out, strings.Join(parts, "  "))
 	return err
