@@ -300,7 +300,7 @@ func TestBadRequests(t *testing.T) {
 		"/locks?limit=501":          {400, "from 1 to 500"},
 		"/locks?limit=ten":          {400, "from 1 to 500"},
 		"/locks?limit=5&limit=6":    {400, "given 2 times"},
-		"/locks?prefix=%zz":         {400, "cannot be read"},
+		"/locks?prefix=%zz":         {400, "cannot be parsed"},
 		"/sessions?after=no":        {400, "must look like"},
 		"/lock":                     {400, "invalid name"},
 		"/lock?name=%ff":            {400, "invalid name"},
