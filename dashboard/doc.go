@@ -63,6 +63,7 @@
 //
 // The latency chart shows the median and the 99th percentile of Stats.Waits in each interval:
 // the time from call to grant, including queueing, of this process's acquires in the strict
-// tier. Both are estimates from power-of-two buckets, within a factor of two. An interval
-// without grants is a gap. The handler calls Node.Stats for it, which starts the counting.
+// tier, except regrants of lingering locks. Both are estimates from power-of-two buckets, within
+// a factor of two. An interval without grants is a gap. New calls Node.Stats for it, which
+// starts the counting.
 package dashboard

@@ -11,7 +11,7 @@ import (
 )
 
 // maxTicks is how many labels fit beside the latency chart.
-const maxTicks = 5
+const maxTicks = 6
 
 // buckets are the counts of a quorumlock.Histogram of microseconds.
 type buckets [len(quorumlock.Histogram{}.Counts)]uint64

@@ -254,12 +254,12 @@ func testClusterPage(t *testing.T, b *browser) {
 	require.Less(t, chart.Misaligned, 2.0)
 }
 
-// In light and dark, on a desk and on a phone: text can be read, also to who listens, and nothing sticks out.
+// In light and dark, on a desk, a tablet and a phone: text can be read, also to who listens, and nothing sticks out.
 func testEveryPageInEveryLook(t *testing.T, b *browser) {
 	backs := make(map[string]bool)
 	for _, page := range everyPage {
 		b.look(page, "light", 1280, 800)
-		for _, width := range []int64{1280, 360} {
+		for _, width := range []int64{1280, 768, 360} {
 			for _, scheme := range []string{"light", "dark"} {
 				b.resize(scheme, width, 800)
 				where := fmt.Sprintf("%s, %s, %d wide", page, scheme, width)
@@ -440,12 +440,12 @@ func TestScreenshots(t *testing.T) {
 		width, height      int64
 		isLive             bool
 	}{
-		{"dashboard-cluster", "cluster", "light", 1120, 820, false},
+		{"dashboard-cluster", "cluster", "light", 1120, 1080, false},
 		{"dashboard-locks", "locks?limit=14", "light", 1120, 800, false},
 		{"dashboard-lock", "lock?name=invoice/4712", "dark", 1120, 830, false},
 		{"dashboard-live", "live?prefix=task/", "light", 1120, 640, true},
 		{"dashboard-phone", "lock?name=invoice/4712", "dark", 390, 820, false},
-		{"dashboard-degraded", "cluster", "light", 1120, 1070, false},
+		{"dashboard-degraded", "cluster", "light", 1120, 1210, false},
 	} {
 		if s.file == "dashboard-degraded" {
 			*running = "" // that cluster is well
@@ -454,6 +454,10 @@ func TestScreenshots(t *testing.T) {
 			b.await(`.when ~ td a[href$="5.1.1"]`) // what it held is lost
 		}
 		b.look(s.page, s.scheme, s.width, s.height)
+		if s.page == "cluster" {
+			b.run(chromedp.Poll[chromedp.Void](`document.querySelector("#latency .line")?.getAttribute("d").split("H").length > 8`, // intervals
+				chromedp.WithPollingTimeout(patience)))
+		}
 		if s.isLive {
 			b.await("#feed li:nth-child(12)")
 			b.await("#feed li.lost:nth-child(-n+9)")
