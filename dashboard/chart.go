@@ -17,6 +17,7 @@ const (
 // A chart is a line through the samples of the last hour.
 type chart struct {
 	Title, Now, Most string
+	Unit             string // follows Now and Most
 	Line             string // an SVG path
 }
 
@@ -24,12 +25,12 @@ type chart struct {
 func (c chart) Area() string { return fmt.Sprintf("%sV%dH0Z", c.Line, chartHeight) }
 
 // charts draws the last hour, or what there is of it. There are none until something was seen.
-func (p *past) charts() (all []chart, begun time.Time) {
+func (p *past) charts() (all []chart, latency latencyChart, begun time.Time) {
 	p.mu.Lock()
 	samples := slices.Clone(p.samples)
 	p.mu.Unlock()
 	if len(samples) == 0 {
-		return nil, begun
+		return nil, latency, begun
 	}
 	add := func(title string, value func(s sample) float64) *chart {
 		values := make([]float64, len(samples))
@@ -41,14 +42,14 @@ func (p *past) charts() (all []chart, begun time.Time) {
 		return &all[len(all)-1]
 	}
 	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.took.Seconds() })
-	add("Waiting", func(s sample) float64 { return float64(s.waiting) })
-	add("Contention in %", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) })
-	elections, n := add("Elections", func(s sample) float64 { return float64(s.elections) }), 0
+	add("Waiters", func(s sample) float64 { return float64(s.waiting) })
+	add("Contention", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) }).Unit = "%"
+	elections, n := add("Leader changes", func(s sample) float64 { return float64(s.elections) }), 0
 	for _, s := range samples {
 		n += s.elections
 	}
 	elections.Now = strconv.Itoa(n)
-	return all, samples[0].begun
+	return all, drawLatency(samples), samples[0].begun
 }
 
 // line draws values from left to right, the largest at the top.
