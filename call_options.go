@@ -117,5 +117,5 @@ func MaxWaits(places int) SessionOption {
 // learns of a loss later than this process does. Its holds count as lost and not as
 // released whenever the session ends, so their LockDelay applies after Session.Close and
 // Node.Shutdown too. It does not apply after Hold.Release. See
-// docs/design/outside-clients.md.
+// docs/design/clients.md.
 func RemoteClient() SessionOption { return func(o *holder.SessionOptions) { o.Remote = true } }

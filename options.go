@@ -135,7 +135,7 @@ type Options struct {
 	// Groups is the number of Raft groups over which names are spread, by a hash. Each
 	// group has a log and a leader of its own, in the same processes, on the same port and
 	// in the same directory. It must be the same on all replicas, and can never change
-	// after the bootstrap. From 1 to MaxGroups. Default: 1. See docs/design/groups.md for
+	// after the bootstrap. From 1 to MaxGroups. Default: 1. See docs/design/engine.md for
 	// what more groups change.
 	Groups int
 	// Owner is the holder's name that others see. It is for display only. At most

@@ -48,7 +48,7 @@
 // With Options.MaxHolds, a client outside the process, such as "quorumlock run", can hold a
 // lock for as long as its request to "hold" lasts. The same checks apply. Proxies must
 // forward the request unbuffered, in both directions at once. Package api documents the
-// protocol, and docs/design/outside-clients.md says why it is safe.
+// protocol, and docs/design/clients.md says why it is safe.
 //
 // # What it costs
 //

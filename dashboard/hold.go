@@ -23,7 +23,7 @@ const (
 )
 
 // hold lets a client outside this process hold a lock for as long as its request lasts.
-// Package api has the protocol, and docs/design/outside-clients.md says why it is safe.
+// Package api has the protocol, and docs/design/clients.md says why it is safe.
 func (h *handler) hold(p *reply) {
 	p.json = true
 	p.w.Header().Set("Connection", "close") // the request may end before its body does

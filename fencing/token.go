@@ -12,7 +12,7 @@ import (
 // The tokens of a new cluster begin at the number of microseconds since 1970,
 // so stores that know an earlier cluster accept them, unless the fast tier or
 // Linger had taken that cluster's tokens ahead of the clock: see
-// docs/design/backup.md. They have 16 digits, and fit a signed 64-bit column, and a
+// docs/design/tokens-and-backup.md. They have 16 digits, and fit a signed 64-bit column, and a
 // float64 until the year 2255.
 //
 // In JSON a Token is a string, since many JSON parsers round numbers above

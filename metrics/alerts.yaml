@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, over the metrics of this module. Each cluster is a job. docs/NUMBERS.md says what each alert
+# Alert rules for Prometheus, over the metrics of this module. Each cluster is a job. docs/MONITORING.md says what each alert
 # means. Adapt the labels to your Alertmanager.
 groups:
   - name: quorumlock

@@ -3,7 +3,7 @@
 //	prometheus.MustRegister(metrics.New(node))
 //
 // It is a module of its own, so that only programs that import it link Prometheus. The
-// numbers are those of quorumlock.Stats. docs/NUMBERS.md explains each, and grafana.json
+// numbers are those of quorumlock.Stats. docs/MONITORING.md explains each, and grafana.json
 // beside this file is a dashboard.
 //
 // # Labels

@@ -25,20 +25,20 @@ type Options struct {
 	Replicas []string
 	// Cluster is the name that the cluster must have (quorumlock.Options.Cluster). Replicas of other clusters are skipped like
 	// dead ones. Default: the client belongs to the first cluster that answers, and follows one that takes its place under any
-	// name. See docs/SCALING.md#which-cluster-a-client-belongs-to.
+	// name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
 	Cluster string
 	// TLS is for URLs with https. Default: the authorities of the system, and no client certificate. It is not changed.
 	TLS *tls.Config
 	// Token returns the bearer token for the Authorization header. It is called for each new link, from several goroutines at
 	// once, so the token can rotate. It must return when ctx ends. After an error the client tries again. It excludes
-	// credentials in Replicas. See docs/SCALING.md#passwords-and-tokens.
+	// credentials in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
 	// IdentityFile makes the client resumable: if its process ends without Shutdown, the next one with the same file takes
 	// over the locks that it held. They get new tokens, except that a shared hold keeps the token of its readers.
 	// quorumlock.Node.Resumed has them. Connect creates the file
 	// if it is not there, and notes its cluster in a file with the suffix ".cluster". Keep it on a disk that outlives the
-	// process, and give each process a file of its own. A final newline or CRLF does not count. See docs/SCALING.md#resume-a-client.
+	// process, and give each process a file of its own. A final newline or CRLF does not count. See docs/CLIENTS.md#resume-a-client.
 	IdentityFile string
 	// Identity does the same for applications that store it themselves: at least 16 random bytes, which are a secret.
 	Identity []byte

@@ -33,7 +33,7 @@ type HandlerOptions struct {
 // An Access is what a client wants to do.
 type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
-	// server has not verified a certificate (see docs/TLS.md), or if that names no client.
+	// server has not verified a certificate (see docs/OPERATIONS.md#tls), or if that names no client.
 	Client string
 	Verb   Verb
 	Name   string // the lock, the prefix of a list, or the job of a claim

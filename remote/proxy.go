@@ -24,7 +24,7 @@ import (
 //
 // A call moves to another replica if its own fails, falls silent or has no quorum, and later calls avoid that replica until it
 // serves again. Release and ClaimTick are sent only once. A Watch goes on with KIND_MISSED and a new snapshot. See
-// docs/design/proxy.md.
+// docs/design/clients.md.
 //
 // Replicas see the certificate of the proxy, and not that of its caller. They get the caller's headers, but credentials in a URL
 // take the place of its Authorization. conf is not changed.
@@ -43,7 +43,7 @@ type proxy struct{ pool *replicaPool }
 // procedure matches the paths of what mount serves. The server of a replica may have more, such as a dashboard.
 var procedure = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\.(health|reflection)\.[\w.]+)/\w+$`)
 
-// A policy says how the proxy treats the calls of a procedure. docs/design/proxy.md has the reason for each.
+// A policy says how the proxy treats the calls of a procedure. docs/design/clients.md has the reason for each.
 type policy struct {
 	repeat bool // it may be sent again after it may have reached a replica
 	hedge  bool // also while an earlier copy is under way

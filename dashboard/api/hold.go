@@ -6,7 +6,7 @@ package api
 // releases the lock, nobody else is granted it for a Lease from then on. The client counts
 // the Lease by its own clock, from before it sent the ping, and must stop before it ends:
 // after three quarters, since clocks have different rates. See
-// docs/design/outside-clients.md.
+// docs/design/clients.md.
 
 // HoldType is the Content-Type of the request and of its answer.
 const HoldType = "application/x-ndjson"

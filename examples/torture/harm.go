@@ -79,7 +79,7 @@ func (d *director) blockedLog() (string, func(context.Context) error, error) {
 }
 
 // slowest and fastest are the rates of clocks: a holder stops in time while its clock is
-// not slower than the leader's by more than one eighth (docs/design/sessions-and-expiry.md).
+// not slower than the leader's by more than one eighth (docs/design/sessions.md).
 const slowest, fastest = 0.94, 1.06
 
 // keepTime is how long the one that will be cut off has to take locks that it keeps.

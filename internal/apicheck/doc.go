@@ -7,5 +7,5 @@
 // directory, where its build stays cached. To add a release, add its commit to releases.
 //
 // Additions pass. Any other difference fails unless testdata/COMMIT-api.txt or
-// testdata/COMMIT-runtime.txt lists it; docs/UPGRADING.md then gives users the replacement.
+// testdata/COMMIT-runtime.txt lists it; docs/OPERATIONS.md#upgrade then gives users the replacement.
 package apicheck

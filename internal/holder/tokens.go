@@ -12,7 +12,7 @@ import (
 )
 
 // The counter of a group stays below the clock plus TokenLead, and a new cluster waits for TokenLead before it takes its
-// first token from the clock. The argument is in docs/design/tokens.md, "The counter and the clock".
+// first token from the clock. The argument is in docs/design/tokens-and-backup.md, "The counter and the clock".
 const (
 	// TokenLead is TokenSlack, what the owner of a slot reserves beyond its last grant, and a margin for grants under way.
 	TokenLead = 100 * time.Millisecond

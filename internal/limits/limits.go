@@ -60,7 +60,7 @@ const (
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL
 	// TTLElections is how many election timeouts a TTL must at least last, so
-	// that a session outlives a change of leader. See docs/design/sessions-and-expiry.md.
+	// that a session outlives a change of leader. See docs/design/sessions.md.
 	TTLElections = 5
 )
 

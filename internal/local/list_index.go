@@ -13,7 +13,7 @@ import (
 )
 
 // The table of locks is ordered by hash. This file has the sorted indexes that lists share, so
-// that a page costs no scan of the table. The argument is in docs/design/observation.md.
+// that a page costs no scan of the table. The argument is in docs/design/queues.md.
 
 const (
 	// IndexLife is how long an index is kept after the last list of its prefix.

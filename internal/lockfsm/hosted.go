@@ -11,7 +11,7 @@ import (
 // A hosted session belongs to a process that does not run this library. Any replica speaks for it, and several
 // may at once: so it has no batches of its own, and what is done for it stands in the batches of the replicas. Unless
 // it is numbered, it has at most one claim on a name. A caller that does not know what came of its call repeats it, and finds its
-// hold or its place in the queue. The argument is in docs/design/hosted-sessions.md.
+// hold or its place in the queue. The argument is in docs/design/clients.md.
 
 // isHosted reports whether id belongs to a live hosted client.
 func (f *FSM) isHosted(id sessions.ID) bool { return wire.IsHosted(id) && f.isClient(id) }

@@ -9,7 +9,7 @@ import (
 )
 
 // A replica without a quorum sends away the callers that can use another one: clients, and callers of the lock service. This
-// file decides when. No lock depends on the decision. The timing is in docs/design/outages-and-shutdown.md.
+// file decides when. No lock depends on the decision. The timing is in docs/design/sessions.md.
 
 // A quorumMonitor tells a lost quorum from an election.
 type quorumMonitor struct {

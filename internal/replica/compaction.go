@@ -10,7 +10,7 @@ import (
 )
 
 // The engine counts entries between two snapshots, and an entry is a batch of any size. So the
-// replica also requests snapshots by bytes: see docs/design/snapshots.md.
+// replica also requests snapshots by bytes: see docs/design/storage.md.
 const (
 	// bytesPerEntry turns Config.SnapshotEntries into the bytes between two snapshots: 64 MB by default.
 	bytesPerEntry = 640

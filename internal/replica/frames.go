@@ -16,7 +16,7 @@ const firstPart = 1024
 
 // implausible returns which rule a message breaks, or "". The engine trusts its peers: it
 // panics, often past OnFatal, over what its own kind would never send. Only what follows
-// from the message alone is decided here; docs/design/transport.md says what remains. It does
+// from the message alone is decided here; docs/design/engine.md says what remains. It does
 // not allocate, unless the message changes the members.
 func implausible(m *raftpb.Message) (rule string) {
 	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {

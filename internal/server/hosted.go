@@ -28,7 +28,7 @@ const HostedLevel = 7
 
 // hosting serves sessions of processes that do not run this library. This replica counts what they use, and keeps nothing
 // else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
-// argument is in docs/design/hosted-sessions.md.
+// argument is in docs/design/clients.md.
 type hosting struct {
 	srv    *Server
 	caller *link.Caller

@@ -103,7 +103,7 @@ func (k *checker) tokenOrder() {
 	})
 }
 
-// tokenLead is how far a token may be ahead of the wall clock: see docs/design/tokens.md.
+// tokenLead is how far a token may be ahead of the wall clock: see docs/design/tokens-and-backup.md.
 const tokenLead = 100 * time.Millisecond
 
 // tokensFollowTheClock: a cluster that was created at any moment of the run would have begun above all tokens until then.

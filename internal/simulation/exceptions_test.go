@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// This file has the exceptions that the README and docs/SERVICE.md make to the guarantees.
+// This file has the exceptions that the README and docs/CLIENTS.md make to the guarantees.
 
 // hits reports whether a force can have ended a hold. Any token of a lingering lock's block stands for all of them.
 func (f *Force) hits(c *Claim) bool {

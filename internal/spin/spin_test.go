@@ -1,5 +1,5 @@
 // Package spin checks the Promela models in testdata with the model checker Spin.
-// docs/design/models.md says what they show.
+// docs/TESTING.md says what they show.
 package spin
 
 import (

@@ -1,6 +1,6 @@
 // The lock service of quorumlock, for processes in any language. A handler of package remote serves it as gRPC, as
 // gRPC-Web, and as JSON: POST the request to /quorumlock.v1.LockService/METHOD with the header
-// "Content-Type: application/json". docs/SERVICE.md shows each call with curl.
+// "Content-Type: application/json". docs/CLIENTS.md shows each call with curl.
 //
 // Every replica serves every session, and any call may go to any of them.
 
