@@ -39,7 +39,8 @@ var foreignNames = map[string]bool{
 	// the lock service's
 	"quorumlock.v1.LockService": true,
 	// attributes of spans
-	"quorumlock.token": true, "quorumlock.try": true,
+	"quorumlock.mode": true, "quorumlock.names": true, "quorumlock.outcome": true, "quorumlock.queued": true,
+	"quorumlock.session": true, "quorumlock.token": true, "quorumlock.try": true,
 }
 
 // names are what a tree declares.

@@ -52,7 +52,7 @@ func isLogger(x ast.Expr) bool {
 	case *ast.SelectorExpr:
 		name = x.Sel.Name
 	}
-	return slices.Contains([]string{"log", "logger", "Logger"}, name)
+	return slices.Contains([]string{"log", "Log", "logger", "Logger"}, name)
 }
 
 // Who searches logs, or alarms by them, relies on their keys: they are what
