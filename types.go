@@ -99,8 +99,8 @@ type HealthLevel = locktype.HealthLevel
 const (
 	HealthOK         = locktype.HealthOK         // all voters are reachable
 	HealthStarting   = locktype.HealthStarting   // this replica cannot lock yet
-	HealthDegraded   = locktype.HealthDegraded   // voters are missing, and the loss of one more is survived
-	HealthCritical   = locktype.HealthCritical   // voters are missing, and the loss of one more is not survived
+	HealthDegraded   = locktype.HealthDegraded   // voters are missing, and the cluster tolerates another failure
+	HealthCritical   = locktype.HealthCritical   // voters are missing, and one more failure loses quorum
 	HealthNoMajority = locktype.HealthNoMajority // nothing can be locked
 	HealthFailed     = locktype.HealthFailed     // this node has ended: see Status.Err
 )

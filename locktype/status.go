@@ -77,8 +77,8 @@ type HealthLevel string
 const (
 	HealthOK         HealthLevel = "ok"          // all voters are reachable
 	HealthStarting   HealthLevel = "starting"    // this replica cannot lock yet
-	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the loss of one more is survived
-	HealthCritical   HealthLevel = "critical"    // voters are missing, and the loss of one more is not survived
+	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the cluster tolerates another failure
+	HealthCritical   HealthLevel = "critical"    // voters are missing, and one more failure loses quorum
 	HealthNoMajority HealthLevel = "no majority" // nothing can be locked
 	HealthFailed     HealthLevel = "failed"      // this node has ended: see Status.Err
 )

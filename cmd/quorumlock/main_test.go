@@ -296,7 +296,7 @@ func TestStatusTellsHowBadItIs(t *testing.T) {
 		c := api.Cluster{Health: parts[2]}
 		c.Replica, _ = strconv.ParseUint(parts[1], 10, 64)
 		if c.Health != "ok" {
-			c.Detail = fmt.Sprintf("%s: replica 4 not heard for %ds", c.Health, c.Replica)
+			c.Detail = fmt.Sprintf("%s: replica 4 unreachable for %ds", c.Health, c.Replica)
 		}
 		_ = json.NewEncoder(w).Encode(c)
 	}))
@@ -307,8 +307,8 @@ func TestStatusTellsHowBadItIs(t *testing.T) {
 		says   string
 	}{
 		{[]string{"ok", "ok"}, 0, ""},
-		{[]string{"degraded", "degraded"}, exitDegraded, "warning: replicas 1 2: degraded: replica 4 not heard for 1s\n"},
-		{[]string{"critical"}, exitDegraded, "warning: replica 1: critical: replica 4 not heard for 1s\n"},
+		{[]string{"degraded", "degraded"}, exitDegraded, "warning: replicas 1 2: degraded: replica 4 unreachable for 1s\n"},
+		{[]string{"critical"}, exitDegraded, "warning: replica 1: critical: replica 4 unreachable for 1s\n"},
 		{[]string{"ok", "no%20majority"}, exitDegraded, "warning: replica 2: no majority: "},
 		{[]string{"no%20majority", "failed"}, exitFailed, "warning: replica 2: failed: "},
 		{[]string{"starting"}, exitFailed, "starting"},

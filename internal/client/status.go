@@ -35,7 +35,7 @@ func (u *Uplink) Poll() locktype.Health {
 	case err != nil:
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()
 	case h.Level == locktype.HealthOK:
-		h.Summary = fmt.Sprintf("locks through replica %d", u.behind())
+		h.Summary = fmt.Sprintf("connected to replica %d", u.behind())
 	default:
 		h.Summary = cmp.Or(hr.Outage(), "no replica answers this client")
 	}

@@ -21,9 +21,12 @@ func Assess(voters []locktype.ReplicaHealth, ready, silent bool, since, now time
 	majority := min(h.Voters/2+1, h.Voters)
 	h.Spare = max(h.Reachable-majority, 0)
 	h.Summary = fmt.Sprintf("%d of %d voters reachable", h.Reachable, h.Voters)
-	survives := fmt.Sprintf(", the loss of %d more is survived", h.Spare)
-	if h.Spare == 0 {
-		survives = ", the loss of one more is not survived"
+	survives := fmt.Sprintf(", the cluster tolerates %d more failures", h.Spare)
+	switch h.Spare {
+	case 0:
+		survives = ", one more failure loses quorum"
+	case 1:
+		survives = ", the cluster tolerates one more failure"
 	}
 	switch {
 	case !ready && (!silent || h.Voters == 0):
@@ -51,9 +54,9 @@ func describeLost(r *locktype.ReplicaHealth, now time.Time) string {
 	text := fmt.Sprintf("replica %d at %s", r.ID, peer.Printable(r.Address))
 	switch ago := now.Sub(r.LastContact).Round(time.Second); {
 	case r.LastContact.IsZero() && r.Err == nil:
-		text += " not heard yet"
+		text += " not seen yet"
 	case !r.LastContact.IsZero() && ago > 0:
-		text += fmt.Sprintf(" not heard for %v", ago)
+		text += fmt.Sprintf(" unreachable for %v", ago)
 	}
 	if r.Err != nil {
 		text += ": " + peer.Printable(r.Err.Error())

@@ -22,18 +22,18 @@ func TestAssess(t *testing.T) {
 		since         int // the loss of which replica began it
 		says          string
 	}{
-		{5, 0, true, false, locktype.HealthOK, 0, "5 of 5 voters reachable, the loss of 2 more is survived"},
-		{5, 1, true, false, locktype.HealthDegraded, 1, "4 of 5 voters reachable, the loss of 1 more is survived; replica 1 at a:1 not heard for 10s: gone"},
-		{5, 2, true, false, locktype.HealthCritical, 2, "3 of 5 voters reachable, the loss of one more is not survived; "},
+		{5, 0, true, false, locktype.HealthOK, 0, "5 of 5 voters reachable, the cluster tolerates 2 more failures"},
+		{5, 1, true, false, locktype.HealthDegraded, 1, "4 of 5 voters reachable, the cluster tolerates one more failure; replica 1 at a:1 unreachable for 10s: gone"},
+		{5, 2, true, false, locktype.HealthCritical, 2, "3 of 5 voters reachable, one more failure loses quorum; "},
 		{5, 3, true, false, locktype.HealthNoMajority, 3, "2 of 5 voters reachable; replica 1 "},
 		{5, 4, true, true, locktype.HealthNoMajority, 3, "1 of 5 voters reachable; replica 1 "},
 		{5, 1, true, true, locktype.HealthNoMajority, 9, "4 of 5 voters reachable, but no leader answers; replica 1 "},
 		{5, 3, false, false, locktype.HealthStarting, 0, "2 of 5 voters reachable; replica 1 "},
 		{5, 3, false, true, locktype.HealthNoMajority, 3, "2 of 5 voters reachable; replica 1 "},
-		{4, 1, true, false, locktype.HealthCritical, 1, "3 of 4 voters reachable, the loss of one more is not survived; "},
-		{3, 1, true, false, locktype.HealthCritical, 1, "2 of 3 voters reachable, the loss of one more is not survived; "},
+		{4, 1, true, false, locktype.HealthCritical, 1, "3 of 4 voters reachable, one more failure loses quorum; "},
+		{3, 1, true, false, locktype.HealthCritical, 1, "2 of 3 voters reachable, one more failure loses quorum; "},
 		{2, 1, true, false, locktype.HealthNoMajority, 1, "1 of 2 voters reachable; "},
-		{1, 0, true, false, locktype.HealthOK, 0, "1 of 1 voters reachable, the loss of one more is not survived"},
+		{1, 0, true, false, locktype.HealthOK, 0, "1 of 1 voters reachable, one more failure loses quorum"},
 		{0, 0, false, true, locktype.HealthStarting, 0, ""},
 	} {
 		at := func(i int) time.Time { return now.Add(time.Duration(i-11) * time.Second) }

@@ -185,7 +185,7 @@ func (ls *State) JobWarnings() (warnings []string) {
 					continue
 				}
 				warnings = append(warnings, fmt.Sprintf("job %q: tick %d, claimed by %s, reads as %s, which is %v ahead of the clock: "+
-					"until then nobody can claim a run; set the clocks right, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
+					"no run can be claimed until then; correct the clocks, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
 					j.Name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
 			}
 		})

@@ -33,7 +33,7 @@ func (mon *Monitor) electionRisk() string {
 	for _, id := range differ {
 		text += fmt.Sprintf(", %v on replica %d", others[id], id)
 	}
-	return fmt.Sprintf("ElectionTimeout is %v on replica %d%s: it must be equal on all, or leaders are found late and sessions may be lost meanwhile",
+	return fmt.Sprintf("ElectionTimeout is %v on replica %d%s: it must be equal on all, or elections are slow and sessions may expire",
 		own, mon.ReplicaID, text)
 }
 
@@ -71,7 +71,7 @@ func (mon *Monitor) zoneRisk(voters map[uint64]string) string {
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
 		votes := zones[zone]
 		if 2*(len(voters)-votes) <= len(voters) {
-			return fmt.Sprintf("zone %q has %d of %d votes: its loss would take the majority", zone, votes, len(voters))
+			return fmt.Sprintf("zone %q has %d of %d votes: losing it loses quorum", zone, votes, len(voters))
 		}
 	}
 	return ""
