@@ -15,9 +15,8 @@ const library = "github.com/quorumlock/quorumlock"
 
 // built are programs that are compiled before the time begins to count.
 type built struct {
-	lean   program // this program without the peers, for one replica in a process
-	tests  program // the library's own benchmarks
-	source string  // directory of the library, in which its benchmarks run
+	lean  program            // this program without the peers, for one replica in a process
+	tests map[string]program // the library's own benchmarks, by package
 }
 
 // A program is what was compiled, or why it was not.
@@ -28,8 +27,7 @@ type program struct {
 
 // build compiles what the jobs need into dir.
 func (b *bench) build(ctx context.Context, dir string) {
-	notNeeded := errors.New("not compiled")
-	b.built.lean.err, b.built.tests.err = notNeeded, notNeeded
+	b.built.lean.err = errors.New("not compiled")
 	if !b.has(quorumlockName) {
 		return
 	}
@@ -39,12 +37,12 @@ func (b *bench) build(ctx context.Context, dir string) {
 	}
 	if b.wants(piecesJob) {
 		fmt.Fprintln(b.progress, "compiling the library's benchmarks")
-		b.built.tests = compile(ctx, filepath.Join(dir, "library.test"), "test", "-c", library)
-		out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", library).Output()
-		if err != nil {
-			b.built.tests.err = fmt.Errorf("the library's source is not found from here: %w", err)
+		b.built.tests = make(map[string]program)
+		for _, p := range allPieces {
+			if _, ok := b.built.tests[p.pkg]; !ok {
+				b.built.tests[p.pkg] = compile(ctx, filepath.Join(dir, filepath.Base(p.pkg)+".test"), "test", "-c", library+p.pkg)
+			}
 		}
-		b.built.source = strings.TrimSpace(string(out))
 	}
 }
 

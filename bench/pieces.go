@@ -26,14 +26,15 @@ const (
 // A piece is one of them.
 type piece struct {
 	job, benchmark string
+	pkg            string            // that has the benchmark, within the library
 	values         map[string]string // what a unit that it prints is called here
 }
 
 var allPieces = []piece{
-	{applyJob, "BenchmarkApply", map[string]string{"ns/op": "ns_per_pair", "allocs/op": "allocs_per_pair"}},
-	{stallJob, "BenchmarkSnapshotStall", map[string]string{"max-stall-ms": "max_stall_ms"}},
-	{restoreJob, "BenchmarkRestore", map[string]string{"s/restore": "restore_s"}},
-	{watchJob, "BenchmarkApplyWatched", map[string]string{"ns/op": "ns_per_pair", "median-ns/op": "median_ns_per_pair", "missed": "missed"}},
+	{applyJob, "BenchmarkApply", "/internal/machine", map[string]string{"ns/op": "ns_per_pair", "allocs/op": "allocs_per_pair"}},
+	{stallJob, "BenchmarkSnapshotStall", "/internal/machine", map[string]string{"max-stall-ms": "max_stall_ms"}},
+	{restoreJob, "BenchmarkRestore", "/internal/machine", map[string]string{"s/restore": "restore_s"}},
+	{watchJob, "BenchmarkApplyWatched", "/internal/scenarios", map[string]string{"ns/op": "ns_per_pair", "median-ns/op": "median_ns_per_pair", "missed": "missed"}},
 }
 
 func (b *bench) runPieces(ctx context.Context) {
@@ -41,7 +42,7 @@ func (b *bench) runPieces(ctx context.Context) {
 		return
 	}
 	for _, p := range allPieces {
-		lines, err := b.built.benchmark(ctx, p.benchmark, b.times(p), p.job == watchJob && b.plan.short)
+		lines, err := b.built.tests[p.pkg].benchmark(ctx, p.benchmark, b.times(p), p.job == watchJob && b.plan.short)
 		if err == nil {
 			err = b.notePiece(p, lines)
 		}
@@ -101,16 +102,15 @@ func watching(watchers int) string { return fmt.Sprintf("state machine, %d watch
 
 // benchmark runs one of the library's benchmarks with all its sizes, or with smaller
 // ones if it has a way to be short.
-func (p *built) benchmark(ctx context.Context, name, times string, short bool) ([]benchLine, error) {
+func (p program) benchmark(ctx context.Context, name, times string, short bool) ([]benchLine, error) {
 	const limit = 5 * time.Minute
-	if p.tests.err != nil {
-		return nil, p.tests.err
+	if p.err != nil {
+		return nil, p.err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it takes more than %s", limit))
 	defer cancel()
-	cmd := exec.CommandContext(ctx, p.tests.path, "-test.run=^$", "-test.bench=^"+name+"$",
+	cmd := exec.CommandContext(ctx, p.path, "-test.run=^$", "-test.bench=^"+name+"$",
 		"-test.benchtime="+times, "-test.benchmem", "-test.timeout="+limit.String(), fmt.Sprint("-test.short=", short))
-	cmd.Dir = p.source
 	apart(cmd)
 	out, err := cmd.CombinedOutput()
 	switch {
