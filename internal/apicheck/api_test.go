@@ -107,6 +107,40 @@ func TestIncompatibleChanges(t *testing.T) {
 	require.Equal(t, []string{"quorumlock: package removed"}, incompatibleChanges(typeCheck(t, source), nil))
 }
 
+// A type may move to another package if it leaves an alias. It is compared as closely there.
+func TestMovedType(t *testing.T) {
+	const released = `---
+		type Kind int
+		const Granted Kind = 1
+		type Event struct{ Kind Kind; Name string }
+		func (Event) Valid() bool
+		func Watch() []Event`
+	const moved = `
+		type Kind int
+		type Event struct{ Kind Kind; Name string }
+		func (Event) Valid() bool
+		type Other Event
+		---
+		type Kind = hidden.Kind
+		const Granted Kind = 1
+		type Event = hidden.Event
+		func Watch() []Event`
+	require.Empty(t, incompatibleChanges(typeCheck(t, released), typeCheck(t, moved)))
+	for _, c := range []struct{ from, to, want string }{
+		{"Name string", "Lock string", "Event.Name: removed"},
+		{"Name string", "Name []byte", "Event.Name: changed"},
+		{"func (Event) Valid() bool", "", "Event.Valid: removed"},
+		{"Kind int", "Kind uint", "Kind: changed"},
+		{"Kind = 1", "Kind = 2", "Granted: value changed"},
+		{"const Granted", "var Granted", "Granted: changed"},
+		{"Watch() []Event", "Watch() []hidden.Other", "Watch: changed"},
+		{"type Event = hidden.Event", "type Event = hidden.Other", "Event.Valid: removed"},
+	} {
+		changes := incompatibleChanges(typeCheck(t, released), typeCheck(t, strings.Replace(moved, c.from, c.to, 1)))
+		require.Contains(t, strings.Join(changes, "\n"), c.want, c.to)
+	}
+}
+
 // typeCheck returns a public package. Its source follows "---" and that of the internal package hidden.
 func typeCheck(t *testing.T, source string) packageSet {
 	check := func(path, source string, imports types.Importer) *types.Package {

@@ -18,7 +18,7 @@ var shorten = strings.NewReplacer(rootModule+"/", "", rootModule, "quorumlock").
 
 // incompatibleChanges returns one line for each name whose users would break.
 func incompatibleChanges(released, current packageSet) (lines []string) {
-	c := comparison{current: current, visited: make(map[[2]*types.Named]bool), changes: make(map[string]string)}
+	c := comparison{current: current, visited: make(map[[2]*types.Named]bool), changes: make(map[string]string), moved: make(map[string]bool)}
 	for path, old := range released {
 		if current[path] == nil {
 			c.changes[path] = "package removed"
@@ -36,8 +36,12 @@ func incompatibleChanges(released, current packageSet) (lines []string) {
 			continue
 		}
 		for _, change := range apidiff.Changes(old, current[path]).Changes {
-			if name, how, _ := strings.Cut(change.Message, ": "); !change.Compatible {
-				c.changes[path+"."+plainReceiver.Replace(name)] = how
+			name, how, _ := strings.Cut(change.Message, ": ")
+			if name = plainReceiver.Replace(name); !strings.HasPrefix(name, rootModule) { // else it is a member of an imported type
+				name = path + "." + name
+			}
+			if !change.Compatible && !(c.moved[name] && strings.HasPrefix(how, "changed from")) {
+				c.changes[name] = how
 			}
 		}
 	}
@@ -48,25 +52,45 @@ func incompatibleChanges(released, current packageSet) (lines []string) {
 }
 
 // A comparison finds what apidiff misses. That compares a type of another package by name alone, so
-// it sees neither type arguments nor what lies behind an alias, and it ignores JSON tags.
+// it sees neither type arguments nor what lies behind an alias, and it ignores JSON tags. For the same reason it
+// reports a type that has moved to another package and left an alias, which breaks nobody.
 type comparison struct {
 	current packageSet
 	visited map[[2]*types.Named]bool
 	changes map[string]string // by qualified name
+	moved   map[string]bool   // names whose type is the same, and is made of one that has moved
 }
 
 func (c *comparison) compareObjects(name string, old, now types.Object) {
 	if now == nil {
 		c.changes[name] = "removed"
-	} else {
-		c.compareTypes(name, old.Type(), now.Type())
+		return
+	}
+	c.compareTypes(name, old.Type(), now.Type())
+	if reflect.TypeOf(old) != reflect.TypeOf(now) { // a constant that became a variable, say
+		delete(c.moved, name)
+	} else if was, ok := old.(*types.Const); ok && c.moved[name] && was.Val().ExactString() != now.(*types.Const).Val().ExactString() {
+		c.changes[name] = fmt.Sprintf("value changed from %s to %s", was.Val(), now.(*types.Const).Val())
 	}
 }
 
 func (c *comparison) compareTypes(name string, old, now types.Type) {
 	if !c.same(old, now) {
 		c.changes[name] = fmt.Sprintf("changed from %s to %s", old, now)
+	} else if hasMoved(old, now) {
+		c.moved[name] = true
 	}
+}
+
+// hasMoved reports whether a named type that two same types are made of is declared in another package now.
+func hasMoved(old, now types.Type) bool {
+	old, now = types.Unalias(old), types.Unalias(now)
+	if named, ok := old.(*types.Named); ok && named.Obj().Pkg() != nil && named.Obj().Pkg().Path() != now.(*types.Named).Obj().Pkg().Path() {
+		return true
+	}
+	_, oldParts := decompose(old)
+	_, nowParts := decompose(now)
+	return !slices.EqualFunc(oldParts, nowParts, func(a, b types.Type) bool { return !hasMoved(a, b) })
 }
 
 // same reports whether now can stand where old stood. It compares the members of each of our types

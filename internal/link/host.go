@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
-// A Host is what a client has in place of a replica: it sends entries, and knows who leads. All else
-// returns NotReplica or nothing.
+// A Host is a raft.Host without other replicas, as package memlog embeds it: it sends entries, and knows who
+// leads. All else returns NotReplica or nothing.
 type Host struct {
 	Send       func(group int, entry []byte)
 	Leads      func(group int) (replica, term uint64) // as the other end has said
