@@ -252,7 +252,8 @@ func (e *TickError) Error() string {
 	}
 	return fmt.Sprintf("quorumlock: job %q: the run planned for %s cannot be claimed, since %s has claimed that of %s, %v ahead of "+
 		"this process's clock, %s: one of the two clocks is wrong; set it right, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
-		e.Job, planned, errs.ProcessName(e.Last.Replica), time.UnixMilli(e.Last.Tick).UTC().Format(time.RFC3339), e.Last.Ahead(e.Now).Round(time.Second), now)
+		e.Job, planned, errs.ProcessName(e.Last.Replica), time.UnixMilli(e.Last.Tick).UTC().Format(time.RFC3339),
+		e.Last.Ahead(e.Now).Round(time.Second), now)
 }
 
 // Unwrap makes errors.Is find ErrTickAhead.

@@ -78,7 +78,8 @@ func (r *Restoration) fits(groups int) error {
 	for _, b := range r.delays {
 		at := place{shard.GroupOf(b.Name, groups), lockfsm.PageOf(lockfsm.Hash(b.Name))}
 		if bars[at]++; bars[at] > lockfsm.MaxSlots {
-			return fmt.Errorf("%w: one of %d groups would have no room for all of the %d names with a lock delay", errs.ErrBackup, groups, len(r.delays))
+			return fmt.Errorf("%w: one of %d groups would have no room for all of the %d names with a lock delay",
+				errs.ErrBackup, groups, len(r.delays))
 		}
 	}
 	return nil

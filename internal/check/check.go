@@ -80,7 +80,8 @@ func Names(names []string) ([]string, error) {
 func TTL(ttl, election time.Duration) error {
 	switch {
 	case ttl < limits.TTLElections*election:
-		return fmt.Errorf("%v: must be at least %d times the election timeout of %v, so that a session outlives a change of leader", ttl, limits.TTLElections, election)
+		return fmt.Errorf("%v: must be at least %d times the election timeout of %v, so that a session outlives a change of leader",
+			ttl, limits.TTLElections, election)
 	case ttl > limits.MaxTTL:
 		return fmt.Errorf("%v: must be at most %v", ttl, limits.MaxTTL)
 	}
@@ -92,7 +93,8 @@ func Audit(a locktype.Audit) error {
 	var faults []error
 	for _, f := range []struct{ field, text string }{{"By", a.By}, {"Reason", a.Reason}} {
 		if f.text == "" || !wire.ValidText(f.text, wire.MaxReason) || strings.Contains(f.text, "\x00") {
-			faults = append(faults, Invalid("Audit."+f.field, Quote(f.text), fmt.Sprintf("must be 1 to %d bytes of UTF-8, none of them zero", wire.MaxReason)))
+			faults = append(faults, Invalid("Audit."+f.field, Quote(f.text),
+				fmt.Sprintf("must be 1 to %d bytes of UTF-8, none of them zero", wire.MaxReason)))
 		}
 	}
 	return errors.Join(faults...)

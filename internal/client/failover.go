@@ -14,10 +14,8 @@ import (
 // This file has how long a client waits for a replica. It has to get past two that are ill before its trust ends. The argument is
 // in docs/design/clients.md.
 
-const (
-	// IllAttempts is how many attempts in a row can meet two ill replicas: one ends a round of the addresses, and both begin the next.
-	IllAttempts = 3
-)
+// IllAttempts is how many attempts in a row can meet two ill replicas: one ends a round of the addresses, and both begin the next.
+const IllAttempts = 3
 
 // trustLeft is how long the client can rely on its shortest session without another renewal. It is negative if that is over.
 func (u *Uplink) trustLeft() time.Duration {

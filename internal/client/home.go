@@ -258,7 +258,8 @@ func (l *slotLink) Receive() ([]byte, error) {
 	// A replica of an older version compares nothing. It is of no cluster that has an id, and a slot's name begins with its cluster's.
 	var w protocol.Welcome
 	own := l.of.cluster
-	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil || w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
+	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
+		w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
 		return nil, fmt.Errorf("%w than %s", errForeign, own)
 	}
 	return frame, nil

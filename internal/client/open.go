@@ -28,7 +28,7 @@ type Config struct {
 	OnJeopardy func(s *holder.Session, until time.Time)
 }
 
-// Connect returns a client of a cluster once a replica has welcomed it. The caller then calls start.
+// Connect returns a client of a cluster once a replica has welcomed it. The caller then calls Start.
 func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error) {
 	u := newUplink(cfg.Process, route.Dial)
 	if id := route.Identity; id != nil {

@@ -18,7 +18,7 @@ import (
 // advanceLevel is the lowest feature level that knows wire.Advance.
 const advanceLevel = 9
 
-// legacyLocks carries over what the strict tier has of names under FastPrefix, which were ordinary names before
+// legacyLocks carries over what the strict tier has of names under shard.FastPrefix, which were ordinary names before
 // FastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
 	local   *local.State

@@ -27,12 +27,12 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Owner is the fast tier of a replica. Beside using slots, it finds their owners for others, and owns some.
+// An Owner is the fast tier of a replica. Beside using slots, it finds their owners for others, and owns some.
 type Owner struct {
 	*Tier
 	local   *local.State // of the strict tier
 	monitor *members.Monitor
-	self    sessions.ID                // this incarnation; set by identify
+	self    sessions.ID                // this incarnation; set by Identify
 	tries   [shard.Slots]atomic.Uint32 // how often replicas were asked to own a slot without an owner
 	owns    atomic.Int32               // how many slots this replica owns
 	moving  atomic.Bool                // one of them is handed to a replica that has returned
@@ -115,7 +115,9 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 }
 
 // Forward implements server.Slots.
-func (t *Owner) Forward(ctx context.Context, slot int, next func(linked bool) *protocol.Question, each func(protocol.HostedAnswer) bool) error {
+func (t *Owner) Forward(
+	ctx context.Context, slot int, next func(linked bool) *protocol.Question, each func(protocol.HostedAnswer) bool,
+) error {
 	return t.ask(ctx, slot, func(c *client.Uplink) error {
 		return client.Stream(ctx, c, func() *protocol.Question { return next(c.Linked()) }, each)
 	})

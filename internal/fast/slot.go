@@ -64,7 +64,7 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 	t.mu.Lock()
 	t.owned[o.slot] = nil
 	t.mu.Unlock()
-	if o.session != nil { // if it still has the slot, that counts as a loss: see RemoteClient
+	if o.session != nil { // if it still has the slot, that counts as a loss: see quorumlock.RemoteClient
 		ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout)
 		defer cancel()
 		_ = o.session.Close(ctx)

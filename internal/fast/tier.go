@@ -25,9 +25,6 @@ const (
 	// FastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
 	// the owner a slot that nobody uses.
 	FastIdle = 30
-)
-
-const (
 	// FastLevel is the lowest feature level that knows the tier.
 	FastLevel = 8
 )
@@ -69,7 +66,8 @@ func (t *Tier) clients(yield func(*client.Uplink) bool) {
 // Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
 func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {
-		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)), fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
+		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
+			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
 	if s, err = t.holder.SessionForSlots(ctx, s); err != nil {
@@ -83,7 +81,9 @@ func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request,
 	return t.acquireIn(ctx, slot, s, r, wait)
 }
 
-func (t *Tier) acquireIn(ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+func (t *Tier) acquireIn(
+	ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool,
+) (h *holder.Hold, queued bool, err error) {
 	err = t.ask(ctx, slot, func(c *client.Uplink) (err error) {
 		var own *holder.Session
 		if s != nil {
@@ -163,7 +163,7 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 		t.counts.begins(c, hr)
 	}
 	t.mu.Lock()
-	if err == nil && !t.leaving { // else leave has missed it, and nobody is to use it
+	if err == nil && !t.leaving { // else Leave has missed it, and nobody is to use it
 		t.using[slot].Store(c)
 	}
 	t.opening[slot] = nil

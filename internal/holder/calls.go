@@ -81,7 +81,7 @@ func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
 	return g.outcome(name, c, why)
 }
 
-// ask is call for an answer that may be no error.
+// ask is Call for an answer that may be no error.
 func (g *Group) ask(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
 	r, err := g.Exchange(ctx, name, c)
 	return r.Cause, err

@@ -20,7 +20,7 @@ import (
 )
 
 // A claim is one acquisition of this process, from the request until nothing of it is left
-// in the cluster. claim.go has its states, and every change of them.
+// in the cluster. This file has its states, and every change of them.
 type claim struct {
 	session *groupSession
 	name    string // of several, the first

@@ -146,7 +146,8 @@ func (g *Group) confirmLocked(p *groupSession) {
 	p.opened, p.state = true, sessionOpen
 	g.holder.extendLocked(p)
 	// What was inherited is held in groups already: nobody is to rely on it until each of them has renewed it.
-	if !proc.IsClosed(p.settled) && (!p.former || !slices.ContainsFunc(p.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
+	if !proc.IsClosed(p.settled) &&
+		(!p.former || !slices.ContainsFunc(p.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
 		close(p.settled)
 	}
 	proc.Signal(g.holder.wanted)

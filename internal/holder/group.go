@@ -110,14 +110,15 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 		case ctx.Err() != nil:
 			return hr.NoAnswer(ctx.Err())
 		case hr.IsReady() && hr.Age() > 2*limits.TTLElections*hr.ElectionTimeout:
-			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down", errs.ErrFormat, level, feature, need)
+			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
+				errs.ErrFormat, level, feature, need)
 		}
 		hr.Sleep(hr.ElectionTimeout/10, ctx.Done())
 	}
 }
 
 // Barrier waits until this replica, or that behind the link of a client, has applied everything that was committed in the
-// group when barrier was called.
+// group when Barrier was called.
 func (g *Group) Barrier(ctx context.Context) error { return g.holder.backend.Barrier(ctx, g.Index) }
 
 // termNow returns the context that ends when another leader is known.

@@ -167,7 +167,7 @@ func (h *Hold) ReleaseNoWait() (lost error) {
 }
 
 // awaitFreed waits until a hold is free. It does not wait for the node's end beside
-// it: all callers would queue for that one channel. wake is called then.
+// it: all callers would queue for that one channel. wakeLocked is called then.
 func (hr *Holder) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
 	var alone bool
 	if ctxDone := ctx.Done(); ctxDone == nil {

@@ -34,7 +34,7 @@ type Holder struct {
 	kept     keptLocks                              // that linger; the mutex guards every change
 	answers  sync.Pool                              // see newAnswer; of this node, since a test's bubble has its own channels
 	starved  sync.Map                               // the tick that was warned of, by the name of its job
-	heard    atomic.Int64                           // see silence
+	heard    atomic.Int64                           // see Silence
 	outage   atomic.Pointer[locktype.NoQuorumError] // see SetOutage
 	work     chan *Group                            // for senders that are idle
 	wanted   chan struct{}                          // has a token when renewals are to be looked at again
@@ -75,7 +75,7 @@ type Config struct {
 }
 
 // A Backend is the replicated log as a holder uses it: the replica in this process, or the link to one. Results do not
-// come back through it. They arrive as effects, by ApplyLocked and ApplyNotices, or with a state, by ReconcileLocked and adopt.
+// come back through it. They arrive as effects, by ApplyLocked and ApplyNotices, or with a state, by ReconcileLocked and Adopt.
 type Backend interface {
 	// Propose makes one attempt to append an entry to the log of a group.
 	Propose(ctx context.Context, group int, entry []byte)
@@ -115,7 +115,7 @@ type Router interface {
 	Route(ctx context.Context, s *Session, r Request, wait bool) (*Hold, error)
 }
 
-// New returns a holder that sends nothing before start is called.
+// New returns a holder that sends nothing before Start is called.
 func New(e *proc.Env, cfg Config, b Backend) *Holder {
 	hr := &Holder{
 		Env: e, cfg: cfg, backend: b, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
@@ -210,7 +210,7 @@ func (hr *Holder) Fail(err error) {
 	hr.FailLocked(err)
 }
 
-// FailLocked is fail for those who hold Env.Mu.
+// FailLocked is Fail for those who hold Env.Mu.
 func (hr *Holder) FailLocked(err error) {
 	if !hr.StopLocked(err) {
 		return

@@ -54,7 +54,8 @@ func (o AcquireOptions) with(opts []AcquireOption) AcquireOptions {
 
 // plain reports whether nothing is asked for that a plain acquire cannot say.
 func (o *AcquireOptions) plain() bool {
-	return o.Mode == queue.Exclusive && o.Permits == 0 && o.Limit == 0 && o.MaxHold == 0 && o.MinHold == 0 && o.Delay == 0 && o.Value == "" && o.Linger == 0
+	return o.Mode == queue.Exclusive && o.Permits == 0 && o.Limit == 0 &&
+		o.MaxHold == 0 && o.MinHold == 0 && o.Delay == 0 && o.Value == "" && o.Linger == 0
 }
 
 // SetMode sets the mode. Two different ones make none, which check refuses.

@@ -120,8 +120,8 @@ func (g *Group) reconcileClaimLocked(state lockfsm.View, c *claim) {
 	}
 }
 
-// Checksum sums up what a client knows to have in the group. If the replica behind its next link has just that, reconcile would
-// find nothing to do. The zero Sum says that there is more to settle, and no replica has that.
+// Checksum sums up what a client knows to have in the group. If the replica behind its next link has just that,
+// reconcileExcerpt would find nothing to do. The zero Sum says that there is more to settle, and no replica has that.
 func (g *Group) Checksum() (sum lockfsm.Sum) {
 	level := g.Level()
 	g.holder.Mu.Lock()

@@ -40,7 +40,7 @@ func (r *Request) Refused(why error) error {
 	return fmt.Errorf("acquire %s: %w", r.Quoted(), why)
 }
 
-// IsFast reports whether a name of the request is of the tier.
+// IsFast reports whether a name of the request is of the fast tier.
 func (r *Request) IsFast() bool {
 	return shard.IsFast(r.Name) || slices.ContainsFunc(r.Names, shard.IsFast)
 }

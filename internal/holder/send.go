@@ -44,7 +44,7 @@ func (hr *Holder) Flush(ctx context.Context) error {
 }
 
 // dispatchLocked has another sender look after the group, unless as many as may be do. The
-// node keeps window of them that wait for work, for all groups; more come when they are
+// node keeps limits.Window of them that wait for work, for all groups; more come when they are
 // needed, and go when they are not. Env.Mu is held.
 func (g *Group) dispatchLocked() {
 	hr := g.holder
@@ -136,7 +136,9 @@ func (g *Group) encodeBatch(b *batch) []byte {
 	}
 	b.tried = true
 	_, renewal := g.nextRenewal()
-	return g.holder.encode(wire.Entry{Replica: b.speaker.Replica, Epoch: b.speaker.Epoch, Renewal: renewal, Batch: b.number, Commands: b.commands})
+	return g.holder.encode(wire.Entry{
+		Replica: b.speaker.Replica, Epoch: b.speaker.Epoch, Renewal: renewal, Batch: b.number, Commands: b.commands,
+	})
 }
 
 // prune takes out of a batch that is to be sent again what nobody waits for any more: it

@@ -10,9 +10,11 @@ import (
 )
 
 // CloseSessions closes every session and waits until the cluster has ended them, or none
-// is left that could. AwaitQuorumGone returns true once that is so, and false when its ctx ends before. lapsed tells it
+// is left that could. awaitDesertion returns true once that is so, and false when its ctx ends before. lapsed tells it
 // whether the sessions have expired meanwhile.
-func (hr *Holder) CloseSessions(ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool) (deserted bool, err error) {
+func (hr *Holder) CloseSessions(
+	ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool,
+) (deserted bool, err error) {
 	hr.Mu.Lock()
 	hr.draining = true
 	var open []*Session

@@ -35,7 +35,8 @@ func (g *Group) push() {
 	g.sendEntry(&e)
 }
 
-// nextPushLocked returns the entry that push is to send, or one without a batch: to other groups than slots, senders send. Env.Mu is held.
+// nextPushLocked returns the entry that push is to send, or one without a batch: to other groups than slots, senders send.
+// Env.Mu is held.
 func (g *Group) nextPushLocked() (e wire.Entry) {
 	if !g.holder.inSlot() || len(g.proposer.sent) > 0 || g.holder.ErrLocked() != nil || !proc.IsClosed(g.ready) {
 		return e

@@ -68,9 +68,13 @@ func (hr *Holder) beginStatsLocked() {
 	hr.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, node: hr}
 	hr.kept.before = hr.kept.regrantsLocked()
 	hr.counting.Store(true)
-	hr.stats.Refusals = map[locktype.Refusal]uint64{locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
-		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0}
-	hr.stats.Lost = map[locktype.Loss]uint64{locktype.LossExpired: 0, locktype.LossClosed: 0, locktype.LossMaxHold: 0, locktype.LossRevoked: 0, locktype.LossNode: 0}
+	hr.stats.Refusals = map[locktype.Refusal]uint64{
+		locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
+		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0,
+	}
+	hr.stats.Lost = map[locktype.Loss]uint64{
+		locktype.LossExpired: 0, locktype.LossClosed: 0, locktype.LossMaxHold: 0, locktype.LossRevoked: 0, locktype.LossNode: 0,
+	}
 	for _, g := range hr.groups {
 		for _, p := range g.sessions {
 			for h := range p.claims.all() {

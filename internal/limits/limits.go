@@ -12,9 +12,6 @@ import (
 const (
 	// TokenBlock is how many tokens the owner of a slot reserves beyond the needs of the next entry, if the clock has passed them.
 	TokenBlock = 1 << 17
-)
-
-const (
 	// MaxRestoredToken leaves room for as many again in the signed columns of stores.
 	MaxRestoredToken = math.MaxInt64 / 2
 )
@@ -22,11 +19,10 @@ const (
 const (
 	// MaxClientTTL is after what time a client without sessions is forgotten, at most.
 	MaxClientTTL = time.Minute
-)
-
-const (
 	// MaxClientSessions is how many sessions a client may have.
 	MaxClientSessions = 1 << 16
+	// MaxClientEntry is the longest entry of a client: a batch is cut once it has MaxBatchBytes.
+	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 )
 
 const (
@@ -49,9 +45,6 @@ const (
 	MinBackoff = 5 * time.Millisecond
 	MaxBackoff = 100 * time.Millisecond
 )
-
-// MaxClientEntry is the longest entry of a client: a batch is cut once it has MaxBatchBytes.
-const MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 
 const (
 	// MinElectionTimeout keeps elections well above the heartbeats, the ticks

@@ -16,7 +16,7 @@ import (
 // A Group is one Raft group with its state. It extends the holder's side of the group.
 type Group struct {
 	*holder.Group
-	Engine raft.Engine // nil until attach
+	Engine raft.Engine // nil until Attach
 
 	local          *State
 	changes        changes // for those who watch

@@ -33,7 +33,7 @@ func (ls *State) ReadBarrier(ctx context.Context) error {
 	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
 }
 
-// consultFor is consult for a call that only shows something.
+// consultFor is ReadBarrier for a call that only shows something.
 func (ls *State) consultFor(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil || protocol.IsStale(ctx) {
 		return cmp.Or(err, ls.Err())

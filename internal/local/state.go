@@ -18,7 +18,7 @@ type State struct {
 	*proc.Env
 	Holder *holder.Holder
 	Groups []*Group
-	Host   raft.Host // nil until attach
+	Host   raft.Host // nil until Attach
 
 	hooks    Hooks
 	observer Observer
@@ -53,8 +53,8 @@ type Observer interface {
 	LeaderChanged(group int)
 }
 
-// New returns an empty state and its holder. The caller then calls observe, starts an engine on machines, and calls
-// attach and start.
+// New returns an empty state and its holder. The caller then calls Observe, starts an engine on Machines, and calls
+// Attach and Start.
 func New(e *proc.Env, cfg holder.Config, hooks Hooks) *State {
 	ls := &State{Env: e, hooks: hooks, led: make(chan struct{}, 1)}
 	ls.Holder = holder.New(e, cfg, ls)

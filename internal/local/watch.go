@@ -18,8 +18,8 @@ func (ls *State) Watch(ctx context.Context, prefix string, yield func(locktype.E
 	ls.WatchBuffered(ctx, prefix, yield, func() bool { return true })
 }
 
-// WatchBuffered is Watch for a reader that buffers. It calls told after each look at the changes that come once the snapshot is complete, and
-// ends if that returns false.
+// WatchBuffered is Watch for a reader that buffers. It calls told after each look at the changes that come once the snapshot
+// is complete, and ends if that returns false.
 func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(locktype.Event, error) bool, told func() bool) {
 	if err := ls.consultFor(ctx); err != nil {
 		yield(locktype.Event{}, err)
@@ -67,7 +67,7 @@ type watcher struct {
 type logReader struct {
 	g    *Group
 	next uint64 // the change to be read next
-	page int    // the page of the table to be shown next; pages once all were
+	page int    // the page of the table to be shown next; lockfsm.Pages once all were
 }
 
 func (w *watcher) restart() {

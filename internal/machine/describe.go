@@ -14,7 +14,9 @@ import (
 
 // Describe shows a lock without its times.
 func Describe(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
-	info := locktype.LockInfo{Name: strings.Clone(l.Name), Mode: ModeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l)}
+	info := locktype.LockInfo{
+		Name: strings.Clone(l.Name), Mode: ModeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l),
+	}
 	for c := range l.Waiters() {
 		info.Waiters = append(info.Waiters, locktype.Waiter{
 			Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
@@ -28,7 +30,8 @@ func holders(state lockfsm.View, l *queue.Queue) (all []locktype.Holder) {
 	for c := range l.Holders() {
 		h := locktype.Holder{
 			Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
-			Token: c.Token, Value: strings.Clone(c.Value), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At), Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
+			Token: c.Token, Value: strings.Clone(c.Value), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
+			Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
 		}
 		h.Slots = Permits(c.Slots)
 		if t := c.Terms; t != nil {

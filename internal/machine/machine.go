@@ -205,7 +205,7 @@ func (m *Machine) Halted() error {
 	return m.HaltedLocked()
 }
 
-// HaltedLocked is halted for those who hold the lock.
+// HaltedLocked is Halted for those who hold the lock.
 func (m *Machine) HaltedLocked() error {
 	if version, speaks := m.rules.HaltedAt(); version != 0 {
 		return errOutgrown(version, speaks)
@@ -213,8 +213,7 @@ func (m *Machine) HaltedLocked() error {
 	return nil
 }
 
-// View calls f with the state. f must not
-// block, and must keep nothing of what it is shown.
+// View calls f with the state. f must not block, and must keep nothing of what it is shown.
 func (m *Machine) View(f func(state lockfsm.View)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -228,10 +227,10 @@ func (m *Machine) Update(f func()) {
 	f()
 }
 
-// ViewLocked is view for those who hold the lock: whoever acts on effects.
+// ViewLocked is View for those who hold the lock: whoever acts on effects.
 func (m *Machine) ViewLocked() lockfsm.View { return m.rules.View() }
 
-// WatchedLocked reports what watch said.
+// WatchedLocked reports what SetWatched was told last.
 func (m *Machine) WatchedLocked() bool { return m.rules.IsWatched() }
 
 // SetWatched switches the effects on or off that only watchers need. mu is taken after whatever

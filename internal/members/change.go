@@ -203,7 +203,8 @@ func removable(m raft.Membership, id uint64, alive map[uint64]bool) error {
 	case !m.Votes(id):
 		return nil
 	case len(rest) == 0:
-		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they have one", errs.ErrLastVoter, id, m.IDs())
+		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they have one",
+			errs.ErrLastVoter, id, m.IDs())
 	case 2*len(up) <= len(rest):
 		return fmt.Errorf("%w: without replica %d, only %v of the voters %v could be reached", errs.ErrMajority, id, up, rest)
 	}
@@ -272,7 +273,7 @@ func (c *memberChange) reached(replica uint64, step locktype.Step) {
 
 // add makes a replica a member of every group.
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
-	// Who joins does not know of a backup that is still to be restored (see Ready), and
+	// Who joins does not know of a backup that is still to be restored (see holder.Holder.Ready), and
 	// would be granted what it keeps from others.
 	if err := c.roster.local.Holder.Ready(ctx); err != nil {
 		return err

@@ -23,7 +23,7 @@ type Roster struct {
 	groups  []*memberGroup
 	moved   chan struct{} // has a token when the members may have changed
 	left    chan struct{} // has a token when another replica has said goodbye
-	storage [16]byte      // of this replica's directory; set by start
+	storage [16]byte      // of this replica's directory; set by Start
 }
 
 // A memberGroup is a group as its membership is changed.
@@ -33,7 +33,7 @@ type memberGroup struct {
 	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
 }
 
-// NewRoster returns the roster of a replica. It does nothing before start is called.
+// NewRoster returns the roster of a replica. It does nothing before Start is called.
 func NewRoster(ls *local.State, mon *Monitor) *Roster {
 	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
 	for _, g := range ls.Groups {
@@ -128,7 +128,9 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var all []locktype.Member
 	for _, x := range m.Members {
-		all = append(all, locktype.Member{ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel})
+		all = append(all, locktype.Member{
+			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel,
+		})
 	}
 	slices.SortFunc(all, func(a, b locktype.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil

@@ -57,7 +57,7 @@ func (mon *Monitor) Poll() locktype.Health {
 // Available implements health.Source.
 func (mon *Monitor) Available() { mon.tellWaiting(mon.waiting) }
 
-// Voters looks at the replicas with a vote. They count as lost if nothing was heard of them for as long as patience says, or for an
+// Voters looks at the replicas with a vote. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
 // election timeout if connections to them fail. Env.Mu is not held.
 func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 	voters, now := mon.local.Groups[0].Engine.Members(), mon.Clock.Now().Round(0)
@@ -80,7 +80,8 @@ func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 // health is what Status says. Env.Mu is not held.
 func (mon *Monitor) health() locktype.Health {
 	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
-	h := health.Assess(mon.Voters(), mon.local.Holder.IsReady(), silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
+	h := health.Assess(mon.Voters(), mon.local.Holder.IsReady(),
+		silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
 	switch err := mon.Err(); {
 	case err != nil:
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()
@@ -118,7 +119,8 @@ func (mon *Monitor) noteOutage() {
 	}
 	before := mon.local.Holder.SetOutage(outage)
 	if outage == nil && before == nil || outage != nil && before != nil &&
-		slices.EqualFunc(outage.Health.Replicas, before.Health.Replicas, func(a, b locktype.ReplicaHealth) bool { return a.ID == b.ID && a.Reachable == b.Reachable }) {
+		slices.EqualFunc(outage.Health.Replicas, before.Health.Replicas,
+			func(a, b locktype.ReplicaHealth) bool { return a.ID == b.ID && a.Reachable == b.Reachable }) {
 		return
 	}
 	mon.onOutage()

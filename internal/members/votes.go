@@ -66,7 +66,8 @@ func (g *memberGroup) mayVote() (err error) {
 		case !paired:
 			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID)
 		case storage != g.roster.storage:
-			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x", errs.ErrWiped, g.roster.ReplicaID, storage, g.roster.storage)
+			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x",
+				errs.ErrWiped, g.roster.ReplicaID, storage, g.roster.storage)
 		}
 	})
 	return err

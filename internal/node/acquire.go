@@ -24,7 +24,9 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...holder.Acqui
 }
 
 // Do implements quorumlock.Node.Do.
-func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...holder.AcquireOption) (err error) {
+func (n *Node) Do(
+	ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...holder.AcquireOption,
+) (err error) {
 	if fn == nil {
 		return check.Nil("fn")
 	}
@@ -62,7 +64,7 @@ func (n *Node) onOwnSession(ctx context.Context, names []string, wait bool, opts
 	return n.Route(ctx, nil, r, wait)
 }
 
-// An Tracer is quorumlock.Tracer with the types of this package.
+// A Tracer is quorumlock.Tracer with the types of this package.
 type Tracer interface {
 	AcquireStart(ctx context.Context, names []string, mode queue.Mode, try bool) context.Context
 	AcquireEnd(ctx context.Context, h *holder.Hold, queued bool, err error)

@@ -31,7 +31,7 @@ var Closed = func() chan struct{} {
 	return c
 }()
 
-// A Broadcast rings for all who wait for a change in any group. The zero bell is ready.
+// A Broadcast rings for all who wait for a change in any group. The zero value is ready.
 type Broadcast struct{ rung atomic.Pointer[chan struct{}] } // nil while nobody waits
 
 // Wait returns a channel that is closed at the next ring.

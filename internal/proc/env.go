@@ -39,7 +39,7 @@ type Env struct {
 	closing sync.Once
 	closed  chan struct{} // closed when Close has done all it does
 
-	// Every call reads the fields above without mu, whose cache line comes from another processor each time.
+	// Every call reads the fields above without Mu, whose cache line comes from another processor each time.
 	_ [64]byte
 
 	// Mu guards the state of all roles. It is one mutex, since a client must get all notices of an entry together,
@@ -63,7 +63,7 @@ func (e *Env) Abort() {
 	logqueue.Flush(e.Log, flushTime)
 }
 
-// StopLocked ends ctx for a reason, and reports whether that is the first one.
+// StopLocked ends Ctx for a reason, and reports whether that is the first one.
 func (e *Env) StopLocked(err error) bool {
 	if e.failed != nil {
 		return false
@@ -86,7 +86,7 @@ func (e *Env) Finish(release func() error) (err error) {
 	return err
 }
 
-// ErrLocked is err for those who hold the mutex.
+// ErrLocked is Err for those who hold the mutex.
 func (e *Env) ErrLocked() error { return e.failed }
 
 // Now is read from the monotonic clock alone, which takes half the time.
@@ -143,7 +143,7 @@ func (e *Env) Go(do func()) bool {
 	return true
 }
 
-// Enter has Close wait for loops.Done. It reports false if the node has ended.
+// Enter has Close wait for Goroutines.Done. It reports false if the node has ended.
 func (e *Env) Enter() bool {
 	e.Mu.Lock()
 	defer e.Mu.Unlock()

@@ -27,7 +27,7 @@ const (
 	FrameVerdict  = 'v' // replica: a verdict
 	FrameOffer    = 'o' // replica to replica, first of all: which slot it hands over
 	FrameSlot     = 'f' // to a replica, first of all: a SlotHello
-	FrameCluster  = 'c' // replica: a clusterRef, once the cluster has an id, and first of all over a link to a slot
+	FrameCluster  = 'c' // replica: a ClusterRef, once the cluster has an id, and first of all over a link to a slot
 	FrameConfirm  = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
 )
 
@@ -97,20 +97,20 @@ type LeaderNotice struct {
 	Missing       string `json:",omitempty"`
 }
 
-// RequestID is what a replica took out of a batch: an acquire or a call, by its number.
+// A RequestID identifies an acquire or a call of a client by its number.
 type RequestID struct {
 	Group               int
 	Session, Hold, Call uint64
 }
 
-// A Verdict says why.
+// A Verdict says why a replica took a request out of a batch.
 type Verdict struct {
 	RequestID
 	Late bool // it is not decided yet, and another verdict follows
 	Refusal
 }
 
-// A Refusal is why a replica does not do what a client asks. The zero refusal is none.
+// A Refusal is why a replica does not do what a client asks. The zero Refusal is none.
 type Refusal struct {
 	Denied string               `json:",omitempty"` // by the application, and why
 	Busy   string               `json:",omitempty"`
@@ -159,13 +159,13 @@ func RenewalRound(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }
 
-// A InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
+// An InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
 type InProcessServer interface {
 	// ApplyEntry applies an entry. It takes a value, since a pointer would escape to the heap.
 	ApplyEntry(group int, e wire.Entry)
 }
 
-// A InProcessClient is the client of a InProcessServer. It takes notices without their encoding.
+// An InProcessClient is the client of an InProcessServer. It takes notices without their encoding.
 type InProcessClient interface {
 	ApplyNotices(notices []wire.Notice)
 }

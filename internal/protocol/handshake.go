@@ -9,10 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-const (
-	// HandshakeTimeout is how long one replica has to welcome a client, at most.
-	HandshakeTimeout = 2 * time.Second
-)
+// HandshakeTimeout is how long one replica has to welcome a client, at most.
+const HandshakeTimeout = 2 * time.Second
 
 // A Hello is the first frame of a client.
 type Hello struct {
@@ -77,6 +75,7 @@ type ClusterRef struct {
 	ID   string `json:",omitempty"` // in hex; empty if the cluster has none, or it is not known
 }
 
+// String returns the name, with the id if there is one.
 func (c ClusterRef) String() string {
 	if c.ID == "" {
 		return c.Name

@@ -8,7 +8,7 @@ import (
 
 // ChunkSize bounds the approximate size of the locks in one answer to a client, and in one EventSnapshot. A
 // lock that is larger goes alone. JSON may take six bytes for one, and StreamWindow such answers still stay
-// well below maxWaiting.
+// well below the maxWaiting of package server.
 const ChunkSize = 512 << 10
 
 // claimSize is about what the fixed fields of a Holder, a Waiter or an Event take in JSON.

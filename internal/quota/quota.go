@@ -18,15 +18,15 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Set are those of a node and its clients of slots, or those of a guest. A nil one bounds nothing.
+// A Set has the quotas of a node and its clients of slots, or those of a guest. A nil one bounds nothing.
 //
-// A request is counted from admit until release, which is as long as something of it may be in the cluster.
+// A request is counted from Admit until Release, which is as long as something of it may be in the cluster.
 type Set struct {
 	now   func() time.Time
 	rules []quotaRule // by prefix; all but refused never changes
 	own   int         // how many are per session
 
-	mu     sync.Mutex // guards the rest, and all accounts; taken after the node's mutex
+	mu     sync.Mutex // guards the rest, and all accounts; taken after Env.Mu
 	shared []usage
 	hits   []hit // what match found last
 }
@@ -52,7 +52,7 @@ type usage struct {
 type quotaRule struct {
 	locktype.Quota
 	given   int // its index in Options.Quotas
-	slot    int // of its usage, in quotas.shared or an account
+	slot    int // of its usage, in Set.shared or an Account
 	outer   int // the next rule whose prefix this one's begins with, or -1
 	refused map[string]uint64
 }
@@ -64,7 +64,7 @@ type hit struct {
 	names int
 }
 
-// New returns nil for none.
+// New returns the set of the given quotas, or nil if there are none.
 func New(now func() time.Time, given []locktype.Quota) *Set {
 	if len(given) == 0 {
 		return nil

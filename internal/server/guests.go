@@ -76,7 +76,10 @@ func (srv *Server) guestLocked(c *link.Caller) *guest {
 	g := srv.guests[name]
 	if g == nil {
 		given, _ := c.Quotas.([]locktype.Quota)
-		g = &guest{name: name, enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), quotas: quota.New(srv.Now, given), most: maxGuestUse / srv.cfg.Slot.parts()}
+		g = &guest{
+			name: name, enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), quotas: quota.New(srv.Now, given),
+			most: maxGuestUse / srv.cfg.Slot.parts(),
+		}
 		for _, q := range given {
 			if q.Prefix == "" && !q.PerSession {
 				g.most = max(g.most, q.Holds)

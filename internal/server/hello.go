@@ -109,7 +109,8 @@ func (s *served) enrol() (id sessions.ID, err error) {
 			case ctx.Err() != nil:
 				return id, ctx.Err()
 			case g.Level() < ClientLevel:
-				return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas", errs.ErrFormat, g.Level(), ClientLevel)
+				return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
+					errs.ErrFormat, g.Level(), ClientLevel)
 			case srv.Age()-begun > srv.ElectionTimeout:
 				return id, srv.local.NoQuorum()
 			}

@@ -249,7 +249,8 @@ func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command 
 func (s hostedSession) check(number uint64) error {
 	switch {
 	case s.numbered && number == 0:
-		return check.Invalid("number", "0", "must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
+		return check.Invalid("number", "0",
+			"must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
 	case !s.numbered && number != 0:
 		return check.Invalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
 	}
@@ -305,7 +306,8 @@ func errForcedOut(lost []link.Claim) error {
 	if len(lost) > 0 {
 		what = strconv.Quote(lost[0].Name)
 	}
-	return fmt.Errorf("%w: an operator released %s by force: stop using it, and release it, or the session is not renewed", errs.ErrNotHeld, what)
+	return fmt.Errorf("%w: an operator released %s by force: stop using it, and release it, or the session is not renewed",
+		errs.ErrNotHeld, what)
 }
 
 // untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an

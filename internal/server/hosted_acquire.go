@@ -70,8 +70,10 @@ func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.
 	}
 	if srv.cfg.Slots != nil && shard.IsFast(c.Name) {
 		o := &r.Options
-		return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.HostedQuestion{Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
-			Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value})
+		return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.HostedQuestion{
+			Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
+			Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
+		})
 	}
 	if x.use = h.use(x.session, false); x.use == nil {
 		return link.Grant{}, errNotHosted
@@ -283,7 +285,10 @@ func (x *hostedCall) refused(err error) error {
 			err = machine.HeldError(state, nil, name)
 		case lockfsm.CauseMode, lockfsm.CauseLimit:
 			if l := state.Queue(name); l != nil {
-				err = &locktype.ModeError{Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()), AskedMode: x.request.Options.Mode, AskedLimit: x.request.Options.Limit}
+				err = &locktype.ModeError{
+					Name: name, Mode: machine.ModeOf(l), Limit: int(l.Limit()),
+					AskedMode: x.request.Options.Mode, AskedLimit: x.request.Options.Limit,
+				}
 			}
 		}
 	})

@@ -23,7 +23,9 @@ import (
 )
 
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
-func (h hosting) askSlot(ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion) (link.Grant, error) {
+func (h hosting) askSlot(
+	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion,
+) (link.Grant, error) {
 	srv, told := h.srv, (*protocol.HostedAnswer)(nil)
 	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)

@@ -41,7 +41,8 @@ func (h hosting) release(ctx context.Context, secret string, c link.Claim, token
 		return err
 	}
 	if h.srv.cfg.Slots != nil && shard.IsFast(c.Name) {
-		_, err := h.askSlot(ctx, shard.SlotOf(c.Name), s, secret, arrived, protocol.HostedQuestion{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
+		_, err := h.askSlot(ctx, shard.SlotOf(c.Name), s, secret, arrived,
+			protocol.HostedQuestion{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
 		return err
 	}
 	r := hostedRelease{h.srv.groupOf(c.Name), s, c, token, arrived}

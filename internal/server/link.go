@@ -102,9 +102,13 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 }
 
 func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
-	s := &served{srv: srv, caller: caller, stream: stream, shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
+	s := &served{
+		srv: srv, caller: caller, stream: stream,
+		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
 		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
-		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream), streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups))}
+		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream),
+		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)),
+	}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	if caller.Authorize != nil {
 		s.gate = link.NewGate(s.ctx, caller)

@@ -182,5 +182,7 @@ func (g *serverGroup) tellLeaderLocked() {
 
 func (g *serverGroup) leaderFrameLocked() []byte {
 	leader, term := g.LeaderLocked()
-	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Holder.Outage()})
+	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
+		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Holder.Outage(),
+	})
 }

@@ -159,7 +159,7 @@ type relayed struct {
 	entry []byte
 }
 
-// relay has an entry of a client proposed. Only window entries are under way: what comes meanwhile is gathered, and shares
+// relay has an entry of a client proposed. Only limits.Window entries are under way: what comes meanwhile is gathered, and shares
 // the next one. So the log has as many entries for a thousand clients as for one.
 func (g *serverGroup) relay(r relayed) {
 	together := g.Level() >= BundleLevel

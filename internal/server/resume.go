@@ -50,7 +50,8 @@ func (s *served) resume(w *protocol.Welcome) error {
 			case s.ctx.Err() != nil:
 				return s.ctx.Err()
 			case g.Level() < ResumeLevel:
-				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas", errs.ErrFormat, g.Level(), ResumeLevel)
+				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas",
+					errs.ErrFormat, g.Level(), ResumeLevel)
 			case srv.Age()-begun > srv.ElectionTimeout:
 				return srv.local.NoQuorum()
 			case s.first == 0 && !confirmed:

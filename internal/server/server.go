@@ -49,7 +49,7 @@ type Config struct {
 	Slot  *SlotTerm // in a slot
 }
 
-// A Slots is the way from a replica to the owners of the slots of the fast tier.
+// Slots is the way from a replica to the owners of the slots of the fast tier.
 type Slots interface {
 	// Dial returns the way to the owner of a slot.
 	Dial(h protocol.SlotHello) link.Dial
@@ -123,13 +123,13 @@ const BundleLevel = 8
 var (
 	errOtherLink = errors.New("quorumlock: client has another link")
 	errEarly     = errors.New("quorumlock: this replica is not ready")
-	ErrIdle      = fmt.Errorf("%w: its batches have no effect", protocol.ErrMalformed)
-)
-
-var (
 	errSlow      = errors.New("quorumlock: client reads too slowly")
 	errForgotten = errors.New("quorumlock: client was forgotten: it was not renewed")
-	ErrFull      = errors.New("quorumlock: this replica has as many clients as it may have")
+
+	// ErrIdle ends the link of a client of which more than MaxIdle batches in a row had no effect.
+	ErrIdle = fmt.Errorf("%w: its batches have no effect", protocol.ErrMalformed)
+	// ErrFull turns a client away for which this replica has no room.
+	ErrFull = errors.New("quorumlock: this replica has as many clients as it may have")
 )
 
 const (
@@ -141,17 +141,11 @@ const (
 	maxStreams   = 1000
 	// maxTold is of how many holders a client is told that does not get a lock.
 	maxTold = 16
-)
-
-const (
 	// maxLate is how many requests of a client may wait for a decision of the application.
 	maxLate = 1 << 13
 	// maxWaiting is how many bytes may wait for a client that is slow to read, beside what it is shown of the
 	// state. Beyond that its link ends, and it is shown the state when it comes again.
 	maxWaiting = 32 << 20
-)
-
-const (
 	// MaxEnrolments is how many new clients a second a guest may bring, and EnrolmentBurst how many at once.
 	MaxEnrolments, EnrolmentBurst = 512, 4096
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A stranger is a client of another cluster. This file has how a replica tells it from its own, and client_home.go how a client
-// tells replicas apart. The argument is in docs/design/clients.md.
+// A stranger is a client of another cluster. This file has how a replica tells it from its own, and internal/client/home.go
+// how a client tells replicas apart. The argument is in docs/design/clients.md.
 
 var errStranger = errors.New("quorumlock: this replica is of another cluster than the client")
 
@@ -28,7 +28,7 @@ const (
 	ProbationHellos, ProbationGap = 4, 15 * time.Second
 )
 
-// An acquaintances is what a replica knows of clients that are not in the state. Env.Mu guards it.
+// acquaintances are what a replica knows of clients that are not in the state. Env.Mu guards it.
 type acquaintances struct {
 	recent, older map[[16]byte]bool // keys that the log has enrolled
 	probations    map[[16]byte]probation
