@@ -61,20 +61,21 @@ type Event = locktype.Event
 // An EventKind is the kind of an Event.
 type EventKind = locktype.EventKind
 
+// The kinds of events.
 const (
-	EventSnapshot   = locktype.EventSnapshot   // the state of some locks, in Locks
-	EventSynced     = locktype.EventSynced     // the snapshot is complete
-	EventMissed     = locktype.EventMissed     // the reader was too slow: discard the snapshot, a new one follows
-	EventGranted    = locktype.EventGranted    // a lock was granted
-	EventReleased   = locktype.EventReleased   // its holder released it
-	EventKept       = locktype.EventKept       // its holder released it, and MinHold still keeps it
-	EventLost       = locktype.EventLost       // its holder lost it: see Cause
-	EventQueued     = locktype.EventQueued     // a caller joined the queue
-	EventLeft       = locktype.EventLeft       // a caller left the queue without the lock
-	EventDowngraded = locktype.EventDowngraded // an exclusive hold became a shared one
-	EventResized    = locktype.EventResized    // the number of permits of a counted lock changed: Limit
-	EventValue      = locktype.EventValue      // a holder published another value: Value
-	EventSettled    = locktype.EventSettled    // a hold has another Token: it lingers no more, or its process was resumed
+	EventSnapshot   EventKind = locktype.EventSnapshot   // the state of some locks, in Locks
+	EventSynced     EventKind = locktype.EventSynced     // the snapshot is complete
+	EventMissed     EventKind = locktype.EventMissed     // the reader was too slow: discard the snapshot, a new one follows
+	EventGranted    EventKind = locktype.EventGranted    // a lock was granted
+	EventReleased   EventKind = locktype.EventReleased   // its holder released it
+	EventKept       EventKind = locktype.EventKept       // its holder released it, and MinHold still keeps it
+	EventLost       EventKind = locktype.EventLost       // its holder lost it: see Cause
+	EventQueued     EventKind = locktype.EventQueued     // a caller joined the queue
+	EventLeft       EventKind = locktype.EventLeft       // a caller left the queue without the lock
+	EventDowngraded EventKind = locktype.EventDowngraded // an exclusive hold became a shared one
+	EventResized    EventKind = locktype.EventResized    // the number of permits of a counted lock changed: Limit
+	EventValue      EventKind = locktype.EventValue      // a holder published another value: Value
+	EventSettled    EventKind = locktype.EventSettled    // a hold has another Token: it lingers no more, or its process was resumed
 )
 
 // A Status is what one replica knows of the cluster and of its own process, without asking
@@ -96,13 +97,14 @@ type Health = locktype.Health
 // A HealthLevel is the first thing to know of a Health. Its text is a label of metrics.
 type HealthLevel = locktype.HealthLevel
 
+// The levels of health.
 const (
-	HealthOK         = locktype.HealthOK         // all voters are reachable
-	HealthStarting   = locktype.HealthStarting   // this replica cannot lock yet
-	HealthDegraded   = locktype.HealthDegraded   // voters are missing, and the cluster tolerates another failure
-	HealthCritical   = locktype.HealthCritical   // voters are missing, and one more failure loses quorum
-	HealthNoMajority = locktype.HealthNoMajority // nothing can be locked
-	HealthFailed     = locktype.HealthFailed     // this node has ended: see Status.Err
+	HealthOK         HealthLevel = locktype.HealthOK         // "ok": all voters are reachable
+	HealthStarting   HealthLevel = locktype.HealthStarting   // "starting": this replica cannot lock yet
+	HealthDegraded   HealthLevel = locktype.HealthDegraded   // "degraded": voters are missing, and the cluster tolerates another failure
+	HealthCritical   HealthLevel = locktype.HealthCritical   // "critical": voters are missing, and one more failure loses quorum
+	HealthNoMajority HealthLevel = locktype.HealthNoMajority // "no majority": nothing can be locked
+	HealthFailed     HealthLevel = locktype.HealthFailed     // "failed": this node has ended: see Status.Err
 )
 
 // A ReplicaHealth says whether a replica with a vote takes part.
@@ -120,27 +122,29 @@ type Stats = locktype.Stats
 // and traces.
 type Refusal = locktype.Refusal
 
+// The reasons for a refusal.
 const (
-	RefusalHeld      = locktype.RefusalHeld      // ErrHeld, from a call that does not wait
-	RefusalQueueFull = locktype.RefusalQueueFull // ErrQueueFull
-	RefusalMode      = locktype.RefusalMode      // ErrMode
-	RefusalPermits   = locktype.RefusalPermits   // ErrPermits
-	RefusalBusy      = locktype.RefusalBusy      // ErrBusy
-	RefusalQuota     = locktype.RefusalQuota     // ErrQuota
-	RefusalDenied    = locktype.RefusalDenied    // ErrDenied
-	RefusalGaveUp    = locktype.RefusalGaveUp    // its ctx ended first
-	RefusalSession   = locktype.RefusalSession   // its session had ended
+	RefusalHeld      Refusal = locktype.RefusalHeld      // "held": ErrHeld, from a call that does not wait
+	RefusalQueueFull Refusal = locktype.RefusalQueueFull // "queue_full": ErrQueueFull
+	RefusalMode      Refusal = locktype.RefusalMode      // "mode": ErrMode
+	RefusalPermits   Refusal = locktype.RefusalPermits   // "permits": ErrPermits
+	RefusalBusy      Refusal = locktype.RefusalBusy      // "busy": ErrBusy
+	RefusalQuota     Refusal = locktype.RefusalQuota     // "quota": ErrQuota
+	RefusalDenied    Refusal = locktype.RefusalDenied    // "denied": ErrDenied
+	RefusalGaveUp    Refusal = locktype.RefusalGaveUp    // "gave_up": its ctx ended first
+	RefusalSession   Refusal = locktype.RefusalSession   // "session": its session had ended
 )
 
 // A Loss says why a hold was lost. Its text is a label of metrics.
 type Loss = locktype.Loss
 
+// The reasons for a loss.
 const (
-	LossExpired = locktype.LossExpired // not renewed in time, or its process restarted
-	LossClosed  = locktype.LossClosed  // its session was closed while it was held
-	LossMaxHold = locktype.LossMaxHold
-	LossRevoked = locktype.LossRevoked
-	LossNode    = locktype.LossNode // this node was closed or has failed
+	LossExpired Loss = locktype.LossExpired // "session_expired": not renewed in time, or its process restarted
+	LossClosed  Loss = locktype.LossClosed  // "session_closed": its session was closed while it was held
+	LossMaxHold Loss = locktype.LossMaxHold // "max_hold"
+	LossRevoked Loss = locktype.LossRevoked // "revoked"
+	LossNode    Loss = locktype.LossNode    // "node": this node was closed or has failed
 )
 
 // A NameCount estimates how often a name was asked for: at most Calls times, and at least
@@ -171,9 +175,9 @@ type Quota = locktype.Quota
 
 // What a Quota bounds.
 const (
-	QuotaRate    = locktype.QuotaRate    // Quota.Rate and Burst
-	QuotaHolds   = locktype.QuotaHolds   // Quota.Holds
-	QuotaWaiters = locktype.QuotaWaiters // Quota.Waiters
+	QuotaRate    = locktype.QuotaRate    // "rate": Quota.Rate and Burst
+	QuotaHolds   = locktype.QuotaHolds   // "holds": Quota.Holds
+	QuotaWaiters = locktype.QuotaWaiters // "waiters": Quota.Waiters
 )
 
 // A QuotaUse says how much of a quota is in use.
@@ -191,10 +195,10 @@ type Step = locktype.Step
 
 // The steps of ReplaceReplica, in order.
 const (
-	StepRemoved = locktype.StepRemoved // the dead replica no longer counts for a majority
-	StepAdded   = locktype.StepAdded   // the new replica is a member without a vote: start it now, with Options.Join
-	StepStarted = locktype.StepStarted // the new replica was heard, and is catching up
-	StepVotes   = locktype.StepVotes   // the new replica has caught up, and has a vote
+	StepRemoved Step = locktype.StepRemoved // "removed": the dead replica no longer counts for a majority
+	StepAdded   Step = locktype.StepAdded   // "added": the new replica is a member without a vote: start it now, with Options.Join
+	StepStarted Step = locktype.StepStarted // "started": the new replica was heard, and is catching up
+	StepVotes   Step = locktype.StepVotes   // "has vote": the new replica has caught up, and has a vote
 )
 
 // A Replacement has the arguments of Admin.ReplaceReplica.

@@ -27,6 +27,7 @@ type Event struct {
 // An EventKind is the kind of an Event.
 type EventKind uint8
 
+// The kinds of events.
 const (
 	EventSnapshot   EventKind = iota + 1 // the state of some locks, in Locks
 	EventSynced                          // the snapshot is complete

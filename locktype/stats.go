@@ -54,6 +54,7 @@ type Stats struct {
 // and traces.
 type Refusal string
 
+// The reasons for a refusal.
 const (
 	RefusalHeld      Refusal = "held"       // ErrHeld, from a call that does not wait
 	RefusalQueueFull Refusal = "queue_full" // ErrQueueFull
@@ -72,6 +73,7 @@ func (r Refusal) String() string { return string(r) }
 // A Loss says why a hold was lost. Its text is a label of metrics.
 type Loss string
 
+// The reasons for a loss.
 const (
 	LossExpired Loss = "session_expired" // not renewed in time, or its process restarted
 	LossClosed  Loss = "session_closed"  // its session was closed while it was held

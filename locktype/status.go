@@ -74,6 +74,7 @@ type Health struct {
 // A HealthLevel is the first thing to know of a Health. Its text is a label of metrics.
 type HealthLevel string
 
+// The levels of health.
 const (
 	HealthOK         HealthLevel = "ok"          // all voters are reachable
 	HealthStarting   HealthLevel = "starting"    // this replica cannot lock yet
