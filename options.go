@@ -315,26 +315,6 @@ func (o *Options) checkContacts(fault func(string, ...any)) {
 	}
 }
 
-// TLSFiles name the PEM files by which replicas prove their identity to each other, over
-// TLS 1.3. The node checks them twice a second. New connections use new files, and existing
-// ones go on. Files that cannot be used cause a warning in the log, and the previous ones
-// stay in use.
-//
-// A certificate must be signed by an authority in the CA of the other replicas, be for
-// server and client authentication, and be valid for the replica's host: that of its
-// Address in the Members of each other replica, a name or an IP. A certificate with a URI
-// quorumlock://CLUSTER/ID, with the cluster's name and a replica id, is valid for these
-// replicas only, wherever they are; its hosts are ignored. Once a replica joins, which is
-// in nobody's Members, all replicas need such URIs.
-//
-// To change the authority, let CA contain the old and the new one on all replicas, then
-// replace the certificates, then remove the old authority.
-type TLSFiles struct {
-	Cert string // this replica's certificate, followed by intermediate ones
-	Key  string // the certificate's private key, not encrypted
-	CA   string // the authorities that sign the replicas' certificates, and no others
-}
-
 // loadTLS reads the files of TLS. They are those of this process's options, so it
 // finds at once whatever the other replicas would refuse.
 func (o *Options) loadTLS() (err error) {
@@ -402,4 +382,24 @@ func (o *Options) nodeConfig() node.Config {
 		c.Tracer = tracerAdapter{o.Tracer}
 	}
 	return c
+}
+
+// TLSFiles name the PEM files by which replicas prove their identity to each other, over
+// TLS 1.3. The node checks them twice a second. New connections use new files, and existing
+// ones go on. Files that cannot be used cause a warning in the log, and the previous ones
+// stay in use.
+//
+// A certificate must be signed by an authority in the CA of the other replicas, be for
+// server and client authentication, and be valid for the replica's host: that of its
+// Address in the Members of each other replica, a name or an IP. A certificate with a URI
+// quorumlock://CLUSTER/ID, with the cluster's name and a replica id, is valid for these
+// replicas only, wherever they are; its hosts are ignored. Once a replica joins, which is
+// in nobody's Members, all replicas need such URIs.
+//
+// To change the authority, let CA contain the old and the new one on all replicas, then
+// replace the certificates, then remove the old authority.
+type TLSFiles struct {
+	Cert string // this replica's certificate, followed by intermediate ones
+	Key  string // the certificate's private key, not encrypted
+	CA   string // the authorities that sign the replicas' certificates, and no others
 }

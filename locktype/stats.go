@@ -101,9 +101,6 @@ type Histogram struct {
 	Sum    uint64 // of all values
 }
 
-// histogramBuckets reach to 2^36 microseconds, 19 hours.
-const histogramBuckets = 37
-
 // Count returns the number of values.
 func (h *Histogram) Count() (n uint64) {
 	for _, c := range h.Counts {
@@ -111,3 +108,6 @@ func (h *Histogram) Count() (n uint64) {
 	}
 	return n
 }
+
+// histogramBuckets reach to 2^36 microseconds, 19 hours.
+const histogramBuckets = 37

@@ -71,6 +71,9 @@ type Health struct {
 	Replicas  []ReplicaHealth // the voters, in the order of their ids; none on a client
 }
 
+// String returns the level and the reason.
+func (h Health) String() string { return string(h.Level) + ": " + h.Summary }
+
 // A HealthLevel is the first thing to know of a Health. Its text is a label of metrics.
 type HealthLevel string
 
@@ -83,9 +86,6 @@ const (
 	HealthNoMajority HealthLevel = "no majority" // nothing can be locked
 	HealthFailed     HealthLevel = "failed"      // this node has ended: see Status.Err
 )
-
-// String returns the level and the reason.
-func (h Health) String() string { return string(h.Level) + ": " + h.Summary }
 
 // A ReplicaHealth says whether a replica with a vote takes part.
 type ReplicaHealth struct {

@@ -219,14 +219,6 @@ func (u *Uplink) settle(cluster protocol.ClusterRef) {
 	}
 }
 
-// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
-type slotLink struct {
-	link.Stream
-	of      *residence
-	stop    func() bool
-	checked bool
-}
-
 // dialSlot asks any replica for a link to a slot.
 func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Stream, error) {
 	dial := h.route.DialSlot
@@ -244,6 +236,19 @@ func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Str
 		return nil, err
 	}
 	return &slotLink{Stream: s, of: r, stop: context.AfterFunc(r.left, s.Close)}, nil
+}
+
+// SlotDialer returns the way to the owner of a slot: any replica knows it.
+func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
+}
+
+// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
+type slotLink struct {
+	link.Stream
+	of      *residence
+	stop    func() bool
+	checked bool
 }
 
 func (l *slotLink) Receive() ([]byte, error) {
@@ -271,9 +276,4 @@ func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.o
 func (l *slotLink) Close() {
 	l.stop()
 	l.Stream.Close()
-}
-
-// SlotDialer returns the way to the owner of a slot: any replica knows it.
-func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
-	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
 }

@@ -12,6 +12,10 @@ type ctxError struct {
 // WithContext returns an error that matches both err and ctxErr.
 func WithContext(err, ctxErr error) error { return &ctxError{err, ctxErr} }
 
+func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error() }
+
+func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }
+
 // ReplaceContext returns err with another ctx error, if WithContext made it.
 func ReplaceContext(err, ctxErr error) error {
 	if late, ok := errors.AsType[*ctxError](err); ok {
@@ -19,7 +23,3 @@ func ReplaceContext(err, ctxErr error) error {
 	}
 	return err
 }
-
-func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error() }
-
-func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }

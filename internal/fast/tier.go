@@ -43,12 +43,6 @@ type Tier struct {
 	leaving bool // this node shuts down
 }
 
-// A slotOpening is the client of a slot on its way, for all who wait for it.
-type slotOpening struct {
-	done chan struct{}
-	err  error
-}
-
 // NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
 func NewTier(hr *holder.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
 	return &Tier{holder: hr, strict: strict, dialer: dialer}
@@ -130,6 +124,12 @@ func (t *Tier) client(ctx context.Context, slot int) (*client.Uplink, error) {
 			return nil, t.holder.NoAnswer(ctx.Err())
 		}
 	}
+}
+
+// A slotOpening is the client of a slot on its way, for all who wait for it.
+type slotOpening struct {
+	done chan struct{}
+	err  error
 }
 
 // open opens the client of a slot, for all who ask at once.

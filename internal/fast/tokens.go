@@ -42,6 +42,16 @@ func (s *tokenSupply) needed(state lockfsm.View) fencing.Token {
 	return used + EntryTokens + 2*fencing.Token(state.Queued())
 }
 
+var errTokens = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
+
+// guard returns an error if a grant in the slot could use a token that was not reserved.
+func (s *tokenSupply) guard(state lockfsm.View) error {
+	if state.Token()+wire.Block > s.ceiling {
+		return errTokens
+	}
+	return nil
+}
+
 // blockAfter returns how many tokens to reserve beyond those that are needed, when the clock shows now.
 func blockAfter(needed, now fencing.Token) fencing.Token {
 	if needed > now+holder.TokensIn(holder.TokenHorizon) {
@@ -118,14 +128,4 @@ func (o *ownedSlot) refill(fsm *machine.Machine) {
 	if o.reserve(ctx, needed+block) == nil {
 		fsm.Update(func() { o.supply.ceiling, o.supply.low = max(o.supply.ceiling, needed+block), block/2 })
 	}
-}
-
-var errTokens = errors.New("quorumlock: one entry of a slot needed more tokens than were reserved")
-
-// guard returns an error if a grant in the slot could use a token that was not reserved.
-func (s *tokenSupply) guard(state lockfsm.View) error {
-	if state.Token()+wire.Block > s.ceiling {
-		return errTokens
-	}
-	return nil
 }

@@ -19,20 +19,6 @@ type calls struct {
 	under map[uint64]*pendingCall // by number
 }
 
-// A pendingCall was asked, and has had no answer yet.
-type pendingCall struct {
-	command wire.Command
-	batch   uint64     // the batch that carries it; 0 until it is sent
-	answer  chan Reply // has room for the one answer; nil for a hosted session's call whose caller has gone
-	refused error      // by a replica, before it came into the log
-}
-
-// A Reply is the answer to a call.
-type Reply struct {
-	Cause lockfsm.Cause
-	Hold  uint64 // on behalf of a hosted session: the claim that it was about; of reserved tokens: the last one
-}
-
 func (c *calls) begin(command wire.Command) *pendingCall {
 	if c.under == nil {
 		c.under = make(map[uint64]*pendingCall)
@@ -69,6 +55,27 @@ func (c *calls) settle(applied uint64, outcome func(wire.Command) lockfsm.Cause)
 			c.answer(number, Reply{Cause: outcome(x.command)})
 		}
 	}
+}
+
+// A pendingCall was asked, and has had no answer yet.
+type pendingCall struct {
+	command wire.Command
+	batch   uint64     // the batch that carries it; 0 until it is sent
+	answer  chan Reply // has room for the one answer; nil for a hosted session's call whose caller has gone
+	refused error      // by a replica, before it came into the log
+}
+
+func (x *pendingCall) answered(r Reply, name string) (Reply, error) {
+	if x.refused != nil {
+		return Reply{}, fmt.Errorf("%s %q: %w", x.command.Op, name, x.refused)
+	}
+	return r, nil
+}
+
+// A Reply is the answer to a call.
+type Reply struct {
+	Cause lockfsm.Cause
+	Hold  uint64 // on behalf of a hosted session: the claim that it was about; of reserved tokens: the last one
 }
 
 // Call asks the cluster for something about a name and waits for the answer. When ctx ends
@@ -132,13 +139,6 @@ func (g *Group) hearAnswer(ctx context.Context, name string, x *pendingCall) (r 
 		}
 		return r, fmt.Errorf("%s %q: %w", x.command.Op, name, g.NoAnswer(ctx.Err()))
 	}
-}
-
-func (x *pendingCall) answered(r Reply, name string) (Reply, error) {
-	if x.refused != nil {
-		return Reply{}, fmt.Errorf("%s %q: %w", x.command.Op, name, x.refused)
-	}
-	return r, nil
 }
 
 // withdraw forgets a call whose caller has gone, unless it was answered at this moment. What was not sent never is.

@@ -42,43 +42,6 @@ type claim struct {
 	more   atomic.Pointer[holdMore] // nil for a plain lock, about which nothing was asked
 }
 
-// asides are what few look at of a hold: each is made when it is first asked for.
-type asides struct {
-	done     chan struct{} // closed when it is held no more
-	freed    chan struct{} // closed when the cluster has freed it, for all but the first who waits
-	contexts map[*holdContext]struct{}
-	err      error               // why it was refused or lost
-	queued   *locktype.HeldError // of a client: who had the lock when it was queued
-}
-
-// holdMore is what a hold has beside an exclusive lock on one name. What the first
-// part says is not changed once the hold was handed out; the rest is guarded by
-// Env.Mu.
-type holdMore struct {
-	asked  bool     // it was asked for with more than a plain acquire can say
-	names  []string // all of them, in order
-	tokens []fencing.Token
-	slots  []int
-	AcquireOptions
-	until time.Duration // by the trust clock, when MaxHold ends for the holder; 0 for never
-
-	missing int // names that were not granted yet
-	timer   *clock.Timer
-	yield   chan locktype.YieldRequest
-
-	parts []*Hold // of a set: see split
-	whole *claim  // the set that this hold is a part of
-}
-
-func newHoldMore(r Request) *holdMore {
-	m := &holdMore{asked: true, names: r.Names, AcquireOptions: r.Options}
-	if len(m.names) == 0 {
-		m.names = []string{r.Name}
-	}
-	m.tokens, m.missing = make([]fencing.Token, len(m.names)), len(m.names)
-	return m
-}
-
 // A claimState says how far a claim is. The methods of claim below are the only ones that
 // change it:
 //
@@ -612,23 +575,6 @@ func (c *claim) passOnLocked(r locktype.YieldRequest) {
 	latest <- r
 }
 
-func (m *holdMore) requests() chan locktype.YieldRequest {
-	if m.yield == nil {
-		m.yield = make(chan locktype.YieldRequest, 1)
-	}
-	return m.yield
-}
-
-// endContextsLocked ends the contexts that follow the hold, each in a goroutine of its own: a
-// context that ends asks its parent, which may be a type of the program's that blocks, and
-// Env.Mu is held.
-func (a *asides) endContextsLocked(err error) {
-	for hc := range a.contexts {
-		go hc.end(err)
-	}
-	a.contexts = nil
-}
-
 // command is how an acquisition is asked for.
 func (x *claim) command() wire.Command {
 	c := wire.Command{Op: wire.Acquire, Session: x.session.id.Seq, Hold: x.seq,
@@ -661,4 +607,58 @@ func (c *claim) size() int {
 		}
 	}
 	return size
+}
+
+// asides are what few look at of a hold: each is made when it is first asked for.
+type asides struct {
+	done     chan struct{} // closed when it is held no more
+	freed    chan struct{} // closed when the cluster has freed it, for all but the first who waits
+	contexts map[*holdContext]struct{}
+	err      error               // why it was refused or lost
+	queued   *locktype.HeldError // of a client: who had the lock when it was queued
+}
+
+// endContextsLocked ends the contexts that follow the hold, each in a goroutine of its own: a
+// context that ends asks its parent, which may be a type of the program's that blocks, and
+// Env.Mu is held.
+func (a *asides) endContextsLocked(err error) {
+	for hc := range a.contexts {
+		go hc.end(err)
+	}
+	a.contexts = nil
+}
+
+// holdMore is what a hold has beside an exclusive lock on one name. What the first
+// part says is not changed once the hold was handed out; the rest is guarded by
+// Env.Mu.
+type holdMore struct {
+	asked  bool     // it was asked for with more than a plain acquire can say
+	names  []string // all of them, in order
+	tokens []fencing.Token
+	slots  []int
+	AcquireOptions
+	until time.Duration // by the trust clock, when MaxHold ends for the holder; 0 for never
+
+	missing int // names that were not granted yet
+	timer   *clock.Timer
+	yield   chan locktype.YieldRequest
+
+	parts []*Hold // of a set: see split
+	whole *claim  // the set that this hold is a part of
+}
+
+func newHoldMore(r Request) *holdMore {
+	m := &holdMore{asked: true, names: r.Names, AcquireOptions: r.Options}
+	if len(m.names) == 0 {
+		m.names = []string{r.Name}
+	}
+	m.tokens, m.missing = make([]fencing.Token, len(m.names)), len(m.names)
+	return m
+}
+
+func (m *holdMore) requests() chan locktype.YieldRequest {
+	if m.yield == nil {
+		m.yield = make(chan locktype.YieldRequest, 1)
+	}
+	return m.yield
 }

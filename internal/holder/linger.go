@@ -51,6 +51,32 @@ type keptLock struct {
 	since time.Duration // by the trust clock: it has been idle for no longer
 }
 
+// endLocked ends all grants from memory. The claim of the present holder stands for the hold in
+// the log from now on, or one that nobody has.
+func (k *keptLock) endLocked() *claim {
+	hr := k.session.holder
+	c := k.last.Swap(nil)
+	hr.kept.removeLocked(k)
+	hr.kept.regot += uint64(c.token - k.first)
+	if !c.firm() {
+		c = &claim{session: k.session, name: k.name, seq: k.seq, batch: c.batch, rule: k.rule, token: c.token, given: true}
+		c.to(claimReleasing)
+		c.releaseQuota() // now, since the same name may be asked for again in the same breath
+		c.rule = 0
+	} else if k.options.Delay > 0 {
+		c.moreLocked().AcquireOptions = k.options // the end of its session looks for it
+	}
+	k.session.claims.replace(c)
+	return c
+}
+
+// settleLocked ends all grants from memory, and tells the cluster who has the lock now.
+func (k *keptLock) settleLocked() *claim {
+	c := k.endLocked()
+	c.session.g.proposer.say(c.about(wire.Command{Op: wire.Settle, More: &wire.More{Token: c.token, Idle: c.state() == claimReleasing}}))
+	return c
+}
+
 // keptLocks are those of a process. A look for one takes no lock; Env.Mu guards every change.
 type keptLocks struct {
 	buckets atomic.Pointer[[keptBuckets]atomic.Pointer[keptLock]] // nil until there is one
@@ -83,6 +109,66 @@ func (l *keptLocks) find(name string) *keptLock {
 		}
 	}
 	return nil
+}
+
+// makeRoomLocked gives back the lock that has been idle for longest: if none is, the new one is not kept.
+func (l *keptLocks) makeRoomLocked(added *keptLock) {
+	for _, k := range l.order {
+		if last := k.last.Load(); last != nil && last.state() == claimReturned {
+			k.settleLocked()
+			return
+		}
+	}
+	added.settleLocked()
+}
+
+// vacateLocked gives back what is asked for through the log although this process keeps it idle.
+func (l *keptLocks) vacateLocked(r *Request) {
+	if l.n == 0 {
+		return
+	}
+	vacate := func(name string) {
+		if k := l.find(name); k != nil {
+			if last := k.last.Load(); last != nil && last.state() == claimReturned {
+				k.settleLocked()
+			}
+		}
+	}
+	if len(r.Names) == 0 {
+		vacate(r.Name)
+	}
+	for _, name := range r.Names {
+		vacate(name)
+	}
+}
+
+func (l *keptLocks) removeLocked(k *keptLock) {
+	l.n--
+	at := l.bucket(k.hash)
+	for at.Load() != k {
+		at = &at.Load().next
+	}
+	at.Store(k.next.Load()) // whoever stands at k still finds those behind it
+}
+
+func (l *keptLocks) againIn(hr *Holder, d time.Duration) {
+	if l.timer == nil {
+		l.looked = hr.Trust()
+		l.timer = hr.Clock.AfterFunc(d, hr.lookAfterKept)
+		return
+	}
+	l.timer.Reset(d)
+}
+
+// regrantsLocked returns how many grants came from memory.
+func (l *keptLocks) regrantsLocked() uint64 {
+	sum := l.regot
+	for _, k := range l.order {
+		if last := k.last.Load(); last != nil {
+			sum += uint64(last.token - k.first)
+		}
+	}
+	return sum
 }
 
 // again grants a lock that this session keeps idle on the same terms, without the log, or
@@ -174,17 +260,6 @@ func (c *claim) keepLocked() {
 	}
 }
 
-// makeRoomLocked gives back the lock that has been idle for longest: if none is, the new one is not kept.
-func (l *keptLocks) makeRoomLocked(added *keptLock) {
-	for _, k := range l.order {
-		if last := k.last.Load(); last != nil && last.state() == claimReturned {
-			k.settleLocked()
-			return
-		}
-	}
-	added.settleLocked()
-}
-
 // keptLocked returns what is kept of the hold in the log that c was the first to have, or nil.
 func (c *claim) keptLocked() *keptLock {
 	if m := c.more.Load(); m == nil || m.Linger == 0 {
@@ -219,25 +294,6 @@ func (c *claim) settleLocked() *claim {
 	return c
 }
 
-// endLocked ends all grants from memory. The claim of the present holder stands for the hold in
-// the log from now on, or one that nobody has.
-func (k *keptLock) endLocked() *claim {
-	hr := k.session.holder
-	c := k.last.Swap(nil)
-	hr.kept.removeLocked(k)
-	hr.kept.regot += uint64(c.token - k.first)
-	if !c.firm() {
-		c = &claim{session: k.session, name: k.name, seq: k.seq, batch: c.batch, rule: k.rule, token: c.token, given: true}
-		c.to(claimReleasing)
-		c.releaseQuota() // now, since the same name may be asked for again in the same breath
-		c.rule = 0
-	} else if k.options.Delay > 0 {
-		c.moreLocked().AcquireOptions = k.options // the end of its session looks for it
-	}
-	k.session.claims.replace(c)
-	return c
-}
-
 // firm makes a lent lock a hold as any other, which only its release through the log ends. It
 // reports false if it was handed back.
 func (c *claim) firm() bool {
@@ -255,13 +311,6 @@ func (c *claim) firm() bool {
 	}
 }
 
-// settleLocked ends all grants from memory, and tells the cluster who has the lock now.
-func (k *keptLock) settleLocked() *claim {
-	c := k.endLocked()
-	c.session.g.proposer.say(c.about(wire.Command{Op: wire.Settle, More: &wire.More{Token: c.token, Idle: c.state() == claimReleasing}}))
-	return c
-}
-
 // firmLocked has the log know a hold that is about to be changed there, or returns why it is over. Its
 // number may be that of the next hold by now, so no change of one that is over may be sent.
 func (h *Hold) firmLocked() error {
@@ -271,44 +320,6 @@ func (h *Hold) firmLocked() error {
 		}
 	}
 	return h.over()
-}
-
-// vacateLocked gives back what is asked for through the log although this process keeps it idle.
-func (l *keptLocks) vacateLocked(r *Request) {
-	if l.n == 0 {
-		return
-	}
-	vacate := func(name string) {
-		if k := l.find(name); k != nil {
-			if last := k.last.Load(); last != nil && last.state() == claimReturned {
-				k.settleLocked()
-			}
-		}
-	}
-	if len(r.Names) == 0 {
-		vacate(r.Name)
-	}
-	for _, name := range r.Names {
-		vacate(name)
-	}
-}
-
-func (l *keptLocks) removeLocked(k *keptLock) {
-	l.n--
-	at := l.bucket(k.hash)
-	for at.Load() != k {
-		at = &at.Load().next
-	}
-	at.Store(k.next.Load()) // whoever stands at k still finds those behind it
-}
-
-func (l *keptLocks) againIn(hr *Holder, d time.Duration) {
-	if l.timer == nil {
-		l.looked = hr.Trust()
-		l.timer = hr.Clock.AfterFunc(d, hr.lookAfterKept)
-		return
-	}
-	l.timer.Reset(d)
 }
 
 // lookAfterKept gives back what has been idle for long enough. It knows of the time only what it saw at its
@@ -343,15 +354,4 @@ func (hr *Holder) lookAfterKept() {
 		return
 	}
 	l.timer.Reset(l.every)
-}
-
-// regrantsLocked returns how many grants came from memory.
-func (l *keptLocks) regrantsLocked() uint64 {
-	sum := l.regot
-	for _, k := range l.order {
-		if last := k.last.Load(); last != nil {
-			sum += uint64(last.token - k.first)
-		}
-	}
-	return sum
 }

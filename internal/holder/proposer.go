@@ -40,18 +40,6 @@ type proposer struct {
 	progress                     chan struct{}            // if a caller waits: closed when a batch was applied
 }
 
-// A batch is a batch under way.
-type batch struct {
-	speaker        sessions.ID // the incarnation that made it
-	number         uint64
-	commands       []wire.Command
-	urgent         int           // how many of them are no acquires: the first ones
-	through        uint64        // how many urgent commands are in it and in those before it
-	made           time.Duration // when: see Env.Age
-	tried, counted bool          // sent before; counted by stats
-	settled        chan struct{} // closed once it is known to have been applied; nil for a batch to a slot
-}
-
 func (s *proposer) prepare(wake func(), unwanted func(*wire.Command) bool) {
 	s.sent = make(map[uint64]*batch)
 	s.wake, s.unwanted = wake, unwanted
@@ -175,6 +163,18 @@ func (s *proposer) settle(number uint64) {
 			s.progress = nil
 		}
 	}
+}
+
+// A batch is a batch under way.
+type batch struct {
+	speaker        sessions.ID // the incarnation that made it
+	number         uint64
+	commands       []wire.Command
+	urgent         int           // how many of them are no acquires: the first ones
+	through        uint64        // how many urgent commands are in it and in those before it
+	made           time.Duration // when: see Env.Age
+	tried, counted bool          // sent before; counted by stats
+	settled        chan struct{} // closed once it is known to have been applied; nil for a batch to a slot
 }
 
 // sweep takes out of a queue what nobody wants, and gives back the room if little is left.

@@ -61,17 +61,6 @@ const (
 	sessionOver
 )
 
-// A groupSession is what there is of a session in one group. All of it is guarded by Env.Mu.
-type groupSession struct {
-	*Session
-	g      *Group
-	opened bool          // the group has opened it
-	gone   bool          // the group has ended it
-	batch  uint64        // the batch that carries its opening; 0 until it is sent
-	until  time.Duration // until when it can be relied on, by the trust clock
-	claims claimTable    // every acquisition of which something may be left
-}
-
 // OpenSession checks the options, and opens a session.
 func (hr *Holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
 	if err := check.Context(ctx); err != nil {
@@ -307,29 +296,6 @@ func (hr *Holder) tellEndLocked(s *Session) {
 	})
 }
 
-// endCommand is how a group is told that a session is over. One that was lost, here or in
-// another group, is not closed: its holders had no chance to be done, and LockDelay is
-// for that. Nor had those of a remote one.
-//
-// A part whose opening was not seen may not be in the log, as a batch that is sent again
-// leaves the opening out: an eviction would have no answer then. Nothing was handed out in it.
-func (p *groupSession) endCommand(cause error) wire.Command {
-	if !p.opened {
-		return wire.Command{Op: wire.Close, Session: p.id.Seq}
-	}
-	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {
-		return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id, By: r.By, Reason: r.Reason}}
-	}
-	if p.remote || errors.Is(cause, errs.ErrSessionExpired) {
-		for c := range p.claims.all() {
-			if m := c.more.Load(); m != nil && m.Delay+m.MinHold > 0 {
-				return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id}}
-			}
-		}
-	}
-	return wire.Command{Op: wire.Close, Session: p.id.Seq}
-}
-
 // forgetPartLocked is called once the cluster has ended a session in one group: it is then
 // over in all. Env.Mu is held.
 func (hr *Holder) forgetPartLocked(p *groupSession, cause error) {
@@ -418,4 +384,38 @@ func (hr *Holder) openOwn() *opening {
 		}
 	})
 	return o
+}
+
+// A groupSession is what there is of a session in one group. All of it is guarded by Env.Mu.
+type groupSession struct {
+	*Session
+	g      *Group
+	opened bool          // the group has opened it
+	gone   bool          // the group has ended it
+	batch  uint64        // the batch that carries its opening; 0 until it is sent
+	until  time.Duration // until when it can be relied on, by the trust clock
+	claims claimTable    // every acquisition of which something may be left
+}
+
+// endCommand is how a group is told that a session is over. One that was lost, here or in
+// another group, is not closed: its holders had no chance to be done, and LockDelay is
+// for that. Nor had those of a remote one.
+//
+// A part whose opening was not seen may not be in the log, as a batch that is sent again
+// leaves the opening out: an eviction would have no answer then. Nothing was handed out in it.
+func (p *groupSession) endCommand(cause error) wire.Command {
+	if !p.opened {
+		return wire.Command{Op: wire.Close, Session: p.id.Seq}
+	}
+	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {
+		return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id, By: r.By, Reason: r.Reason}}
+	}
+	if p.remote || errors.Is(cause, errs.ErrSessionExpired) {
+		for c := range p.claims.all() {
+			if m := c.more.Load(); m != nil && m.Delay+m.MinHold > 0 {
+				return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id}}
+			}
+		}
+	}
+	return wire.Command{Op: wire.Close, Session: p.id.Seq}
 }

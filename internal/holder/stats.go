@@ -23,6 +23,119 @@ type stats struct {
 	busiest topk.Counter
 }
 
+// entered notes the time of an entry, once for all its effects.
+func (s *stats) entered() {
+	if s != nil {
+		s.entry = s.node.Age()
+	}
+}
+
+// asked notes an acquire.
+func (s *stats) asked(r *Request) {
+	switch {
+	case s == nil:
+	case len(r.Names) == 0:
+		s.busiest.Add(r.Name)
+	default:
+		for _, name := range r.Names {
+			s.busiest.Add(name)
+		}
+	}
+}
+
+func (s *stats) queued(c *claim) {
+	if s != nil && !c.inQueue() {
+		s.Waiting++
+	}
+}
+
+// leavesQueue is called before a claim is in the queue no more.
+func (s *stats) leavesQueue(c *claim) {
+	if s != nil && c.inQueue() {
+		s.Waiting--
+	}
+}
+
+// granted is called before the grant is told.
+func (s *stats) granted(c *claim) {
+	if s == nil {
+		return
+	}
+	s.Grants++
+	if c.at != 0 {
+		histogram.ObserveTime(&s.Waits, s.entry-c.at)
+	}
+	c.at = s.entry
+}
+
+// forgotten is called before a claim is forgotten.
+func (s *stats) forgotten(c *claim) {
+	if s == nil {
+		return
+	}
+	s.leavesQueue(c)
+	if c.granted() && c.at != 0 {
+		histogram.ObserveTime(&s.Holds, s.entry-c.at)
+	}
+}
+
+func (s *stats) refused(why locktype.Refusal) {
+	if s != nil {
+		s.Refusals[why]++
+	}
+}
+
+func (s *stats) lost(why error) {
+	if s == nil {
+		return
+	}
+	label := locktype.LossNode
+	switch {
+	case errors.Is(why, errs.ErrMaxHold):
+		label = locktype.LossMaxHold
+	case errors.Is(why, errs.ErrRevoked):
+		label = locktype.LossRevoked
+	case errors.Is(why, errs.ErrSessionExpired):
+		label = locktype.LossExpired
+	case errors.Is(why, errs.ErrSessionClosed):
+		label = locktype.LossClosed
+	}
+	s.Lost[label]++
+}
+
+// settled notes that a batch was applied.
+func (s *stats) settled(b *batch) {
+	if s != nil && b != nil && b.counted {
+		histogram.ObserveTime(&s.Proposals, s.entry-b.made)
+	}
+}
+
+func (s *stats) lateRenewal() {
+	if s != nil {
+		s.LateRenewals++
+	}
+}
+
+func (s *stats) ended(why lockfsm.Cause) {
+	if s != nil && why == lockfsm.CauseExpired {
+		s.Expiries++
+	}
+}
+
+func (s *stats) led(former, now uint64) {
+	if s != nil && now != 0 && now != former {
+		s.LeaderChanges++
+	}
+}
+
+// made notes a batch.
+func (s *stats) made(b *batch) {
+	if s != nil {
+		b.counted = true
+		histogram.Observe(&s.Batches, uint64(len(b.commands)))
+	}
+}
+
 // Stats returns the counters without those of links and of the fast tier. The first call starts the counting.
 func (hr *Holder) Stats() locktype.Stats {
 	var applies locktype.Histogram
@@ -95,123 +208,10 @@ func (hr *Holder) asked() (at time.Duration) {
 	return at
 }
 
-// entered notes the time of an entry, once for all its effects.
-func (s *stats) entered() {
-	if s != nil {
-		s.entry = s.node.Age()
-	}
-}
-
-// asked notes an acquire.
-func (s *stats) asked(r *Request) {
-	switch {
-	case s == nil:
-	case len(r.Names) == 0:
-		s.busiest.Add(r.Name)
-	default:
-		for _, name := range r.Names {
-			s.busiest.Add(name)
-		}
-	}
-}
-
-func (s *stats) queued(c *claim) {
-	if s != nil && !c.inQueue() {
-		s.Waiting++
-	}
-}
-
-// leavesQueue is called before a claim is in the queue no more.
-func (s *stats) leavesQueue(c *claim) {
-	if s != nil && c.inQueue() {
-		s.Waiting--
-	}
-}
-
-// granted is called before the grant is told.
-func (s *stats) granted(c *claim) {
-	if s == nil {
-		return
-	}
-	s.Grants++
-	if c.at != 0 {
-		histogram.ObserveTime(&s.Waits, s.entry-c.at)
-	}
-	c.at = s.entry
-}
-
-// forgotten is called before a claim is forgotten.
-func (s *stats) forgotten(c *claim) {
-	if s == nil {
-		return
-	}
-	s.leavesQueue(c)
-	if c.granted() && c.at != 0 {
-		histogram.ObserveTime(&s.Holds, s.entry-c.at)
-	}
-}
-
-func (s *stats) refused(why locktype.Refusal) {
-	if s != nil {
-		s.Refusals[why]++
-	}
-}
-
 // CountRenewalsLocked counts renewals of clients that this replica puts into the log.
 func (hr *Holder) CountRenewalsLocked(renewals int) {
 	if hr.stats != nil {
 		hr.stats.PassedOn += uint64(renewals)
-	}
-}
-
-func (s *stats) lost(why error) {
-	if s == nil {
-		return
-	}
-	label := locktype.LossNode
-	switch {
-	case errors.Is(why, errs.ErrMaxHold):
-		label = locktype.LossMaxHold
-	case errors.Is(why, errs.ErrRevoked):
-		label = locktype.LossRevoked
-	case errors.Is(why, errs.ErrSessionExpired):
-		label = locktype.LossExpired
-	case errors.Is(why, errs.ErrSessionClosed):
-		label = locktype.LossClosed
-	}
-	s.Lost[label]++
-}
-
-// settled notes that a batch was applied.
-func (s *stats) settled(b *batch) {
-	if s != nil && b != nil && b.counted {
-		histogram.ObserveTime(&s.Proposals, s.entry-b.made)
-	}
-}
-
-func (s *stats) lateRenewal() {
-	if s != nil {
-		s.LateRenewals++
-	}
-}
-
-func (s *stats) ended(why lockfsm.Cause) {
-	if s != nil && why == lockfsm.CauseExpired {
-		s.Expiries++
-	}
-}
-
-func (s *stats) led(former, now uint64) {
-	if s != nil && now != 0 && now != former {
-		s.LeaderChanges++
-	}
-}
-
-// made notes a batch.
-func (s *stats) made(b *batch) {
-	if s != nil {
-		b.counted = true
-		histogram.Observe(&s.Batches, uint64(len(b.commands)))
 	}
 }
 

@@ -140,16 +140,6 @@ func (g *Group) trustLocked(ttl time.Duration) time.Duration {
 	return sessions.Trust(ttl)
 }
 
-// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
-type ownerLost struct{}
-
-func (ownerLost) Error() string {
-	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
-		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
-}
-
-func (ownerLost) Unwrap() error { return errs.ErrNoQuorum }
-
 // TrustsSessions reports whether any session can still be relied on.
 func (hr *Holder) TrustsSessions() bool {
 	hr.Mu.Lock()
@@ -161,3 +151,13 @@ func (hr *Holder) TrustsSessions() bool {
 	}
 	return false
 }
+
+// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
+type ownerLost struct{}
+
+func (ownerLost) Error() string {
+	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
+		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
+}
+
+func (ownerLost) Unwrap() error { return errs.ErrNoQuorum }

@@ -52,43 +52,6 @@ func keeps(groups int) uint64 {
 // room for what is kept and for the one that grows.
 func (c *changes) at(first uint64) uint64 { return first / ToldAtOnce % (c.kept/ToldAtOnce + 1) }
 
-// A stretch is ToldAtOnce changes as the log notes them.
-type stretch struct {
-	first uint64 // number of the first one, a multiple of ToldAtOnce
-	notes []changeNote
-	names []byte        // one behind the other
-	whose []sessions.ID // of the changes, without repetitions in a row
-	more  []noteMore
-}
-
-// A changeNote is a change before anybody looked at it.
-type changeNote struct {
-	token   fencing.Token
-	hold    uint64
-	nameEnd uint32 // in the stretch's names
-	whose   uint16 // in the stretch's sessions
-	kind    locktype.EventKind
-	mode    queue.Mode
-	cause   lockfsm.Cause
-}
-
-// noteMore is what few changes have.
-type noteMore struct {
-	at    int // which note
-	n     uint64
-	note  string
-	slots []int
-	value string
-}
-
-// told are the changes of a stretch that were made events. It only grows, so what
-// was handed out stays as it is.
-type told struct {
-	first  uint64
-	events []locktype.Event
-	pages  []int32 // of their locks
-}
-
 // count counts those who watch. The ring is there while there are any. c.telling is
 // held, and the state machine's lock.
 func (c *changes) count(by int) (watchers int32) {
@@ -227,6 +190,43 @@ func (c *changes) copy(first uint64, at int) (nameEnd uint32) {
 		}
 	}
 	return nameEnd
+}
+
+// A stretch is ToldAtOnce changes as the log notes them.
+type stretch struct {
+	first uint64 // number of the first one, a multiple of ToldAtOnce
+	notes []changeNote
+	names []byte        // one behind the other
+	whose []sessions.ID // of the changes, without repetitions in a row
+	more  []noteMore
+}
+
+// A changeNote is a change before anybody looked at it.
+type changeNote struct {
+	token   fencing.Token
+	hold    uint64
+	nameEnd uint32 // in the stretch's names
+	whose   uint16 // in the stretch's sessions
+	kind    locktype.EventKind
+	mode    queue.Mode
+	cause   lockfsm.Cause
+}
+
+// noteMore is what few changes have.
+type noteMore struct {
+	at    int // which note
+	n     uint64
+	note  string
+	slots []int
+	value string
+}
+
+// told are the changes of a stretch that were made events. It only grows, so what
+// was handed out stays as it is.
+type told struct {
+	first  uint64
+	events []locktype.Event
+	pages  []int32 // of their locks
 }
 
 // ownersOf returns the sessions that some events are about, each once.

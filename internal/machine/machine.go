@@ -185,19 +185,6 @@ func (m *Machine) InstallExcerpt(excerpt []byte) error {
 	return nil
 }
 
-// untilStopped reads until it is told to stop.
-type untilStopped struct {
-	r    io.Reader
-	stop <-chan struct{}
-}
-
-func (u untilStopped) Read(p []byte) (int, error) {
-	if proc.IsClosed(u.stop) {
-		return 0, raft.ErrStopped
-	}
-	return u.r.Read(p)
-}
-
 // Halted returns why this replica stopped for good, or nil.
 func (m *Machine) Halted() error {
 	m.mu.RLock()
@@ -269,3 +256,16 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 
 // ReachLocked has the table of a slot continue with the tokens of a new owner.
 func (m *Machine) ReachLocked(slot int, first fencing.Token) { m.rules.Reach(slot, first) }
+
+// untilStopped reads until it is told to stop.
+type untilStopped struct {
+	r    io.Reader
+	stop <-chan struct{}
+}
+
+func (u untilStopped) Read(p []byte) (int, error) {
+	if proc.IsClosed(u.stop) {
+		return 0, raft.ErrStopped
+	}
+	return u.r.Read(p)
+}

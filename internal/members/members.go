@@ -26,13 +26,6 @@ type Roster struct {
 	storage [16]byte      // of this replica's directory; set by Start
 }
 
-// A memberGroup is a group as its membership is changed.
-type memberGroup struct {
-	*local.Group
-	roster      *Roster
-	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
-}
-
 // NewRoster returns the roster of a replica. It does nothing before Start is called.
 func NewRoster(ls *local.State, mon *Monitor) *Roster {
 	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
@@ -95,22 +88,6 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 // replica says of itself makes no event.
 const MemberPause = 10 * time.Second
 
-// membership is a look at the membership of a group that is linearizable.
-func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
-	left := false
-	err = g.RetryRead(ctx, func(try context.Context) (err error) {
-		m, err = g.Engine.Membership(try)
-		if left = errors.Is(err, raft.ErrLeft); left {
-			return nil
-		}
-		return err
-	})
-	if left {
-		return m, raft.ErrLeft
-	}
-	return m, err
-}
-
 // List returns the members in the order of their ids.
 func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	if err := check.Context(ctx); err != nil {
@@ -134,4 +111,27 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	slices.SortFunc(all, func(a, b locktype.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
+}
+
+// A memberGroup is a group as its membership is changed.
+type memberGroup struct {
+	*local.Group
+	roster      *Roster
+	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
+}
+
+// membership is a look at the membership of a group that is linearizable.
+func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
+	left := false
+	err = g.RetryRead(ctx, func(try context.Context) (err error) {
+		m, err = g.Engine.Membership(try)
+		if left = errors.Is(err, raft.ErrLeft); left {
+			return nil
+		}
+		return err
+	})
+	if left {
+		return m, raft.ErrLeft
+	}
+	return m, err
 }

@@ -103,50 +103,6 @@ func (a *Admin) RequestYield(ctx context.Context, name string, audit locktype.Au
 	return a.n.force(ctx, name, audit, wire.Command{Op: wire.Ask, Name: name, More: &wire.More{}})
 }
 
-func (n *Node) force(ctx context.Context, name string, audit locktype.Audit, c wire.Command) error {
-	if err := check.Context(ctx); err != nil {
-		return err
-	}
-	if c.Op != wire.Evict {
-		if err := check.Name(name); err != nil {
-			return err
-		}
-	}
-	if err := check.Audit(audit); err != nil {
-		return err
-	}
-	if _, ok := n.role.(*replicaRole); !ok && c.Op != wire.Ask { // the owner of a slot would end the link
-		return fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrNotReplica)
-	}
-	c.More.By, c.More.Reason = audit.By, audit.Reason
-	if c.Op != wire.Evict {
-		return n.manage(ctx, name, c)
-	}
-	err := n.holder.Evict(ctx, c)
-	if errors.Is(err, errs.ErrNotHeld) {
-		if inSlot := n.tier.Evict(ctx, c); !errors.Is(inSlot, errs.ErrNotHeld) {
-			return inSlot
-		}
-	}
-	return err
-}
-
-// manage asks for something about a name, in the tier of that.
-func (n *Node) manage(ctx context.Context, name string, c wire.Command) error {
-	if shard.IsFast(name) {
-		return n.tier.Manage(ctx, name, c)
-	}
-	return n.holder.GroupOf(name).Call(ctx, name, c)
-}
-
-// asReplica returns the role of a replica, or why this node cannot act as one.
-func (n *Node) asReplica() (*replicaRole, error) {
-	if r, ok := n.role.(*replicaRole); ok {
-		return r, nil
-	}
-	return nil, cmp.Or(n.holder.Err(), errs.ErrNotReplica)
-}
-
 // Resize implements quorumlock.Admin.Resize.
 func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 	if err := check.Call(ctx, name); err != nil {
@@ -195,4 +151,48 @@ func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
 		return errs.ErrNotReplica
 	}
 	return backup.Write(ctx, r.local, r.dir, w)
+}
+
+func (n *Node) force(ctx context.Context, name string, audit locktype.Audit, c wire.Command) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if c.Op != wire.Evict {
+		if err := check.Name(name); err != nil {
+			return err
+		}
+	}
+	if err := check.Audit(audit); err != nil {
+		return err
+	}
+	if _, ok := n.role.(*replicaRole); !ok && c.Op != wire.Ask { // the owner of a slot would end the link
+		return fmt.Errorf("%s %q: %w", c.Op, name, errs.ErrNotReplica)
+	}
+	c.More.By, c.More.Reason = audit.By, audit.Reason
+	if c.Op != wire.Evict {
+		return n.manage(ctx, name, c)
+	}
+	err := n.holder.Evict(ctx, c)
+	if errors.Is(err, errs.ErrNotHeld) {
+		if inSlot := n.tier.Evict(ctx, c); !errors.Is(inSlot, errs.ErrNotHeld) {
+			return inSlot
+		}
+	}
+	return err
+}
+
+// manage asks for something about a name, in the tier of that.
+func (n *Node) manage(ctx context.Context, name string, c wire.Command) error {
+	if shard.IsFast(name) {
+		return n.tier.Manage(ctx, name, c)
+	}
+	return n.holder.GroupOf(name).Call(ctx, name, c)
+}
+
+// asReplica returns the role of a replica, or why this node cannot act as one.
+func (n *Node) asReplica() (*replicaRole, error) {
+	if r, ok := n.role.(*replicaRole); ok {
+		return r, nil
+	}
+	return nil, cmp.Or(n.holder.Err(), errs.ErrNotReplica)
 }

@@ -24,33 +24,6 @@ type Node struct {
 	role   role
 }
 
-// A role is what a replica and a client do differently.
-type role interface {
-	clients(ctx context.Context) ([]locktype.ClientInfo, error)
-	members(ctx context.Context) ([]locktype.Member, error)
-	// leader returns who leads the first group, as far as this process knows.
-	leader() uint64
-	addStatus(s *locktype.Status)
-	addStats(s *locktype.Stats)
-
-	// serve serves a client until its link or the node ends.
-	serve(ctx context.Context, caller *link.Caller, s link.Stream) error
-	hosting(caller *link.Caller) link.NumberedHosting
-	// withQuorum implements link.WithQuorum.
-	withQuorum(ctx context.Context) (context.Context, context.CancelFunc)
-
-	shutdown(ctx context.Context) error
-	detach(ctx context.Context) error
-}
-
-// A Config has the options that replicas and clients share, with their defaults filled in.
-type Config struct {
-	Process    proc.Config
-	Quotas     []locktype.Quota
-	OnJeopardy func(s *holder.Session, until time.Time) // may be nil
-	Tracer     Tracer                                   // may be nil
-}
-
 func newNode(hr *holder.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r role) *Node {
 	n := &Node{holder: hr, tier: tier, reader: rd, tracer: tracer, role: r}
 	hr.SetRouter(n)
@@ -138,4 +111,31 @@ func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting { return n.role
 // WithQuorum implements link.WithQuorum.
 func (n *Node) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
 	return n.role.withQuorum(ctx)
+}
+
+// A role is what a replica and a client do differently.
+type role interface {
+	clients(ctx context.Context) ([]locktype.ClientInfo, error)
+	members(ctx context.Context) ([]locktype.Member, error)
+	// leader returns who leads the first group, as far as this process knows.
+	leader() uint64
+	addStatus(s *locktype.Status)
+	addStats(s *locktype.Stats)
+
+	// serve serves a client until its link or the node ends.
+	serve(ctx context.Context, caller *link.Caller, s link.Stream) error
+	hosting(caller *link.Caller) link.NumberedHosting
+	// withQuorum implements link.WithQuorum.
+	withQuorum(ctx context.Context) (context.Context, context.CancelFunc)
+
+	shutdown(ctx context.Context) error
+	detach(ctx context.Context) error
+}
+
+// A Config has the options that replicas and clients share, with their defaults filled in.
+type Config struct {
+	Process    proc.Config
+	Quotas     []locktype.Quota
+	OnJeopardy func(s *holder.Session, until time.Time) // may be nil
+	Tracer     Tracer                                   // may be nil
 }

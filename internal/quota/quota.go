@@ -41,29 +41,6 @@ type Ticket struct {
 	Names   []string // if there are several
 }
 
-// A usage is how much of a quota is used.
-type usage struct {
-	claims, waiters int
-	tokens          *rate.Limiter // nil if there is no rate
-	credit          int           // tokens that were taken in advance
-}
-
-// A quotaRule is a quota in its place among the others.
-type quotaRule struct {
-	locktype.Quota
-	given   int // its index in Options.Quotas
-	slot    int // of its usage, in Set.shared or an Account
-	outer   int // the next rule whose prefix this one's begins with, or -1
-	refused map[string]uint64
-}
-
-// A hit is a rule that is about some names of a claim.
-type hit struct {
-	*quotaRule
-	*usage
-	names int
-}
-
 // New returns the set of the given quotas, or nil if there are none.
 func New(now func() time.Time, given []locktype.Quota) *Set {
 	if len(given) == 0 {
@@ -88,20 +65,6 @@ func New(now func() time.Time, given []locktype.Quota) *Set {
 	}
 	return q
 }
-
-func (r *quotaRule) unused() (u usage) {
-	if r.Rate > 0 {
-		u.credit = r.advance()
-		u.tokens = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.credit)
-	}
-	return u
-}
-
-// advance is how many tokens are taken at once, so that where acquires are many not each
-// reads the clock. They are taken from the burst, so that never more come than it says.
-func (r *quotaRule) advance() int { return min(r.burst()/128, 64) }
-
-func (r *quotaRule) burst() int { return limits.QuotaBurst(r.Rate, r.Burst) }
 
 // NewAccount returns what a new session has of its own.
 func (q *Set) NewAccount() Account {
@@ -222,35 +185,6 @@ func (q *Set) Admit(t Ticket, wait bool) error {
 	return nil
 }
 
-// allowsIn returns after what time the rate allows what is asked for, rounded up so
-// that it then does.
-func (h *hit) allowsIn(now time.Time) time.Duration {
-	missing := float64(h.names-h.credit) - h.tokens.TokensAt(now)
-	if missing <= 0 {
-		return 0
-	}
-	return time.Duration(min(math.Floor(missing/h.Rate*1e6)+1, 1<<53)) * time.Microsecond
-}
-
-// take takes what the rate allows, and if there is enough some tokens more, for the
-// calls that follow.
-func (h *hit) take(now time.Time) {
-	if h.credit -= h.names; h.credit >= 0 {
-		return
-	}
-	if h.tokens.AllowN(now, h.advance()-h.credit) {
-		h.credit = h.advance()
-		return
-	}
-	h.tokens.AllowN(now, -h.credit)
-	h.credit = 0
-}
-
-func (h *hit) refuse(bound string, after time.Duration) error {
-	h.refused[bound]++
-	return &locktype.QuotaError{Quota: h.Quota, Bound: bound, Names: h.names, RetryAfter: after}
-}
-
 // Charge counts a request that the cluster has accepted already, whatever the quotas allow.
 func (q *Set) Charge(t Ticket, waiting bool) { q.add(t, 1, oneIf(waiting)) }
 
@@ -309,4 +243,70 @@ func (q *Set) InUse(accounts iter.Seq[Account]) []locktype.QuotaUse {
 		list[r.given] = use
 	}
 	return list
+}
+
+// A quotaRule is a quota in its place among the others.
+type quotaRule struct {
+	locktype.Quota
+	given   int // its index in Options.Quotas
+	slot    int // of its usage, in Set.shared or an Account
+	outer   int // the next rule whose prefix this one's begins with, or -1
+	refused map[string]uint64
+}
+
+func (r *quotaRule) unused() (u usage) {
+	if r.Rate > 0 {
+		u.credit = r.advance()
+		u.tokens = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.credit)
+	}
+	return u
+}
+
+// advance is how many tokens are taken at once, so that where acquires are many not each
+// reads the clock. They are taken from the burst, so that never more come than it says.
+func (r *quotaRule) advance() int { return min(r.burst()/128, 64) }
+
+func (r *quotaRule) burst() int { return limits.QuotaBurst(r.Rate, r.Burst) }
+
+// A hit is a rule that is about some names of a claim.
+type hit struct {
+	*quotaRule
+	*usage
+	names int
+}
+
+// allowsIn returns after what time the rate allows what is asked for, rounded up so
+// that it then does.
+func (h *hit) allowsIn(now time.Time) time.Duration {
+	missing := float64(h.names-h.credit) - h.tokens.TokensAt(now)
+	if missing <= 0 {
+		return 0
+	}
+	return time.Duration(min(math.Floor(missing/h.Rate*1e6)+1, 1<<53)) * time.Microsecond
+}
+
+// take takes what the rate allows, and if there is enough some tokens more, for the
+// calls that follow.
+func (h *hit) take(now time.Time) {
+	if h.credit -= h.names; h.credit >= 0 {
+		return
+	}
+	if h.tokens.AllowN(now, h.advance()-h.credit) {
+		h.credit = h.advance()
+		return
+	}
+	h.tokens.AllowN(now, -h.credit)
+	h.credit = 0
+}
+
+func (h *hit) refuse(bound string, after time.Duration) error {
+	h.refused[bound]++
+	return &locktype.QuotaError{Quota: h.Quota, Bound: bound, Names: h.names, RetryAfter: after}
+}
+
+// A usage is how much of a quota is used.
+type usage struct {
+	claims, waiters int
+	tokens          *rate.Limiter // nil if there is no rate
+	credit          int           // tokens that were taken in advance
 }

@@ -32,6 +32,10 @@ type guest struct {
 	again time.Duration // not before
 }
 
+func (g *guest) newTally() tally {
+	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), account: g.quotas.NewAccount()}
+}
+
 const (
 	// maxGuestUse is how many locks, waits and sessions the clients of a guest may have through one replica, unless a quota of
 	// theirs for all names allows more.
@@ -91,10 +95,6 @@ func (srv *Server) guestLocked(c *link.Caller) *guest {
 		srv.guests[name] = g
 	}
 	return g
-}
-
-func (g *guest) newTally() tally {
-	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), account: g.quotas.NewAccount()}
 }
 
 // leave gives back what the client had of this replica.

@@ -37,14 +37,6 @@ type hosting struct {
 // Hosting returns the hosted sessions of a caller.
 func (srv *Server) Hosting(caller *link.Caller) link.NumberedHosting { return hosting{srv, caller} }
 
-// A hostedSession is one of them, as the state machine has it.
-type hostedSession struct {
-	id       sessions.ID
-	ttl      time.Duration
-	owner    string
-	numbered bool
-}
-
 // Open implements link.NumberedHosting, as all exported methods of hosting.
 func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openAs(ctx, wire.OpenHosted, owner, ttl)
@@ -240,23 +232,6 @@ var errNotHosted = fmt.Errorf("%w, was closed or never opened: open a new one", 
 // ErrDelayed refuses a request without a number that may be a late copy.
 var ErrDelayed = fmt.Errorf("%w: the request was delayed, and could undo what its caller has done since: repeat it", errs.ErrNoQuorum)
 
-// about is a command for the session.
-func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
-	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}
-}
-
-// check returns an error unless a call has a number exactly if its session is numbered.
-func (s hostedSession) check(number uint64) error {
-	switch {
-	case s.numbered && number == 0:
-		return check.Invalid("number", "0",
-			"must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
-	case !s.numbered && number != 0:
-		return check.Invalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
-	}
-	return nil
-}
-
 func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
 	lease, lost, err := h.Renew(ctx, secret)
 	if len(lost) > 0 {
@@ -375,4 +350,36 @@ func (h hosting) Page(ctx context.Context, prefix, after string) (any, error) {
 		}
 	}
 	return page, nil
+}
+
+// A hostedSession is one of them, as the state machine has it.
+type hostedSession struct {
+	id       sessions.ID
+	ttl      time.Duration
+	owner    string
+	numbered bool
+}
+
+// about is a command for the session.
+func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
+	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}
+}
+
+// check returns an error unless a call has a number exactly if its session is numbered.
+func (s hostedSession) check(number uint64) error {
+	switch {
+	case s.numbered && number == 0:
+		return check.Invalid("number", "0",
+			"must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
+	case !s.numbered && number != 0:
+		return check.Invalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
+	}
+	return nil
+}
+
+// cancel is the command by which a call takes back what it has asked for.
+func (s hostedSession) cancel(name string, asked spoken) wire.Command {
+	c := s.about(wire.Cancel, name, asked.hold)
+	c.Limit = asked.call
+	return c
 }

@@ -262,13 +262,6 @@ func (g *serverGroup) undoLocked(c *wire.Command, hold uint64) {
 	}
 }
 
-// cancel is the command by which a call takes back what it has asked for.
-func (s hostedSession) cancel(name string, asked spoken) wire.Command {
-	c := s.about(wire.Cancel, name, asked.hold)
-	c.Limit = asked.call
-	return c
-}
-
 // refused is the error of a call that did not get the lock.
 func (x *hostedCall) refused(err error) error {
 	no, ok := err.(*hostedRefusal)

@@ -19,6 +19,15 @@ type hostedUse struct {
 	calls  map[string][]*hostedCall // that are under way here, by the name that they want
 }
 
+// wakeLocked has all calls of the session look again. Env.Mu is held.
+func (u *hostedUse) wakeLocked() {
+	for _, calls := range u.calls {
+		for _, x := range calls {
+			proc.Signal(x.news)
+		}
+	}
+}
+
 // enter finds a place for a new session. A guest may have as many as it leaves to the others, so these always find one.
 func (h hosting) enter(ctx context.Context) error {
 	srv := h.srv
@@ -127,14 +136,5 @@ func (x *hostedCall) uncountLocked() {
 	if x.counted != nil {
 		x.use.quotas.Release(x.counted.ticket, x.counted.waiting())
 		x.counted = nil
-	}
-}
-
-// wakeLocked has all calls of the session look again. Env.Mu is held.
-func (u *hostedUse) wakeLocked() {
-	for _, calls := range u.calls {
-		for _, x := range calls {
-			proc.Signal(x.news)
-		}
 	}
 }

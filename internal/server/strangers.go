@@ -35,12 +35,6 @@ type acquaintances struct {
 	swept         time.Duration
 }
 
-// A probation is the time for which a stranger of an older version has kept coming back.
-type probation struct {
-	first, last time.Duration
-	hellos      int
-}
-
 // remember notes the key of a client of this cluster.
 func (a *acquaintances) remember(key [16]byte) {
 	if a.recent == nil || len(a.recent) >= maxRemembered {
@@ -69,6 +63,12 @@ func (a *acquaintances) knock(key [16]byte, ttl, now time.Duration) bool {
 	}
 	a.probations[key] = p
 	return p.hellos >= ProbationHellos && now-p.first >= ttl
+}
+
+// A probation is the time for which a stranger of an older version has kept coming back.
+type probation struct {
+	first, last time.Duration
+	hellos      int
 }
 
 // rememberLocked remembers a client beyond its time in the state. The state machine's lock and Env.Mu are held.

@@ -23,26 +23,6 @@ type tally struct {
 	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
 }
 
-// A charge is a request of a client that counts for the quotas.
-type charge struct {
-	ticket quota.Ticket // has all its names, also if that is one
-	batch  uint64
-	wait   bool
-	state  chargeState
-}
-
-// A chargeState says what the log has made of a request.
-type chargeState uint8
-
-const (
-	chargeSent chargeState = iota
-	chargeQueued
-	chargeGranted
-)
-
-// waiting reports whether it counts as a waiter.
-func (c *charge) waiting() bool { return c.wait && c.state != chargeGranted }
-
 // newCharge returns the charge of a request for some names, which is not counted yet.
 func (t *tally) newCharge(names []string, wait bool) *charge {
 	return &charge{ticket: quota.Ticket{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
@@ -178,3 +158,23 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 		}
 	}
 }
+
+// A charge is a request of a client that counts for the quotas.
+type charge struct {
+	ticket quota.Ticket // has all its names, also if that is one
+	batch  uint64
+	wait   bool
+	state  chargeState
+}
+
+// waiting reports whether it counts as a waiter.
+func (c *charge) waiting() bool { return c.wait && c.state != chargeGranted }
+
+// A chargeState says what the log has made of a request.
+type chargeState uint8
+
+const (
+	chargeSent chargeState = iota
+	chargeQueued
+	chargeGranted
+)
