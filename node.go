@@ -2,17 +2,10 @@ package quorumlock
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
-	"net"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/node"
-	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
@@ -40,39 +33,6 @@ func Open(opts Options) (*Node, error) {
 	n, err := node.OpenReplica(opts.nodeConfig(), opts.config(), opts.start)
 	return (*Node)(n), err
 }
-
-// Dev returns the options of a cluster of one replica on a developer's machine: Open(Dev()) needs nothing else. The replica
-// listens on a free port of loopback, and its Dir is a temporary directory, which Close and Shutdown remove. Set other
-// options, or another Dir that is kept, before you call Open.
-//
-// It is not for production, where each process would have a cluster, and so locks, of its own. docs/FIRST-HOUR.md leads
-// from one replica to five.
-func Dev() Options {
-	address, dir := "127.0.0.1:0", filepath.Join(os.TempDir(), "quorumlock-"+rand.Text())
-	if l, err := net.Listen("tcp", address); err == nil { // else Open refuses port 0
-		address = l.Addr().String()
-		_ = l.Close()
-	}
-	return Options{
-		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
-		ElectionTimeout: limits.MinElectionTimeout, // it elects itself, so nothing can be late
-		start: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-			host, id, err := replica.Open(c, m, ev)
-			if err != nil {
-				return nil, id, errors.Join(err, os.RemoveAll(dir))
-			}
-			return temporary{host, dir}, id, nil
-		},
-	}
-}
-
-// A temporary host removes its directory when it ends.
-type temporary struct {
-	raft.Host
-	dir string
-}
-
-func (t temporary) Close() error { return errors.Join(t.Host.Close(), os.RemoveAll(t.dir)) }
 
 // Ready waits until this replica can lock: a majority answers, the locks of the process's
 // former incarnation are free, and a backup (Options.Restore) is restored. It returns an

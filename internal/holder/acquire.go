@@ -165,3 +165,12 @@ func (c *claim) whenQueued() *locktype.HeldError {
 	}
 	return c.asides.queued
 }
+
+// newAnswer returns a channel on which one token is sent to one call, which then puts
+// it back: by then nobody else may send or receive on it.
+func (hr *Holder) newAnswer() chan struct{} {
+	if c := hr.answers.Get(); c != nil {
+		return c.(chan struct{})
+	}
+	return make(chan struct{}, 1)
+}

@@ -527,15 +527,6 @@ func (c *claim) releaseQuota() {
 	}
 }
 
-// newAnswer returns a channel on which one token is sent to one call, which then puts
-// it back: by then nobody else may send or receive on it.
-func (hr *Holder) newAnswer() chan struct{} {
-	if c := hr.answers.Get(); c != nil {
-		return c.(chan struct{})
-	}
-	return make(chan struct{}, 1)
-}
-
 func (c *claim) aside() *asides {
 	c.now.CompareAndSwap(uint32(claimLent), uint32(claimWatched))
 	if c.asides == nil {

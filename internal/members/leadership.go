@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -120,49 +117,4 @@ func (g *memberGroup) resign() {
 		_ = g.Engine.Transfer(ctx, id) // or the next one
 		cancel()
 	}
-}
-
-// AwaitQuorumGone returns true once nobody is left who could end some sessions, and false
-// when ctx ends before.
-//
-// A replica that is cut off hears nobody, and has to wait: the cut may be over in a moment.
-// What tells the others' end from it is that they said goodbye, or that they do not answer
-// while those who do are, with those who said goodbye, a majority: then those who do not
-// answer are none, and a majority needs some of those who have gone.
-func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool {
-	missing := make(map[uint64]time.Duration) // since when each does not answer
-	for ctx.Err() == nil {
-		if lapsed() {
-			return true
-		}
-		gone := make(map[uint64]bool)
-		departed := ro.local.Host.Departed()
-		voters := slices.Collect(maps.Keys(ro.groups[0].Engine.Members()))
-		for _, id := range voters {
-			if since, ok := missing[id]; departed[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
-				gone[id] = true
-			}
-		}
-		if 2*(len(voters)-len(gone)) <= len(voters) {
-			return true
-		}
-		alive := ro.local.Host.Alive(ctx, voters)
-		there := 0
-		for _, id := range voters {
-			if alive[id] || departed[id] {
-				there++
-			}
-		}
-		for _, id := range voters {
-			if _, ok := missing[id]; alive[id] || 2*there <= len(voters) {
-				delete(missing, id)
-			} else if !ok {
-				missing[id] = ro.Trust()
-			}
-		}
-		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.left) {
-			return false
-		}
-	}
-	return false
 }

@@ -3,13 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
@@ -93,29 +90,4 @@ func (n *Node) acquire(ctx context.Context, s *holder.Session, r holder.Request,
 		return n.tier.Acquire(ctx, s, r, wait)
 	}
 	return n.holder.Acquire(ctx, s, r, wait)
-}
-
-// ClaimTick implements quorumlock.Node.ClaimTick.
-func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	won, _, err := n.holder.ClaimTick(ctx, job, tick)
-	return won, err
-}
-
-// ClaimTime implements quorumlock.Node.ClaimTime.
-func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
-	if planned.IsZero() {
-		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
-	}
-	now := n.holder.Clock.Now()
-	if planned.Sub(now) > limits.MaxTickAhead {
-		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
-	}
-	won, last, err := n.holder.ClaimTick(ctx, job, planned.UnixMilli())
-	if err != nil || won {
-		return won, err
-	}
-	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
-		return false, &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
-	}
-	return false, nil
 }

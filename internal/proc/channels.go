@@ -1,10 +1,6 @@
 package proc
 
-import (
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
-)
+import "sync/atomic"
 
 // IsClosed reports whether c is closed, without blocking.
 func IsClosed(c <-chan struct{}) bool {
@@ -53,13 +49,4 @@ func (b *Broadcast) Notify() {
 			close(*c)
 		}
 	}
-}
-
-// Parallel does something for several groups, and returns the first error.
-func Parallel[G any](groups []G, do func(G) error) error {
-	var all errgroup.Group
-	for _, g := range groups {
-		all.Go(func() error { return do(g) })
-	}
-	return all.Wait()
 }

@@ -2,28 +2,11 @@ package proc
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 )
-
-// A Config is what all roles of a node know of its options. It never changes.
-type Config struct {
-	ReplicaID       uint64 // or the number that a client was given first
-	Cluster, Owner  string
-	SessionTTL      time.Duration
-	ElectionTimeout time.Duration
-	MaxLevel        byte // the highest feature level that this process supports
-
-	Log    *slog.Logger
-	Clock  clock.Clock
-	Trust  TrustClock
-	Jitter *Jitter
-}
 
 // An Env is what the roles of one node share: its clocks, its goroutines, its end, and one mutex.
 type Env struct {
@@ -91,10 +74,6 @@ func (e *Env) ErrLocked() error { return e.failed }
 
 // Now is read from the monotonic clock alone, which takes half the time.
 func (e *Env) Now() time.Time { return e.start.Add(e.Age()) }
-
-// A TrustClock is the clock for a holder's own lease: only differences count, and it must
-// go on while the machine is suspended.
-type TrustClock func() time.Duration
 
 // Err returns why the node can do nothing any more, or nil.
 func (e *Env) Err() error {

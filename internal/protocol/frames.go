@@ -1,17 +1,13 @@
 package protocol
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/wire"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // The first byte of a frame says what follows.
@@ -97,75 +93,9 @@ type LeaderNotice struct {
 	Missing       string `json:",omitempty"`
 }
 
-// A RequestID identifies an acquire or a call of a client by its number.
-type RequestID struct {
-	Group               int
-	Session, Hold, Call uint64
-}
-
-// A Verdict says why a replica took a request out of a batch.
-type Verdict struct {
-	RequestID
-	Late bool // it is not decided yet, and another verdict follows
-	Refusal
-}
-
-// A Refusal is why a replica does not do what a client asks. The zero Refusal is none.
-type Refusal struct {
-	Denied string               `json:",omitempty"` // by the application, and why
-	Busy   string               `json:",omitempty"`
-	Quota  *locktype.QuotaError `json:",omitempty"`
-}
-
-// RefusalFor returns the refusal that carries err over a link.
-func RefusalFor(err error) (r Refusal) {
-	switch {
-	case err == nil, errors.As(err, &r.Quota):
-		return r
-	case errors.Is(err, link.ErrCrowded):
-		return Refusal{Busy: err.Error()}
-	}
-	return Refusal{Denied: cmp.Or(err.Error(), "no reason given")}
-}
-
-// Err returns the error that the refusal carries, or nil.
-func (r *Refusal) Err() error {
-	switch {
-	case r.Denied != "":
-		return fmt.Errorf("%w: %s", errs.ErrDenied, r.Denied)
-	case r.Quota != nil:
-		return r.Quota
-	case r.Busy != "":
-		return fmt.Errorf("%w: %s", errs.ErrBusy, r.Busy)
-	}
-	return nil
-}
-
-// Kind is what the refusal counts as.
-func (r *Refusal) Kind() locktype.Refusal {
-	switch {
-	case r.Denied != "":
-		return locktype.RefusalDenied
-	case r.Quota != nil:
-		return locktype.RefusalQuota
-	}
-	return locktype.RefusalBusy
-}
-
 // RenewalRound is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more
 // if it hears nothing for an election timeout. Even the second renewal is to be in time: the client gives the link up after
 // half its TTL. No honest client has a TTL that asks for more than four rounds in an election timeout.
 func RenewalRound(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
-}
-
-// An InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
-type InProcessServer interface {
-	// ApplyEntry applies an entry. It takes a value, since a pointer would escape to the heap.
-	ApplyEntry(group int, e wire.Entry)
-}
-
-// An InProcessClient is the client of an InProcessServer. It takes notices without their encoding.
-type InProcessClient interface {
-	ApplyNotices(notices []wire.Notice)
 }

@@ -1,10 +1,8 @@
 package protocol
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"strings"
 	"time"
 
@@ -16,16 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 )
-
-// A Reader answers the reads of the API, with the semantics that quorumlock.Node documents. A replica reads its own
-// state, a client asks over its link, and the fast tier wraps either.
-type Reader interface {
-	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
-	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]
-	Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool)
-	Sessions(ctx context.Context) ([]locktype.SessionInfo, error)
-	Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error)
-}
 
 const (
 	// StreamWindow is how many answers to one question may be on their way to a client, and StreamBatch how many locks
@@ -123,11 +111,3 @@ type HostedAnswer struct {
 	Quota *locktype.QuotaError `json:",omitempty"`
 	Late  bool                 `json:",omitempty"` // see server.ErrDelayed
 }
-
-type staleKey struct{}
-
-// AllowStale returns a context with which a reader on a replica asks no quorum.
-func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
-
-// IsStale reports whether ctx comes from AllowStale.
-func IsStale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

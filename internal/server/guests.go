@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/quota"
-	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -132,14 +131,6 @@ func (srv *Server) forgetGuestLocked(g *guest) {
 			delete(srv.guests, g.name)
 		}
 	})
-}
-
-// parts is into how many what a guest may use up is divided: of one in each slot of the tier, or one.
-func (t *SlotTerm) parts() int {
-	if t == nil {
-		return 1
-	}
-	return shard.Slots
 }
 
 // weigh notes whether there is room for what an entry of the client asks for.

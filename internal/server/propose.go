@@ -92,23 +92,6 @@ func (g *serverGroup) takes(c *wire.Command) bool {
 	})
 }
 
-// takes reports whether a slot is to hear a command of a client. What belongs elsewhere would only take up room, and be shown in lists.
-func (t *SlotTerm) takes(c *wire.Command) bool {
-	name := c.Name
-	switch c.Op {
-	case wire.Claim, wire.Forget: // jobs are strict
-		return false
-	case wire.Take, wire.Linger:
-		if name = c.More.Names[0]; len(c.More.Names) > 1 {
-			return false
-		}
-	case wire.Acquire:
-	default:
-		return true
-	}
-	return shard.IsFast(name) && shard.SlotOf(name) == t.Slot
-}
-
 // knows reports whether a batch was applied, and the client told so.
 func (s *served) knows(g *serverGroup, batch uint64) bool {
 	s.srv.Mu.Lock()

@@ -1,0 +1,26 @@
+package protocol
+
+import (
+	"context"
+	"iter"
+
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Reader answers the reads of the API, with the semantics that quorumlock.Node documents. A replica reads its own
+// state, a client asks over its link, and the fast tier wraps either.
+type Reader interface {
+	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
+	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error]
+	Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool)
+	Sessions(ctx context.Context) ([]locktype.SessionInfo, error)
+	Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error)
+}
+
+type staleKey struct{}
+
+// AllowStale returns a context with which a reader on a replica asks no quorum.
+func AllowStale(ctx context.Context) context.Context { return context.WithValue(ctx, staleKey{}, true) }
+
+// IsStale reports whether ctx comes from AllowStale.
+func IsStale(ctx context.Context) bool { return ctx != nil && ctx.Value(staleKey{}) != nil }

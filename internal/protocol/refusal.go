@@ -1,0 +1,66 @@
+package protocol
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Refusal is why a replica does not do what a client asks. The zero Refusal is none.
+type Refusal struct {
+	Denied string               `json:",omitempty"` // by the application, and why
+	Busy   string               `json:",omitempty"`
+	Quota  *locktype.QuotaError `json:",omitempty"`
+}
+
+// RefusalFor returns the refusal that carries err over a link.
+func RefusalFor(err error) (r Refusal) {
+	switch {
+	case err == nil, errors.As(err, &r.Quota):
+		return r
+	case errors.Is(err, link.ErrCrowded):
+		return Refusal{Busy: err.Error()}
+	}
+	return Refusal{Denied: cmp.Or(err.Error(), "no reason given")}
+}
+
+// Err returns the error that the refusal carries, or nil.
+func (r *Refusal) Err() error {
+	switch {
+	case r.Denied != "":
+		return fmt.Errorf("%w: %s", errs.ErrDenied, r.Denied)
+	case r.Quota != nil:
+		return r.Quota
+	case r.Busy != "":
+		return fmt.Errorf("%w: %s", errs.ErrBusy, r.Busy)
+	}
+	return nil
+}
+
+// Kind is what the refusal counts as.
+func (r *Refusal) Kind() locktype.Refusal {
+	switch {
+	case r.Denied != "":
+		return locktype.RefusalDenied
+	case r.Quota != nil:
+		return locktype.RefusalQuota
+	}
+	return locktype.RefusalBusy
+}
+
+// A Verdict says why a replica took a request out of a batch.
+type Verdict struct {
+	RequestID
+	Late bool // it is not decided yet, and another verdict follows
+	Refusal
+}
+
+// A RequestID identifies an acquire or a call of a client by its number.
+type RequestID struct {
+	Group               int
+	Session, Hold, Call uint64
+}
