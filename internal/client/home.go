@@ -219,14 +219,6 @@ func (u *Uplink) settle(cluster protocol.ClusterRef) {
 	}
 }
 
-// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
-type slotLink struct {
-	link.Stream
-	of      *residence
-	stop    func() bool
-	checked bool
-}
-
 // dialSlot asks any replica for a link to a slot.
 func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Stream, error) {
 	dial := h.route.DialSlot
@@ -246,6 +238,19 @@ func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Str
 	return &slotLink{Stream: s, of: r, stop: context.AfterFunc(r.left, s.Close)}, nil
 }
 
+// SlotDialer returns the way to the owner of a slot: any replica knows it.
+func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
+}
+
+// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
+type slotLink struct {
+	link.Stream
+	of      *residence
+	stop    func() bool
+	checked bool
+}
+
 func (l *slotLink) Receive() ([]byte, error) {
 	frame, err := l.Stream.Receive()
 	if err = cmp.Or(err, l.of.left.Err()); err != nil || l.checked {
@@ -258,7 +263,8 @@ func (l *slotLink) Receive() ([]byte, error) {
 	// A replica of an older version compares nothing. It is of no cluster that has an id, and a slot's name begins with its cluster's.
 	var w protocol.Welcome
 	own := l.of.cluster
-	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil || w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
+	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
+		w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
 		return nil, fmt.Errorf("%w than %s", errForeign, own)
 	}
 	return frame, nil
@@ -270,9 +276,4 @@ func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.o
 func (l *slotLink) Close() {
 	l.stop()
 	l.Stream.Close()
-}
-
-// SlotDialer returns the way to the owner of a slot: any replica knows it.
-func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
-	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
 }

@@ -23,74 +23,6 @@ type stats struct {
 	busiest topk.Counter
 }
 
-// Stats returns the counters without those of links and of the fast tier. The first call starts the counting.
-func (hr *Holder) Stats() locktype.Stats {
-	var applies locktype.Histogram
-	for _, g := range hr.groups {
-		histogram.Add(&applies, g.Machine.ApplyTimes(hr.Clock.Now))
-	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if hr.stats == nil {
-		hr.beginStatsLocked()
-	}
-	s := hr.stats.Stats
-	s.Refusals, s.Lost = maps.Clone(s.Refusals), maps.Clone(s.Lost)
-	s.Applies = applies
-	s.Lingering, s.Regrants = hr.kept.n, hr.kept.regrantsLocked()-hr.kept.before
-	s.Grants += s.Regrants
-	for _, g := range hr.groups {
-		s.Unsent += g.proposer.acquiring()
-		s.UnderWay += len(g.proposer.sent)
-	}
-	s.Quotas = hr.quotas.InUse(hr.accountsLocked)
-	for _, c := range hr.stats.busiest.List() {
-		s.Busiest = append(s.Busiest, locktype.NameCount(c))
-	}
-	return s
-}
-
-// accountsLocked yields what each session has used of the quotas.
-func (hr *Holder) accountsLocked(yield func(quota.Account) bool) {
-	for _, s := range hr.sessions {
-		if !yield(s.quota) {
-			return
-		}
-	}
-}
-
-// IsCounting reports whether anybody has asked for stats.
-func (hr *Holder) IsCounting() bool { return hr.counting.Load() }
-
-// beginStatsLocked begins to count. Env.Mu is held.
-func (hr *Holder) beginStatsLocked() {
-	now := hr.Clock.Now()
-	hr.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, node: hr}
-	hr.kept.before = hr.kept.regrantsLocked()
-	hr.counting.Store(true)
-	hr.stats.Refusals = map[locktype.Refusal]uint64{locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
-		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0}
-	hr.stats.Lost = map[locktype.Loss]uint64{locktype.LossExpired: 0, locktype.LossClosed: 0, locktype.LossMaxHold: 0, locktype.LossRevoked: 0, locktype.LossNode: 0}
-	for _, g := range hr.groups {
-		for _, p := range g.sessions {
-			for h := range p.claims.all() {
-				if h.inQueue() {
-					hr.stats.Waiting++
-				}
-			}
-		}
-	}
-}
-
-// asked returns when an acquire is asked for, if that is counted. It is called before
-// Env.Mu is taken: to read the clock takes as long as all else that is counted of it.
-func (hr *Holder) asked() (at time.Duration) {
-	if hr.counting.Load() {
-		at = hr.Age()
-	}
-	return at
-}
-
 // entered notes the time of an entry, once for all its effects.
 func (s *stats) entered() {
 	if s != nil {
@@ -153,13 +85,6 @@ func (s *stats) refused(why locktype.Refusal) {
 	}
 }
 
-// CountRenewalsLocked counts renewals of clients that this replica puts into the log.
-func (hr *Holder) CountRenewalsLocked(renewals int) {
-	if hr.stats != nil {
-		hr.stats.PassedOn += uint64(renewals)
-	}
-}
-
 func (s *stats) lost(why error) {
 	if s == nil {
 		return
@@ -208,6 +133,85 @@ func (s *stats) made(b *batch) {
 	if s != nil {
 		b.counted = true
 		histogram.Observe(&s.Batches, uint64(len(b.commands)))
+	}
+}
+
+// Stats returns the counters without those of links and of the fast tier. The first call starts the counting.
+func (hr *Holder) Stats() locktype.Stats {
+	var applies locktype.Histogram
+	for _, g := range hr.groups {
+		histogram.Add(&applies, g.Machine.ApplyTimes(hr.Clock.Now))
+	}
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	if hr.stats == nil {
+		hr.beginStatsLocked()
+	}
+	s := hr.stats.Stats
+	s.Refusals, s.Lost = maps.Clone(s.Refusals), maps.Clone(s.Lost)
+	s.Applies = applies
+	s.Lingering, s.Regrants = hr.kept.n, hr.kept.regrantsLocked()-hr.kept.before
+	s.Grants += s.Regrants
+	for _, g := range hr.groups {
+		s.Unsent += g.proposer.acquiring()
+		s.UnderWay += len(g.proposer.sent)
+	}
+	s.Quotas = hr.quotas.InUse(hr.accountsLocked)
+	for _, c := range hr.stats.busiest.List() {
+		s.Busiest = append(s.Busiest, locktype.NameCount(c))
+	}
+	return s
+}
+
+// accountsLocked yields what each session has used of the quotas.
+func (hr *Holder) accountsLocked(yield func(quota.Account) bool) {
+	for _, s := range hr.sessions {
+		if !yield(s.quota) {
+			return
+		}
+	}
+}
+
+// IsCounting reports whether anybody has asked for stats.
+func (hr *Holder) IsCounting() bool { return hr.counting.Load() }
+
+// beginStatsLocked begins to count. Env.Mu is held.
+func (hr *Holder) beginStatsLocked() {
+	now := hr.Clock.Now()
+	hr.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, node: hr}
+	hr.kept.before = hr.kept.regrantsLocked()
+	hr.counting.Store(true)
+	hr.stats.Refusals = map[locktype.Refusal]uint64{
+		locktype.RefusalHeld: 0, locktype.RefusalQueueFull: 0, locktype.RefusalMode: 0, locktype.RefusalPermits: 0,
+		locktype.RefusalBusy: 0, locktype.RefusalQuota: 0, locktype.RefusalDenied: 0, locktype.RefusalGaveUp: 0, locktype.RefusalSession: 0,
+	}
+	hr.stats.Lost = map[locktype.Loss]uint64{
+		locktype.LossExpired: 0, locktype.LossClosed: 0, locktype.LossMaxHold: 0, locktype.LossRevoked: 0, locktype.LossNode: 0,
+	}
+	for _, g := range hr.groups {
+		for _, p := range g.sessions {
+			for h := range p.claims.all() {
+				if h.inQueue() {
+					hr.stats.Waiting++
+				}
+			}
+		}
+	}
+}
+
+// asked returns when an acquire is asked for, if that is counted. It is called before
+// Env.Mu is taken: to read the clock takes as long as all else that is counted of it.
+func (hr *Holder) asked() (at time.Duration) {
+	if hr.counting.Load() {
+		at = hr.Age()
+	}
+	return at
+}
+
+// CountRenewalsLocked counts renewals of clients that this replica puts into the log.
+func (hr *Holder) CountRenewalsLocked(renewals int) {
+	if hr.stats != nil {
+		hr.stats.PassedOn += uint64(renewals)
 	}
 }
 

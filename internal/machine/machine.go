@@ -185,19 +185,6 @@ func (m *Machine) InstallExcerpt(excerpt []byte) error {
 	return nil
 }
 
-// untilStopped reads until it is told to stop.
-type untilStopped struct {
-	r    io.Reader
-	stop <-chan struct{}
-}
-
-func (u untilStopped) Read(p []byte) (int, error) {
-	if proc.IsClosed(u.stop) {
-		return 0, raft.ErrStopped
-	}
-	return u.r.Read(p)
-}
-
 // Halted returns why this replica stopped for good, or nil.
 func (m *Machine) Halted() error {
 	m.mu.RLock()
@@ -205,7 +192,7 @@ func (m *Machine) Halted() error {
 	return m.HaltedLocked()
 }
 
-// HaltedLocked is halted for those who hold the lock.
+// HaltedLocked is Halted for those who hold the lock.
 func (m *Machine) HaltedLocked() error {
 	if version, speaks := m.rules.HaltedAt(); version != 0 {
 		return errOutgrown(version, speaks)
@@ -213,8 +200,7 @@ func (m *Machine) HaltedLocked() error {
 	return nil
 }
 
-// View calls f with the state. f must not
-// block, and must keep nothing of what it is shown.
+// View calls f with the state. f must not block, and must keep nothing of what it is shown.
 func (m *Machine) View(f func(state lockfsm.View)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -228,10 +214,10 @@ func (m *Machine) Update(f func()) {
 	f()
 }
 
-// ViewLocked is view for those who hold the lock: whoever acts on effects.
+// ViewLocked is View for those who hold the lock: whoever acts on effects.
 func (m *Machine) ViewLocked() lockfsm.View { return m.rules.View() }
 
-// WatchedLocked reports what watch said.
+// WatchedLocked reports what SetWatched was told last.
 func (m *Machine) WatchedLocked() bool { return m.rules.IsWatched() }
 
 // SetWatched switches the effects on or off that only watchers need. mu is taken after whatever
@@ -270,3 +256,16 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 
 // ReachLocked has the table of a slot continue with the tokens of a new owner.
 func (m *Machine) ReachLocked(slot int, first fencing.Token) { m.rules.Reach(slot, first) }
+
+// untilStopped reads until it is told to stop.
+type untilStopped struct {
+	r    io.Reader
+	stop <-chan struct{}
+}
+
+func (u untilStopped) Read(p []byte) (int, error) {
+	if proc.IsClosed(u.stop) {
+		return 0, raft.ErrStopped
+	}
+	return u.r.Read(p)
+}

@@ -23,17 +23,10 @@ type Roster struct {
 	groups  []*memberGroup
 	moved   chan struct{} // has a token when the members may have changed
 	left    chan struct{} // has a token when another replica has said goodbye
-	storage [16]byte      // of this replica's directory; set by start
+	storage [16]byte      // of this replica's directory; set by Start
 }
 
-// A memberGroup is a group as its membership is changed.
-type memberGroup struct {
-	*local.Group
-	roster      *Roster
-	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
-}
-
-// NewRoster returns the roster of a replica. It does nothing before start is called.
+// NewRoster returns the roster of a replica. It does nothing before Start is called.
 func NewRoster(ls *local.State, mon *Monitor) *Roster {
 	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
 	for _, g := range ls.Groups {
@@ -95,22 +88,6 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 // replica says of itself makes no event.
 const MemberPause = 10 * time.Second
 
-// membership is a look at the membership of a group that is linearizable.
-func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
-	left := false
-	err = g.RetryRead(ctx, func(try context.Context) (err error) {
-		m, err = g.Engine.Membership(try)
-		if left = errors.Is(err, raft.ErrLeft); left {
-			return nil
-		}
-		return err
-	})
-	if left {
-		return m, raft.ErrLeft
-	}
-	return m, err
-}
-
 // List returns the members in the order of their ids.
 func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	if err := check.Context(ctx); err != nil {
@@ -128,8 +105,33 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var all []locktype.Member
 	for _, x := range m.Members {
-		all = append(all, locktype.Member{ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel})
+		all = append(all, locktype.Member{
+			ID: x.ID, Address: x.Address, Zone: x.Zone, Voting: x.Voting, NonVoting: x.NonVoting, MaxLevel: x.MaxLevel,
+		})
 	}
 	slices.SortFunc(all, func(a, b locktype.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
+}
+
+// A memberGroup is a group as its membership is changed.
+type memberGroup struct {
+	*local.Group
+	roster      *Roster
+	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
+}
+
+// membership is a look at the membership of a group that is linearizable.
+func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
+	left := false
+	err = g.RetryRead(ctx, func(try context.Context) (err error) {
+		m, err = g.Engine.Membership(try)
+		if left = errors.Is(err, raft.ErrLeft); left {
+			return nil
+		}
+		return err
+	})
+	if left {
+		return m, raft.ErrLeft
+	}
+	return m, err
 }

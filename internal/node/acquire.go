@@ -3,13 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
@@ -24,7 +21,9 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...holder.Acqui
 }
 
 // Do implements quorumlock.Node.Do.
-func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...holder.AcquireOption) (err error) {
+func (n *Node) Do(
+	ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...holder.AcquireOption,
+) (err error) {
 	if fn == nil {
 		return check.Nil("fn")
 	}
@@ -62,7 +61,7 @@ func (n *Node) onOwnSession(ctx context.Context, names []string, wait bool, opts
 	return n.Route(ctx, nil, r, wait)
 }
 
-// An Tracer is quorumlock.Tracer with the types of this package.
+// A Tracer is quorumlock.Tracer with the types of this package.
 type Tracer interface {
 	AcquireStart(ctx context.Context, names []string, mode queue.Mode, try bool) context.Context
 	AcquireEnd(ctx context.Context, h *holder.Hold, queued bool, err error)
@@ -91,29 +90,4 @@ func (n *Node) acquire(ctx context.Context, s *holder.Session, r holder.Request,
 		return n.tier.Acquire(ctx, s, r, wait)
 	}
 	return n.holder.Acquire(ctx, s, r, wait)
-}
-
-// ClaimTick implements quorumlock.Node.ClaimTick.
-func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	won, _, err := n.holder.ClaimTick(ctx, job, tick)
-	return won, err
-}
-
-// ClaimTime implements quorumlock.Node.ClaimTime.
-func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
-	if planned.IsZero() {
-		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
-	}
-	now := n.holder.Clock.Now()
-	if planned.Sub(now) > limits.MaxTickAhead {
-		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
-	}
-	won, last, err := n.holder.ClaimTick(ctx, job, planned.UnixMilli())
-	if err != nil || won {
-		return won, err
-	}
-	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
-		return false, &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
-	}
-	return false, nil
 }

@@ -2,28 +2,11 @@ package proc
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 )
-
-// A Config is what all roles of a node know of its options. It never changes.
-type Config struct {
-	ReplicaID       uint64 // or the number that a client was given first
-	Cluster, Owner  string
-	SessionTTL      time.Duration
-	ElectionTimeout time.Duration
-	MaxLevel        byte // the highest feature level that this process supports
-
-	Log    *slog.Logger
-	Clock  clock.Clock
-	Trust  TrustClock
-	Jitter *Jitter
-}
 
 // An Env is what the roles of one node share: its clocks, its goroutines, its end, and one mutex.
 type Env struct {
@@ -39,7 +22,7 @@ type Env struct {
 	closing sync.Once
 	closed  chan struct{} // closed when Close has done all it does
 
-	// Every call reads the fields above without mu, whose cache line comes from another processor each time.
+	// Every call reads the fields above without Mu, whose cache line comes from another processor each time.
 	_ [64]byte
 
 	// Mu guards the state of all roles. It is one mutex, since a client must get all notices of an entry together,
@@ -63,7 +46,7 @@ func (e *Env) Abort() {
 	logqueue.Flush(e.Log, flushTime)
 }
 
-// StopLocked ends ctx for a reason, and reports whether that is the first one.
+// StopLocked ends Ctx for a reason, and reports whether that is the first one.
 func (e *Env) StopLocked(err error) bool {
 	if e.failed != nil {
 		return false
@@ -86,15 +69,11 @@ func (e *Env) Finish(release func() error) (err error) {
 	return err
 }
 
-// ErrLocked is err for those who hold the mutex.
+// ErrLocked is Err for those who hold the mutex.
 func (e *Env) ErrLocked() error { return e.failed }
 
 // Now is read from the monotonic clock alone, which takes half the time.
 func (e *Env) Now() time.Time { return e.start.Add(e.Age()) }
-
-// A TrustClock is the clock for a holder's own lease: only differences count, and it must
-// go on while the machine is suspended.
-type TrustClock func() time.Duration
 
 // Err returns why the node can do nothing any more, or nil.
 func (e *Env) Err() error {
@@ -143,7 +122,7 @@ func (e *Env) Go(do func()) bool {
 	return true
 }
 
-// Enter has Close wait for loops.Done. It reports false if the node has ended.
+// Enter has Close wait for Goroutines.Done. It reports false if the node has ended.
 func (e *Env) Enter() bool {
 	e.Mu.Lock()
 	defer e.Mu.Unlock()

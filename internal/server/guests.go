@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/quota"
-	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -30,6 +29,10 @@ type guest struct {
 	most  int           // locks, waits and sessions that its clients may have, all together
 	spare int           // how many more they may ask for until these are counted again
 	again time.Duration // not before
+}
+
+func (g *guest) newTally() tally {
+	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), account: g.quotas.NewAccount()}
 }
 
 const (
@@ -76,7 +79,10 @@ func (srv *Server) guestLocked(c *link.Caller) *guest {
 	g := srv.guests[name]
 	if g == nil {
 		given, _ := c.Quotas.([]locktype.Quota)
-		g = &guest{name: name, enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), quotas: quota.New(srv.Now, given), most: maxGuestUse / srv.cfg.Slot.parts()}
+		g = &guest{
+			name: name, enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), quotas: quota.New(srv.Now, given),
+			most: maxGuestUse / srv.cfg.Slot.parts(),
+		}
 		for _, q := range given {
 			if q.Prefix == "" && !q.PerSession {
 				g.most = max(g.most, q.Holds)
@@ -88,10 +94,6 @@ func (srv *Server) guestLocked(c *link.Caller) *guest {
 		srv.guests[name] = g
 	}
 	return g
-}
-
-func (g *guest) newTally() tally {
-	return tally{guest: g, quotas: g.quotas, applied: make(map[int]uint64), account: g.quotas.NewAccount()}
 }
 
 // leave gives back what the client had of this replica.
@@ -129,14 +131,6 @@ func (srv *Server) forgetGuestLocked(g *guest) {
 			delete(srv.guests, g.name)
 		}
 	})
-}
-
-// parts is into how many what a guest may use up is divided: of one in each slot of the tier, or one.
-func (t *SlotTerm) parts() int {
-	if t == nil {
-		return 1
-	}
-	return shard.Slots
 }
 
 // weigh notes whether there is room for what an entry of the client asks for.

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A stranger is a client of another cluster. This file has how a replica tells it from its own, and client_home.go how a client
-// tells replicas apart. The argument is in docs/design/clients.md.
+// A stranger is a client of another cluster. This file has how a replica tells it from its own, and internal/client/home.go
+// how a client tells replicas apart. The argument is in docs/design/clients.md.
 
 var errStranger = errors.New("quorumlock: this replica is of another cluster than the client")
 
@@ -28,17 +28,11 @@ const (
 	ProbationHellos, ProbationGap = 4, 15 * time.Second
 )
 
-// An acquaintances is what a replica knows of clients that are not in the state. Env.Mu guards it.
+// acquaintances are what a replica knows of clients that are not in the state. Env.Mu guards it.
 type acquaintances struct {
 	recent, older map[[16]byte]bool // keys that the log has enrolled
 	probations    map[[16]byte]probation
 	swept         time.Duration
-}
-
-// A probation is the time for which a stranger of an older version has kept coming back.
-type probation struct {
-	first, last time.Duration
-	hellos      int
 }
 
 // remember notes the key of a client of this cluster.
@@ -69,6 +63,12 @@ func (a *acquaintances) knock(key [16]byte, ttl, now time.Duration) bool {
 	}
 	a.probations[key] = p
 	return p.hellos >= ProbationHellos && now-p.first >= ttl
+}
+
+// A probation is the time for which a stranger of an older version has kept coming back.
+type probation struct {
+	first, last time.Duration
+	hellos      int
 }
 
 // rememberLocked remembers a client beyond its time in the state. The state machine's lock and Env.Mu are held.
