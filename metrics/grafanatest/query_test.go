@@ -136,7 +136,7 @@ func instance(replica uint64) string { return fmt.Sprintf("app-%d:9090", replica
 func nothing(context.Context, fencing.Token) error { return nil }
 
 // ofCalls are the panels that have nothing to show before someone asks for a lock.
-var ofCalls = []string{"Wait for a lock", "Time held", "From batch to applied", "Applying", "Writes to the log on disk", "Commands in a batch", "Busiest names"}
+var ofCalls = []string{"Acquire latency", "Hold duration", "Proposal latency", "Apply duration", "Log sync latency", "Commands per batch", "Busiest names"}
 
 // Every query of the dashboard is answered, with the labels that its legend names.
 func TestQueriesAreAnswered(t *testing.T) {
@@ -148,10 +148,10 @@ func TestQueriesAreAnswered(t *testing.T) {
 		labels  []string // that are not there
 		empty   []string // because there is nothing to show
 	}{
-		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quotas, part used A", "Refused by quotas A", "Certificates valid for A"}},
+		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quota usage A", "Quota refusals A", "Time until certificate expiry A"}},
 		{"three groups, with quotas and names", func(o *quorumlock.Options) {
 			o.Groups, o.Quotas = 3, []quorumlock.Quota{{Prefix: "few/", Holds: 1}}
-		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Certificates valid for A"}},
+		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Time until certificate expiry A"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newScene(t, c.options, c.opts...)
@@ -180,7 +180,7 @@ func TestQueriesAreAnswered(t *testing.T) {
 			s.requireAllShown(t, d)
 			requireNumbers(t, busy)
 			late := s.lag(t)
-			for _, one := range s.ask(t, d)["Entries behind A"] {
+			for _, one := range s.ask(t, d)["Replication lag in entries A"] {
 				behind := one.Floats[len(one.Floats)-1].F
 				require.Equal(t, one.Metric.Get("instance") == late, behind > 0, "%s: %v", one.Metric, behind)
 			}
@@ -279,7 +279,7 @@ func requireNumbers(t *testing.T, answers map[string]promql.Matrix) {
 	require.EqualValues(t, 3, last("Replicas ready A"))
 	require.EqualValues(t, 0, last("Replicas failed A"))
 	require.EqualValues(t, 1, last("Leaders A"))
-	require.EqualValues(t, 3, last("Voting members A"))
+	require.EqualValues(t, 3, last("Voters A"))
 	require.GreaterOrEqual(t, last("Locks A"), 21.0, "20 that are kept, and one of a few")
 	require.Positive(t, last("Term A"))
 	require.Positive(t, last("Grants A", "instance", "app-1:9090"))
@@ -289,7 +289,7 @@ func requireNumbers(t *testing.T, answers map[string]promql.Matrix) {
 	require.Zero(t, last("Holds lost A", "cause", "max_hold"))
 	require.GreaterOrEqual(t, last("Sessions, holds and waits B", "instance", "app-1:9090"), 21.0)
 	waiting := 0.0
-	for _, one := range answers["In line A"] {
+	for _, one := range answers["Pending acquires A"] {
 		for _, point := range one.Floats {
 			waiting = max(waiting, point.F)
 		}

@@ -132,7 +132,7 @@ func TestSlowDisk(t *testing.T) {
 func TestDashboardShowsTheExactMeanOfSyncs(t *testing.T) {
 	s := newServer(t)
 	s.syncs(map[time.Duration]float64{70 * time.Millisecond: 100})
-	mean := (&scene{server: s}).ask(t, load(t))["Writes to the log on disk D"]
+	mean := (&scene{server: s}).ask(t, load(t))["Log sync latency D"]
 	require.Len(t, mean, 1)
 	require.InDelta(t, 0.07, mean[0].Floats[len(mean[0].Floats)-1].F, 1e-9)
 }
