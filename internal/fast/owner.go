@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -115,11 +116,9 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 }
 
 // Forward implements server.Slots.
-func (t *Owner) Forward(
-	ctx context.Context, slot int, next func(linked bool) *protocol.Question, each func(protocol.HostedAnswer) bool,
-) error {
+func (t *Owner) Forward(ctx context.Context, slot int, call server.SlotCall) error {
 	return t.ask(ctx, slot, func(c *client.Uplink) error {
-		return client.Stream(ctx, c, func() *protocol.Question { return next(c.Linked()) }, each)
+		return client.Stream(ctx, c, func() *protocol.Question { return call.Next(c.Linked()) }, call.Answer)
 	})
 }
 

@@ -22,36 +22,56 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
+// A slotCall is a request of a hosted session on its way to the owner of a slot.
+type slotCall struct {
+	srv      *Server
+	session  hostedSession
+	question protocol.HostedQuestion
+	arrived  time.Duration // by the trust clock
+	wait     time.Duration // for how long from then on it may wait
+
+	asked  bool                   // it was sent over some link
+	closed bool                   // its session has ended
+	told   *protocol.HostedAnswer // nil until the owner has answered
+}
+
+// Next implements SlotCall.
+func (c *slotCall) Next(linked bool) *protocol.Question {
+	if c.told != nil {
+		return nil
+	}
+	srv, s, q := c.srv, c.session, &c.question
+	// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
+	if c.closed = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.closed {
+		return nil
+	}
+	q.Age = srv.Trust() - c.arrived
+	q.Wait = max(c.wait-q.Age, 0)
+	// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
+	q.Rejoin = c.asked && q.Number == 0 && q.Age > srv.ElectionTimeout/2
+	c.asked = c.asked || linked
+	return &protocol.Question{What: protocol.AskHosted, Hosted: q}
+}
+
+// Answer implements SlotCall.
+func (c *slotCall) Answer(a protocol.HostedAnswer) bool {
+	c.told = &a
+	return false
+}
+
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
 func (h hosting) askSlot(
 	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion,
 ) (link.Grant, error) {
-	srv, told := h.srv, (*protocol.HostedAnswer)(nil)
 	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
-	wait, asked, closed := q.Wait, false, false
-	err := srv.cfg.Slots.Forward(ctx, slot, func(linked bool) *protocol.Question {
-		if told != nil {
-			return nil
-		}
-		// The session may have ended while the slot had no owner. One without numbers need not be renewed beside its wait.
-		if closed = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); closed {
-			return nil
-		}
-		q.Age = srv.Trust() - arrived
-		q.Wait = max(wait-q.Age, 0)
-		// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
-		q.Rejoin = asked && q.Number == 0 && q.Age > srv.ElectionTimeout/2
-		asked = asked || linked
-		return &protocol.Question{What: protocol.AskHosted, Hosted: &q}
-	}, func(a protocol.HostedAnswer) bool {
-		told = &a
-		return false
-	})
+	c := &slotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
+	err := h.srv.cfg.Slots.Forward(ctx, slot, c)
+	told := c.told
 	switch {
 	case err != nil:
 		return link.Grant{}, err
-	case closed:
+	case c.closed:
 		return link.Grant{}, errNotHosted
 	case told.Held != nil:
 		err = told.Held
@@ -66,7 +86,7 @@ func (h hosting) askSlot(
 	case told.Why != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Why))
 	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
-		told.Grant.Lease += holder.Trusted(q.Age)
+		told.Grant.Lease += holder.Trusted(c.question.Age)
 	}
 	return told.Grant, err
 }

@@ -52,9 +52,16 @@ type Slots interface {
 	Dial(h protocol.SlotHello) link.Dial
 	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
 	OwnerOf(slot int) uint64
-	// Forward puts the questions of next to the owner of a slot until it returns nil, and passes the answer to each.
-	// next is called again whenever the link ends, and is told whether there is one.
-	Forward(ctx context.Context, slot int, next func(linked bool) *protocol.Question, each func(protocol.HostedAnswer) bool) error
+	// Forward puts a call to the owner of a slot.
+	Forward(ctx context.Context, slot int, call SlotCall) error
+}
+
+// A SlotCall is what Slots.Forward sends. It is no pair of functions, since each variable that they share would be allocated.
+type SlotCall interface {
+	// Next returns the question to ask, or nil to stop. It is called again whenever the link ends, and is told whether there is one.
+	Next(linked bool) *protocol.Question
+	// Answer takes an answer, and reports whether it wants more.
+	Answer(a protocol.HostedAnswer) bool
 }
 
 // A serverGroup is a group with what is under way in it for clients.
