@@ -20,7 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/health"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // unruly is what a terminal obeys, ends a line, or turns its direction.
@@ -40,7 +39,7 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
 		revoked := &RevokedError{Audit: Audit{By: s, Reason: s}}
 		all := map[string]error{
-			"HeldError":     locktype.WithContextError(HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
+			"HeldError":     errs.EndWait(&HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
 			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
 			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
 			"RevokedError":  revoked,

@@ -170,10 +170,12 @@ func (e *HeldError) Unwrap() []error {
 	return []error{errs.ErrHeld}
 }
 
-// WithContextError returns a copy of held for a wait that a context ended. The copy matches ctxErr too.
-func WithContextError(held HeldError, ctxErr error) *HeldError {
-	held.ctxErr = ctxErr
-	return &held
+func init() {
+	errs.EndWait = func(held, ctxErr error) error {
+		ended := *held.(*HeldError)
+		ended.ctxErr = ctxErr
+		return &ended
+	}
 }
 
 // A ModeError says in which mode a name is in use. It matches ErrMode.

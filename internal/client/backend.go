@@ -79,8 +79,8 @@ func (u *Uplink) Holds(ctx context.Context, c holder.ClaimRef) (bool, error) {
 }
 
 // Blocker implements holder.Backend. A client knows only what the notices of a claim have said.
-func (u *Uplink) Blocker(c holder.ClaimRef) locktype.HeldError {
-	return locktype.HeldError{Name: c.Name}
+func (u *Uplink) Blocker(c holder.ClaimRef) *locktype.HeldError {
+	return &locktype.HeldError{Name: c.Name}
 }
 
 // LastTick implements holder.Backend. It asks once: the claim has its answer already.

@@ -23,3 +23,7 @@ func ReplaceContext(err, ctxErr error) error {
 	}
 	return err
 }
+
+// EndWait returns a copy of held, a *locktype.HeldError, for a wait that a context ended: it matches ctxErr too. Package locktype
+// sets the function, since a setter there would be public API.
+var EndWait func(held, ctxErr error) error

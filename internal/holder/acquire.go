@@ -150,10 +150,11 @@ func (hr *Holder) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
 	if !h.waited || !h.wait { // neither changes any more; a try may have waited for word of a lock that lies idle
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoAnswer(ctxErr))
 	}
-	if held := h.whenQueued(); held != nil {
-		return true, locktype.WithContextError(*held, ctxErr)
+	held := h.whenQueued()
+	if held == nil {
+		held = hr.backend.Blocker(h.ref())
 	}
-	return true, locktype.WithContextError(hr.backend.Blocker(h.ref()), ctxErr)
+	return true, errs.EndWait(held, ctxErr)
 }
 
 // whenQueued returns who had the lock when a claim was queued, if a notice said so.

@@ -30,7 +30,7 @@ type Backend interface {
 	// Holds is a linearizable read of whether a claim holds its lock.
 	Holds(ctx context.Context, c ClaimRef) (bool, error)
 	// Blocker tells who is in the way of a claim that waits, without asking anybody.
-	Blocker(c ClaimRef) locktype.HeldError
+	Blocker(c ClaimRef) *locktype.HeldError
 	// LastTick returns what the replica has applied of a job, or the zero JobInfo.
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 

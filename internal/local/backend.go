@@ -54,10 +54,10 @@ func (ls *State) Holds(ctx context.Context, c holder.ClaimRef) (held bool, err e
 }
 
 // Blocker implements holder.Backend.
-func (ls *State) Blocker(c holder.ClaimRef) (held locktype.HeldError) {
+func (ls *State) Blocker(c holder.ClaimRef) (held *locktype.HeldError) {
 	ls.GroupOf(c.Name).Machine.View(func(state lockfsm.View) {
 		own := state.Claim(c.Session, c.Name, c.Seq)
-		held = *machine.HeldError(state, own, firstBusy(own, c.Name))
+		held = machine.HeldError(state, own, firstBusy(own, c.Name))
 	})
 	return held
 }
