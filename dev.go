@@ -14,7 +14,8 @@ import (
 
 // Dev returns the options of a cluster of one replica on a developer's machine: Open(Dev()) needs nothing else. The replica
 // listens on a free port of loopback, and its Dir is a temporary directory, which Close and Shutdown remove. Set other
-// options, or another Dir that is kept, before you call Open.
+// options, or another Dir that is kept, before you call Open. ElectionTimeout is 100 ms, so a session may have a shorter TTL
+// than the default allows.
 //
 // It is not for production, where each process would have a cluster, and so locks, of its own. docs/FIRST-HOUR.md leads
 // from one replica to five.

@@ -6,7 +6,7 @@
 //	err = node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {
 //		return pay(ctx, token)
 //	})
-//	node.Close()
+//	err = node.Shutdown(ctx)
 //
 // # Promises
 //

@@ -146,16 +146,21 @@ func watch(ctx context.Context, node *quorumlock.Node) error {
 }
 
 func puttingRight(ctx context.Context, node *quorumlock.Node) error {
-	err := node.Admin().RequestYield(ctx, "jobs/import", quorumlock.Audit{By: "deploy", Reason: "rolling out 1.9"}) // seen on hold.YieldRequests()
-
 	info, err := node.Describe(ctx, "jobs/import")
 	if err != nil || len(info.Holders) == 0 {
-		return err // nil if the holder yielded
+		return err
 	}
-	stuck := info.Holders[0]
-	audit := quorumlock.Audit{By: "anna", Reason: "its host is gone"}
-	err = node.Admin().ForceRelease(ctx, info.Name, stuck.Token, audit)
-	err = node.Admin().ForceClose(ctx, stuck.Session, audit)
+	stuck := info.Holders[0] // now, since the holder after the wait may be another one
+	audit := quorumlock.Audit{By: "deploy", Reason: "rolling out 1.9"}
+	if err := node.Admin().RequestYield(ctx, info.Name, audit); err != nil { // seen on hold.YieldRequests()
+		return err
+	}
+	select {
+	case <-time.After(30 * time.Second):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	err = node.Admin().ForceRelease(ctx, info.Name, stuck.Token, audit) // ErrNotHeld if it has yielded
 	return err
 }
 
