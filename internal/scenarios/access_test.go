@@ -27,7 +27,7 @@ import (
 
 // A client gets an error for each call that it may not make, and goes on.
 func TestAuthorize(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		var mu sync.Mutex
 		asked := map[string]int{}
 		l.Caller.Authorize = func(_ context.Context, verb, name string) error {
@@ -87,7 +87,7 @@ func TestAuthorize(t *testing.T) {
 
 // While the application thinks about one request, the client's other requests, releases and renewals go on.
 func TestSlowAuthorizeHoldsUpNothingElse(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		decide := make(chan error)
 		l.Caller.Authorize = func(ctx context.Context, verb, name string) error {
 			if !strings.HasPrefix(name, "slow") {
@@ -169,7 +169,7 @@ func TestSlowAuthorizeHoldsUpNothingElse(t *testing.T) {
 // The link ends while a request waits for a decision, without which its batch was applied. The next replica has not applied the batch yet, so
 // what it shows says nothing of the request.
 func TestLateDecisionAndALaggingReplica(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		var decided atomic.Bool
 		l.Caller.Authorize = func(ctx context.Context, _, name string) error {
 			if strings.HasPrefix(name, "slow") && !decided.Load() {
@@ -207,7 +207,7 @@ func TestLateDecisionAndALaggingReplica(t *testing.T) {
 // Replicas disagree on what a client may do, and some of their answers are late, while links break and entries are lost,
 // repeated and delayed. Each call has one outcome, and leaves nothing behind but what it returned.
 func TestAuthorizeIsExactlyOnce(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		rng, mu := rand.New(rand.NewPCG(2, 2)), sync.Mutex{}
 		l.Caller.Authorize = func(ctx context.Context, verb, name string) error {
 			mu.Lock()
@@ -293,7 +293,7 @@ func TestAuthorizeIsExactlyOnce(t *testing.T) {
 
 // A link ends before it is decided whether a client may claim a tick. The next replica decides, and the tick is not lost.
 func TestUndecidedTickIsNotLost(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		decide := make(chan error)
 		l.Caller.Authorize = func(ctx context.Context, verb, _ string) error {
 			if verb != link.VerbClaim {
@@ -324,7 +324,7 @@ func TestUndecidedTickIsNotLost(t *testing.T) {
 // A link ends after a batch was applied without what the application denied, and before the client is told. No call reports
 // a success that it did not have.
 func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		l.Caller.Authorize = func(_ context.Context, verb, _ string) error {
 			if verb == link.VerbManage {
 				return errors.New("no")
@@ -367,7 +367,7 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: server.ClientLevel}
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
 			mine, theirs := link.Pipe()

@@ -217,12 +217,12 @@ func TestModeErrorNamesBoth(t *testing.T) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job", quorumlock.LockDelay(20*time.Second))
 		require.NoError(t, err)
 		require.NoError(t, nodes[2].Admin().ForceRelease(simtest.Soon(t), "job", h.Token(), quorumlock.Audit{By: "ops", Reason: "test"}))
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "job", quorumlock.Limit(3)) })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "job", quorumlock.Limit(3)) })
 		_, err = nodes[2].Acquire(simtest.Soon(t), "job", quorumlock.Limit(2))
 		var mode *quorumlock.ModeError
 		require.ErrorAs(t, err, &mode)
 		require.Equal(t, quorumlock.ModeError{Name: "job", Mode: quorumlock.ModeCounted, Limit: 3, AskedMode: quorumlock.ModeCounted, AskedLimit: 2}, *mode)
-		require.NoError(t, (<-waiting).err, "nobody is of a mode while the delay runs")
+		require.NoError(t, (<-waiting).Err, "nobody is of a mode while the delay runs")
 	})
 }
 

@@ -86,7 +86,7 @@ func TestOnlyASilentClusterIsBlamed(t *testing.T) {
 // Who looks in a process sees what that process's calls left to be done when their ctx
 // ended, in every group: a wait that was given up, a lock and a session that were given back.
 func TestNobodyIsShownWhoHasGoneHere(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
 		_, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)

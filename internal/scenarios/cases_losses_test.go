@@ -192,7 +192,7 @@ func TestWallClocksDoNotMatter(t *testing.T) {
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(t.Context(), "job") })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(t.Context(), "job") })
 		set := func() {
 			for id := range uint64(5) {
 				c, to := clocks[id+1], time.Duration(rng.IntN(20)-10)*time.Hour
@@ -212,7 +212,7 @@ func TestWallClocksDoNotMatter(t *testing.T) {
 			simtest.Elapse(quorumlock.DefaultElectionTimeout / 5)
 			require.Less(t, time.Since(cut), sessions.Lease(quorumlock.DefaultSessionTTL)+quorumlock.DefaultElectionTimeout)
 		}
-		require.NoError(t, (<-waiting).err)
+		require.NoError(t, (<-waiting).Err)
 		require.Error(t, h.Err())
 		require.GreaterOrEqual(t, time.Since(cut), quorumlock.DefaultSessionTTL/2)
 	})

@@ -56,14 +56,14 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 			}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 				held, err := nodes[1].Acquire(simtest.Soon(t), "job", c.held...)
 				require.NoError(t, err)
-				waiting := inBackground(func() (*quorumlock.Hold, error) { return c.wait(nodes[2], t.Context()) })
+				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.wait(nodes[2], t.Context()) })
 				inQueue(t, nodes[3], "job", 1)
 				sleep(quorumlock.DefaultSessionTTL)
 				started := time.Now()
 				require.NoError(t, held.Release(simtest.Soon(t)))
 				got := <-waiting
-				require.Nil(t, got.hold)
-				require.ErrorIs(t, got.err, quorumlock.ErrSessionExpired)
+				require.Nil(t, got.Hold)
+				require.ErrorIs(t, got.Err, quorumlock.ErrSessionExpired)
 				testenv.Eventually(t, "nobody holds it", func() bool { // a grant may be given back only now
 					info, err := nodes[3].Describe(simtest.Soon(t), "job")
 					require.NoError(t, err)
@@ -111,7 +111,7 @@ func TestFailOverTakesAsLongAsWasSaid(t *testing.T) {
 // granit-fx/granit#298; effect-distributed-lock#9
 func TestForcedReleaseIsAudited(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		records := []chan quorumlock.Event{watching(t, nodes[3], "job"), watching(t, nodes[5], "")}
+		records := []chan quorumlock.Event{simtest.Watching(t, nodes[3], "job"), simtest.Watching(t, nodes[5], "")}
 		synctest.Wait()
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -150,9 +150,9 @@ func TestCandidatesAreListed(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		leader, err := nodes[1].Acquire(simtest.Soon(t), "leader")
 		require.NoError(t, err)
-		var candidates []<-chan outcome
+		var candidates []<-chan simtest.Outcome
 		for id := uint64(2); id <= 5; id++ {
-			candidates = append(candidates, inBackground(func() (*quorumlock.Hold, error) { return nodes[id].Acquire(t.Context(), "leader") }))
+			candidates = append(candidates, simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[id].Acquire(t.Context(), "leader") }))
 			simtest.Elapse(time.Second)
 		}
 		for id := range nodes {
@@ -167,7 +167,7 @@ func TestCandidatesAreListed(t *testing.T) {
 		}
 		require.NoError(t, nodes[4].Admin().ForceRelease(simtest.Soon(t), "leader", leader.Token(), quorumlock.Audit{By: "ops", Reason: "fail over"}))
 		next := <-candidates[0]
-		require.NoError(t, next.err)
+		require.NoError(t, next.Err)
 		<-leader.Done() // another replica's word, which may come after the grant
 		require.ErrorIs(t, leader.Err(), quorumlock.ErrRevoked)
 		for _, c := range candidates[1:] {
@@ -250,10 +250,10 @@ func TestOneSessionCannotFloodTheQueues(t *testing.T) {
 		require.NoError(t, err)
 		i := slices.IndexFunc(infos, func(i quorumlock.SessionInfo) bool { return i.ID == flood.ID() })
 		require.Equal(t, 10, infos[i].Waits)
-		other := inBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(t.Context(), "name 3") })
+		other := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(t.Context(), "name 3") })
 		require.NoError(t, held.Release(simtest.Soon(t)))
 		require.NoError(t, flood.Close(simtest.Soon(t)))
-		require.NoError(t, (<-other).err)
+		require.NoError(t, (<-other).Err)
 		cancel()
 		calls.Wait()
 	})

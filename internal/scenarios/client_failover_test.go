@@ -194,7 +194,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 	for name, ill := range illnesses {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
-				order := slotOrder(l.Node(1), lab.SlotOf("fast/job"))
+				order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
 				a, b := order[3], order[4]
 				var holds []*quorumlock.Hold
 				for range 8 {
@@ -260,7 +260,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 	for name, reached := range map[string][]uint64{"refused": {1}, "unreachable": nil} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20) {
-				inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					o := quorumlock.Options{}
 					lab.Seed(&o, seed)
 					c, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
@@ -287,7 +287,7 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		simtest.AwaitFeatureLevel(t, nodes, fast.FastLevel)
 		slot := lab.SlotOf("fast/job")
-		order := slotOrder(nodes[1], slot)
+		order := simtest.SlotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })
 		var err error
 		granted := false
@@ -297,7 +297,7 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 		}()
 		synctest.Wait()
 		require.False(t, granted)
-		defer forgeInSlot(t, nodes[order[3]], order[1], slot).Close() // which makes that replica the owner
+		defer simtest.ForgeInSlot(t, nodes[order[3]], order[1], slot).Close() // which makes that replica the owner
 		simtest.Elapse(protocol.HandshakeTimeout / 4)
 		synctest.Wait()
 		require.True(t, granted)

@@ -394,7 +394,7 @@ func TestFirstLinkOfAClient(t *testing.T) {
 	})
 	withAddressBook(t, "stored cluster", func(t *testing.T, b *addressBook) {
 		own, other := b.cluster(nil), b.cluster(nil)
-		id := &link.Identity{Secret: randomSecret()}
+		id := &link.Identity{Secret: simtest.RandomSecret()}
 		id.Remember = func(cluster []byte) error {
 			id.Cluster = cluster
 			return nil
@@ -444,13 +444,13 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	}
 	withAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *addressBook) {
 		only(b)
-		w, took := persist(b, randomSecret(), sessions.FirstClient+7)
+		w, took := persist(b, simtest.RandomSecret(), sessions.FirstClient+7)
 		require.Equal(t, quorumlock.DefaultSessionTTL, took.Truncate(time.Second))
 		require.Equal(t, uint64(sessions.FirstClient+8), w.Client.Replica)
 	})
 	withAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *addressBook) {
 		only(b)
-		secret := randomSecret()
+		secret := simtest.RandomSecret()
 		for range 2 * server.ProbationHellos {
 			w := b.olderHello(secret, sessions.FirstClient)
 			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
@@ -459,11 +459,11 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	})
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {
 		only(b)
-		w, _ := persist(b, randomSecret(), sessions.LastClient-1)
+		w, _ := persist(b, simtest.RandomSecret(), sessions.LastClient-1)
 		require.Contains(t, w.Refused, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
 	})
 	withAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *addressBook) {
-		nodes, secret := b.cluster(nil), randomSecret()
+		nodes, secret := b.cluster(nil), simtest.RandomSecret()
 		b.lead(nodes[1], nodes[2])
 		first := b.olderHello(secret, 0).Client.Replica
 		simtest.Elapse(3 * quorumlock.DefaultSessionTTL)
@@ -479,7 +479,7 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
 		const former = 1 << 51
-		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: simtest.RandomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
 		frame, err := s.Receive()
 		require.NoError(t, err)
 		var w protocol.Welcome

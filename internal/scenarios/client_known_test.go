@@ -49,7 +49,7 @@ func (p prompted) Receive() ([]byte, error) {
 // Whatever a client holds and waits for, once all is quiet it knows just what each replica has of it. An excerpt then changes nothing, and
 // the next link begins without one. While something is different, there is one.
 func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
-	inSimWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx, rng, heard := simtest.Soon(t), rand.New(rand.NewPCG(4, 4)), make(chan []byte, 100)
 		var dials atomic.Int32
 		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
@@ -117,27 +117,13 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 	})
 }
 
-// overheard is a client's end of a link that tells of what it hears.
-type overheard struct {
-	link.Stream
-	tell func(frame []byte)
-}
-
-func (o overheard) Receive() ([]byte, error) {
-	frame, err := o.Stream.Receive()
-	if err == nil {
-		o.tell(frame)
-	}
-	return frame, err
-}
-
 // A client that is linked again is not shown what it knows. If a lock was revoked meanwhile, it is shown what it has.
 func TestNextLinkSaysNothingTwice(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx, empty, full := simtest.Soon(t), atomic.Int32{}, atomic.Int32{}
 		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.Dial(ctx)
-			return overheard{stream, func(frame []byte) {
+			return simtest.Overheard{stream, func(frame []byte) {
 				switch {
 				case frame[0] != protocol.FrameState:
 				case len(frame) == 2:

@@ -23,7 +23,7 @@ import (
 
 // A client reads what a replica reads, and sees what others did a moment ago.
 func TestClientReads(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(2)
 		a, b := client(), client()
@@ -127,17 +127,17 @@ func (*nothingWritten) Write([]byte) (int, error) { return 0, errors.New("writte
 // What clients know from a watch is what List says whenever nothing changes, although their links are cut again and again, and
 // the next replica lags behind.
 func TestClientWatchTellsAll(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		seed := testenv.Seed(t)
 		rng := rand.New(rand.NewPCG(seed, 5))
 		ctx, cancel := context.WithCancel(t.Context())
 		var watchers, calls sync.WaitGroup
-		var readers []*reader
+		var readers []*simtest.WatchReader
 		for i := range 6 {
 			c := client()
-			r := &reader{p: newSnapshot([]string{"", "a", "b1"}[i%3]), slow: func() time.Duration { return 0 }}
+			r := &simtest.WatchReader{Picture: simtest.NewPicture([]string{"", "a", "b1"}[i%3]), Slow: func() time.Duration { return 0 }}
 			readers = append(readers, r)
-			watchers.Go(func() { r.run(ctx, c) })
+			watchers.Go(func() { r.Run(ctx, c) })
 		}
 		for range 4 {
 			stop, end := context.WithCancel(ctx)
@@ -158,19 +158,19 @@ func TestClientWatchTellsAll(t *testing.T) {
 			simtest.Elapse(time.Minute) // MinHold and MaxHold end
 			synctest.Wait()
 			for i, r := range readers {
-				r.look(func(p *snapshot) {
-					require.NoError(t, p.err, "reader %d", i)
-					require.True(t, p.synced)
-					require.Equal(t, listed(t, l.Nodes[1], p.prefix), p.text(), "reader %d, of %q", i, p.prefix)
+				r.Look(func(p *simtest.Picture) {
+					require.NoError(t, p.Err, "reader %d", i)
+					require.True(t, p.Synced)
+					require.Equal(t, simtest.ListedText(t, l.Nodes[1], p.Prefix), p.Text(), "reader %d, of %q", i, p.Prefix)
 				})
 			}
 		}
 		cancel()
 		watchers.Wait()
 		for _, r := range readers {
-			require.ErrorIs(t, r.p.err, context.Canceled)
-			require.NotZero(t, r.p.missed)
-			require.NotZero(t, r.p.kinds[quorumlock.EventLost]+r.p.kinds[quorumlock.EventReleased])
+			require.ErrorIs(t, r.Picture.Err, context.Canceled)
+			require.NotZero(t, r.Picture.Missed)
+			require.NotZero(t, r.Picture.Kinds[quorumlock.EventLost]+r.Picture.Kinds[quorumlock.EventReleased])
 		}
 		synctest.Wait()
 		for id, n := range l.Nodes {
@@ -181,18 +181,18 @@ func TestClientWatchTellsAll(t *testing.T) {
 
 // A client that reads its watch slowly falls behind like any other reader, and holds up nothing else on its link.
 func TestSlowClientWatchHoldsUpNothing(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c, gate := client(), make(chan struct{})
-		r := &reader{p: newSnapshot(""), slow: func() time.Duration { <-gate; return 0 }}
+		r := &simtest.WatchReader{Picture: simtest.NewPicture(""), Slow: func() time.Duration { <-gate; return 0 }}
 		ctx, cancel := context.WithCancel(t.Context())
 		var done sync.WaitGroup
-		done.Go(func() { r.run(ctx, c) })
+		done.Go(func() { r.Run(ctx, c) })
 		defer done.Wait()
 		defer cancel()
 		synctest.Wait()
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		churn(t, l.Nodes[2], local.KeptChanges/2+2*protocol.StreamWindow*protocol.StreamBatch)
+		simtest.Churn(t, l.Nodes[2], local.KeptChanges/2+2*protocol.StreamWindow*protocol.StreamBatch)
 		for i := range 3 {
 			h, err := c.Acquire(simtest.Soon(t), fmt.Sprint(i))
 			require.NoError(t, err)
@@ -200,11 +200,11 @@ func TestSlowClientWatchHoldsUpNothing(t *testing.T) {
 		}
 		close(gate)
 		simtest.Elapse(time.Second)
-		r.look(func(p *snapshot) {
-			require.NoError(t, p.err)
-			require.Equal(t, 1, p.missed)
-			require.True(t, p.synced)
-			require.Equal(t, listed(t, l.Nodes[1], ""), p.text())
+		r.Look(func(p *simtest.Picture) {
+			require.NoError(t, p.Err)
+			require.Equal(t, 1, p.Missed)
+			require.True(t, p.Synced)
+			require.Equal(t, simtest.ListedText(t, l.Nodes[1], ""), p.Text())
 		})
 		require.NoError(t, kept.Release(simtest.Soon(t)))
 	})

@@ -78,7 +78,7 @@ func (x *lineage) close(t *testing.T) {
 }
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, x *lineage)) {
-	inSimWithClientsOf(t, groups, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, groups, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		simtest.AwaitFeatureLevel(t, l.Nodes, server.ResumeLevel)
 		x := newLineage(l, quorumlock.Options{}, 1)
 		defer x.close(t)
@@ -335,7 +335,7 @@ func TestResumedOverASecondLink(t *testing.T) {
 			s, err := way.Dial(ctx)
 			linked++
 			isFirst := linked == 1
-			return overheard{deaf{s, 2}, func(frame []byte) {
+			return simtest.Overheard{deaf{s, 2}, func(frame []byte) {
 				if isFirst && frame[0] == protocol.FrameLeader {
 					simtest.Elapse(time.Second)
 					s.Close()

@@ -22,104 +22,39 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// A forger speaks over a link without the library.
-type forger struct {
-	t *testing.T
-	link.Stream
-	entry wire.Entry // the last one
-}
-
-// forge begins a link, with some frames before the hello.
-func forge(l *simtest.Links, t *testing.T, first ...[]byte) *forger {
-	s, err := l.Dial(simtest.Soon(t))
-	require.NoError(t, err)
-	return forgeOver(t, s, first...)
-}
-
-// forgeInSlot begins a link from a replica to the one that owns a slot, or is to own it.
-func forgeInSlot(t *testing.T, from *quorumlock.Node, owner uint64, slot int) *forger {
-	s, err := probe.Host(from).Connect(simtest.Soon(t), owner)
-	require.NoError(t, err)
-	return forgeOver(t, s, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: slot}))
-}
-
-func forgeOver(t *testing.T, s link.Stream, first ...[]byte) *forger {
-	f, w := &forger{t: t, Stream: s}, protocol.Welcome{}
-	for _, frame := range append(first, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: randomSecret(), TTL: time.Minute, Level: wire.Version})) {
-		require.NoError(t, s.Send(frame))
-	}
-	f.next(protocol.FrameWelcome, &w)
-	require.Empty(t, w.Refused)
-	f.entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
-	return f
-}
-
-// next reads the next frame of a kind.
-func (f *forger) next(kind byte, v any) {
-	for {
-		frame, err := f.Receive()
-		require.NoError(f.t, err)
-		if frame[0] == kind {
-			require.NoError(f.t, protocol.ReadJSON(frame, v))
-			return
-		}
-	}
-}
-
-func (f *forger) ask(q protocol.Question) (a protocol.Answer) {
-	require.NoError(f.t, f.Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
-	f.next(protocol.FrameAnswer, &a)
-	return a
-}
-
 // Who may list one prefix does not see all sessions by naming that prefix.
 func TestPrefixOpensNothingElse(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Caller = link.Caller{Authorize: func(_ context.Context, verb, name string) error {
 			if verb == link.VerbList && name != "mine/" && name != quorumlock.FastPrefix {
 				return errors.New("not for you")
 			}
 			return nil
 		}}
-		strict, fast := forge(l, t), forge(l, t, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{}))
+		strict, fast := simtest.Forge(l, t), simtest.Forge(l, t, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{}))
 		for _, what := range []string{protocol.AskSessions, protocol.AskClients, protocol.AskMembers} {
 			for _, prefix := range []string{"mine/", quorumlock.FastPrefix} {
-				a := strict.ask(protocol.Question{What: what, Prefix: prefix})
+				a := strict.Ask(protocol.Question{What: what, Prefix: prefix})
 				require.ErrorIs(t, (*protocol.Answer).Err(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
 			}
-			a := fast.ask(protocol.Question{What: what, Prefix: quorumlock.FastPrefix})
+			a := fast.Ask(protocol.Question{What: what, Prefix: quorumlock.FastPrefix})
 			require.NoError(t, (*protocol.Answer).Err(&a))
 		}
-		a := strict.ask(protocol.Question{What: protocol.AskJobs, Prefix: "mine/"})
+		a := strict.Ask(protocol.Question{What: protocol.AskJobs, Prefix: "mine/"})
 		require.NoError(t, (*protocol.Answer).Err(&a))
 	})
-}
-
-// say sends the next batch, and lets it take effect.
-func (f *forger) say(group int, c ...wire.Command) {
-	f.entry.Batch++
-	f.entry.Commands = c
-	require.NoError(f.t, f.Send(protocol.GroupFrame(protocol.FrameEntry, group, wire.AppendEntry(nil, &f.entry))))
-	simtest.Elapse(time.Second)
-	synctest.Wait()
-}
-
-var forgedOpen = wire.Command{Op: wire.Open, Session: 1, TTL: 60_000}
-
-func forgedAcquire(hold uint64, name string) wire.Command {
-	return wire.Command{Op: wire.Acquire, Session: 1, Hold: hold, Name: name, Mode: uint8(quorumlock.ModeExclusive)}
 }
 
 // A group grants a client no name that is granted elsewhere, and no slot.
 func TestClientsKeepToTheirGroup(t *testing.T) {
 	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), shard.SlotName(0): lab.GroupOf(shard.SlotName(0), 2)} {
 		t.Run(name, func(t *testing.T) {
-			inSimWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+			simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 				if name != shard.SlotName(0) {
 					_, err := client().Acquire(simtest.Soon(t), name)
 					require.NoError(t, err)
 				}
-				forge(l, t).say(group, forgedOpen, forgedAcquire(1, name))
+				simtest.Forge(l, t).Say(group, simtest.ForgedOpen, simtest.ForgedAcquire(1, name))
 				granted := false
 				probe.View(l.Nodes[1], group, func(state lockfsm.View) { granted = state.Queue(name) != nil })
 				require.False(t, granted)
@@ -130,13 +65,13 @@ func TestClientsKeepToTheirGroup(t *testing.T) {
 
 // A time that JSON cannot say does not keep others from reading.
 func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		for _, at := range []int64{1 << 50, -1 << 50} {
-			f := forge(l, t)
-			f.entry.At = at
-			f.say(0, forgedOpen, forgedAcquire(1, "job"))
+			f := simtest.Forge(l, t)
+			f.Entry.At = at
+			f.Say(0, simtest.ForgedOpen, simtest.ForgedAcquire(1, "job"))
 			for _, what := range []string{protocol.AskSessions, protocol.AskLock, protocol.AskLocks} {
-				require.False(t, forge(l, t).ask(protocol.Question{What: what, Name: "job"}).Failed, what)
+				require.False(t, simtest.Forge(l, t).Ask(protocol.Question{What: what, Name: "job"}).Failed, what)
 			}
 		}
 	})
@@ -144,7 +79,7 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 
 // A wait counts for as long as it lasts, whatever its client does meanwhile.
 func TestWaitsOfAClientStayCounted(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
 		ctx, c := simtest.Soon(t), client()
 		h, err := l.Nodes[1].Acquire(ctx, "few/1")
@@ -168,15 +103,15 @@ func TestWaitsOfAClientStayCounted(t *testing.T) {
 
 // The calls of a hosted session may come from several hosts, as they do through several proxies.
 func TestHostedSessionIsOneInASlot(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx, from := simtest.Soon(t), func(host string) link.Hosting {
 			return link.HostSessions(l.Nodes[1], &link.Caller{Host: host, MaxClients: 10})
 		}
 		id, _, err := from("a").Open(ctx, "worker.py", 10*time.Second)
 		require.NoError(t, err)
-		g, err := from("a").Acquire(ctx, id, "fast/job", 0, plain)
+		g, err := from("a").Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
-		again, err := from("b").Acquire(ctx, id, "fast/job", 0, plain)
+		again, err := from("b").Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)
 		require.NoError(t, from("c").Release(ctx, id, "fast/job", g.Token))
@@ -185,13 +120,13 @@ func TestHostedSessionIsOneInASlot(t *testing.T) {
 
 // A slot shows a session when the renewal that came with its opening is too old to count. Nobody relies on it without end.
 func TestSessionInASlotNeedsARenewal(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var cut atomic.Bool
 		o, slot := quorumlock.Options{SessionTTL: 20 * time.Minute}, lab.SlotOf("fast/job")
 		_, err := l.Nodes[1].Acquire(simtest.Soon(t), "fast/job") // so the slot stays
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := slotOwner(l.Nodes[1], slot)
+		owner := simtest.SlotOwner(l.Nodes[1], slot)
 		parent, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 		require.NoError(t, err)
 		defer parent.Close()
@@ -245,12 +180,12 @@ func (b *breaking) Receive() ([]byte, error) {
 
 // A client may have a thousand watches. A replica does not keep a whole frame for each.
 func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Cut(1)
 		long := strings.Repeat("x", 1<<16)
 		for _, q := range []protocol.Question{{Prefix: long}, {Name: long, After: long}, {Hosted: &protocol.HostedQuestion{Value: long}}} {
 			q.What = protocol.AskWatch
-			require.NoError(t, forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
+			require.NoError(t, simtest.Forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
 		}
 		simtest.Elapse(time.Second)
 		synctest.Wait()
@@ -267,18 +202,18 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 func TestForgedEndFreesNoQuota(t *testing.T) {
 	for what, forged := range map[string]wire.Command{
 		"release of another lock": {Op: wire.Release, Session: 1, Hold: 1, Lock: lockfsm.Hash("other")},
-		"repeated number":         forgedAcquire(1, "few/1"),
+		"repeated number":         simtest.ForgedAcquire(1, "few/1"),
 	} {
 		t.Run(what, func(t *testing.T) {
 			for _, taken := range []string{"other", "few/1"} {
-				inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+				simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
 					simtest.Acquired(t, l.Nodes[1], taken)
-					f, first := forge(l, t), forgedAcquire(1, "few/1")
+					f, first := simtest.Forge(l, t), simtest.ForgedAcquire(1, "few/1")
 					first.Wait, first.Limit = true, 10
-					f.say(0, forgedOpen, first)
-					f.say(0, forged)
-					f.say(0, forgedAcquire(2, "few/2"))
+					f.Say(0, simtest.ForgedOpen, first)
+					f.Say(0, forged)
+					f.Say(0, simtest.ForgedAcquire(2, "few/2"))
 					_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
 					require.NoError(t, err)
 				})
@@ -289,17 +224,17 @@ func TestForgedEndFreesNoQuota(t *testing.T) {
 
 // A number that was counted for one name lets no other name pass.
 func TestCountedNumberKeepsItsName(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
-		f := forge(l, t)
-		f.say(0, forgedOpen, forgedAcquire(1, "few/1"))
-		f.entry.Batch = 2 // after a gap, a batch is counted and not applied
-		f.say(0, forgedAcquire(2, "other"))
-		f.entry.Batch = 1
-		f.say(0, forgedAcquire(2, "few/2"))
+		f := simtest.Forge(l, t)
+		f.Say(0, simtest.ForgedOpen, simtest.ForgedAcquire(1, "few/1"))
+		f.Entry.Batch = 2 // after a gap, a batch is counted and not applied
+		f.Say(0, simtest.ForgedAcquire(2, "other"))
+		f.Entry.Batch = 1
+		f.Say(0, simtest.ForgedAcquire(2, "few/2"))
 		_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
 		require.NoError(t, err)
-		f.say(0, forgedAcquire(2, "other")) // the same request may come again
+		f.Say(0, simtest.ForgedAcquire(2, "other")) // the same request may come again
 		_, err = l.Nodes[1].TryAcquire(simtest.Soon(t), "other")
 		require.ErrorAs(t, err, new(*quorumlock.HeldError))
 	})
@@ -307,18 +242,18 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 
 // A grant that a replica did not expect counts with all its names.
 func TestUnexpectedGrantCountsAllNames(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
 		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
-		f := forge(l, t)
-		f.entry.Batch, f.entry.Commands = 1, []wire.Command{forgedOpen, take}
+		f := simtest.Forge(l, t)
+		f.Entry.Batch, f.Entry.Commands = 1, []wire.Command{simtest.ForgedOpen, take}
 		other := probe.Engine(l.Nodes[2], 0) // over a former link, whose replica has let it pass
-		require.NoError(t, other.Propose(simtest.Soon(t), wire.AppendEntry(nil, &f.entry)))
+		require.NoError(t, other.Propose(simtest.Soon(t), wire.AppendEntry(nil, &f.Entry)))
 		synctest.Wait()
-		f.say(0, forgedAcquire(2, "few/2"))
+		f.Say(0, simtest.ForgedAcquire(2, "few/2"))
 		_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
 		require.NoError(t, err)
-		f.say(0, wire.Command{Op: wire.Close, Session: 1})
+		f.Say(0, wire.Command{Op: wire.Close, Session: 1})
 		nothingCounted(l, t)
 	})
 }

@@ -2,7 +2,6 @@ package scenarios
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -20,54 +19,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// randomSecret returns a secret by which no cluster knows a client.
-func randomSecret() []byte {
-	secret := sha256.Sum256(fmt.Append(nil, rand.Uint64(), rand.Uint64()))
-	return secret[:]
-}
-
 // swallow has what is sent get lost, and nobody is told.
 var swallow = lab.Faults{Lose: [2]bool{true, true}}
 
-// slow has what replicas say arrive late.
-func slow(by time.Duration) lab.Faults { return lab.Faults{Delay: [2]time.Duration{0, by}} }
-
-// inSimWithClients runs a test with five nodes over a simulated log and a way to open clients.
-func inSimWithClients(t *testing.T, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node)) {
-	inSimWithClientsOf(t, 1, test)
-}
-
-func inSimWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node)) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, server.BundleLevel)
-		synctest.Wait()
-		l := simtest.NewLinks(nodes)
-		var clients []*quorumlock.Node
-		defer func() {
-			for _, c := range clients {
-				require.NoError(t, c.Close())
-			}
-			l.Cut()
-			l.Served.Wait()
-		}()
-		test(t, s, l, func() *quorumlock.Node {
-			c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{Owner: fmt.Sprintf("client-%d", len(clients)+1)}, l.Dial)
-			require.NoError(t, err)
-			clients = append(clients, c)
-			return c
-		})
-	})
-}
-
 func TestClientLocksLikeAReplica(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, a, b := simtest.Soon(t), client(), client()
 		require.NoError(t, a.Ready(ctx))
 		require.NotEqual(t, a.Status().ReplicaID, b.Status().ReplicaID)
@@ -155,7 +117,7 @@ func TestClientLocksLikeAReplica(t *testing.T) {
 // Each link is cut again and again while batches are under way, also while the log loses, repeats and delays
 // entries. Every call takes effect once: nobody is beside anybody else, and nothing is left.
 func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		s.Alter(func() {
 			s.Faults = simlog.Faults{Drop: 0.05, Duplicate: 0.05, Late: 0.05, Snapshot: 0.2, Delay: 20 * time.Millisecond}
 		})
@@ -221,7 +183,7 @@ func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
 
 // The replica behind the link dies, and it led. The client keeps its holds and its place in the queue.
 func TestClientOutlivesItsReplica(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(1)
 		a, b := client(), client()
@@ -267,7 +229,7 @@ func TestClientOutlivesItsReplica(t *testing.T) {
 
 // A client dies: its locks are free within its TTL, and then nothing of it is left in the state.
 func TestDeadClientLeavesNothing(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, a := simtest.Soon(t), client()
 		idle := client()
 		_, err := a.Acquire(ctx, "job")
@@ -301,11 +263,11 @@ func TestDeadClientLeavesNothing(t *testing.T) {
 // anybody else is granted it.
 func TestClientStopsBeforeTheNextIsGranted(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 			ctx, a := simtest.Soon(t), client()
 			h, err := a.Acquire(ctx, "job")
 			require.NoError(t, err)
-			l.Way.Is(slow(1500 * time.Millisecond)) // trust counts from before a renewal was sent, and not from its answer
+			l.Way.Is(simtest.Slow(1500 * time.Millisecond)) // trust counts from before a renewal was sent, and not from its answer
 			lostAt := make(chan time.Time, 1)
 			go func() {
 				<-h.Done()
@@ -343,7 +305,7 @@ func TestClientStopsBeforeTheNextIsGranted(t *testing.T) {
 
 // What no client says ends its link, and nothing else.
 func TestLyingClientIsCutOff(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, honest := simtest.Soon(t), client()
 		h, err := honest.Acquire(ctx, "job")
 		require.NoError(t, err)
@@ -404,7 +366,7 @@ func TestLyingClientIsCutOff(t *testing.T) {
 
 // With several groups a client has one number in all, and names in different groups at once.
 func TestClientOfSeveralGroups(t *testing.T) {
-	inSimWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		clients := []*quorumlock.Node{client(), client(), client()}
@@ -435,7 +397,7 @@ func TestClientOfSeveralGroups(t *testing.T) {
 
 // A session may be much shorter than its client's own TTL. It outlives a link that swallows all the same.
 func TestClientLooksAfterItsShortestSession(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{SessionTTL: 2 * time.Minute}, l.Dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
@@ -454,7 +416,7 @@ func TestClientLooksAfterItsShortestSession(t *testing.T) {
 // One of several groups has forgotten a client, and the others have not yet. It waits for them without storming the
 // replicas, and then begins anew.
 func TestClientForgottenByOneGroup(t *testing.T) {
-	inSimWithClientsOf(t, 3, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c := client()
 		before := c.Status().ReplicaID
 		l.Cut()
@@ -480,8 +442,8 @@ func TestClientForgottenByOneGroup(t *testing.T) {
 // Replicas that are far away, or ask a slow application, take longer to welcome a client than a short TTL allows for one try. It is
 // linked again all the same.
 func TestFarClientIsLinkedAgain(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		l.Way.Is(slow(700 * time.Millisecond))
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		l.Way.Is(simtest.Slow(700 * time.Millisecond))
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{SessionTTL: 5 * time.Second}, l.Dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
@@ -493,7 +455,7 @@ func TestFarClientIsLinkedAgain(t *testing.T) {
 // A session that outlives its client's own TTL is open in all groups. Otherwise those without it would forget the client while
 // others still know it, and it could not speak to any of them before the session is over.
 func TestLongSessionOfAClientOfSeveralGroups(t *testing.T) {
-	inSimWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c := client()
 		long, err := c.OpenSession(simtest.Soon(t), quorumlock.TTL(time.Hour))
 		require.NoError(t, err)
@@ -512,7 +474,7 @@ func TestLongSessionOfAClientOfSeveralGroups(t *testing.T) {
 // A client renews with each link, and not only when the next renewal is due. So it has nearly all of its trust left when
 // the cluster has no leader right after the replica at the other end was restarted.
 func TestClientRenewsWithEachLink(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c := client()
 		h, err := c.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)

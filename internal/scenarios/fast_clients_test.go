@@ -29,7 +29,7 @@ import (
 
 // Clients have all verbs of the tier through their replicas.
 func TestFastTierOfClients(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, a, b := simtest.Soon(t), client(), client()
 		h, err := a.Acquire(ctx, "fast/job", quorumlock.Value("v"))
 		require.NoError(t, err)
@@ -76,12 +76,12 @@ func TestFastTierOfClients(t *testing.T) {
 
 // A client's replicas die, or its links do, and the owners of the slots live: it keeps what it holds.
 func TestFastHoldsOutliveLinks(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, c := simtest.Soon(t), client()
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := slotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
+		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
 		for id := range l.Nodes {
 			if id == owner {
 				continue
@@ -104,12 +104,12 @@ func TestFastHoldsOutliveLinks(t *testing.T) {
 // The owner of a slot is cut off from the others, and not from a client, whose link it has. The client gives up before anybody else is
 // granted its lock.
 func TestFastOwnerOfAClientIsCutOff(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, c := simtest.Soon(t), client()
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := slotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
+		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
 		l.Cut(owner)
 		simtest.Elapse(time.Second)
 		require.NoError(t, h.Validate(ctx))
@@ -123,7 +123,7 @@ func TestFastOwnerOfAClientIsCutOff(t *testing.T) {
 
 // A lock that is lost with its owner says so, to a replica and to a client. If only the majority is lost, it says that.
 func TestFastLossHasItsCause(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, c := simtest.Soon(t), client()
 		lost := func(h *quorumlock.Hold) string {
 			held, cancel := h.Context(ctx)
@@ -134,7 +134,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			}
 			return h.Err().Error()
 		}
-		owner := slotOrder(l.Nodes[1], lab.SlotOf("fast/a"))[0]
+		owner := simtest.SlotOrder(l.Nodes[1], lab.SlotOf("fast/a"))[0]
 		other := owner%5 + 1
 		l.Cut(other)
 		var holds []*quorumlock.Hold
@@ -144,7 +144,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			holds = append(holds, h)
 		}
 		synctest.Wait() // the log has come to all
-		require.Equal(t, owner, slotOwner(l.Nodes[other], lab.SlotOf("fast/a")))
+		require.Equal(t, owner, simtest.SlotOwner(l.Nodes[other], lab.SlotOf("fast/a")))
 		s.Cut(owner)
 		require.Contains(t, lost(holds[0]), "the replica that granted it was lost")
 		require.Contains(t, lost(holds[1]), "the replica that granted it was lost")
@@ -154,7 +154,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 
 // What the server of clients says about them holds for the tier too.
 func TestFastTierAsksWhoMay(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Caller = link.Caller{Name: "payouts", MaxClients: 2, Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 3}},
 			Authorize: func(_ context.Context, verb, name string) error {
@@ -204,7 +204,7 @@ func TestFastTierAsksWhoMay(t *testing.T) {
 
 // Who may list one tier needs no permission for the other, and who may list both is shown both, page by page too.
 func TestListsOfBothTiers(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Caller = link.Caller{Authorize: func(_ context.Context, verb, name string) error {
 			if verb == link.VerbList && !strings.HasPrefix(name, quorumlock.FastPrefix) {
@@ -240,20 +240,20 @@ func TestListsOfBothTiers(t *testing.T) {
 
 // Each call of a hosted session goes to another replica, and its lease is no longer than the owner of the slot can promise.
 func TestFastTierOfHostedSessions(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx, at := simtest.Soon(t), func(id uint64) link.Hosting { return link.HostSessions(l.Nodes[id], &link.Caller{MaxClients: 1000}) }
 		id, _, err := at(1).Open(ctx, "worker.py", 10*time.Second)
 		require.NoError(t, err)
 		other, _, err := at(4).Open(ctx, "other", 10*time.Second)
 		require.NoError(t, err)
-		g, err := at(2).Acquire(ctx, id, "fast/job", 0, plain)
+		g, err := at(2).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Positive(t, g.Lease)
 		require.Less(t, g.Lease, sessions.Trust(limits.TTLElections*quorumlock.DefaultElectionTimeout))
-		again, err := at(3).Acquire(ctx, id, "fast/job", 0, plain)
+		again, err := at(3).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)
-		_, err = at(5).Acquire(ctx, other, "fast/job", time.Second, plain)
+		_, err = at(5).Acquire(ctx, other, "fast/job", time.Second, simtest.Plain)
 		var held *quorumlock.HeldError
 		require.ErrorAs(t, err, &held)
 		require.Equal(t, "worker.py", held.Holders[0].Owner)
@@ -261,12 +261,12 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		require.ErrorIs(t, err, quorumlock.ErrMode)
 		waited := make(chan link.Grant)
 		go func() {
-			g, err := at(4).Acquire(ctx, other, "fast/job", 30*time.Second, plain)
+			g, err := at(4).Acquire(ctx, other, "fast/job", 30*time.Second, simtest.Plain)
 			require.NoError(t, err)
 			waited <- g
 		}()
 		for range 5 {
-			_, err = at(3).Acquire(ctx, id, "fast/job", 0, plain) // or it is free after its lease
+			_, err = at(3).Acquire(ctx, id, "fast/job", 0, simtest.Plain) // or it is free after its lease
 			require.NoError(t, err)
 			simtest.Elapse(time.Second)
 		}
@@ -277,11 +277,11 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		require.Greater(t, next.Token, g.Token)
 		require.Greater(t, next.Lease, 4*time.Second, "it counts from before the wait")
 		require.NoError(t, at(1).Close(ctx, other))
-		_, err = at(2).Acquire(ctx, id, "fast/job", 0, plain)
+		_, err = at(2).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		_, err = at(2).KeepAlive(ctx, other) // from then on, this replica has seen the end of the session
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
-		_, err = at(2).Acquire(ctx, other, "fast/job", 0, plain)
+		_, err = at(2).Acquire(ctx, other, "fast/job", 0, simtest.Plain)
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 
 		few := link.HostSessions(l.Nodes[3], &link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 3}}})
@@ -289,7 +289,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		require.NoError(t, err)
 		got := 0
 		for i := 0; err == nil; i++ {
-			if _, err = few.Acquire(ctx, guest, fmt.Sprint("fast/few/", i), 0, plain); err == nil {
+			if _, err = few.Acquire(ctx, guest, fmt.Sprint("fast/few/", i), 0, simtest.Plain); err == nil {
 				got++
 			}
 		}
@@ -301,15 +301,15 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		long, _, err := at(1).Open(ctx, "long", 20*time.Second)
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := slotOwner(l.Nodes[1], lab.SlotOf("fast/long"))
+		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/long"))
 		if owner == 0 {
-			owner = slotOrder(l.Nodes[1], lab.SlotOf("fast/long"))[0]
+			owner = simtest.SlotOrder(l.Nodes[1], lab.SlotOf("fast/long"))[0]
 		}
 		asked := time.Now()
-		g, err = at(owner).Acquire(ctx, long, "fast/long", 0, plain)
+		g, err = at(owner).Acquire(ctx, long, "fast/long", 0, simtest.Plain)
 		require.NoError(t, err)
 		s.Cut(owner)
-		next, err = at(owner%5+1).Acquire(simtest.Soon(t), id, "fast/long", 50*time.Second, plain)
+		next, err = at(owner%5+1).Acquire(simtest.Soon(t), id, "fast/long", 50*time.Second, simtest.Plain)
 		require.NoError(t, err)
 		require.Greater(t, next.Token, g.Token)
 		require.Greater(t, time.Since(asked), g.Lease)
@@ -318,7 +318,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 
 // A client asks a slot for names of others, and for what no slot has. It is not listened to.
 func TestClientsKeepToTheirSlot(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, c := simtest.Soon(t), client()
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
@@ -337,7 +337,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			require.NoError(t, h.Validate(ctx)) // over the last link
 			synctest.Wait()
 			var batch uint64
-			probe.SlotAt(l.Nodes[slotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
+			probe.SlotAt(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
 				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
 			})
 			l.Mu.Lock()
@@ -360,7 +360,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 
 // Slots of different groups may reserve the same tokens. ForceClose ends the session that it names all the same, and no other.
 func TestForceCloseAmongSlotsOfSeveralGroups(t *testing.T) {
-	inSimWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		holds := make(map[int]*quorumlock.Hold) // by slot
 		for i := 0; len(holds) < shard.Slots; i++ {

@@ -18,8 +18,8 @@ import (
 // Calls about other names of the slot renew the session there, and not the lock.
 func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 	for _, numbered := range []bool{false, true} {
-		inService(t, 1, func(s *service) {
-			id, last, kept := s.session("worker", numbered), uint64(0), "fast/0"
+		simtest.RunService(t, 1, func(s *simtest.Service) {
+			id, last, kept := s.Session("worker", numbered), uint64(0), "fast/0"
 			for i := 1; lab.SlotOf(kept) != lab.SlotOf("fast/job"); i++ {
 				kept = fmt.Sprint("fast/", i)
 			}
@@ -29,69 +29,58 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 				}
 				return last
 			}
-			require.NoError(s.t, s.hold("fast/job").Release(s.ctx)) // the slot has an owner
-			sent, g, number := time.Now(), s.grant(id, "fast/job", next()), next()
-			token, freed := s.grant(id, kept, number).Token, make(chan time.Duration, 1)
+			require.NoError(s.T, s.Hold("fast/job").Release(s.Ctx)) // the slot has an owner
+			sent, g, number := time.Now(), s.Grant(id, "fast/job", next()), next()
+			token, freed := s.Grant(id, kept, number).Token, make(chan time.Duration, 1)
 			go func() {
-				if _, err := s.nodes[2].Acquire(s.ctx, "fast/job"); err == nil {
+				if _, err := s.Nodes[2].Acquire(s.Ctx, "fast/job"); err == nil {
 					freed <- time.Since(sent)
 				}
 			}()
 			for range limits.TTLElections {
 				simtest.Elapse(quorumlock.DefaultElectionTimeout)
-				require.Equal(s.t, token, s.grant(id, kept, number).Token)
+				require.Equal(s.T, token, s.Grant(id, kept, number).Token)
 			}
-			require.Len(s.t, freed, 1)
-			require.GreaterOrEqual(s.t, <-freed, g.Lease*8/7)
+			require.Len(s.T, freed, 1)
+			require.GreaterOrEqual(s.T, <-freed, g.Lease*8/7)
 		})
 	}
 }
 
 func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
-	inService(t, 1, func(s *service) {
-		id := s.session("worker", true)
-		s.grant(id, "fast/job", 1)
-		via, owner := s.bystander("fast/job")
-		slot := probe.SlotAt(s.nodes[owner], lab.SlotOf("fast/job"))
-		require.True(s.t, slot.Stop(s.ctx))
-		short, cancel := context.WithTimeout(s.ctx, 2*time.Second)
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		id := s.Session("worker", true)
+		s.Grant(id, "fast/job", 1)
+		via, owner := s.Bystander("fast/job")
+		slot := probe.SlotAt(s.Nodes[owner], lab.SlotOf("fast/job"))
+		require.True(s.T, slot.Stop(s.Ctx))
+		short, cancel := context.WithTimeout(s.Ctx, 2*time.Second)
 		defer cancel()
-		require.ErrorIs(s.t, s.at(via).Close(short, id), context.DeadlineExceeded)
+		require.ErrorIs(s.T, s.At(via).Close(short, id), context.DeadlineExceeded)
 		slot.GoOn()
-		require.ErrorIs(s.t, s.at(via).Close(s.ctx, id), quorumlock.ErrSessionExpired)
-		require.Empty(s.t, s.claims("fast/job"))
+		require.ErrorIs(s.T, s.At(via).Close(s.Ctx, id), quorumlock.ErrSessionExpired)
+		require.Empty(s.T, s.Claims("fast/job"))
 	})
-}
-
-// holdFast has a replica hold a fast name in a long session, in the slot of another owner.
-func (s *service) holdFast(name string, options ...quorumlock.AcquireOption) (holder, owner uint64) {
-	require.NoError(s.t, s.hold(name).Release(s.ctx))
-	holder, owner = s.bystander(name)
-	own, err := s.nodes[holder].OpenSession(s.ctx, quorumlock.TTL(time.Hour))
-	require.NoError(s.t, err)
-	_, err = own.Acquire(s.ctx, name, options...)
-	require.NoError(s.t, err)
-	return holder, owner
 }
 
 func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 	for _, moved := range []bool{false, true} {
-		inService(t, 1, func(s *service) {
-			holder, owner := s.holdFast("fast/job")
+		simtest.RunService(t, 1, func(s *simtest.Service) {
+			holder, owner := s.HoldFast("fast/job")
 			if moved { // the table knows whose the session is
 				heir := uint64(4)
 				if owner == heir {
 					heir = 5
 				}
-				require.NoError(s.t, probe.SlotAt(s.nodes[owner], lab.SlotOf("fast/job")).HandOver(s.ctx, heir))
+				require.NoError(s.T, probe.SlotAt(s.Nodes[owner], lab.SlotOf("fast/job")).HandOver(s.Ctx, heir))
 			}
-			require.NoError(s.t, s.nodes[holder].Close())
+			require.NoError(s.T, s.Nodes[holder].Close())
 			simtest.Elapse(time.Second)
-			require.Len(s.t, s.claims("fast/job"), 1, "Close tells nobody")
-			s.nodes[holder] = s.Open(s.t, s.Options(holder))
-			require.NoError(s.t, s.nodes[holder].Ready(s.ctx))
+			require.Len(s.T, s.Claims("fast/job"), 1, "Close tells nobody")
+			s.Nodes[holder] = s.Open(s.T, s.Options(holder))
+			require.NoError(s.T, s.Nodes[holder].Ready(s.Ctx))
 			simtest.Elapse(quorumlock.DefaultElectionTimeout / 4)
-			require.Empty(s.t, s.claims("fast/job"))
+			require.Empty(s.T, s.Claims("fast/job"))
 		})
 	}
 }
@@ -99,32 +88,32 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 // Close raced with the end of the sessions in slots, so there are several rounds.
 func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
 	for range 10 {
-		inService(t, 1, func(s *service) {
-			holder, _ := s.holdFast("fast/job", quorumlock.LockDelay(time.Minute))
-			require.NoError(s.t, s.nodes[holder].Close())
+		simtest.RunService(t, 1, func(s *simtest.Service) {
+			holder, _ := s.HoldFast("fast/job", quorumlock.LockDelay(time.Minute))
+			require.NoError(s.T, s.Nodes[holder].Close())
 			closed := time.Now()
-			s.nodes[holder] = s.Open(s.t, s.Options(holder))
-			s.hold("fast/job")
-			require.GreaterOrEqual(s.t, time.Since(closed), time.Minute)
-			require.Less(s.t, time.Since(closed), time.Minute+serviceTTL)
+			s.Nodes[holder] = s.Open(s.T, s.Options(holder))
+			s.Hold("fast/job")
+			require.GreaterOrEqual(s.T, time.Since(closed), time.Minute)
+			require.Less(s.T, time.Since(closed), time.Minute+simtest.ServiceTTL)
 		})
 	}
 }
 
 // An Acquire waits for the slot's next owner while its session is closed.
 func TestFastHostedLockIsNotGrantedAfterCloseSession(t *testing.T) {
-	inService(t, 1, func(s *service) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
 		name := "fast/0"
-		for i := 1; slotOrder(s.nodes[1], lab.SlotOf(name))[0] == 1; i++ {
+		for i := 1; simtest.SlotOrder(s.Nodes[1], lab.SlotOf(name))[0] == 1; i++ {
 			name = fmt.Sprint("fast/", i)
 		}
-		require.NoError(s.t, s.hold(name).Release(s.ctx))
-		id := s.session("worker", true)
-		via, owner := s.bystander(name)
-		require.NoError(s.t, s.nodes[owner].Close())
-		answer, _ := s.aside(via, id, name, 1, time.Minute)
-		require.NoError(s.t, s.at(via).Close(s.ctx, id))
-		require.ErrorIs(s.t, (<-answer).err, quorumlock.ErrSessionExpired)
-		require.Empty(s.t, s.claims(name))
+		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
+		id := s.Session("worker", true)
+		via, owner := s.Bystander(name)
+		require.NoError(s.T, s.Nodes[owner].Close())
+		answer, _ := s.Aside(via, id, name, 1, time.Minute)
+		require.NoError(s.T, s.At(via).Close(s.Ctx, id))
+		require.ErrorIs(s.T, (<-answer).Err, quorumlock.ErrSessionExpired)
+		require.Empty(s.T, s.Claims(name))
 	})
 }

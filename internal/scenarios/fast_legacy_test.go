@@ -140,7 +140,7 @@ func TestLegacyTermsAreKept(t *testing.T) {
 					_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 					require.ErrorIs(t, err, quorumlock.ErrHeld)
 					synctest.Wait()
-					owner := slotOwner(x.nodes[1], lab.SlotOf(old.Name()))
+					owner := simtest.SlotOwner(x.nodes[1], lab.SlotOf(old.Name()))
 					disturb(x, owner)
 					disturbed := time.Now()
 

@@ -50,13 +50,13 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 		x := &fastSim{Sim: s, t: t, ctx: simtest.Soon(t), nodes: nodes, options: options}
 		for i := 0; ; i++ {
 			name := fmt.Sprint("fast/", i)
-			if x.slot = lab.SlotOf(name); slotOrder(nodes[1], x.slot)[0] != 1 {
+			if x.slot = lab.SlotOf(name); simtest.SlotOrder(nodes[1], x.slot)[0] != 1 {
 				continue
 			}
 			var err error
 			x.hold, err = nodes[4].Acquire(x.ctx, name)
 			require.NoError(t, err)
-			require.EqualValues(t, 1, slotOwner(nodes[1], x.slot))
+			require.EqualValues(t, 1, simtest.SlotOwner(nodes[1], x.slot))
 			break
 		}
 		synctest.Wait() // every replica knows the owner
@@ -85,11 +85,9 @@ func (x *fastSim) taken() {
 	x.Heal()
 }
 
-func unchanged(*quorumlock.Options) {}
-
 // An owner that starts again knows nothing of what it has granted, and the log ends what it had at once.
 func TestFastOwnerRestarts(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		x.Cut(4)
 		x.restart(1)
 		x.taken()
@@ -98,13 +96,13 @@ func TestFastOwnerRestarts(t *testing.T) {
 
 // An owner that was forced out does not know it, and goes on to answer whoever is in its process.
 func TestFastOwnerIsCutOffWithItsHolder(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		require.NoError(t, x.hold.Release(x.ctx))
 		own, err := x.nodes[1].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)
 		x.hold = own
 		x.Cut(1)
-		require.NoError(t, x.nodes[2].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
+		require.NoError(t, x.nodes[2].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
 		x.taken()
 	})
 }
@@ -112,7 +110,7 @@ func TestFastOwnerIsCutOffWithItsHolder(t *testing.T) {
 // The next owner has the table, and is lost with it before it has served anybody. The holder still relies on the first one.
 func TestFastHeirRestarts(t *testing.T) {
 	for name, set := range map[string]func(*quorumlock.Options){
-		"alike": unchanged,
+		"alike": simtest.Unchanged,
 		"with a shorter election timeout": func(o *quorumlock.Options) {
 			if o.ReplicaID != 2 {
 				o.ElectionTimeout, o.SessionTTL = 10*time.Second, time.Minute
@@ -123,7 +121,7 @@ func TestFastHeirRestarts(t *testing.T) {
 			inFastSim(t, set, func(x *fastSim) {
 				x.Cut(4)
 				require.NoError(t, x.slotAt(1).HandOver(x.ctx, 2))
-				require.EqualValues(t, 2, slotOwner(x.nodes[2], x.slot))
+				require.EqualValues(t, 2, simtest.SlotOwner(x.nodes[2], x.slot))
 				x.restart(2)
 				x.taken()
 			})
@@ -157,7 +155,7 @@ func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
 // The next owner gives up at the moment at which the slot is handed to it, since it did not get all of the table. It has not heard of
 // the slot then.
 func TestFastHeirGivesUp(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		s, heir := x.offer(2)
 		x.Cut(4)
 		x.Pause(2, true)
@@ -171,7 +169,7 @@ func TestFastHeirGivesUp(t *testing.T) {
 
 // The next owner waits no more when the slot is handed to it.
 func TestFastHeirIsGone(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		s, heir := x.offer(2)
 		defer s.Close()
 		x.Cut(4)
@@ -203,7 +201,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 		}, delay},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFastSim(t, unchanged, func(x *fastSim) {
+			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 				s, heir := x.offer(2)
 				defer s.Close()
 				require.NoError(t, s.Send(nil))
@@ -244,7 +242,7 @@ func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 
 // The owner does not hear that the next one waits, and ends. No ctx of its own ends the hand-over then.
 func TestFastOwnerEndsHandingOver(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		owner, over := x.slotAt(1), make(chan error, 1)
 		x.Pause(1, true)
 		go func() { over <- owner.HandOver(context.Background(), 2) }()
@@ -257,14 +255,14 @@ func TestFastOwnerEndsHandingOver(t *testing.T) {
 
 // Somebody else had the slot between the owner who made the table and the one who has it. The table is not to be used.
 func TestFastTableIsOutdated(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		s, _ := x.offer(2)
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
 		heir := x.slotAt(2)
-		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
+		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
 		testenv.Eventually(t, "the heir is granted the slot after the lock delay, like anybody who waits for it",
-			func() bool { return slotOwner(x.nodes[2], x.slot) == 2 })
+			func() bool { return simtest.SlotOwner(x.nodes[2], x.slot) == 2 })
 		synctest.Wait() // and knows it
 		s.Close()
 		require.Error(t, heir.Settled())
@@ -276,14 +274,14 @@ func TestFastTableIsOutdated(t *testing.T) {
 // A snapshot hides from the owner that it had lost the slot before it handed that over, so it says that all went well. The next owner has
 // the table after the lock delay, when nobody relies on it any more.
 func TestFastOwnerGetsASnapshot(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		s, heir := x.offer(2)
 		defer s.Close()
 		require.NoError(t, s.Send(nil))
 		x.Cut(4)
 		x.Pause(1, true)
 		owner, next := x.slotAt(1), x.slotAt(2)
-		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, slotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
+		require.NoError(t, x.nodes[3].Admin().ForceClose(x.ctx, simtest.SlotSession(x.nodes[1], x.slot), quorumlock.Audit{By: "somebody", Reason: "test"}))
 		handed := make(chan error, 1)
 		go func() { handed <- owner.GiveTo(x.ctx, heir) }()
 		simtest.Elapse(10 * time.Millisecond)
@@ -299,7 +297,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 // However many tokens one batch needs, its owner has reserved them before. Else the owner would have to stop, and all locks of the slot
 // would be lost.
 func TestFastTokensOutlastABatch(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o := x.slotAt(1)
 		log := o.Log().Group(0)
 		var me sessions.ID
@@ -366,7 +364,7 @@ func TestFastHoldersAreNotAlarmed(t *testing.T) {
 
 // A replica that shuts down is offered a slot by another one that does.
 func TestFastOwnersLeaveTogether(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		probe.LeaveFastTier(x.ctx, x.nodes[2])
 		require.Error(t, x.slotAt(1).HandOver(x.ctx, 2))
 	})
@@ -375,15 +373,15 @@ func TestFastOwnersLeaveTogether(t *testing.T) {
 // Two calls of a hosted session find it unknown in a slot, and both open it. The caller of the slower one goes. What the other
 // one was granted stays.
 func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t := x.t
 		require.NoError(t, x.hold.Release(x.ctx))
 		o := x.slotAt(1)
-		f := forgeInSlot(t, x.nodes[2], 1, x.slot)
+		f := simtest.ForgeInSlot(t, x.nodes[2], 1, x.slot)
 		defer f.Close()
 		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
 		var told struct{ Grant link.Grant }
-		require.NoError(t, json.Unmarshal(f.ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q}).Body, &told))
+		require.NoError(t, json.Unmarshal(f.Ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)
 		o.Log().Stop()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)
@@ -398,7 +396,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 
 // A call has found no client of a slot, and goes on when another call has opened one. Shutdown still frees what that one holds.
 func TestFastSlotHasOneClient(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t := x.t
 		probe.OpenSlotClient(x.nodes[4], x.slot)
 		require.NoError(t, x.nodes[4].Shutdown(x.ctx))
@@ -409,7 +407,7 @@ func TestFastSlotHasOneClient(t *testing.T) {
 
 // Shutdown ends a wait for a fast lock, and the call does not ask anew: nobody would free what it gets.
 func TestFastWaitEndsWithShutdown(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t, n := x.t, x.nodes[4]
 		waited := make(chan error)
 		go func() {
@@ -427,7 +425,7 @@ func TestFastWaitEndsWithShutdown(t *testing.T) {
 
 // Release after MaxHold frees a fast lock at once, also in the process of the slot's owner.
 func TestFastIsReleasedAfterMaxHold(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t, name := x.t, x.hold.Name()
 		require.NoError(t, x.hold.Release(x.ctx))
 		for _, id := range []uint64{1, 4} {

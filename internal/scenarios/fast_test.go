@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,34 +15,10 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
-	"github.com/quorumlock/quorumlock/sessions"
 )
-
-// slotSession returns the session that owns a slot as far as a replica has applied the log. It is zero if none does.
-func slotSession(n *quorumlock.Node, slot int) (owner sessions.ID) {
-	probe.View(n, lab.GroupOf(shard.SlotName(slot), probe.Options(n).Groups), func(state lockfsm.View) {
-		if l := state.Queue(shard.SlotName(slot)); l != nil {
-			for c := range l.Holders() {
-				owner = c.Session
-			}
-		}
-	})
-	return owner
-}
-
-func slotOwner(n *quorumlock.Node, slot int) uint64 { return slotSession(n, slot).Replica }
-
-// slotOrder returns in which order the replicas that have not shut down are asked to own a slot.
-func slotOrder(n *quorumlock.Node, slot int) []uint64 {
-	departed := probe.Host(n).Departed()
-	ids := slices.SortedFunc(maps.Keys(probe.Engine(n, 0).Members()), func(a, b uint64) int { return fast.CompareOwners(slot, a, b) })
-	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
-}
 
 // The tier has the verbs of the strict one, and writes nothing to the log for them.
 func TestFastTier(t *testing.T) {
@@ -101,7 +75,7 @@ func TestFastOwnerDies(t *testing.T) {
 		synctest.Wait() // the log has come to replica 1
 		var dead uint64
 		for slot := range shard.Slots {
-			if id := slotOwner(nodes[1], slot); id != 1 {
+			if id := simtest.SlotOwner(nodes[1], slot); id != 1 {
 				dead = id
 			}
 		}
@@ -110,7 +84,7 @@ func TestFastOwnerDies(t *testing.T) {
 		s.Cut(dead) // and it goes on to serve itself, as long as it may
 		lost := 0
 		for slot, h := range holds {
-			if slotOwner(nodes[1], slot) != dead {
+			if simtest.SlotOwner(nodes[1], slot) != dead {
 				continue
 			}
 			lost++
@@ -122,7 +96,7 @@ func TestFastOwnerDies(t *testing.T) {
 		}
 		require.NotZero(t, lost)
 		for slot, h := range holds {
-			if owner := slotOwner(nodes[1], slot); !errors.Is(h.Err(), quorumlock.ErrLost) {
+			if owner := simtest.SlotOwner(nodes[1], slot); !errors.Is(h.Err(), quorumlock.ErrLost) {
 				require.NotEqual(t, dead, owner)
 				require.NoError(t, h.Release(ctx))
 			}
@@ -157,16 +131,16 @@ func TestFastSlotsMove(t *testing.T) {
 
 // A machine is off, and connections to it do not even fail. Slots move past it, and new ones find another owner soon.
 func TestFastSlotsMovePastTheSilent(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
-		order := slotOrder(x.nodes[1], x.slot)
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		order := simtest.SlotOrder(x.nodes[1], x.slot)
 		x.Alter(func() { x.Dark = order[1] })
 		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
 		require.NoError(t, x.hold.Validate(x.ctx))
 		synctest.Wait()
-		require.Equal(t, order[2], slotOwner(x.nodes[5], x.slot))
+		require.Equal(t, order[2], simtest.SlotOwner(x.nodes[5], x.slot))
 		for i := 0; ; i++ {
 			name, n := fmt.Sprint("fast/", i, "/"), x.nodes[order[3]]
-			if slot := lab.SlotOf(name); slotOwner(n, slot) == 0 && slotOrder(n, slot)[0] == order[1] {
+			if slot := lab.SlotOf(name); simtest.SlotOwner(n, slot) == 0 && simtest.SlotOrder(n, slot)[0] == order[1] {
 				from := time.Now()
 				_, err := n.Acquire(x.ctx, name)
 				require.NoError(t, err)
@@ -179,11 +153,11 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 
 // A replica shuts down and returns. In time it has its slots again, and who holds something notices nothing.
 func TestFastSlotsReturn(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		owners := func() (owners [shard.Slots]uint64) {
 			synctest.Wait() // the log has come to replica 4
 			for slot := range owners {
-				owners[slot] = slotOwner(x.nodes[4], slot)
+				owners[slot] = simtest.SlotOwner(x.nodes[4], slot)
 			}
 			return owners
 		}
@@ -215,7 +189,7 @@ func TestFastSlotsReturn(t *testing.T) {
 
 // The owner is cut off while it hands the slot over. It goes on with it.
 func TestFastOwnerGoesOn(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o := x.slotAt(1)
 		require.True(t, o.Stop(x.ctx))
 		ctx, cancel := context.WithTimeout(x.ctx, 500*time.Millisecond)

@@ -25,16 +25,16 @@ func TestForcedOutHolderLearnsWhy(t *testing.T) {
 		t.Run(watched, func(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				if watched == "watched" {
-					watching(t, nodes[1], prefix)
+					simtest.Watching(t, nodes[1], prefix)
 				}
 				h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 				require.NoError(t, err)
 				over := whenOver(t, h)
-				waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(simtest.Soon(t), "job") })
+				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(simtest.Soon(t), "job") })
 				require.NoError(t, nodes[2].Admin().ForceRelease(simtest.Soon(t), "job", h.Token(), quorumlock.Audit{By: "ops", Reason: "stuck"}))
 				got := <-waiting
-				require.NoError(t, got.err)
-				require.Greater(t, got.hold.Token(), h.Token())
+				require.NoError(t, got.Err)
+				require.Greater(t, got.Hold.Token(), h.Token())
 				synctest.Wait()
 				cause := (<-over).cause
 				for _, err := range []error{cause, h.Err(), h.Release(simtest.Soon(t)), h.Validate(simtest.Soon(t)), h.Downgrade(simtest.Soon(t))} {
@@ -51,7 +51,7 @@ func TestForcedOutHolderLearnsWhy(t *testing.T) {
 				again := nodes[2].Admin().ForceRelease(simtest.Soon(t), "job", h.Token(), quorumlock.Audit{By: "ops", Reason: "again"})
 				require.ErrorIs(t, again, quorumlock.ErrNotHeld)
 				require.ErrorContains(t, again, `"job", token `+h.Token().String())
-				require.NoError(t, got.hold.Err())
+				require.NoError(t, got.Hold.Err())
 			})
 		})
 	}
@@ -105,7 +105,7 @@ func TestForcedOutSession(t *testing.T) {
 		t.Run(fmt.Sprint("watched ", watched), func(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				if watched {
-					watching(t, nodes[1], "")
+					simtest.Watching(t, nodes[1], "")
 				}
 				other, err := nodes[2].Acquire(simtest.Soon(t), "theirs")
 				require.NoError(t, err)
@@ -113,13 +113,13 @@ func TestForcedOutSession(t *testing.T) {
 				require.NoError(t, err)
 				shared, err := nodes[1].Acquire(simtest.Soon(t), "doc", quorumlock.Shared(), quorumlock.MinHold(time.Hour))
 				require.NoError(t, err)
-				waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(t.Context(), "theirs") })
-				several := inBackground(func() (*quorumlock.Hold, error) { return nodes[1].AcquireAll(t.Context(), []string{"x", "theirs"}) })
+				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(t.Context(), "theirs") })
+				several := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].AcquireAll(t.Context(), []string{"x", "theirs"}) })
 				require.NoError(t, nodes[3].Admin().ForceClose(simtest.Soon(t), h.Session().ID(), quorumlock.Audit{By: "ops", Reason: "gone mad"}))
 				synctest.Wait()
 				require.Len(t, waiting, 1, "the waiters are told")
 				require.Len(t, several, 1)
-				for _, err := range []error{(<-waiting).err, (<-several).err, h.Err(), shared.Err(), h.Session().Err()} {
+				for _, err := range []error{(<-waiting).Err, (<-several).Err, h.Err(), shared.Err(), h.Session().Err()} {
 					var revoked *quorumlock.RevokedError
 					require.ErrorAs(t, err, &revoked)
 					require.Equal(t, quorumlock.RevokedError{Audit: quorumlock.Audit{By: "ops", Reason: "gone mad"}}, *revoked)
@@ -143,22 +143,22 @@ func TestForcedOutSession(t *testing.T) {
 // watches.
 func TestWaitersOfALostSessionAreToldWhileItIsWatched(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		watching(t, nodes[2], "")
+		simtest.Watching(t, nodes[2], "")
 		_, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		own, err := nodes[2].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return own.Acquire(t.Context(), "job") })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return own.Acquire(t.Context(), "job") })
 		// The cluster ends the session before its own process has doubts of it.
 		s.Mute(2, true)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
 		synctest.Wait()
 		require.Len(t, waiting, 1)
-		require.ErrorIs(t, (<-waiting).err, quorumlock.ErrSessionExpired)
+		require.ErrorIs(t, (<-waiting).Err, quorumlock.ErrSessionExpired)
 		s.Heal()
-		waiting = inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(t.Context(), "job") })
+		waiting = simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(t.Context(), "job") })
 		require.NoError(t, nodes[2].Shutdown(simtest.Soon(t)))
-		require.ErrorIs(t, (<-waiting).err, quorumlock.ErrClosed)
+		require.ErrorIs(t, (<-waiting).Err, quorumlock.ErrClosed)
 	})
 }
 
@@ -200,44 +200,44 @@ func TestResize(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		a, err := nodes[1].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(2), quorumlock.Permits(2))
 		require.NoError(t, err)
-		b := inBackground(func() (*quorumlock.Hold, error) {
+		b := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[2].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(2), quorumlock.Permits(2))
 		})
-		c := inBackground(func() (*quorumlock.Hold, error) {
+		c := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[3].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(2))
 		})
 		require.NoError(t, nodes[4].Admin().Resize(simtest.Soon(t), "pool", 5))
 		got := <-b
-		require.NoError(t, got.err)
-		require.Equal(t, []int{2, 3}, got.hold.Slots())
+		require.NoError(t, got.Err)
+		require.Equal(t, []int{2, 3}, got.Hold.Slots())
 		one := <-c
-		require.NoError(t, one.err)
-		require.Equal(t, []int{4}, one.hold.Slots())
+		require.NoError(t, one.Err)
+		require.Equal(t, []int{4}, one.Hold.Slots())
 		_, err = nodes[3].TryAcquire(simtest.Soon(t), "pool", quorumlock.Limit(2))
 		require.ErrorIs(t, err, quorumlock.ErrMode)
 
-		tooMany := inBackground(func() (*quorumlock.Hold, error) {
+		tooMany := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[3].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(5), quorumlock.Permits(4))
 		})
-		few := inBackground(func() (*quorumlock.Hold, error) {
+		few := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[4].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(5))
 		})
 		require.NoError(t, nodes[5].Admin().Resize(simtest.Soon(t), "pool", 3))
-		require.ErrorIs(t, (<-tooMany).err, quorumlock.ErrPermits)
+		require.ErrorIs(t, (<-tooMany).Err, quorumlock.ErrPermits)
 		info, err := nodes[1].Describe(simtest.Soon(t), "pool")
 		require.NoError(t, err)
 		require.Equal(t, []int{3, 5, 3, 1}, []int{info.Limit, info.Taken, len(info.Holders), len(info.Waiters)})
 		require.Equal(t, 1, info.Waiters[0].Permits)
-		require.NoError(t, got.hold.Release(simtest.Soon(t)))
+		require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 		synctest.Wait()
 		require.Empty(t, few, "3 of 3 are taken still")
-		require.NoError(t, one.hold.Release(simtest.Soon(t)))
+		require.NoError(t, one.Hold.Release(simtest.Soon(t)))
 		last := <-few
-		require.NoError(t, last.err)
-		require.Equal(t, []int{2}, last.hold.Slots())
+		require.NoError(t, last.Err)
+		require.Equal(t, []int{2}, last.Hold.Slots())
 		require.NoError(t, a.Err())
 		require.NoError(t, a.Release(simtest.Soon(t)))
-		require.NoError(t, last.hold.Release(simtest.Soon(t)))
+		require.NoError(t, last.Hold.Release(simtest.Soon(t)))
 		other, err := nodes[1].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(9))
 		require.NoError(t, err, "a free lock has no limit")
 		require.NoError(t, other.Release(simtest.Soon(t)))
@@ -250,15 +250,15 @@ func TestDowngrade(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		w, err := nodes[1].Acquire(simtest.Soon(t), "doc", quorumlock.MaxHold(time.Hour))
 		require.NoError(t, err)
-		r := inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(simtest.Soon(t), "doc", quorumlock.Shared()) })
-		x := inBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(simtest.Soon(t), "doc") })
-		late := inBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(simtest.Soon(t), "doc", quorumlock.Shared()) })
+		r := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(simtest.Soon(t), "doc", quorumlock.Shared()) })
+		x := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(simtest.Soon(t), "doc") })
+		late := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(simtest.Soon(t), "doc", quorumlock.Shared()) })
 		token := w.Token()
 		require.NoError(t, w.Downgrade(simtest.Soon(t)))
 		require.NoError(t, w.Downgrade(simtest.Soon(t)), "again")
 		got := <-r
-		require.NoError(t, got.err)
-		require.Equal(t, token, got.hold.Token())
+		require.NoError(t, got.Err)
+		require.Equal(t, token, got.Hold.Token())
 		require.Equal(t, token, w.Token())
 		require.Equal(t, quorumlock.ModeShared, w.Mode())
 		require.NoError(t, w.Validate(simtest.Soon(t)))
@@ -269,12 +269,12 @@ func TestDowngrade(t *testing.T) {
 		require.Equal(t, []quorumlock.Mode{quorumlock.ModeShared, quorumlock.ModeShared, quorumlock.ModeShared}, []quorumlock.Mode{info.Mode, info.Holders[0].Mode, info.Holders[1].Mode})
 		require.NoError(t, w.Release(simtest.Soon(t)))
 		require.ErrorIs(t, w.Downgrade(simtest.Soon(t)), quorumlock.ErrNotHeld)
-		require.NoError(t, got.hold.Release(simtest.Soon(t)))
+		require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 		writer := <-x
-		require.NoError(t, writer.err)
-		require.Greater(t, writer.hold.Token(), token)
-		require.NoError(t, writer.hold.Release(simtest.Soon(t)))
-		require.NoError(t, (<-late).err)
+		require.NoError(t, writer.Err)
+		require.Greater(t, writer.Hold.Token(), token)
+		require.NoError(t, writer.Hold.Release(simtest.Soon(t)))
+		require.NoError(t, (<-late).Err)
 
 		plain, err := nodes[1].Acquire(simtest.Soon(t), "plain")
 		require.NoError(t, err)
@@ -290,39 +290,11 @@ func TestDowngrade(t *testing.T) {
 	})
 }
 
-// forced are the calls that put something right, each on a lock of its own that it
-// finds as it wants it.
-func forced(t *testing.T, n *quorumlock.Node, holder *quorumlock.Node) map[string]func(ctx context.Context) error {
-	take := func(on simtest.Locker, name string, opts ...quorumlock.AcquireOption) *quorumlock.Hold {
-		h, err := on.Acquire(simtest.Soon(t), name, opts...)
-		require.NoError(t, err)
-		return h
-	}
-	s, err := holder.OpenSession(simtest.Soon(t))
-	require.NoError(t, err)
-	held, own := take(holder, "forced"), take(n, "mine")
-	take(holder, "asked")
-	take(holder, "pool", quorumlock.Limit(2))
-	return map[string]func(ctx context.Context) error{
-		"release": func(ctx context.Context) error {
-			return n.Admin().ForceRelease(ctx, "forced", held.Token(), quorumlock.Audit{By: "ops", Reason: "test"})
-		},
-		"close": func(ctx context.Context) error {
-			return n.Admin().ForceClose(ctx, s.ID(), quorumlock.Audit{By: "ops", Reason: "test"})
-		},
-		"yield": func(ctx context.Context) error {
-			return n.Admin().RequestYield(ctx, "asked", quorumlock.Audit{By: "ops", Reason: "test"})
-		},
-		"resize":    func(ctx context.Context) error { return n.Admin().Resize(ctx, "pool", 3) },
-		"downgrade": func(ctx context.Context) error { return own.Downgrade(ctx) },
-	}
-}
-
 // In a minority these calls end with their ctx, and say both; nothing of them is
 // left on the node, and what was asked is not done later: nobody waits for it.
 func TestForcedCallsEndWithTheirContext(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		calls := forced(t, nodes[1], nodes[2])
+		calls := simtest.ForceCalls(t, nodes[1], nodes[2])
 		s.Cut(1)
 		for name, call := range calls {
 			started := time.Now()
@@ -364,7 +336,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 // A node that closes ends the calls that are under way.
 func TestForcedCallsEndWithTheNode(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		calls := forced(t, nodes[1], nodes[2])
+		calls := simtest.ForceCalls(t, nodes[1], nodes[2])
 		s.Cut(1)
 		results := make(chan error, len(calls))
 		for _, call := range calls {
@@ -390,7 +362,7 @@ func TestForcedCallsOutliveTrouble(t *testing.T) {
 					require.NoError(t, n.Close())
 				}
 			}()
-			calls := forced(t, nodes[4], nodes[2])
+			calls := simtest.ForceCalls(t, nodes[4], nodes[2])
 			s.Alter(func() {
 				s.Faults = simlog.Faults{Drop: 0.2, Duplicate: 0.5, Late: 0.3, Delay: 50 * time.Millisecond}
 			})
@@ -425,7 +397,7 @@ func TestForcedCallsOutliveASnapshot(t *testing.T) {
 	for _, name := range []string{"release", "close", "yield", "resize", "downgrade"} {
 		t.Run(name, func(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-				call := forced(t, nodes[4], nodes[2])[name]
+				call := simtest.ForceCalls(t, nodes[4], nodes[2])[name]
 				s.Pause(4, true)
 				result := make(chan error, 1)
 				go func() { result <- call(simtest.Soon(t)) }()
@@ -461,15 +433,15 @@ func TestSnapshotTellsOfHolds(t *testing.T) {
 		n := nodes[4]
 		plain, forcedOut, short := take(n, "plain"), take(n, "forced"), take(n, "short", quorumlock.MaxHold(8*time.Second))
 		theirs, pool := take(nodes[1], "b"), take(nodes[1], "pool", quorumlock.Limit(2), quorumlock.Permits(2))
-		names := inBackground(func() (*quorumlock.Hold, error) { return n.AcquireAll(simtest.Soon(t), []string{"a", "b"}) })
-		slot := inBackground(func() (*quorumlock.Hold, error) {
+		names := simtest.InBackground(func() (*quorumlock.Hold, error) { return n.AcquireAll(simtest.Soon(t), []string{"a", "b"}) })
+		slot := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return n.Acquire(simtest.Soon(t), "pool", quorumlock.Limit(2), quorumlock.MaxHold(time.Hour))
 		})
 		s.Pause(4, true)
 		down := make(chan error, 1)
 		go func() { down <- plain.Downgrade(simtest.Soon(t)) }()
-		refused := inBackground(func() (*quorumlock.Hold, error) { return n.Acquire(simtest.Soon(t), "pool", quorumlock.Limit(5)) })
-		limited := inBackground(func() (*quorumlock.Hold, error) { return n.Acquire(simtest.Soon(t), "b", quorumlock.MaxQueue(0)) })
+		refused := simtest.InBackground(func() (*quorumlock.Hold, error) { return n.Acquire(simtest.Soon(t), "pool", quorumlock.Limit(5)) })
+		limited := simtest.InBackground(func() (*quorumlock.Hold, error) { return n.Acquire(simtest.Soon(t), "b", quorumlock.MaxQueue(0)) })
 		require.NoError(t, nodes[1].Admin().ForceRelease(simtest.Soon(t), "forced", forcedOut.Token(), quorumlock.Audit{By: "ops", Reason: "unseen"}))
 		require.NoError(t, theirs.Release(simtest.Soon(t)))
 		require.NoError(t, pool.Release(simtest.Soon(t)))
@@ -482,14 +454,14 @@ func TestSnapshotTellsOfHolds(t *testing.T) {
 		require.ErrorIs(t, forcedOut.Err(), quorumlock.ErrLost)
 		require.NoError(t, short.Err())
 		all := <-names
-		require.NoError(t, all.err)
-		require.NotZero(t, all.hold.TokenFor("a"))
-		require.NotZero(t, all.hold.TokenFor("b"))
+		require.NoError(t, all.Err)
+		require.NotZero(t, all.Hold.TokenFor("a"))
+		require.NotZero(t, all.Hold.TokenFor("b"))
 		worker := <-slot
-		require.NoError(t, worker.err)
-		require.Equal(t, []int{0}, worker.hold.Slots())
-		require.ErrorIs(t, (<-refused).err, quorumlock.ErrMode, "the cluster's answer, and no guess")
-		require.ErrorIs(t, (<-limited).err, quorumlock.ErrQueueFull)
+		require.NoError(t, worker.Err)
+		require.Equal(t, []int{0}, worker.Hold.Slots())
+		require.ErrorIs(t, (<-refused).Err, quorumlock.ErrMode, "the cluster's answer, and no guess")
+		require.ErrorIs(t, (<-limited).Err, quorumlock.ErrQueueFull)
 		simtest.Elapse(10 * time.Second)
 		require.ErrorIs(t, short.Err(), quorumlock.ErrMaxHold)
 		info, err := n.Describe(simtest.Soon(t), "pool")

@@ -13,23 +13,23 @@ import (
 // As in one group, every name of a lost set keeps its lock delay.
 func TestSetOverGroupsIsLostWithItsLockDelay(t *testing.T) {
 	for _, forced := range []bool{false, true} {
-		inService(t, 3, func(s *service) {
-			n := s.nodes[1]
-			names := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c"), nameIn(n, 2, "d")}
-			all, err := n.AcquireAll(s.ctx, names, quorumlock.MaxHold(8*time.Second), quorumlock.LockDelay(time.Minute))
-			require.NoError(s.t, err)
+		simtest.RunService(t, 3, func(s *simtest.Service) {
+			n := s.Nodes[1]
+			names := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c"), simtest.NameIn(n, 2, "d")}
+			all, err := n.AcquireAll(s.Ctx, names, quorumlock.MaxHold(8*time.Second), quorumlock.LockDelay(time.Minute))
+			require.NoError(s.T, err)
 			if forced {
-				s.force(names[0], all.TokenFor(names[0]))
+				s.Force(names[0], all.TokenFor(names[0]))
 			}
 			<-all.Done()
 			simtest.Elapse(time.Minute - time.Millisecond)
 			for _, name := range names {
-				_, err := s.nodes[2].TryAcquire(s.ctx, name)
-				require.ErrorIs(s.t, err, quorumlock.ErrHeld, name)
+				_, err := s.Nodes[2].TryAcquire(s.Ctx, name)
+				require.ErrorIs(s.T, err, quorumlock.ErrHeld, name)
 			}
 			simtest.Elapse(2 * time.Second)
-			_, err = s.nodes[2].TryAcquireAll(s.ctx, names)
-			require.NoError(s.t, err)
+			_, err = s.Nodes[2].TryAcquireAll(s.Ctx, names)
+			require.NoError(s.T, err)
 		})
 	}
 }

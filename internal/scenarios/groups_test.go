@@ -25,23 +25,6 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// inGroups is simtest.Run with three groups.
-func inGroups(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node)) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = 3 },
-		func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-			test(t, s, nodes)
-		})
-}
-
-// nameIn returns a name of a group that begins with a prefix.
-func nameIn(n *quorumlock.Node, group int, prefix string) string {
-	for i := 0; ; i++ {
-		if name := fmt.Sprint(prefix, i); lab.GroupOf(name, probe.Options(n).Groups) == group {
-			return name
-		}
-	}
-}
-
 // openIn tells for each group whether a session is open there, as a node has applied it.
 func openIn(n *quorumlock.Node, s *quorumlock.Session) []bool {
 	open := make([]bool, probe.Options(n).Groups)
@@ -60,7 +43,7 @@ func openIn(n *quorumlock.Node, s *quorumlock.Session) []bool {
 // All calls work on names of all groups, and what is about all names is about all
 // groups.
 func TestGroupsAreOneCluster(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		var names []string
 		held := make(map[string]*quorumlock.Hold)
@@ -110,7 +93,7 @@ func TestGroupsAreOneCluster(t *testing.T) {
 			require.NoError(t, err)
 			require.False(t, won)
 		}
-		_, err = nodes[1].ClaimTick(ctx, nameIn(nodes[1], 2, "hourly"), 1)
+		_, err = nodes[1].ClaimTick(ctx, simtest.NameIn(nodes[1], 2, "hourly"), 1)
 		require.NoError(t, err)
 		jobs, err := nodes[4].Jobs(ctx, "")
 		require.NoError(t, err)
@@ -122,7 +105,7 @@ func TestGroupsAreOneCluster(t *testing.T) {
 // A session is opened in a group when it is first needed there, in the entry that asks
 // for the lock, and renewed only where it is open.
 func TestSessionIsOpenedWhereItIsNeeded(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout) // the feature level is raised
 		n := nodes[1]
 		session, err := n.OpenSession(simtest.Soon(t))
@@ -136,7 +119,7 @@ func TestSessionIsOpenedWhereItIsNeeded(t *testing.T) {
 			return l
 		}
 		before := lengths()
-		h, err := session.Acquire(simtest.Soon(t), nameIn(n, other, "job"))
+		h, err := session.Acquire(simtest.Soon(t), simtest.NameIn(n, other, "job"))
 		require.NoError(t, err)
 		after := lengths()
 		require.Equal(t, 1, after[other]-before[other], "one entry opens the session and takes the lock")
@@ -159,11 +142,11 @@ func TestSessionIsOpenedWhereItIsNeeded(t *testing.T) {
 // are lost before anyone else is granted one, by its own clock; those of the other
 // groups are free at once.
 func TestSessionLostInOneGroupIsLostInAll(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
 		var holds []*quorumlock.Hold
 		for g := range 3 {
-			h, err := n.Acquire(simtest.Soon(t), nameIn(n, g, "job"))
+			h, err := n.Acquire(simtest.Soon(t), simtest.NameIn(n, g, "job"))
 			require.NoError(t, err)
 			holds = append(holds, h)
 		}
@@ -207,15 +190,15 @@ func TestSessionLostInOneGroupIsLostInAll(t *testing.T) {
 // whose lock is to be delayed, leaves nothing there: the batch that is sent again has neither
 // the opening nor the claim.
 func TestSessionLostBeforeItIsOpenedInAnotherGroup(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		own, err := nodes[1].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
 		first := slices.Index(openIn(nodes[1], own), true)
 		s.Cut(1)
-		waiting := inBackground(func() (*quorumlock.Hold, error) {
-			return own.Acquire(t.Context(), nameIn(nodes[1], (first+1)%3, "job"), quorumlock.LockDelay(10*time.Second))
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) {
+			return own.Acquire(t.Context(), simtest.NameIn(nodes[1], (first+1)%3, "job"), quorumlock.LockDelay(10*time.Second))
 		})
-		require.ErrorIs(t, (<-waiting).err, quorumlock.ErrSessionExpired)
+		require.ErrorIs(t, (<-waiting).Err, quorumlock.ErrSessionExpired)
 		s.Heal()
 		require.NoError(t, own.Close(simtest.Soon(t)))
 		simtest.GoesOn(t, nodes)
@@ -226,11 +209,11 @@ func TestSessionLostBeforeItIsOpenedInAnotherGroup(t *testing.T) {
 // A session is forced to end in all groups; where that cannot be told, its own process
 // tells it when it hears, and what LockDelay is for is kept.
 func TestForceCloseOverGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
 		var holds []*quorumlock.Hold
 		for g := range 3 {
-			h, err := n.Acquire(simtest.Soon(t), nameIn(n, g, "job"), quorumlock.LockDelay(5*time.Second))
+			h, err := n.Acquire(simtest.Soon(t), simtest.NameIn(n, g, "job"), quorumlock.LockDelay(5*time.Second))
 			require.NoError(t, err)
 			holds = append(holds, h)
 		}
@@ -262,10 +245,10 @@ func TestForceCloseOverGroups(t *testing.T) {
 
 // A set of names of several groups is one hold.
 func TestAcquireAllOverGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
-		names := []string{nameIn(n, 2, "x"), nameIn(n, 0, "y"), nameIn(n, 0, "z"), nameIn(n, 1, "w")}
+		names := []string{simtest.NameIn(n, 2, "x"), simtest.NameIn(n, 0, "y"), simtest.NameIn(n, 0, "z"), simtest.NameIn(n, 1, "w")}
 		all, err := n.AcquireAll(ctx, names)
 		require.NoError(t, err)
 		sorted := slices.Sorted(slices.Values(names))
@@ -292,9 +275,9 @@ func TestAcquireAllOverGroups(t *testing.T) {
 		_, err = nodes[3].TryAcquireAll(ctx, []string{names[1], names[0], "free"})
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 		for _, g := range []int{0, 1} {
-			h, err := nodes[4].TryAcquire(ctx, nameIn(n, g, "other"))
+			h, err := nodes[4].TryAcquire(ctx, simtest.NameIn(n, g, "other"))
 			require.NoError(t, err)
-			_, err = nodes[3].TryAcquireAll(ctx, []string{nameIn(n, g, "other"), names[0]})
+			_, err = nodes[3].TryAcquireAll(ctx, []string{simtest.NameIn(n, g, "other"), names[0]})
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
@@ -316,10 +299,10 @@ func TestAcquireAllOverGroups(t *testing.T) {
 // A set is lost with any of its parts, and what is left of it is given back; so it is
 // while the set still waits for the rest.
 func TestSetOverGroupsIsLostWhole(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
-		names := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")}
+		names := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")}
 		for _, lost := range names {
 			all, err := n.AcquireAll(ctx, names)
 			require.NoError(t, err)
@@ -378,9 +361,9 @@ func TestSetOverGroupsIsLostWhole(t *testing.T) {
 
 // A caller of a set whose ctx ends leaves nothing, in whichever group it waited.
 func TestSetOverGroupsGivesUp(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		names := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")}
+		names := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")}
 		for _, name := range names {
 			busy, err := nodes[2].Acquire(simtest.Soon(t), name)
 			require.NoError(t, err)
@@ -399,9 +382,9 @@ func TestSetOverGroupsGivesUp(t *testing.T) {
 
 // Who waits for the release of a set when its node is closed is told so, once.
 func TestSetOverGroupsIsReleasedAtTheEnd(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		h, err := n.AcquireAll(simtest.Soon(t), []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")})
+		h, err := n.AcquireAll(simtest.Soon(t), []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")})
 		require.NoError(t, err)
 		s.Cut(1)
 		var wg sync.WaitGroup
@@ -418,7 +401,7 @@ func TestSetOverGroupsIsReleasedAtTheEnd(t *testing.T) {
 // ever, and no two hold one name.
 func TestSetsOverGroupsCannotDeadlock(t *testing.T) {
 	seed := testenv.Seed(t)
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		s.AlterAll(func(s *simlog.Sim) { s.Faults = simlog.Faults{Drop: 0.05, Duplicate: 0.1, Delay: 5 * time.Millisecond} })
 		ctx := simtest.Soon(t)
 		var mu sync.Mutex
@@ -459,12 +442,12 @@ func TestSetsOverGroupsCannotDeadlock(t *testing.T) {
 // Who watches sees every group, whole before it is told that it is, and the changes of
 // each name in their order.
 func TestWatchOverGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
 		var names []string
 		for g := range 3 {
-			names = append(names, nameIn(n, g, "before"), nameIn(n, g, "after"))
+			names = append(names, simtest.NameIn(n, g, "before"), simtest.NameIn(n, g, "after"))
 		}
 		for i := 0; i < len(names); i += 2 {
 			_, err := n.Acquire(ctx, names[i])
@@ -520,12 +503,12 @@ func TestWatchOverGroups(t *testing.T) {
 
 // A reader that falls behind in one group is told, and is shown all groups again.
 func TestWatchOverGroupsMissed(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
 		room := probe.KeptChangesIn(n, 1)
 		require.EqualValues(t, 10*local.ToldAtOnce, room)
-		name := nameIn(n, 0, "held")
+		name := simtest.NameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)
 		require.NoError(t, err)
 		var wg sync.WaitGroup
@@ -545,7 +528,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 			}
 		})
 		<-missing
-		other := nameIn(n, 1, "churn")
+		other := simtest.NameIn(n, 1, "churn")
 		for range room/2 + 2*local.ToldAtOnce {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
@@ -558,11 +541,11 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 // A replica that falls behind in one group is brought up there by a snapshot, and a
 // restart frees what was held in all groups.
 func TestGroupsAreRestoredAndRestarted(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		var holds []*quorumlock.Hold
 		for g := range 3 {
-			h, err := nodes[1].Acquire(ctx, nameIn(nodes[1], g, "job"))
+			h, err := nodes[1].Acquire(ctx, simtest.NameIn(nodes[1], g, "job"))
 			require.NoError(t, err)
 			holds = append(holds, h)
 		}
@@ -596,7 +579,7 @@ func TestGroupsAreRestoredAndRestarted(t *testing.T) {
 // Leadership of all groups moves together when it is asked to, and goes when the
 // leader goes.
 func TestLeadershipOfAllGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		require.NoError(t, nodes[2].Admin().TransferLeadership(simtest.Soon(t), 4))
 		for _, g := range nodes[1].Status().Groups {
 			require.EqualValues(t, 4, g.Leader)
@@ -619,9 +602,9 @@ func TestLeadershipOfAllGroups(t *testing.T) {
 
 // What one group does not answer does not hold up the others' renewals or calls.
 func TestGroupWithoutLeader(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		h, err := n.Acquire(simtest.Soon(t), nameIn(n, 0, "job"))
+		h, err := n.Acquire(simtest.Soon(t), simtest.NameIn(n, 0, "job"))
 		require.NoError(t, err)
 		s.Others[0].Alter(func() {
 			for _, r := range s.Others[0].Replicas {
@@ -630,7 +613,7 @@ func TestGroupWithoutLeader(t *testing.T) {
 		})
 		short, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		_, err = n.Acquire(short, nameIn(n, 1, "job"))
+		_, err = n.Acquire(short, simtest.NameIn(n, 1, "job"))
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 		some, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
@@ -641,7 +624,7 @@ func TestGroupWithoutLeader(t *testing.T) {
 		require.ErrorIs(t, answers[1], context.DeadlineExceeded)
 		simtest.Elapse(time.Minute)
 		require.NoError(t, h.Err(), "the session was not open there yet")
-		require.NoError(t, n.Do(simtest.Soon(t), nameIn(n, 2, "job"), func(context.Context, fencing.Token) error { return nil }))
+		require.NoError(t, n.Do(simtest.Soon(t), simtest.NameIn(n, 2, "job"), func(context.Context, fencing.Token) error { return nil }))
 		require.True(t, errors.Is(func() error {
 			_, err := simtest.ListOf(n, short, "")
 			return err
@@ -656,17 +639,17 @@ func TestGroupWithoutLeader(t *testing.T) {
 // A session that was opened late in a group, by an entry that a snapshot took the place of,
 // is relied on from the renewal that travelled with it: what was held before is not lost.
 func TestSessionOpenedInAGroupBySnapshot(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
 		simtest.Elapse(time.Minute)
-		h, err := n.Acquire(simtest.Soon(t), nameIn(n, 0, "job"))
+		h, err := n.Acquire(simtest.Soon(t), simtest.NameIn(n, 0, "job"))
 		require.NoError(t, err)
 		fresh := slices.Index(openIn(n, h.Session()), false)
 		late := s.All(3)[fresh]
 		late.Alter(func() { late.Replicas[1].Paused = true })
 		granted := make(chan error, 1)
 		go func() {
-			_, err := n.Acquire(simtest.Soon(t), nameIn(n, fresh, "job"))
+			_, err := n.Acquire(simtest.Soon(t), simtest.NameIn(n, fresh, "job"))
 			granted <- err
 		}()
 		simtest.Elapse(time.Second)
@@ -681,10 +664,10 @@ func TestSessionOpenedInAGroupBySnapshot(t *testing.T) {
 // The options of an acquire hold for several names, of one group or of many, and those
 // that would share them are refused before anything is sent.
 func TestAcquireAllTakesOptions(t *testing.T) {
-	inGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		inOne := []string{nameIn(n, 0, "a"), nameIn(n, 0, "b")}
-		inMany := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")}
+		inOne := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 0, "b")}
+		inMany := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")}
 		for _, names := range [][]string{inOne, inMany} {
 			h, err := n.AcquireAll(simtest.Soon(t), names, quorumlock.MaxHold(8*time.Second), quorumlock.Value("batch 7"))
 			require.NoError(t, err)
@@ -719,7 +702,7 @@ func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 		}
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		n := nodes[1]
-		h, err := n.AcquireAll(simtest.Soon(t), []string{nameIn(n, 0, "a"), nameIn(n, 1, "b")}, quorumlock.MaxHold(8*time.Second))
+		h, err := n.AcquireAll(simtest.Soon(t), []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b")}, quorumlock.MaxHold(8*time.Second))
 		require.NoError(t, err)
 		require.LessOrEqual(t, h.Remaining(), 7*time.Second, "and not the session's")
 		sleep(6 * time.Second)

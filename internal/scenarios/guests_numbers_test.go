@@ -105,7 +105,7 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 			b.links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: most}}}
 			b.lead(n)
 			b.way.Reach(1)
-			c := &rawSlotClient{b: b, secret: randomSecret()}
+			c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 			c.link()
 			for i, name := range few {
 				try(c, uint64(i+1), name)
@@ -131,7 +131,7 @@ func TestRepeatedBatchPassesItsQuota(t *testing.T) {
 		n, name := b.cluster(nil)[1], inSlotZero("fast/few/", 1)[0]
 		b.links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 1}}}
 		b.lead(n)
-		c := &rawSlotClient{b: b, secret: randomSecret()}
+		c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 		c.link()
 		acquire := wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: name, Mode: uint8(queue.Exclusive)}
 		c.batch++

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,7 +32,7 @@ import (
 
 // A client that repeats itself, or numbers its batches as it likes, loses its link, and nobody else notices.
 func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, honest := simtest.Soon(t), client()
 		h, err := honest.Acquire(ctx, "job")
 		require.NoError(t, err)
@@ -72,7 +71,7 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 
 // What many clients say at once shares an entry of the log, unless that takes no time.
 func TestClientsShareEntries(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		l.Way.Reach(1)
 		var clients []*quorumlock.Node
 		for range 30 {
@@ -109,7 +108,7 @@ func TestClientsShareEntries(t *testing.T) {
 
 // A client that says it has no TTL to speak of is refused, and stays in no state for ever.
 func TestClientWithoutTTL(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		stream, err := l.Dial(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: server.ClientLevel})))
@@ -159,7 +158,7 @@ func (c *lineCounter) Handle(_ context.Context, r slog.Record) error {
 
 // A replica that is full sends clients of whoever has most of them elsewhere. These keep what they hold.
 func TestFullReplicaIsShared(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		var ways []*lab.Way
 		as := func(ctx context.Context, name string) (*quorumlock.Node, error) {
@@ -205,7 +204,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 
 // The clients of one name share its quotas, also after their links have moved.
 func TestQuotasOfClients(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(1)
 		l.Caller = link.Caller{Name: "payouts", Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 3}, {Prefix: "slow/", Rate: 1, Burst: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}
@@ -251,7 +250,7 @@ func TestQuotasOfClients(t *testing.T) {
 
 // Who has very many locks or sessions gets no more of them, and keeps what it has.
 func TestClientsWithoutQuotasAreBounded(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(1)
 		a, b := client(), client()
@@ -281,10 +280,10 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 
 		// Who is at its bound may still open a few sessions, and loses its link with more.
 		probe.BoundGuests(n, 1)
-		liar := forge(l, t)
-		liar.open(1, 1)
+		liar := simtest.Forge(l, t)
+		liar.Open(1, 1)
 		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
-		liar.open(2, server.FewSessions+1)
+		liar.Open(2, server.FewSessions+1)
 		require.ErrorIs(t, l.WhyEnded(), server.ErrFull)
 
 		require.NoError(t, first.Validate(ctx))
@@ -330,27 +329,13 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// One that does not loses its link.
-		liar := forge(l, t)
-		liar.open(1, 2*limits.MaxClientSessions)
+		liar := simtest.Forge(l, t)
+		liar.Open(1, 2*limits.MaxClientSessions)
 		require.NotErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
-		liar.open(2*limits.MaxClientSessions+1, 2*limits.MaxClientSessions+1)
+		liar.Open(2*limits.MaxClientSessions+1, 2*limits.MaxClientSessions+1)
 		require.ErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
 		require.NoError(t, first.Validate(ctx))
 	})
-}
-
-// open opens the sessions with the numbers from first to last.
-func (f *forger) open(first, last uint64) {
-	var opens []wire.Command
-	for number := first; number <= last; number++ {
-		opens = append(opens, wire.Command{Op: wire.Open, Session: number, TTL: 60_000})
-	}
-	for some := range slices.Chunk(opens, limits.MaxBatchCommands) {
-		f.entry.Batch++
-		f.entry.Commands = some
-		require.NoError(f.t, f.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
-		synctest.Wait()
-	}
 }
 
 // nothingCounted requires that no quota is in use.
@@ -401,11 +386,11 @@ func FuzzFrames(f *testing.F) {
 			defer serving.Wait()
 			defer mine.Close()
 			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
-			client := forgeOver(t, mine)
-			require.Equal(t, self, sessions.ID{Replica: client.entry.Replica, Epoch: client.entry.Epoch})
+			client := simtest.ForgeOver(t, mine)
+			require.Equal(t, self, sessions.ID{Replica: client.Entry.Replica, Epoch: client.Entry.Epoch})
 			synctest.Wait()
 			before := len(s.Entries())
-			hangUpAfter(mine, entry(0, 1, forgedOpen), frame)
+			hangUpAfter(mine, entry(0, 1, simtest.ForgedOpen), frame)
 			simtest.Elapse(quorumlock.DefaultElectionTimeout) // renewals are passed on in rounds
 			synctest.Wait()
 			for _, bundle := range s.Entries()[before:] {

@@ -30,7 +30,7 @@ func TestLogOfTheFastTier(t *testing.T) {
 
 // Without a majority, calls for fast names say who is missing, and a stale read waits for no owner.
 func TestFastNamesWithoutAMajority(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		x.Cut(1, 2, 3)
 		simtest.Elapse(5 * time.Second)
 		begun := time.Now()

@@ -19,47 +19,27 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// hostingAt serves hosted sessions through a node.
-type hostingAt struct {
-	link.Hosting
-	node *quorumlock.Node
-}
-
-// inSimHosting runs a test with five nodes that serve hosted sessions.
-func inSimHosting(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, at func(id uint64) link.Hosting)) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, server.HostedLevel)
-		synctest.Wait()
-		test(t, s, func(id uint64) link.Hosting {
-			return hostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
-		})
-		simtest.Settled(t, nodes)
-	})
-}
-
-var plain []quorumlock.AcquireOption
-
 // Each call goes to another replica, and finds what the others left.
 func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 	for _, groups := range []int{1, 3} {
-		inSimHosting(t, groups, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+		simtest.RunHosting(t, groups, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 			ctx := simtest.Soon(t)
 			id, lease, err := at(1).Open(ctx, "worker.py", 10*time.Second)
 			require.NoError(t, err)
 			require.Equal(t, sessions.Trust(10*time.Second), lease)
-			g, err := at(2).Acquire(ctx, id, "a", 0, plain)
+			g, err := at(2).Acquire(ctx, id, "a", 0, simtest.Plain)
 			require.NoError(t, err)
-			again, err := at(3).Acquire(ctx, id, "a", 0, plain)
+			again, err := at(3).Acquire(ctx, id, "a", 0, simtest.Plain)
 			require.NoError(t, err)
 			require.Equal(t, g.Token, again.Token)
 
 			other, _, err := at(4).Open(ctx, "other", 10*time.Second)
 			require.NoError(t, err)
-			_, err = at(5).Acquire(ctx, other, "a", 0, plain)
+			_, err = at(5).Acquire(ctx, other, "a", 0, simtest.Plain)
 			var held *quorumlock.HeldError
 			require.ErrorAs(t, err, &held)
 			require.Equal(t, "worker.py", held.Holders[0].Owner)
-			_, err = at(5).Acquire(ctx, other, "a", time.Second, plain)
+			_, err = at(5).Acquire(ctx, other, "a", time.Second, simtest.Plain)
 			require.ErrorAs(t, err, &held)
 			require.Zero(t, held.Ahead, "its own wait is over")
 			_, err = at(5).Acquire(ctx, other, "a", 0, []quorumlock.AcquireOption{quorumlock.Shared()})
@@ -78,11 +58,11 @@ func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 			require.ErrorIs(t, at(1).Release(ctx, id, "a", g.Token+1), quorumlock.ErrNotHeld)
 			require.NoError(t, at(1).Release(ctx, id, "a", g.Token))
 			require.ErrorIs(t, at(2).Release(ctx, id, "a", g.Token), quorumlock.ErrNotHeld)
-			_, err = at(5).Acquire(ctx, other, "a", 0, plain)
+			_, err = at(5).Acquire(ctx, other, "a", 0, simtest.Plain)
 			require.NoError(t, err)
 			require.NoError(t, at(1).Close(ctx, other))
 			for range 2 {
-				_, err = at(2).Acquire(ctx, other, "a", 0, plain)
+				_, err = at(2).Acquire(ctx, other, "a", 0, simtest.Plain)
 				require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 			}
 			_, err = at(1).KeepAlive(ctx, "nobody's")
@@ -96,7 +76,7 @@ func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 
 // A wait keeps its place when the replica that serves it dies and the call is repeated, and ends if it is not.
 func TestHostedWaitOutlivesItsReplica(t *testing.T) {
-	inSimHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		open := func() string {
 			id, _, err := at(1).Open(ctx, "", 10*time.Second)
@@ -104,13 +84,13 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 			return id
 		}
 		holder, first, second, gone := open(), open(), open(), open()
-		h, err := at(1).Acquire(ctx, holder, "a", 0, plain)
+		h, err := at(1).Acquire(ctx, holder, "a", 0, simtest.Plain)
 		require.NoError(t, err)
 		order := make(chan string, 3)
 		var calls sync.WaitGroup
 		wait := func(on uint64, id, what string) {
 			calls.Go(func() {
-				g, err := at(on).Acquire(ctx, id, "a", time.Minute, plain)
+				g, err := at(on).Acquire(ctx, id, "a", time.Minute, simtest.Plain)
 				if err != nil {
 					t.Errorf("%s: %v", what, err)
 					return
@@ -124,7 +104,7 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 		}
 		lost, lose := context.WithCancel(ctx)
 		for _, id := range []string{gone, first} {
-			calls.Go(func() { _, _ = at(2).Acquire(lost, id, "a", time.Minute, plain) })
+			calls.Go(func() { _, _ = at(2).Acquire(lost, id, "a", time.Minute, simtest.Plain) })
 			simtest.Elapse(time.Millisecond)
 		}
 		s.Cut(2) // it says nothing more
@@ -138,7 +118,7 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
-		info, err := at(3).(hostingAt).node.Describe(ctx, "a")
+		info, err := at(3).(simtest.HostingAt).Node.Describe(ctx, "a")
 		require.NoError(t, err)
 		require.Len(t, info.Waiters, 2, "one was not repeated")
 		require.NoError(t, at(3).Release(ctx, holder, "a", h.Token))
@@ -151,20 +131,20 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 
 // A caller that goes away leaves nothing, wherever its call was.
 func TestHostedCallerThatIsGoneLeavesNothing(t *testing.T) {
-	inSimHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		id, _, err := at(1).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
 		s.Alter(func() { s.Faults.Delay = 20 * time.Millisecond })
 		for after := range 60 {
 			short, cancel := context.WithTimeout(ctx, time.Duration(after)*time.Millisecond)
-			_, err := at(uint64(1+after%5)).Acquire(short, id, "a", time.Minute, plain)
+			_, err := at(uint64(1+after%5)).Acquire(short, id, "a", time.Minute, simtest.Plain)
 			cancel()
 			if err == nil {
 				require.NoError(t, at(1).Release(ctx, id, "a", 0))
 			}
 			simtest.Elapse(200 * time.Millisecond)
-			info, err := at(2).(hostingAt).node.Describe(ctx, "a")
+			info, err := at(2).(simtest.HostingAt).Node.Describe(ctx, "a")
 			require.NoError(t, err)
 			require.Empty(t, info.Holders, "after %d ms", after)
 			if after%20 == 0 {
@@ -177,7 +157,7 @@ func TestHostedCallerThatIsGoneLeavesNothing(t *testing.T) {
 
 // The lease of a caller that has waited counts from before it asked, and is over before anybody else has the lock.
 func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
-	inSimHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		const ttl = 10 * time.Second
 		open := func() string {
@@ -186,7 +166,7 @@ func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
 			return id
 		}
 		first, second, third := open(), open(), open()
-		_, err := at(2).Acquire(ctx, first, "a", 0, plain)
+		_, err := at(2).Acquire(ctx, first, "a", 0, simtest.Plain)
 		require.NoError(t, err)
 		var calls sync.WaitGroup
 		defer calls.Wait()
@@ -194,13 +174,13 @@ func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
 		granted := make(chan time.Time)
 		calls.Go(func() {
 			simtest.Elapse(time.Second)
-			_, err := at(4).Acquire(ctx, third, "a", time.Minute, plain)
+			_, err := at(4).Acquire(ctx, third, "a", time.Minute, simtest.Plain)
 			granted <- time.Now()
 			if err != nil || at(4).Close(ctx, third) != nil {
 				t.Errorf("third: %v", err)
 			}
 		})
-		g, err := at(3).Acquire(ctx, second, "a", time.Minute, plain) // once the first one has expired
+		g, err := at(3).Acquire(ctx, second, "a", time.Minute, simtest.Plain) // once the first one has expired
 		require.NoError(t, err)
 		waited := time.Since(asked)
 		require.Greater(t, waited, sessions.Trust(ttl))
@@ -214,17 +194,17 @@ func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
 // With several groups, each lease counts for all that the caller holds: also that of a lock in another group, and that of a
 // call that has waited for long.
 func TestHostedLeaseIsOfAllGroups(t *testing.T) {
-	inSimHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
-		n := at(1).(hostingAt).node
-		names := []string{nameIn(n, 0, "a"), nameIn(n, 1, "b"), nameIn(n, 2, "c")}
+		n := at(1).(simtest.HostingAt).Node
+		names := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")}
 		own, _, err := at(1).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
 		other, _, err := at(2).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
-		_, err = at(1).Acquire(ctx, own, names[0], 0, plain)
+		_, err = at(1).Acquire(ctx, own, names[0], 0, simtest.Plain)
 		require.NoError(t, err)
-		busy, err := at(2).Acquire(ctx, other, names[1], 0, plain)
+		busy, err := at(2).Acquire(ctx, other, names[1], 0, simtest.Plain)
 		require.NoError(t, err)
 		released := make(chan error)
 		go func() {
@@ -234,7 +214,7 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 			}
 			released <- at(2).Release(ctx, other, names[1], busy.Token)
 		}()
-		_, err = at(3).Acquire(ctx, own, names[1], time.Minute, plain)
+		_, err = at(3).Acquire(ctx, own, names[1], time.Minute, simtest.Plain)
 		require.NoError(t, <-released)
 		require.NoError(t, err)
 		_, err = at(4).KeepAlive(ctx, own)
@@ -242,7 +222,7 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 
 		simtest.Elapse(2400 * time.Millisecond) // not yet a quarter of the TTL
 		asked := time.Now()
-		g, err := at(5).Acquire(ctx, own, names[2], 0, plain)
+		g, err := at(5).Acquire(ctx, own, names[2], 0, simtest.Plain)
 		require.NoError(t, err)
 		next, err := n.Acquire(ctx, names[0])
 		require.NoError(t, err)
@@ -251,16 +231,11 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 	})
 }
 
-// as returns what serves a caller through the replica of h.
-func as(h link.Hosting, caller link.Caller) link.Hosting {
-	return link.HostSessions(h.(hostingAt).node, &caller)
-}
-
 // Whoever opens sessions in a loop gets no more of them at some point, and others still do.
 func TestHostedSessionsAreBounded(t *testing.T) {
-	inSimHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
-		ctx, n := simtest.Soon(t), at(1).(hostingAt).node
-		greedy, modest := as(at(1), link.Caller{Name: "greedy", MaxClients: 8}), as(at(1), link.Caller{Name: "modest", MaxClients: 8})
+	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
+		ctx, n := simtest.Soon(t), at(1).(simtest.HostingAt).Node
+		greedy, modest := simtest.AsCaller(at(1), link.Caller{Name: "greedy", MaxClients: 8}), simtest.AsCaller(at(1), link.Caller{Name: "modest", MaxClients: 8})
 		fill := func(h link.Hosting, most int) (ids []string) {
 			for range most {
 				id, _, err := h.Open(ctx, "", 10*time.Second)
@@ -274,10 +249,10 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		ids := fill(greedy, 4)
 		fill(modest, 2)
 		require.Equal(t, 6, n.Stats().Hosted)
-		_, _, err := as(at(2), link.Caller{Name: "greedy", MaxClients: 8}).Open(ctx, "", 10*time.Second)
+		_, _, err := simtest.AsCaller(at(2), link.Caller{Name: "greedy", MaxClients: 8}).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err, "another replica has places of its own")
 
-		require.NoError(t, as(at(3), link.Caller{Name: "greedy"}).Close(ctx, ids[0]))
+		require.NoError(t, simtest.AsCaller(at(3), link.Caller{Name: "greedy"}).Close(ctx, ids[0]))
 		testenv.Eventually(t, "a place is free", func() bool { return n.Stats().Hosted == 5 })
 		simtest.Elapse(20 * time.Second) // all expire
 		require.Zero(t, n.Stats().Hosted)
@@ -298,7 +273,7 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 
 // A session whose caller did not wait for it is not left open, in no group.
 func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
-	inSimHosting(t, 2, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 2, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 		s.Alter(func() { s.Faults.Delay = 20 * time.Millisecond })
 		opened := 0
 		for after := range 80 {
@@ -312,7 +287,7 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 		}
 		require.Less(t, opened, 80)
 		simtest.Elapse(time.Second)
-		n := at(1).(hostingAt).node
+		n := at(1).(simtest.HostingAt).Node
 		live, err := n.Sessions(simtest.Soon(t))
 		require.NoError(t, err)
 		require.Empty(t, live)
@@ -322,10 +297,10 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 
 // The quotas of a caller count what all its sessions have, through whichever replica they got it.
 func TestQuotasOfHostedSessions(t *testing.T) {
-	inSimHosting(t, 2, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 2, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		caller := link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 20}, {Prefix: "two/", Waiters: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}
-		one, two := as(at(1), caller), as(at(2), caller)
+		one, two := simtest.AsCaller(at(1), caller), simtest.AsCaller(at(2), caller)
 		refused := func(bound string, err error) {
 			t.Helper()
 			var over *quorumlock.QuotaError
@@ -342,74 +317,74 @@ func TestQuotasOfHostedSessions(t *testing.T) {
 		var calls sync.WaitGroup
 		for i := range 20 {
 			calls.Go(func() {
-				if _, err := one.Acquire(ctx, []string{a, b}[i%2], fmt.Sprint("few/", i), time.Second, plain); err != nil {
+				if _, err := one.Acquire(ctx, []string{a, b}[i%2], fmt.Sprint("few/", i), time.Second, simtest.Plain); err != nil {
 					t.Errorf("%d: %v", i, err)
 				}
 			})
 		}
 		calls.Wait()
-		_, err := one.Acquire(ctx, a, "few/x", 0, plain)
+		_, err := one.Acquire(ctx, a, "few/x", 0, simtest.Plain)
 		refused(quorumlock.QuotaHolds, err)
-		_, err = one.Acquire(ctx, a, "few/0", 0, plain)
+		_, err = one.Acquire(ctx, a, "few/0", 0, simtest.Plain)
 		require.NoError(t, err, "it has that one")
-		_, err = two.Acquire(ctx, b, "other", 0, plain)
+		_, err = two.Acquire(ctx, b, "other", 0, simtest.Plain)
 		require.NoError(t, err)
 		for i := range 11 { // it has seen one of the sessions
-			if _, err = two.Acquire(ctx, b, fmt.Sprint("few/more/", i), 0, plain); err != nil {
+			if _, err = two.Acquire(ctx, b, fmt.Sprint("few/more/", i), 0, simtest.Plain); err != nil {
 				break
 			}
 		}
 		refused(quorumlock.QuotaHolds, err)
 		require.NoError(t, two.Close(ctx, b))
 		testenv.Eventually(t, "it is noticed", func() bool {
-			_, err = one.Acquire(ctx, a, "few/x", 0, plain)
+			_, err = one.Acquire(ctx, a, "few/x", 0, simtest.Plain)
 			return err == nil
 		})
 
-		_, err = one.Acquire(ctx, a, "own/1", 0, plain)
+		_, err = one.Acquire(ctx, a, "own/1", 0, simtest.Plain)
 		require.NoError(t, err)
-		_, err = one.Acquire(ctx, a, "own/2", 0, plain)
+		_, err = one.Acquire(ctx, a, "own/2", 0, simtest.Plain)
 		refused(quorumlock.QuotaHolds, err)
 		c := open()
-		_, err = one.Acquire(ctx, c, "own/2", 0, plain)
+		_, err = one.Acquire(ctx, c, "own/2", 0, simtest.Plain)
 		require.NoError(t, err)
 
 		for i, name := range []string{"two/1", "two/2", "two/3"} {
-			_, err = one.Acquire(ctx, a, name, 0, plain)
+			_, err = one.Acquire(ctx, a, name, 0, simtest.Plain)
 			require.NoError(t, err)
-			_, err = one.Acquire(ctx, c, name, time.Millisecond, plain)
+			_, err = one.Acquire(ctx, c, name, time.Millisecond, simtest.Plain)
 			if i == 2 {
 				refused(quorumlock.QuotaWaiters, err)
 				break
 			}
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
-			calls.Go(func() { _, _ = one.Acquire(ctx, c, name, 5*time.Second, plain) })
+			calls.Go(func() { _, _ = one.Acquire(ctx, c, name, 5*time.Second, simtest.Plain) })
 			simtest.Elapse(time.Second)
 		}
 		calls.Wait()
 		require.NoError(t, one.Close(ctx, c))
 		require.NoError(t, two.Close(ctx, a))
 		synctest.Wait()
-		nothingCounted((&simtest.Links{Nodes: map[uint64]*quorumlock.Node{1: at(1).(hostingAt).node, 2: at(2).(hostingAt).node}}), t)
+		nothingCounted((&simtest.Links{Nodes: map[uint64]*quorumlock.Node{1: at(1).(simtest.HostingAt).Node, 2: at(2).(simtest.HostingAt).Node}}), t)
 	})
 }
 
 // A call whose wait was taken back finds the hold that another call has asked for. If it tells its caller of that, the other
 // one may not take it back.
 func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
-	inSimHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(id uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(id uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		id, _, err := at(1).Open(ctx, "worker", 10*time.Second)
 		require.NoError(t, err)
 		other, _, err := at(1).Open(ctx, "other", 10*time.Second)
 		require.NoError(t, err)
-		_, err = at(1).Acquire(ctx, other, "job", 0, plain)
+		_, err = at(1).Acquire(ctx, other, "job", 0, simtest.Plain)
 		require.NoError(t, err)
 		ask := func(replica uint64) (answer chan error, leave func()) {
 			call, cancel := context.WithCancel(ctx)
 			answer = make(chan error, 1)
 			go func() {
-				_, err := at(replica).Acquire(call, id, "job", time.Minute, plain)
+				_, err := at(replica).Acquire(call, id, "job", time.Minute, simtest.Plain)
 				answer <- err
 			}()
 			synctest.Wait()
@@ -427,7 +402,7 @@ func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
 		leave()
 		s.Pause(4, false)
 		synctest.Wait()
-		_, err = at(1).Acquire(ctx, other, "job", 0, plain)
+		_, err = at(1).Acquire(ctx, other, "job", 0, simtest.Plain)
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "the lock has two holders")
 		require.NoError(t, at(1).Close(ctx, id))
 		require.NoError(t, at(1).Close(ctx, other))

@@ -14,7 +14,7 @@ import (
 )
 
 // atLevel9 runs a test while replica 5 keeps the cluster at the level before numbered sessions.
-func atLevel9(t *testing.T, test func(s *service, upgrade func())) {
+func atLevel9(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		if o.ReplicaID == 5 {
 			lab.Tune(o, 9, 0)
@@ -23,7 +23,7 @@ func atLevel9(t *testing.T, test func(s *service, upgrade func())) {
 		simtest.AwaitFeatureLevel(t, nodes, 9)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		test(&service{s, t, ctx, nodes}, func() {
+		test(&simtest.Service{s, t, ctx, nodes}, func() {
 			require.NoError(t, nodes[5].Shutdown(ctx))
 			nodes[5] = s.Open(t, s.Options(5))
 			simtest.AwaitFeatureLevel(t, nodes, 10)
@@ -32,59 +32,59 @@ func atLevel9(t *testing.T, test func(s *service, upgrade func())) {
 }
 
 func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
-	atLevel9(t, func(s *service, upgrade func()) {
-		holder, _ := s.holdFast("fast/job")
+	atLevel9(t, func(s *simtest.Service, upgrade func()) {
+		holder, _ := s.HoldFast("fast/job")
 		upgrade()
 		simtest.Elapse(time.Minute)
-		require.NotEqual(s.t, holder, slotOwner(s.nodes[1], lab.SlotOf("fast/job")))
-		require.NoError(s.t, s.nodes[holder].Close())
-		s.nodes[holder] = s.Open(s.t, s.Options(holder))
-		require.NoError(s.t, s.nodes[holder].Ready(s.ctx))
+		require.NotEqual(s.T, holder, simtest.SlotOwner(s.Nodes[1], lab.SlotOf("fast/job")))
+		require.NoError(s.T, s.Nodes[holder].Close())
+		s.Nodes[holder] = s.Open(s.T, s.Options(holder))
+		require.NoError(s.T, s.Nodes[holder].Ready(s.Ctx))
 		simtest.Elapse(time.Minute)
-		require.Empty(s.t, s.claims("fast/job"))
+		require.Empty(s.T, s.Claims("fast/job"))
 	})
 }
 
 func TestHostedWaitOutlastsALateCancelBeforeAnUpgrade(t *testing.T) {
-	atLevel9(t, func(s *service, _ func()) {
-		id := s.session("worker", false)
-		s.hold("job")
-		_, hangUp := s.aside(2, id, "job", 0, time.Minute)
-		repeat, _ := s.aside(3, id, "job", 0, time.Minute)
+	atLevel9(t, func(s *simtest.Service, _ func()) {
+		id := s.Session("worker", false)
+		s.Hold("job")
+		_, hangUp := s.Aside(2, id, "job", 0, time.Minute)
+		repeat, _ := s.Aside(3, id, "job", 0, time.Minute)
 		hangUp()
 		simtest.Elapse(time.Second)
-		require.Empty(s.t, repeat, "it was to wait for a minute")
+		require.Empty(s.T, repeat, "it was to wait for a minute")
 	})
 }
 
 func TestHostedWaitsOutlastAnUpgrade(t *testing.T) {
 	for _, name := range []string{"job", "fast/job"} {
-		atLevel9(t, func(s *service, upgrade func()) {
-			h, id := s.hold(name), s.session("worker", false)
-			answer, _ := s.aside(2, id, name, 0, time.Minute)
+		atLevel9(t, func(s *simtest.Service, upgrade func()) {
+			h, id := s.Hold(name), s.Session("worker", false)
+			answer, _ := s.Aside(2, id, name, 0, time.Minute)
 			upgrade()
 			s.Pause(4, true)
 			for range 10 {
 				simtest.Elapse(2 * time.Second)
-				_, err := s.at(1).KeepAlive(s.ctx, id)
-				require.NoError(s.t, err)
+				_, err := s.At(1).KeepAlive(s.Ctx, id)
+				require.NoError(s.T, err)
 				s.CatchUp(4)
 			}
-			require.NoError(s.t, h.Release(s.ctx))
-			require.NoError(s.t, (<-answer).err)
-			require.Equal(s.t, []string{"worker"}, s.claims(name))
+			require.NoError(s.T, h.Release(s.Ctx))
+			require.NoError(s.T, (<-answer).Err)
+			require.Equal(s.T, []string{"worker"}, s.Claims(name))
 		})
 	}
 }
 
 func TestNumberedSessionsNeedTheUpgrade(t *testing.T) {
-	atLevel9(t, func(s *service, upgrade func()) {
-		s.hold("fast/other") // its slot begins at the former level
-		_, _, err := s.at(1).OpenNumbered(s.ctx, "worker", serviceTTL)
-		require.ErrorIs(s.t, err, quorumlock.ErrFormat)
-		require.ErrorContains(s.t, err, "numbered sessions need 10")
+	atLevel9(t, func(s *simtest.Service, upgrade func()) {
+		s.Hold("fast/other") // its slot begins at the former level
+		_, _, err := s.At(1).OpenNumbered(s.Ctx, "worker", simtest.ServiceTTL)
+		require.ErrorIs(s.T, err, quorumlock.ErrFormat)
+		require.ErrorContains(s.T, err, "numbered sessions need 10")
 		upgrade()
-		_, err = s.at(2).AcquireClaim(s.ctx, s.session("worker", true), link.Claim{Name: "fast/other", Number: 1}, 0, plain)
-		require.ErrorIs(s.t, err, quorumlock.ErrHeld)
+		_, err = s.At(2).AcquireClaim(s.Ctx, s.Session("worker", true), link.Claim{Name: "fast/other", Number: 1}, 0, simtest.Plain)
+		require.ErrorIs(s.T, err, quorumlock.ErrHeld)
 	})
 }

@@ -20,15 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// inSimAtLevel is simtest.Run once the replicas agree that they all know of locks that linger.
-func inSimAtLevel(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node)) {
-	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, nodes, holder.LingerLevel)
-		synctest.Wait()
-		test(t, s, nodes)
-	})
-}
-
 // appliedBy returns how many entries a replica has applied, once it has all that there are.
 func appliedBy(n *quorumlock.Node) uint64 {
 	synctest.Wait()
@@ -37,7 +28,7 @@ func appliedBy(n *quorumlock.Node) uint64 {
 
 // A lock that lingers is granted again without the log, and goes to another process as soon as that asks.
 func TestLingerGrantsFromMemory(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		h := simtest.Acquired(t, nodes[1], "job", linger)
 		last, before := h.Token(), appliedBy(nodes[1])
@@ -67,7 +58,7 @@ func TestLingerGrantsFromMemory(t *testing.T) {
 
 // Whoever tries to have a lock that is in use is told so, with the holder and its token.
 func TestLingerInUse(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		require.NoError(t, simtest.Acquired(t, nodes[1], "job", linger).Release(simtest.Soon(t)))
 		h := simtest.Acquired(t, nodes[1], "job", linger)
@@ -85,25 +76,25 @@ func TestLingerInUse(t *testing.T) {
 
 // Whoever waits is served before any later grant in the process that keeps the lock.
 func TestLingerServesWaitersFirst(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		require.NoError(t, simtest.Acquired(t, nodes[1], "job", linger).Release(simtest.Soon(t)))
 		h := simtest.Acquired(t, nodes[1], "job", linger)
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(simtest.Soon(t), "job", linger) })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(simtest.Soon(t), "job", linger) })
 		inQueue(t, nodes[1], "job", 1)
-		later := inBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "job", linger) })
+		later := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "job", linger) })
 		inQueue(t, nodes[1], "job", 2)
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		first := <-waiting
-		require.NoError(t, first.err)
-		require.Greater(t, first.hold.Token(), h.Token())
+		require.NoError(t, first.Err)
+		require.Greater(t, first.Hold.Token(), h.Token())
 		synctest.Wait()
 		require.Empty(t, later)
-		require.NoError(t, first.hold.Release(simtest.Soon(t)))
+		require.NoError(t, first.Hold.Release(simtest.Soon(t)))
 		second := <-later
-		require.NoError(t, second.err)
-		require.Greater(t, second.hold.Token(), first.hold.Token())
-		require.NoError(t, second.hold.Release(simtest.Soon(t)))
+		require.NoError(t, second.Err)
+		require.Greater(t, second.Hold.Token(), first.Hold.Token())
+		require.NoError(t, second.Hold.Release(simtest.Soon(t)))
 		simtest.Elapse(2 * time.Minute)
 		simtest.Settled(t, nodes)
 	})
@@ -111,7 +102,7 @@ func TestLingerServesWaitersFirst(t *testing.T) {
 
 // A try whose ctx ends before the process that keeps the lock has answered leaves nothing.
 func TestLingerRecallGivenUp(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		keeper := uint64(1)
 		if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 			keeper = 2
@@ -134,7 +125,7 @@ func TestLingerRecallGivenUp(t *testing.T) {
 // When its tokens are used up, the lock goes through the log, and tokens go on growing. They grow no
 // faster than the microseconds do.
 func TestLingerUsesUpItsTokens(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		before, began := appliedBy(nodes[1]), time.Now()
 		var first, last fencing.Token
@@ -157,7 +148,7 @@ func TestLingerUsesUpItsTokens(t *testing.T) {
 // An operator takes a lock from its holder, or from a process that keeps it idle, by the token
 // that Describe shows or that the holder has.
 func TestLingerForced(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		why := quorumlock.Audit{By: "ops", Reason: "test"}
 		force := func(token fencing.Token) {
@@ -189,7 +180,7 @@ func TestLingerForced(t *testing.T) {
 func TestLingerExpires(t *testing.T) {
 	for _, inUse := range []bool{false, true} {
 		t.Run(fmt.Sprint("in use ", inUse), func(t *testing.T) {
-			inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+			simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				keeper := uint64(1)
 				if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 					keeper = 2
@@ -201,10 +192,10 @@ func TestLingerExpires(t *testing.T) {
 					require.NoError(t, h.Release(simtest.Soon(t)))
 				}
 				s.Cut(keeper)
-				waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[keeper%5+1].Acquire(simtest.Soon(t), "job") })
+				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[keeper%5+1].Acquire(simtest.Soon(t), "job") })
 				got := <-waiting
-				require.NoError(t, got.err)
-				require.Greater(t, got.hold.Token(), h.Token())
+				require.NoError(t, got.Err)
+				require.Greater(t, got.Hold.Token(), h.Token())
 				if inUse {
 					require.ErrorIs(t, h.Err(), quorumlock.ErrSessionExpired)
 				}
@@ -213,7 +204,7 @@ func TestLingerExpires(t *testing.T) {
 				_, err := nodes[keeper].Acquire(ctx, "job", linger)
 				require.Error(t, err)
 				s.Heal()
-				require.NoError(t, got.hold.Release(simtest.Soon(t)))
+				require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 				simtest.Settled(t, nodes)
 			})
 		})
@@ -222,7 +213,7 @@ func TestLingerExpires(t *testing.T) {
 
 // A lock that nobody asks for again is given back in time, and so is one whose session or process ends.
 func TestLingerEnds(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		held := func() bool {
 			info, err := nodes[2].Describe(simtest.Soon(t), "job")
 			require.NoError(t, err)
@@ -257,7 +248,7 @@ func TestLingerEnds(t *testing.T) {
 // Only the session that keeps a lock is granted it from memory, on the same terms; any other call of its process
 // goes through the log, and gets it at once if it lies idle.
 func TestLingerOnOtherTerms(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		s, err := nodes[1].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
 		last := fencing.Token(0)
@@ -294,7 +285,7 @@ func TestLingerOnOtherTerms(t *testing.T) {
 
 // What changes a hold in the log names it there first, with its own token.
 func TestLingerChanged(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		again := func() *quorumlock.Hold {
 			require.NoError(t, simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
 			return simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute))
@@ -317,13 +308,13 @@ func TestLingerChanged(t *testing.T) {
 		h = again()
 		s, err := nodes[2].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return s.Acquire(simtest.Soon(t), "job") })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return s.Acquire(simtest.Soon(t), "job") })
 		inQueue(t, nodes[1], "job", 1)
 		require.NoError(t, h.HandOver(simtest.Soon(t), s.ID()))
 		got := <-waiting
-		require.NoError(t, got.err)
-		require.Greater(t, got.hold.Token(), h.Token())
-		require.NoError(t, got.hold.Release(simtest.Soon(t)))
+		require.NoError(t, got.Err)
+		require.Greater(t, got.Hold.Token(), h.Token())
+		require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 
 		h = again()
 		asked := h.YieldRequests()
@@ -336,7 +327,7 @@ func TestLingerChanged(t *testing.T) {
 
 // Do and contexts work as with any lock: they end with the hold, and the lock lingers on.
 func TestLingerWithDo(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		var before uint64
 		var last fencing.Token
@@ -363,7 +354,7 @@ func TestLingerWithDo(t *testing.T) {
 
 // The first request of another process costs one entry more than a hand-off, and further ones cost no more.
 func TestLingerCostsOneEntryMore(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		entries := func(opts ...quorumlock.AcquireOption) uint64 {
 			require.NoError(t, simtest.Acquired(t, nodes[1], "job", opts...).Release(simtest.Soon(t)))
 			before := appliedBy(nodes[2])
@@ -406,7 +397,7 @@ func TestLingerRefusesWhatItCannotPromise(t *testing.T) {
 
 // A process keeps no more locks than it may: those that have been idle for longest go.
 func TestLingerIsBounded(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const over = 10
 		linger := quorumlock.Linger(time.Hour)
 		for from := 0; from < holder.MaxKept+over; from += 1000 {
@@ -446,7 +437,7 @@ func TestLingerIsBounded(t *testing.T) {
 // Many goroutines of two processes contend for few names. What they count is guarded by nothing else, so the race
 // detector would see two holders.
 func TestLingerContended(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Second)
 		var counts [3]struct {
 			n    int
@@ -494,7 +485,7 @@ func TestLingerContended(t *testing.T) {
 
 // A snapshot may have the end of a hold that came from memory and was named in the log since.
 func TestLingerSettledUnderASnapshot(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		again := func(name string) *quorumlock.Hold {
 			require.NoError(t, simtest.Acquired(t, nodes[4], name, quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
 			h := simtest.Acquired(t, nodes[4], name, quorumlock.Linger(time.Minute))
@@ -507,7 +498,7 @@ func TestLingerSettledUnderASnapshot(t *testing.T) {
 		require.NoError(t, nodes[1].Admin().ForceRelease(simtest.Soon(t), "forced", forced.Token(), quorumlock.Audit{By: "ops", Reason: "unseen"}))
 		release := make(chan error, 1)
 		go func() { release <- released.Release(simtest.Soon(t)) }()
-		idle := inBackground(func() (*quorumlock.Hold, error) { return nodes[4].TryAcquire(simtest.Soon(t), "idle") })
+		idle := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].TryAcquire(simtest.Soon(t), "idle") })
 		simtest.Elapse(time.Second)
 		s.CatchUp(4)
 		synctest.Wait()
@@ -515,8 +506,8 @@ func TestLingerSettledUnderASnapshot(t *testing.T) {
 		require.Len(t, release, 1)
 		require.NoError(t, <-release)
 		got := <-idle
-		require.NoError(t, got.err)
-		require.NoError(t, got.hold.Release(simtest.Soon(t)))
+		require.NoError(t, got.Err)
+		require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 		simtest.Settled(t, nodes)
 	})
 }
@@ -524,7 +515,7 @@ func TestLingerSettledUnderASnapshot(t *testing.T) {
 // A snapshot may have the end of a hold that lingered here, and the next hold of the same name in another
 // session of this process. Whichever of the two is looked at first, nothing of the former one goes on.
 func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		var of [2]*quorumlock.Session
 		for i := range of {
@@ -537,7 +528,7 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 			from    int // to the other session
 			idle    bool
 			former  *quorumlock.Hold
-			waiting <-chan outcome
+			waiting <-chan simtest.Outcome
 		}
 		var all []*passing
 		for k := range 4 { // in both directions, as the sessions are looked at in any order
@@ -554,7 +545,7 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 		}
 		s.Pause(4, true)
 		for _, p := range all {
-			p.waiting = inBackground(func() (*quorumlock.Hold, error) { return of[1-p.from].Acquire(simtest.Soon(t), p.name, linger) })
+			p.waiting = simtest.InBackground(func() (*quorumlock.Hold, error) { return of[1-p.from].Acquire(simtest.Soon(t), p.name, linger) })
 			if p.idle {
 				require.NoError(t, p.former.Release(simtest.Soon(t)), "the recall was not heard")
 			}
@@ -563,11 +554,11 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 		s.CatchUp(4)
 		for _, p := range all {
 			got := <-p.waiting
-			require.NoError(t, got.err)
+			require.NoError(t, got.Err)
 			if !p.idle {
 				require.ErrorIs(t, p.former.Err(), quorumlock.ErrRevoked, p.name)
 			}
-			require.NoError(t, got.hold.Release(simtest.Soon(t)))
+			require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 			other := simtest.Acquired(t, nodes[1], p.name)
 			_, err := of[p.from].TryAcquire(simtest.Soon(t), p.name, linger)
 			require.ErrorIs(t, err, quorumlock.ErrHeld, p.name)
@@ -611,7 +602,7 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 
 // What a process kept once and others have since takes no memory until the keeper looks.
 func TestLingerForgetsWhatOthersHave(t *testing.T) {
-	inSimAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for range 300 {
 			for id := range uint64(2) {
 				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))

@@ -41,21 +41,6 @@ func namesAfter(t *testing.T, n *quorumlock.Node, prefix, after string, limit in
 	return names
 }
 
-// holdNumbered takes the locks with the numbers from first up to end.
-func holdNumbered(t *testing.T, n *quorumlock.Node, prefix string, first, end int, opts ...quorumlock.AcquireOption) []*quorumlock.Hold {
-	holds := make([]*quorumlock.Hold, end-first)
-	var callers sync.WaitGroup
-	for i := range holds {
-		callers.Go(func() {
-			var err error
-			holds[i], err = n.Acquire(t.Context(), fmt.Sprintf("%s%06d", prefix, first+i), opts...)
-			assert.NoError(t, err)
-		})
-	}
-	callers.Wait()
-	return holds
-}
-
 // indexed returns how many names a node has in the index of each prefix.
 func indexed(n *quorumlock.Node) map[string]int {
 	sizes := make(map[string]int)
@@ -69,7 +54,7 @@ func indexed(n *quorumlock.Node) map[string]int {
 func TestPagesAgainstModel(t *testing.T) {
 	prefixes := []string{"", "a", "a/", "a/1", "b/", "fast/", "fast/1", "none"}
 	for _, seed := range simlog.Seeds(t, 2) {
-		inSimWithClientsOf(t, 1+int(seed%2)*2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		simtest.RunWithClientsOf(t, 1+int(seed%2)*2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 			rng, n := rand.New(rand.NewPCG(seed, 0)), l.Nodes[1]
 			listers := []*quorumlock.Node{n, l.Nodes[2], client()}
 			model := make(map[string]*quorumlock.Hold)
@@ -109,11 +94,11 @@ func TestConcurrentPagers(t *testing.T) {
 		for p := range local.MaxIndexes + 8 {
 			prefix := fmt.Sprint(p, "/")
 			pagers.Go(func() {
-				holdNumbered(t, n, prefix, 0, 20)
+				simtest.HoldNumbered(t, n, prefix, 0, 20)
 				var seen []string
 				for page := namesAfter(t, n, prefix, "", 6); len(page) > 0; page = namesAfter(t, n, prefix, page[len(page)-1], 6) {
 					seen = append(seen, page...)
-					for _, h := range holdNumbered(t, n, prefix, 20, 25) {
+					for _, h := range simtest.HoldNumbered(t, n, prefix, 20, 25) {
 						assert.NoError(t, h.Release(t.Context()))
 					}
 				}
@@ -129,15 +114,15 @@ func TestConcurrentPagers(t *testing.T) {
 // A page allocates as much with ten times the locks, also if locks change between the pages.
 func TestPagingCostIsLinear(t *testing.T) {
 	for _, prefix := range []string{"strict/", quorumlock.FastPrefix} {
-		inSimWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			n, held := l.Nodes[1], 0
 			cost := func(locks int) (bytes uint64) {
 				for ; held < locks; held += 2000 {
-					holdNumbered(t, n, prefix, held, held+2000)
+					simtest.HoldNumbered(t, n, prefix, held, held+2000)
 				}
 				after := namesAfter(t, n, prefix, "", 10)[9]
 				for range 10 {
-					churn := holdNumbered(t, n, prefix+"churn/", 0, 5)
+					churn := simtest.HoldNumbered(t, n, prefix+"churn/", 0, 5)
 					var before, now runtime.MemStats
 					synctest.Wait()
 					runtime.ReadMemStats(&before)
@@ -161,8 +146,8 @@ func TestPagingCostIsLinear(t *testing.T) {
 func TestIndexExpires(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		holdNumbered(t, n, "a/", 0, 3)
-		holdNumbered(t, n, "b/", 0, 2)
+		simtest.HoldNumbered(t, n, "a/", 0, 3)
+		simtest.HoldNumbered(t, n, "b/", 0, 2)
 		require.Empty(t, indexed(n))
 		poll := func(prefix string) {
 			for range 4 {
@@ -185,9 +170,9 @@ func TestIndexExpires(t *testing.T) {
 func TestIndexForgetsFreeNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[1]
-		holdNumbered(t, n, "a/", 0, 2*local.ListChunk)
+		simtest.HoldNumbered(t, n, "a/", 0, 2*local.ListChunk)
 		churn := func(round int) {
-			holds := holdNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
+			holds := simtest.HoldNumbered(t, n, fmt.Sprint("a/z", round), 0, 1500)
 			namesAfter(t, n, "a/", "", 1)
 			var callers sync.WaitGroup
 			for _, h := range holds {
@@ -213,7 +198,7 @@ func TestListAfterSnapshot(t *testing.T) {
 		fsm := s.Replicas[2].M
 		require.NoError(t, fsm.Snapshot()(&before, nil))
 		require.NoError(t, fsm.Restore(n.Status().Groups[0].Applied, &before, nil))
-		holdNumbered(t, nodes[1], "a", 0, 1)
+		simtest.HoldNumbered(t, nodes[1], "a", 0, 1)
 		require.Equal(t, []string{"a000000"}, namesAfter(t, n, "a", "", -1))
 	})
 }
@@ -221,12 +206,12 @@ func TestListAfterSnapshot(t *testing.T) {
 func TestListDoesNotChaseNewNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n, seen := nodes[1], 0
-		holdNumbered(t, n, "a/", 0, local.ListChunk+1)
+		simtest.HoldNumbered(t, n, "a/", 0, local.ListChunk+1)
 		for l, err := range n.List(t.Context(), "a/") {
 			require.NoError(t, err)
 			seen++
 			require.LessOrEqual(t, seen, local.ListChunk+1)
-			holdNumbered(t, n, "a/z"+l.Name, 0, 1)
+			simtest.HoldNumbered(t, n, "a/z"+l.Name, 0, 1)
 		}
 	})
 }
@@ -245,7 +230,7 @@ func (m measured) Receive() ([]byte, error) {
 
 // Large locks come in small parts, even if all are on one page of the table.
 func TestLargeLocksComeInParts(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		const locks, readers = 40, 40
 		var callers sync.WaitGroup
 		for i, found := 0, 0; found < locks; i++ {
@@ -301,8 +286,8 @@ func (c stallsOnce) Err() error {
 
 // A list stalls at each look at its context in turn, so once after it chose the slot's client and before it asks.
 func TestListOutlivesIdleSlotClient(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		h := holdNumbered(t, l.Nodes[1], quorumlock.FastPrefix, 0, 1)[0]
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		h := simtest.HoldNumbered(t, l.Nodes[1], quorumlock.FastPrefix, 0, 1)[0]
 		var left atomic.Int64
 		for look := int64(1); left.Load() <= 0; look++ {
 			left.Store(look)
@@ -331,7 +316,7 @@ func (c endsSoon) Err() error {
 func TestInterruptedScanIsResumed(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for round := range 3 {
-			holdNumbered(t, nodes[1], "a/", 20*round, 20*(round+1))
+			simtest.HoldNumbered(t, nodes[1], "a/", 20*round, 20*(round+1))
 			locks, err := simtest.ListOf(nodes[1], endsSoon{quorumlock.AllowStale(t.Context()), new(lockfsm.Pages * 2 / 5)}, "a/")
 			if round < 2 {
 				require.ErrorIs(t, err, context.DeadlineExceeded)

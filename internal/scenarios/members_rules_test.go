@@ -216,7 +216,7 @@ func allMoves(s *simtest.Sim, groups int) (all []uint64) {
 // 3 can be spared, and the address of 5 is free; in the others neither is so. What is refused
 // there is not begun in the first.
 func TestMembersRefusedByALaterGroup(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		outOfTheFirst(t, nodes[1], 4, 5)
 		s.Cut(4, 5)
@@ -237,7 +237,7 @@ func TestMembersRefusedByALaterGroup(t *testing.T) {
 // The look at all groups is no promise: what is lost behind it is seen at the turn of each
 // group, and the same call goes on once it can.
 func TestMembersLostBetweenGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		outOfTheFirst(t, nodes[1], 4, 5)
 		s.Alter(func() {
 			s.Altered = func(raft.Change) { s.Replicas[4].Cut, s.Replicas[5].Cut = true, true }

@@ -78,7 +78,7 @@ func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 	if testing.Short() {
 		each = 200
 	}
-	for where, in := range map[string]func(*testing.T, func(*testing.T, *simtest.Sim, map[uint64]*quorumlock.Node)){"one group": simtest.Run, "three groups": inGroups} {
+	for where, in := range map[string]func(*testing.T, func(*testing.T, *simtest.Sim, map[uint64]*quorumlock.Node)){"one group": simtest.Run, "three groups": simtest.RunInGroups} {
 		t.Run(where, func(t *testing.T) {
 			in(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				n := nodes[1]
@@ -117,9 +117,9 @@ func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 					}
 				}
 				ask(10) // what is under way then, in window batches of each group, stays
-				before := heapNow()
+				before := testenv.HeapInUse()
 				ask(each)
-				grown := int64(heapNow()) - int64(before)
+				grown := int64(testenv.HeapInUse()) - int64(before)
 				require.Less(t, grown, int64(len(calls)*each*16), "bytes that are left of so many calls")
 				require.NoError(t, leftovers(n, 10*len(calls)))
 

@@ -19,25 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-// inSimOf is simtest.Run with quotas on every node.
-func inSimOf(t *testing.T, quotas []quorumlock.Quota, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node)) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Quotas = quotas },
-		func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-			test(t, s, nodes)
-		})
-}
-
-func quotaError(t *testing.T, err error, bound string) *quorumlock.QuotaError {
-	t.Helper()
-	require.ErrorIs(t, err, quorumlock.ErrQuota)
-	var e *quorumlock.QuotaError
-	require.ErrorAs(t, err, &e)
-	require.Equal(t, bound, e.Bound, err)
-	return e
-}
-
 func TestQuotaOfRate(t *testing.T) {
-	inSimOf(t, []quorumlock.Quota{{Prefix: "team/", Rate: 10, Burst: 3}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, []quorumlock.Quota{{Prefix: "team/", Rate: 10, Burst: 3}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[2]
 		var holds []*quorumlock.Hold
 		for i := range 3 {
@@ -48,7 +31,7 @@ func TestQuotaOfRate(t *testing.T) {
 		synctest.Wait()
 		before, begun := s.Length(), time.Now()
 		_, err := n.Acquire(simtest.Soon(t), "team/x")
-		e := quotaError(t, err, quorumlock.QuotaRate)
+		e := simtest.QuotaError(t, err, quorumlock.QuotaRate)
 		require.Positive(t, e.RetryAfter)
 		require.LessOrEqual(t, e.RetryAfter, 100*time.Millisecond+time.Microsecond)
 		require.ErrorContains(t, err, `acquire "team/x": quorumlock: quota exceeded: 10 acquires a second for names that begin with "team/": allowed in `)
@@ -74,7 +57,7 @@ func TestQuotaOfRate(t *testing.T) {
 				simtest.Elapse(time.Duration(rng.IntN(int(200 * time.Millisecond))))
 				continue
 			}
-			wait := quotaError(t, err, quorumlock.QuotaRate).RetryAfter
+			wait := simtest.QuotaError(t, err, quorumlock.QuotaRate).RetryAfter
 			simtest.Elapse(wait)
 			h, err = n.Acquire(simtest.Soon(t), "team/again")
 			require.NoError(t, err, "after %v, as it was told", wait)
@@ -89,7 +72,7 @@ func TestQuotaOfRate(t *testing.T) {
 //
 // aws/karpenter#2100, kubernetes-sigs/kueue#15538
 func TestQuotasDoNotTouchRenewals(t *testing.T) {
-	inSimOf(t, []quorumlock.Quota{{Rate: 0.001, Burst: 1, Holds: 1}}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, []quorumlock.Quota{{Rate: 0.001, Burst: 1, Holds: 1}}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		for begun := time.Now(); time.Since(begun) < 5*quorumlock.DefaultSessionTTL; simtest.Elapse(quorumlock.DefaultSessionTTL / 10) {
@@ -103,7 +86,7 @@ func TestQuotasDoNotTouchRenewals(t *testing.T) {
 }
 
 func TestQuotaOfHolds(t *testing.T) {
-	inSimOf(t, []quorumlock.Quota{{Holds: 2}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, []quorumlock.Quota{{Holds: 2}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[2]
 		a, err := n.Acquire(simtest.Soon(t), "a")
 		require.NoError(t, err)
@@ -113,7 +96,7 @@ func TestQuotaOfHolds(t *testing.T) {
 		before := s.Length()
 		for _, f := range []func(context.Context, string, ...quorumlock.AcquireOption) (*quorumlock.Hold, error){n.Acquire, n.TryAcquire} {
 			_, err = f(simtest.Soon(t), "c")
-			require.Zero(t, quotaError(t, err, quorumlock.QuotaHolds).RetryAfter)
+			require.Zero(t, simtest.QuotaError(t, err, quorumlock.QuotaHolds).RetryAfter)
 			require.ErrorContains(t, err, "quota exceeded: 2 holds for all names")
 		}
 		require.Equal(t, before, s.Length())
@@ -127,7 +110,7 @@ func TestQuotaOfHolds(t *testing.T) {
 		go func() { done <- c.Release(context.Background()) }()
 		synctest.Wait()
 		_, err = n.TryAcquire(simtest.Soon(t), "d")
-		quotaError(t, err, quorumlock.QuotaHolds)
+		simtest.QuotaError(t, err, quorumlock.QuotaHolds)
 		s.Heal()
 		require.NoError(t, <-done)
 		_, err = n.TryAcquire(simtest.Soon(t), "d")
@@ -137,7 +120,7 @@ func TestQuotaOfHolds(t *testing.T) {
 }
 
 func TestQuotaOfWaiters(t *testing.T) {
-	inSimOf(t, []quorumlock.Quota{{Waiters: 2}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, []quorumlock.Quota{{Waiters: 2}}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[2]
 		held, err := nodes[3].Acquire(simtest.Soon(t), "x")
 		require.NoError(t, err)
@@ -151,9 +134,9 @@ func TestQuotaOfWaiters(t *testing.T) {
 		}
 		synctest.Wait()
 		_, err = n.Acquire(simtest.Soon(t), "x")
-		quotaError(t, err, quorumlock.QuotaWaiters)
+		simtest.QuotaError(t, err, quorumlock.QuotaWaiters)
 		_, err = n.Acquire(simtest.Soon(t), "y")
-		quotaError(t, err, quorumlock.QuotaWaiters)
+		simtest.QuotaError(t, err, quorumlock.QuotaWaiters)
 		_, err = n.TryAcquire(simtest.Soon(t), "x")
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "it does not wait")
 		require.NoError(t, held.Release(simtest.Soon(t)))
@@ -180,7 +163,7 @@ func TestQuotasApplyTogether(t *testing.T) {
 		{Prefix: "team/a/", Holds: 1},
 		{Prefix: "team/", PerSession: true, Holds: 2},
 	}
-	inSimOf(t, quotas, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, quotas, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[2]
 		one, err := n.OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
@@ -190,17 +173,17 @@ func TestQuotasApplyTogether(t *testing.T) {
 		require.NoError(t, err)
 		for range 50 {
 			_, err = two.Acquire(simtest.Soon(t), "team/a/2")
-			require.Equal(t, "team/a/", quotaError(t, err, quorumlock.QuotaHolds).Quota.Prefix)
+			require.Equal(t, "team/a/", simtest.QuotaError(t, err, quorumlock.QuotaHolds).Quota.Prefix)
 		}
 		_, err = one.Acquire(simtest.Soon(t), "team/b")
 		require.NoError(t, err)
 		_, err = one.Acquire(simtest.Soon(t), "team/c")
-		require.True(t, quotaError(t, err, quorumlock.QuotaHolds).Quota.PerSession)
+		require.True(t, simtest.QuotaError(t, err, quorumlock.QuotaHolds).Quota.PerSession)
 		require.ErrorContains(t, err, `2 holds for names that begin with "team/", per session`)
 		_, err = two.Acquire(simtest.Soon(t), "team/c")
 		require.NoError(t, err)
 		_, err = two.Acquire(simtest.Soon(t), "team/d")
-		require.False(t, quotaError(t, err, quorumlock.QuotaHolds).Quota.PerSession)
+		require.False(t, simtest.QuotaError(t, err, quorumlock.QuotaHolds).Quota.PerSession)
 
 		// 3 of 100 were let through: 97 are left.
 		for i := range 97 {
@@ -208,7 +191,7 @@ func TestQuotasApplyTogether(t *testing.T) {
 			require.NoError(t, err)
 		}
 		_, err = two.Acquire(simtest.Soon(t), "one more")
-		quotaError(t, err, quorumlock.QuotaRate)
+		simtest.QuotaError(t, err, quorumlock.QuotaRate)
 		require.NoError(t, two.Close(simtest.Soon(t)))
 		require.Equal(t, 1, probe.Retained(n, 0).Sessions, "only the first")
 		require.Empty(t, probe.Miscounted(n))
@@ -224,22 +207,22 @@ func TestQuotasApplyTogether(t *testing.T) {
 
 func TestQuotaOfSeveralNames(t *testing.T) {
 	quotas := []quorumlock.Quota{{Prefix: "a", Holds: 3, Waiters: 2}, {Prefix: "b", Rate: 0.001, Burst: 2}}
-	inSimOf(t, quotas, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunWithQuotas(t, quotas, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		n := nodes[2]
 		_, err := n.AcquireAll(simtest.Soon(t), []string{"a1", "a2", "a3", "a4"})
-		require.Equal(t, 4, quotaError(t, err, quorumlock.QuotaHolds).Names)
+		require.Equal(t, 4, simtest.QuotaError(t, err, quorumlock.QuotaHolds).Names)
 		require.ErrorContains(t, err, "4 names in one call are never allowed, at most 3")
 		_, err = n.TryAcquireAll(simtest.Soon(t), []string{"b1", "b2", "b3"})
-		require.Equal(t, 3, quotaError(t, err, quorumlock.QuotaRate).Names)
+		require.Equal(t, 3, simtest.QuotaError(t, err, quorumlock.QuotaRate).Names)
 		require.ErrorContains(t, err, "3 names in one call are never allowed, at most 2")
 		_, err = n.AcquireAll(simtest.Soon(t), []string{"a1", "a2", "a3"})
-		require.Equal(t, 3, quotaError(t, err, quorumlock.QuotaWaiters).Names)
+		require.Equal(t, 3, simtest.QuotaError(t, err, quorumlock.QuotaWaiters).Names)
 		h, err := n.AcquireAll(simtest.Soon(t), []string{"a1", "b1", "a2", "c"})
 		require.NoError(t, err)
 		_, err = n.TryAcquireAll(simtest.Soon(t), []string{"a3", "a4"})
 		require.ErrorContains(t, err, "quota exceeded: 3 holds")
 		_, err = n.AcquireAll(simtest.Soon(t), []string{"b1", "b2"})
-		require.Greater(t, quotaError(t, err, quorumlock.QuotaRate).RetryAfter, 900*time.Second, "one of two is left")
+		require.Greater(t, simtest.QuotaError(t, err, quorumlock.QuotaRate).RetryAfter, 900*time.Second, "one of two is left")
 		require.Empty(t, probe.Miscounted(n))
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		require.Empty(t, probe.Miscounted(n))

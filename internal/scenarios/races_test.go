@@ -30,23 +30,15 @@ func TestRacesSim(t *testing.T) {
 	simtest.RaceCalls(t, nodes, races/10, 4*time.Millisecond)
 	simtest.Settled(t, nodes)
 	s.Forget()
-	heap := heapNow() - s.LogSize()
+	heap := uint64(testenv.HeapInUse()) - s.LogSize()
 	simtest.RaceCalls(t, nodes, races-races/10, 4*time.Millisecond)
 	simtest.Settled(t, nodes)
 	s.Forget()
-	grown := int64(heapNow()-s.LogSize()) - int64(heap)
+	grown := int64(uint64(testenv.HeapInUse())-s.LogSize()) - int64(heap)
 	t.Logf("heap grew by %d KiB", grown>>10)
 	require.Less(t, grown, int64(1<<20))
 	for _, n := range nodes {
 		require.NoError(t, n.Close())
 	}
 	testenv.Eventually(t, "no goroutine left", func() bool { return runtime.NumGoroutine() <= before })
-}
-
-func heapNow() uint64 {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
 }

@@ -62,7 +62,7 @@ func TestAbandonedHelloHasNoEffect(t *testing.T) {
 			b.lead(b.cluster(func(o *quorumlock.Options) { o.Groups = 3 })[1])
 			var route link.Route
 			if c.resumable {
-				route.Identity = &link.Identity{Secret: randomSecret()}
+				route.Identity = &link.Identity{Secret: simtest.RandomSecret()}
 			}
 			dial, deliver := b.heldBack()
 			var dials atomic.Int32
@@ -88,7 +88,7 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "hung up", func(t *testing.T, b *addressBook) {
 		b.lead(b.cluster(nil)[1])
 		b.way.Reach(1)
-		id := &link.Identity{Secret: randomSecret()}
+		id := &link.Identity{Secret: simtest.RandomSecret()}
 		h := b.hold(b.client(link.Route{Identity: id}), "job")
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)

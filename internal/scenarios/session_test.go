@@ -476,7 +476,7 @@ func TestTooShortTTL(t *testing.T) {
 func TestOwnSessionIsOpenedOnce(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		open := func() *quorumlock.Session {
-			holds := holdNumbered(t, nodes[1], "job/", 0, 10)
+			holds := simtest.HoldNumbered(t, nodes[1], "job/", 0, 10)
 			for _, h := range holds {
 				require.Same(t, holds[0].Session(), h.Session())
 				require.NoError(t, h.Release(simtest.Soon(t)))

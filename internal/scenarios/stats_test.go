@@ -152,12 +152,12 @@ func TestStatusTellsHoldsFromWaits(t *testing.T) {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return n.Acquire(ctx, "a") })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return n.Acquire(ctx, "a") })
 		synctest.Wait()
 		require.Equal(t, []int{2, 1}, []int{n.Status().Holds, n.Status().Waits})
 		require.NoError(t, held.Release(simtest.Soon(t)))
 		got := <-waiting
-		require.NoError(t, got.err)
+		require.NoError(t, got.Err)
 		require.Equal(t, []int{3, 0}, []int{n.Status().Holds, n.Status().Waits})
 	})
 }

@@ -131,7 +131,7 @@ func TestVerbsOfBothTiers(t *testing.T) {
 
 // A client may not end the holds of others, in neither tier, and goes on after it has tried.
 func TestClientsForceNobody(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, c, audit := simtest.Soon(t), client(), quorumlock.Audit{By: "anna", Reason: "test"}
 		for _, name := range []string{"job", "fast/job"} {
 			h, err := l.Nodes[1].Acquire(ctx, name)
@@ -214,7 +214,7 @@ func TestSlots(t *testing.T) {
 		slots, err = nodes[3].Slots(ctx)
 		require.NoError(t, err)
 		s := slots[lab.SlotOf("fast/job")]
-		require.Equal(t, quorumlock.SlotInfo{Slot: s.Slot, Owner: slotOwner(nodes[1], s.Slot), Since: s.Since, Names: 1, Holds: 1, Waits: 1}, s)
+		require.Equal(t, quorumlock.SlotInfo{Slot: s.Slot, Owner: simtest.SlotOwner(nodes[1], s.Slot), Since: s.Since, Names: 1, Holds: 1, Waits: 1}, s)
 		require.WithinDuration(t, begun, s.Since, time.Minute)
 		cancel()
 		<-over

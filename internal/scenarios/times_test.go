@@ -25,24 +25,6 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An outcome is how an acquire ended.
-type outcome struct {
-	hold *quorumlock.Hold
-	err  error
-	at   time.Time
-}
-
-// inBackground makes a call in the background, and returns once it waits.
-func inBackground(call func() (*quorumlock.Hold, error)) <-chan outcome {
-	c := make(chan outcome, 1)
-	go func() {
-		h, err := call()
-		c <- outcome{h, err, time.Now()}
-	}()
-	synctest.Wait()
-	return c
-}
-
 // An ending tells when a hold ended for its holder, and what its context said.
 type ending struct {
 	at    time.Time
@@ -113,25 +95,25 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 					require.NoError(t, err)
 					long, cancel := context.WithTimeout(t.Context(), time.Hour)
 					defer cancel()
-					waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(long, "job", quorumlock.MaxHold(d)) })
+					waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(long, "job", quorumlock.MaxHold(d)) })
 					simtest.Elapse(wait)
 					require.NoError(t, before.Release(simtest.Soon(t)))
 					got := <-waiting
-					require.NoError(t, got.err)
-					over := whenOver(t, got.hold)
-					require.Greater(t, got.hold.Remaining(), time.Duration(0))
+					require.NoError(t, got.Err)
+					over := whenOver(t, got.Hold)
+					require.Greater(t, got.Hold.Remaining(), time.Duration(0))
 					next, err := nodes[3].Acquire(long, "job")
 					granted := time.Now()
 					require.NoError(t, err)
-					require.ErrorIs(t, got.hold.Err(), quorumlock.ErrMaxHold)
+					require.ErrorIs(t, got.Hold.Err(), quorumlock.ErrMaxHold)
 					lost := <-over
 					require.ErrorIs(t, lost.cause, quorumlock.ErrMaxHold)
 					require.ErrorIs(t, lost.cause, quorumlock.ErrLost)
 					require.Less(t, lost.at, granted, "the holder stops first")
-					held := lost.at.Sub(got.at)
+					held := lost.at.Sub(got.At)
 					require.InDelta(t, float64(d)*7/8/r.holder, float64(held), float64(50*time.Millisecond), "%v", held)
 					late := float64(local.CheckEvery(quorumlock.DefaultElectionTimeout, 0))/r.leader + float64(50*time.Millisecond) // the leader's next look
-					require.InDelta(t, float64(d)/r.leader, float64(granted.Sub(got.at)), late)
+					require.InDelta(t, float64(d)/r.leader, float64(granted.Sub(got.At)), late)
 					require.NoError(t, next.Err())
 				})
 			})
@@ -148,11 +130,11 @@ func TestMaxHoldBeginsWhenTheHolderKnows(t *testing.T) {
 		require.NoError(t, err)
 		before, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return own.Acquire(t.Context(), "job", quorumlock.MaxHold(d)) })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return own.Acquire(t.Context(), "job", quorumlock.MaxHold(d)) })
 		simtest.Elapse(30 * time.Second)
 		s.Pause(5, true)
 		require.NoError(t, before.Release(simtest.Soon(t)))
-		next := inBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
+		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
 		simtest.Elapse(d)
 		require.Empty(t, next, "the holder does not know yet")
 		info, err := nodes[3].Describe(simtest.Soon(t), "job")
@@ -161,15 +143,15 @@ func TestMaxHoldBeginsWhenTheHolderKnows(t *testing.T) {
 		require.Equal(t, d, info.Holders[0].MaxHold)
 		s.Pause(5, false)
 		got := <-waiting
-		require.NoError(t, got.err)
-		require.Equal(t, d*7/8, got.hold.Remaining())
+		require.NoError(t, got.Err)
+		require.Equal(t, d*7/8, got.Hold.Remaining())
 		simtest.Elapse(d*7/8 - time.Millisecond)
-		require.NoError(t, got.hold.Err())
+		require.NoError(t, got.Hold.Err())
 		require.Empty(t, next)
 		n := <-next
-		require.NoError(t, n.err)
-		require.GreaterOrEqual(t, n.at.Sub(got.at), d)
-		require.ErrorIs(t, got.hold.Err(), quorumlock.ErrMaxHold)
+		require.NoError(t, n.Err)
+		require.GreaterOrEqual(t, n.At.Sub(got.At), d)
+		require.ErrorIs(t, got.Hold.Err(), quorumlock.ErrMaxHold)
 	})
 }
 
@@ -200,18 +182,18 @@ func TestLeaderChangeShortensNoTime(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				h := begin(t, nodes)
 				began := time.Now()
-				next := inBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(testenv.Canceled(t, time.Hour), "job") })
+				next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(testenv.Canceled(t, time.Hour), "job") })
 				for time.Since(began) < d-time.Second {
 					s.MoveLeader()
 					simtest.Elapse(700 * time.Millisecond)
 				}
 				got := <-next
-				require.NoError(t, got.err)
+				require.NoError(t, got.Err)
 				require.Error(t, h.Err())
-				took := got.at.Sub(began)
+				took := got.At.Sub(began)
 				require.GreaterOrEqual(t, took, d)
 				require.Less(t, took, d+time.Second)
-				require.Greater(t, got.hold.Token(), h.Token())
+				require.Greater(t, got.Hold.Token(), h.Token())
 			})
 		})
 	}
@@ -232,9 +214,9 @@ func TestRestartsAndSnapshotsShortenNoTime(t *testing.T) {
 		require.NoError(t, nodes[4].Admin().ForceRelease(simtest.Soon(t), "delay", forced.Token(), quorumlock.Audit{By: "ops", Reason: "test"}))
 		over := whenOver(t, max)
 		began := time.Now()
-		var next []<-chan outcome
+		var next []<-chan simtest.Outcome
 		for _, name := range []string{"max", "min", "delay"} {
-			next = append(next, inBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(testenv.Canceled(t, time.Hour), name) }))
+			next = append(next, simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[5].Acquire(testenv.Canceled(t, time.Hour), name) }))
 		}
 		simtest.Elapse(d / 3)
 		for id := uint64(1); id <= 3; id++ {
@@ -250,9 +232,9 @@ func TestRestartsAndSnapshotsShortenNoTime(t *testing.T) {
 		s.Heal()
 		for i := range next {
 			got := <-next[i]
-			require.NoError(t, got.err)
-			require.GreaterOrEqual(t, got.at.Sub(began), d)
-			require.Less(t, got.at.Sub(began), 2*d)
+			require.NoError(t, got.Err)
+			require.GreaterOrEqual(t, got.At.Sub(began), d)
+			require.Less(t, got.At.Sub(began), 2*d)
 		}
 		lost := <-over
 		require.ErrorIs(t, lost.cause, quorumlock.ErrMaxHold)
@@ -267,7 +249,7 @@ func TestReleaseAfterMaxHoldFreesAtOnce(t *testing.T) {
 		began := time.Now()
 		h, err := nodes[5].Acquire(simtest.Soon(t), "job", quorumlock.MaxHold(16*time.Second), quorumlock.LockDelay(time.Hour))
 		require.NoError(t, err)
-		next := inBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
+		next := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(testenv.Canceled(t, time.Hour), "job") })
 		<-h.Done()
 		require.Equal(t, 14*time.Second, time.Since(began))
 		require.Zero(t, h.Remaining())
@@ -277,8 +259,8 @@ func TestReleaseAfterMaxHoldFreesAtOnce(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrMaxHold)
 		}
 		got := <-next
-		require.NoError(t, got.err)
-		require.Equal(t, 14*time.Second, got.at.Sub(began), "and a clean release has no delay")
+		require.NoError(t, got.Err)
+		require.Equal(t, 14*time.Second, got.At.Sub(began), "and a clean release has no delay")
 		require.ErrorIs(t, h.Validate(simtest.Soon(t)), quorumlock.ErrMaxHold)
 	})
 }
@@ -355,11 +337,11 @@ func TestNothingRunsForWhatIsOver(t *testing.T) {
 		synctest.Wait()
 		require.ErrorIs(t, h.Err(), quorumlock.ErrRevoked)
 		waiting, cancel := context.WithCancel(t.Context())
-		w := inBackground(func() (*quorumlock.Hold, error) {
+		w := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[1].Acquire(waiting, "b", quorumlock.MaxHold(time.Hour), quorumlock.MinHold(time.Minute))
 		})
 		cancel()
-		require.ErrorIs(t, (<-w).err, context.Canceled)
+		require.ErrorIs(t, (<-w).Err, context.Canceled)
 		simtest.Elapse(2 * time.Minute)
 		for id, n := range nodes {
 			var times int
@@ -559,9 +541,9 @@ func TestNothingEndsALockDelayEarly(t *testing.T) {
 		require.NoError(t, b.Err(), "a reader of another session goes on")
 		_, err = nodes[4].TryAcquire(simtest.Soon(t), "doc", quorumlock.Shared())
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "but nobody joins it")
-		var waits []<-chan outcome
+		var waits []<-chan simtest.Outcome
 		for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Shared()}, nil, {quorumlock.Shared()}} {
-			waits = append(waits, inBackground(func() (*quorumlock.Hold, error) {
+			waits = append(waits, simtest.InBackground(func() (*quorumlock.Hold, error) {
 				ctx := testenv.Canceled(t, time.Hour)
 				if len(waits) == 0 {
 					ctx = testenv.Canceled(t, time.Second)
@@ -569,7 +551,7 @@ func TestNothingEndsALockDelayEarly(t *testing.T) {
 				return nodes[4].Acquire(ctx, "doc", opts...)
 			}))
 		}
-		require.ErrorIs(t, (<-waits[0]).err, context.DeadlineExceeded)
+		require.ErrorIs(t, (<-waits[0]).Err, context.DeadlineExceeded)
 		require.NoError(t, b.Release(simtest.Soon(t)))
 		require.NoError(t, own.Close(simtest.Soon(t)))
 		for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Shared()}, {quorumlock.Limit(2)}} {
@@ -580,9 +562,9 @@ func TestNothingEndsALockDelayEarly(t *testing.T) {
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
 		for _, w := range waits[1:] {
 			got := <-w
-			require.NoError(t, got.err)
-			require.GreaterOrEqual(t, got.at.Sub(began), d)
-			require.NoError(t, got.hold.Release(simtest.Soon(t)))
+			require.NoError(t, got.Err)
+			require.GreaterOrEqual(t, got.At.Sub(began), d)
+			require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 		}
 		simtest.Settled(t, nodes)
 	})

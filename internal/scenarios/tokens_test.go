@@ -48,14 +48,9 @@ func nameInSlot(slot, i int) string {
 	}
 }
 
-func counterOf(n *quorumlock.Node) (counter fencing.Token) {
-	probe.View(n, 0, func(state lockfsm.View) { counter = state.Token() })
-	return counter
-}
-
 // leadOf returns how far the counter is ahead of the clock.
 func leadOf(n *quorumlock.Node) time.Duration {
-	counter := counterOf(n)
+	counter := simtest.CounterOf(n)
 	return time.Until(time.UnixMicro(int64(counter)))
 }
 
@@ -77,7 +72,7 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 	}
 	e.Batch++
 	say(wire.Command{Op: wire.Advance, More: &wire.More{Token: to, Call: e.Batch}})
-	require.GreaterOrEqual(t, counterOf(n), to)
+	require.GreaterOrEqual(t, simtest.CounterOf(n), to)
 }
 
 // cycle acquires and releases a lock, and returns its token.
@@ -159,7 +154,7 @@ func TestTokensStayWithinTheirLead(t *testing.T) {
 	for name, use := range tokenUsers {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := openAlone(t, unchanged)
+				n := openAlone(t, simtest.Unchanged)
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 				advanceCounter(t, n, holder.TokenAt(time.Now()))
 				use(t, n, func() { require.LessOrEqual(t, leadOf(n), holder.TokenLead) })
@@ -173,12 +168,12 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var before fencing.Token
 		for range 4 {
-			n := openAlone(t, unchanged)
+			n := openAlone(t, simtest.Unchanged)
 			require.Greater(t, cycle(t, n, "invoice"), before)
 			testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 			advanceCounter(t, n, holder.TokenAt(time.Now()))
 			tokenUsers["first blocks of all slots"](t, n, func() {})
-			before = counterOf(n)
+			before = simtest.CounterOf(n)
 			require.Greater(t, leadOf(n), holder.TokenSlack)
 			require.NoError(t, n.Close())
 		}
@@ -201,8 +196,8 @@ func TestFastTokensAreContiguous(t *testing.T) {
 				}
 			}
 			synctest.Wait()
-			require.GreaterOrEqual(t, counterOf(n), last[1])
-			require.LessOrEqual(t, counterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
+			require.GreaterOrEqual(t, simtest.CounterOf(n), last[1])
+			require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
 			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
@@ -210,7 +205,7 @@ func TestFastTokensAreContiguous(t *testing.T) {
 
 // The next table numbers its clients from the ceiling on, so clients that never acquire count too.
 func TestFastCeilingCoversClients(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
 		owned := probe.SlotAt(owner, x.slot)
 		engine, view := owned.Log().Group(0), owned.View
@@ -226,7 +221,7 @@ func TestFastCeilingCoversClients(t *testing.T) {
 		synctest.Wait()
 		slot, err := owner.Describe(x.ctx, fmt.Sprint(shard.SlotPrefix, x.slot))
 		require.NoError(t, err)
-		require.Greater(t, counterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
+		require.Greater(t, simtest.CounterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
 	})
 }
 

@@ -28,7 +28,7 @@ func TestMixedQueueIsServedInOrder(t *testing.T) {
 		const waiters = 80
 		held, err := nodes[1].Acquire(simtest.Soon(t), "doc")
 		require.NoError(t, err)
-		events := watching(t, nodes[2], "doc")
+		events := simtest.Watching(t, nodes[2], "doc")
 		synctest.Wait()
 		var arrived []sessions.ID
 		modes := make(map[sessions.ID]quorumlock.Mode)
@@ -115,25 +115,25 @@ func TestCancelledWaitsLeaveNothingInAnyMode(t *testing.T) {
 				held, err := nodes[1].Acquire(simtest.Soon(t), "job", c.held...)
 				require.NoError(t, err)
 				ctx, cancel := context.WithCancel(t.Context())
-				waiting := inBackground(func() (*quorumlock.Hold, error) { return c.wait(nodes[2], ctx) })
+				waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.wait(nodes[2], ctx) })
 				list, err := simtest.ListOf(nodes[3], simtest.Soon(t), "")
 				require.NoError(t, err)
 				for _, l := range list {
 					require.Len(t, l.Waiters, 1, l.Name)
 				}
-				var behind <-chan outcome
+				var behind <-chan simtest.Outcome
 				if c.behind != nil {
-					behind = inBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(simtest.Soon(t), "job", c.behind...) })
+					behind = simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[4].Acquire(simtest.Soon(t), "job", c.behind...) })
 					require.Empty(t, behind)
 				}
 				cancel()
 				got := <-waiting
-				require.ErrorIs(t, got.err, quorumlock.ErrHeld)
-				require.ErrorIs(t, got.err, context.Canceled)
+				require.ErrorIs(t, got.Err, quorumlock.ErrHeld)
+				require.ErrorIs(t, got.Err, context.Canceled)
 				if behind != nil {
 					b := <-behind
-					require.NoError(t, b.err)
-					require.NoError(t, b.hold.Release(simtest.Soon(t)))
+					require.NoError(t, b.Err)
+					require.NoError(t, b.Hold.Release(simtest.Soon(t)))
 				}
 				require.NoError(t, held.Release(simtest.Soon(t)))
 				synctest.Wait()
@@ -177,7 +177,7 @@ func TestQueuesAreBounded(t *testing.T) {
 		_, err = nodes[2].Acquire(simtest.Soon(t), "a", quorumlock.MaxQueue(0), quorumlock.Shared())
 		require.NoError(t, err, "nobody need wait")
 		first, cancel := context.WithCancel(t.Context())
-		waiting := inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(first, "a", quorumlock.MaxQueue(1)) })
+		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(first, "a", quorumlock.MaxQueue(1)) })
 		full(nodes[3], "a", quorumlock.MaxQueue(1), quorumlock.Shared())
 
 		s, err := nodes[4].OpenSession(simtest.Soon(t), quorumlock.MaxWaits(2))
@@ -186,10 +186,10 @@ func TestQueuesAreBounded(t *testing.T) {
 		require.NoError(t, err, "what need not wait is not counted")
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		one := inBackground(func() (*quorumlock.Hold, error) { return s.Acquire(ctx, "pool", quorumlock.Limit(3)) })
+		one := simtest.InBackground(func() (*quorumlock.Hold, error) { return s.Acquire(ctx, "pool", quorumlock.Limit(3)) })
 		_, err = s.AcquireAll(simtest.Soon(t), []string{"a", "b"})
 		require.ErrorIs(t, err, quorumlock.ErrQueueFull, "it would have three places")
-		two := inBackground(func() (*quorumlock.Hold, error) { return s.Acquire(ctx, "a") })
+		two := simtest.InBackground(func() (*quorumlock.Hold, error) { return s.Acquire(ctx, "a") })
 		full(s, "a")
 		full(s, "pool", quorumlock.Limit(3))
 		info, err := nodes[5].Sessions(simtest.Soon(t))
@@ -200,13 +200,13 @@ func TestQueuesAreBounded(t *testing.T) {
 		_, err = nodes[4].AcquireAll(testenv.Canceled(t, time.Second), []string{"a", "b", "c"})
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "the node's own session has no limit")
 		require.NoError(t, pool.Release(simtest.Soon(t)))
-		require.NoError(t, (<-one).err)
-		three := inBackground(func() (*quorumlock.Hold, error) { return s.AcquireAll(ctx, []string{"a"}) })
+		require.NoError(t, (<-one).Err)
+		three := simtest.InBackground(func() (*quorumlock.Hold, error) { return s.AcquireAll(ctx, []string{"a"}) })
 		stop()
-		require.ErrorIs(t, (<-two).err, context.Canceled)
-		require.ErrorIs(t, (<-three).err, context.Canceled)
+		require.ErrorIs(t, (<-two).Err, context.Canceled)
+		require.ErrorIs(t, (<-three).Err, context.Canceled)
 		cancel()
-		require.ErrorIs(t, (<-waiting).err, context.Canceled)
+		require.ErrorIs(t, (<-waiting).Err, context.Canceled)
 		none, err := nodes[4].OpenSession(simtest.Soon(t), quorumlock.MaxWaits(0))
 		require.NoError(t, err)
 		full(none, "a")
@@ -250,9 +250,9 @@ func TestHeldErrorSaysAll(t *testing.T) {
 		_, err = nodes[3].TryAcquire(simtest.Soon(t), "pool", quorumlock.Limit(4), quorumlock.Permits(2))
 		check(err, 0)
 		require.NotErrorIs(t, err, context.DeadlineExceeded)
-		var waits []<-chan outcome
+		var waits []<-chan simtest.Outcome
 		for i := range 3 {
-			waits = append(waits, inBackground(func() (*quorumlock.Hold, error) {
+			waits = append(waits, simtest.InBackground(func() (*quorumlock.Hold, error) {
 				return nodes[3].Acquire(testenv.Canceled(t, time.Duration(20-i)*time.Second), "pool", quorumlock.Limit(4), quorumlock.Permits(2))
 			}))
 		}
@@ -260,11 +260,11 @@ func TestHeldErrorSaysAll(t *testing.T) {
 		check(err, 3)
 		for i := 2; i >= 0; i-- {
 			got := <-waits[i]
-			check(got.err, i)
-			require.ErrorIs(t, got.err, context.DeadlineExceeded)
-			require.ErrorContains(t, got.err, context.DeadlineExceeded.Error())
+			check(got.Err, i)
+			require.ErrorIs(t, got.Err, context.DeadlineExceeded)
+			require.ErrorContains(t, got.Err, context.DeadlineExceeded.Error())
 			if i > 0 {
-				require.ErrorContains(t, got.err, fmt.Sprintf("%d ahead in the queue", i))
+				require.ErrorContains(t, got.Err, fmt.Sprintf("%d ahead in the queue", i))
 			}
 		}
 	})
@@ -276,8 +276,8 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "b")
 		require.NoError(t, err)
-		before := inBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(testenv.Canceled(t, time.Minute), "b") })
-		third := inBackground(func() (*quorumlock.Hold, error) {
+		before := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[2].Acquire(testenv.Canceled(t, time.Minute), "b") })
+		third := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[2].Acquire(testenv.Canceled(t, time.Minute), "b", quorumlock.Shared())
 		})
 		_, err = nodes[3].TryAcquireAll(simtest.Soon(t), []string{"c", "b", "a"})
@@ -295,7 +295,7 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		require.Equal(t, 2, held.Ahead, "in the line of b")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
-		all := inBackground(func() (*quorumlock.Hold, error) {
+		all := simtest.InBackground(func() (*quorumlock.Hold, error) {
 			return nodes[3].AcquireAll(testenv.Canceled(t, 10*time.Second), []string{"c", "a", "b"})
 		})
 		inQueue(t, nodes[3], "a", 1)
@@ -308,12 +308,12 @@ func TestHeldErrorOfSeveralNames(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b", "c"}, info.Waiters[0].Names)
 		require.Equal(t, quorumlock.ModeExclusive, info.Mode)
-		require.ErrorIs(t, (<-all).err, context.DeadlineExceeded)
+		require.ErrorIs(t, (<-all).Err, context.DeadlineExceeded)
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		got := <-before
-		require.NoError(t, got.err)
-		require.NoError(t, got.hold.Release(simtest.Soon(t)))
-		require.NoError(t, (<-third).err)
+		require.NoError(t, got.Err)
+		require.NoError(t, got.Hold.Release(simtest.Soon(t)))
+		require.NoError(t, (<-third).Err)
 	})
 }
 
@@ -351,7 +351,7 @@ func TestAThousandDeadWaitersCostNothing(t *testing.T) {
 				}
 				simtest.Elapse(time.Second)
 				inQueue(t, nodes[1], "job", 1000)
-				live := inBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(t.Context(), "job", opts...) })
+				live := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[3].Acquire(t.Context(), "job", opts...) })
 				require.NoError(t, nodes[4].Admin().ForceClose(simtest.Soon(t), dead.ID(), quorumlock.Audit{By: "ops", Reason: "test"}))
 				for range 1000 {
 					require.ErrorIs(t, <-failed, quorumlock.ErrRevoked)
@@ -360,9 +360,9 @@ func TestAThousandDeadWaitersCostNothing(t *testing.T) {
 				before := s.Length()
 				require.NoError(t, held.Release(simtest.Soon(t)))
 				got := <-live
-				require.NoError(t, got.err)
+				require.NoError(t, got.Err)
 				require.Equal(t, before+1, s.Length())
-				require.NoError(t, got.hold.Release(simtest.Soon(t)))
+				require.NoError(t, got.Hold.Release(simtest.Soon(t)))
 				synctest.Wait()
 				list, err := simtest.ListOf(nodes[1], simtest.Soon(t), "")
 				require.NoError(t, err)

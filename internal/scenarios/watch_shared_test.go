@@ -68,7 +68,7 @@ func TestWatchTellsWhoLeavesOverAResize(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "pool", quorumlock.Limit(3), quorumlock.Permits(3))
 		require.NoError(t, err)
-		events := watching(t, nodes[2], "")
+		events := simtest.Watching(t, nodes[2], "")
 		synctest.Wait() // the snapshot was shown
 		got := make(chan error, 1)
 		go func() {
@@ -79,6 +79,6 @@ func TestWatchTellsWhoLeavesOverAResize(t *testing.T) {
 		require.NoError(t, nodes[1].Admin().Resize(simtest.Soon(t), "pool", 2))
 		require.ErrorIs(t, <-got, quorumlock.ErrPermits)
 		require.Equal(t, []string{"snapshot  pool=" + h.Token().String(), "synced ", "queued pool", "resized pool",
-			"left pool: " + quorumlock.ErrPermits.Error()}, texts(events))
+			"left pool: " + quorumlock.ErrPermits.Error()}, simtest.EventTexts(events))
 	})
 }

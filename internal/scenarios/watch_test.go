@@ -1,7 +1,6 @@
 package scenarios
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -12,51 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
-// watching collects what a watch tells.
-func watching(t *testing.T, n *quorumlock.Node, prefix string) (events chan quorumlock.Event) {
-	events = make(chan quorumlock.Event, 1000)
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	t.Cleanup(func() { cancel(); <-done })
-	go func() {
-		defer close(done)
-		for e, err := range n.Watch(ctx, prefix) {
-			if err != nil {
-				return
-			}
-			events <- e
-		}
-	}()
-	return events
-}
-
-func texts(events chan quorumlock.Event) (all []string) {
-	synctest.Wait()
-	for len(events) > 0 {
-		e := <-events
-		s := fmt.Sprintf("%s %s", e.Kind, e.Name)
-		if e.Token != 0 {
-			s += fmt.Sprint(" ", e.Token)
-		}
-		for _, l := range e.Locks {
-			s += fmt.Sprintf(" %s=%s", l.Name, l.Holders[0].Token)
-		}
-		if e.Cause != nil {
-			s += ": " + e.Cause.Error()
-		}
-		all = append(all, s)
-	}
-	return all
-}
-
 func TestWatch(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		a, err := nodes[1].Acquire(simtest.Soon(t), "jobs/a")
 		require.NoError(t, err)
 		other, err := nodes[1].Acquire(simtest.Soon(t), "other")
 		require.NoError(t, err)
-		events := watching(t, nodes[3], "jobs/")
-		require.Equal(t, []string{fmt.Sprintf("snapshot  jobs/a=%d", a.Token()), "synced "}, texts(events))
+		events := simtest.Watching(t, nodes[3], "jobs/")
+		require.Equal(t, []string{fmt.Sprintf("snapshot  jobs/a=%d", a.Token()), "synced "}, simtest.EventTexts(events))
 		require.NoError(t, other.Release(simtest.Soon(t)))
 		s, err := nodes[2].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
@@ -70,6 +32,6 @@ func TestWatch(t *testing.T) {
 		require.NoError(t, <-got)
 		require.NoError(t, nodes[4].Admin().ForceClose(simtest.Soon(t), s.ID(), quorumlock.Audit{By: "ops", Reason: "gone mad"}))
 		require.Equal(t, []string{"queued jobs/a", fmt.Sprintf("released jobs/a %d", a.Token()), fmt.Sprintf("granted jobs/a %d", a.Token()+2),
-			fmt.Sprintf(`lost jobs/a %d: quorumlock: revoked by "ops": "gone mad"`, a.Token()+2)}, texts(events))
+			fmt.Sprintf(`lost jobs/a %d: quorumlock: revoked by "ops": "gone mad"`, a.Token()+2)}, simtest.EventTexts(events))
 	})
 }

@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -106,4 +110,65 @@ func EveryCall(n *quorumlock.Node, h *quorumlock.Hold) map[string]func(ctx conte
 			return h.Release(ctx)
 		},
 	}
+}
+
+// ForceCalls are the calls that put something right, each on a lock of its own that it
+// finds as it wants it.
+func ForceCalls(t *testing.T, n *quorumlock.Node, holder *quorumlock.Node) map[string]func(ctx context.Context) error {
+	take := func(on Locker, name string, opts ...quorumlock.AcquireOption) *quorumlock.Hold {
+		h, err := on.Acquire(Soon(t), name, opts...)
+		require.NoError(t, err)
+		return h
+	}
+	s, err := holder.OpenSession(Soon(t))
+	require.NoError(t, err)
+	held, own := take(holder, "forced"), take(n, "mine")
+	take(holder, "asked")
+	take(holder, "pool", quorumlock.Limit(2))
+	return map[string]func(ctx context.Context) error{
+		"release": func(ctx context.Context) error {
+			return n.Admin().ForceRelease(ctx, "forced", held.Token(), quorumlock.Audit{By: "ops", Reason: "test"})
+		},
+		"close": func(ctx context.Context) error {
+			return n.Admin().ForceClose(ctx, s.ID(), quorumlock.Audit{By: "ops", Reason: "test"})
+		},
+		"yield": func(ctx context.Context) error {
+			return n.Admin().RequestYield(ctx, "asked", quorumlock.Audit{By: "ops", Reason: "test"})
+		},
+		"resize":    func(ctx context.Context) error { return n.Admin().Resize(ctx, "pool", 3) },
+		"downgrade": func(ctx context.Context) error { return own.Downgrade(ctx) },
+	}
+}
+
+// HoldNumbered takes the locks with the numbers from first up to end.
+func HoldNumbered(t *testing.T, n *quorumlock.Node, prefix string, first, end int, opts ...quorumlock.AcquireOption) []*quorumlock.Hold {
+	holds := make([]*quorumlock.Hold, end-first)
+	var callers sync.WaitGroup
+	for i := range holds {
+		callers.Go(func() {
+			var err error
+			holds[i], err = n.Acquire(t.Context(), fmt.Sprintf("%s%06d", prefix, first+i), opts...)
+			assert.NoError(t, err)
+		})
+	}
+	callers.Wait()
+	return holds
+}
+
+// An Outcome is how an acquire ended.
+type Outcome struct {
+	Hold *quorumlock.Hold
+	Err  error
+	At   time.Time
+}
+
+// InBackground makes a call in the background, and returns once it waits.
+func InBackground(call func() (*quorumlock.Hold, error)) <-chan Outcome {
+	c := make(chan Outcome, 1)
+	go func() {
+		h, err := call()
+		c <- Outcome{h, err, time.Now()}
+	}()
+	synctest.Wait()
+	return c
 }

@@ -102,3 +102,9 @@ func AwaitFeatureLevel(t testing.TB, nodes map[uint64]*quorumlock.Node, level by
 		}
 	}
 }
+
+// CounterOf is the token counter of the first group, as a node has applied it.
+func CounterOf(n *quorumlock.Node) (counter fencing.Token) {
+	probe.View(n, 0, func(state lockfsm.View) { counter = state.Token() })
+	return counter
+}

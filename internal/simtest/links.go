@@ -85,3 +85,17 @@ func (l *Links) WhyEnded() error {
 	defer l.Mu.Unlock()
 	return errors.Join(l.Ends...)
 }
+
+// Overheard is a client's end of a link that tells of what it hears.
+type Overheard struct {
+	link.Stream
+	Tell func(frame []byte)
+}
+
+func (o Overheard) Receive() ([]byte, error) {
+	frame, err := o.Stream.Receive()
+	if err == nil {
+		o.Tell(frame)
+	}
+	return frame, err
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -108,4 +109,21 @@ func RunWith(t *testing.T, change func(o *quorumlock.Options, asleep func() time
 		synctest.Wait() // every replica has applied the start of the others
 		test(t, s, nodes, func(d time.Duration) { slept.Add(int64(d)) })
 	})
+}
+
+// RunAtLevel is Run once the replicas agree that they all know of locks that linger.
+func RunAtLevel(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node)) {
+	Run(t, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node) {
+		AwaitFeatureLevel(t, nodes, holder.LingerLevel)
+		synctest.Wait()
+		test(t, s, nodes)
+	})
+}
+
+// RunWithQuotas is Run with quotas on every node.
+func RunWithQuotas(t *testing.T, quotas []quorumlock.Quota, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node)) {
+	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Quotas = quotas },
+		func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+			test(t, s, nodes)
+		})
 }

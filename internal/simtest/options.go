@@ -32,3 +32,6 @@ func Loud(logs map[uint64]*testenv.Lines) func(*quorumlock.Options) {
 		o.Logger = slog.New(slog.NewTextHandler(logs[o.ReplicaID], nil))
 	}
 }
+
+// Unchanged leaves options as they are.
+func Unchanged(*quorumlock.Options) {}

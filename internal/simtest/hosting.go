@@ -1,0 +1,37 @@
+package simtest
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/server"
+)
+
+// HostingAt serves hosted sessions through a node.
+type HostingAt struct {
+	link.Hosting
+	Node *quorumlock.Node
+}
+
+// RunHosting runs a test with five nodes that serve hosted sessions.
+func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) link.Hosting)) {
+	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+		AwaitFeatureLevel(t, nodes, server.HostedLevel)
+		synctest.Wait()
+		test(t, s, func(id uint64) link.Hosting {
+			return HostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
+		})
+		Settled(t, nodes)
+	})
+}
+
+// Plain is an acquire without options.
+var Plain []quorumlock.AcquireOption
+
+// AsCaller returns what serves a caller through the replica of h.
+func AsCaller(h link.Hosting, caller link.Caller) link.Hosting {
+	return link.HostSessions(h.(HostingAt).Node, &caller)
+}
