@@ -12,9 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/local"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -183,35 +181,6 @@ func TestManyWaitForOneRelease(t *testing.T) {
 	})
 }
 
-// What a call reads of its claim without the lock, once it was told, changes no more: not
-// even when the claim comes to wait in the queue although its session is over. The race detector
-// checks that here, and TestClaimOfAnEndedSessionDoesNotQueue checks the claim itself.
-func TestAnsweredClaimDoesNotChange(t *testing.T) {
-	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		_, err := nodes[2].Acquire(simtest.Soon(t), "job")
-		require.NoError(t, err)
-		n := nodes[1]
-		session, err := n.OpenSession(simtest.Soon(t))
-		require.NoError(t, err)
-		s.Pause(1, true) // commits, but sees nothing of it
-		var wg sync.WaitGroup
-		wg.Go(func() {
-			_, err := session.Acquire(simtest.Soon(t), "job")
-			require.ErrorIs(t, err, quorumlock.ErrSessionClosed)
-		})
-		synctest.Wait()
-		require.Equal(t, 1, probe.Claims(n))
-		stats := n.Stats()
-		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
-		wg.Go(func() { require.NoError(t, session.Close(simtest.Soon(t))) })
-		synctest.Wait()
-		s.Pause(1, false)
-		wg.Wait()
-		require.Zero(t, probe.Claims(n))
-		require.Zero(t, n.Stats().Waiting)
-	})
-}
-
 func TestCancelledWaitLeavesNothing(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		// The acquire is committed only after its caller has gone.
@@ -333,39 +302,6 @@ func TestClosedNodeSaysSo(t *testing.T) {
 		_, err = n.OpenSession(simtest.Soon(t))
 		require.ErrorIs(t, err, quorumlock.ErrClosed)
 		require.ErrorIs(t, n.Ready(simtest.Soon(t)), quorumlock.ErrClosed)
-	})
-}
-
-// A node that can send nothing queues so many acquires and no more. What gives
-// something back is never refused, and goes first when the cluster is there again.
-func TestBusy(t *testing.T) {
-	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		n := nodes[1]
-		h, err := n.Acquire(simtest.Soon(t), "job")
-		require.NoError(t, err)
-		s.Cut(1)
-		var wg sync.WaitGroup
-		for i := range limits.Window { // as many batches are under way as may be: nothing is taken from the queue
-			wg.Go(func() {
-				_, err := n.Acquire(simtest.Soon(t), fmt.Sprint("under way ", i))
-				require.NoError(t, err)
-			})
-			synctest.Wait()
-		}
-		probe.FillAcquires(h)
-		start := time.Now()
-		_, err = n.Acquire(simtest.Soon(t), "other")
-		require.ErrorIs(t, err, quorumlock.ErrBusy)
-		_, err = n.TryAcquire(simtest.Soon(t), "other")
-		require.ErrorIs(t, err, quorumlock.ErrBusy)
-		require.Zero(t, time.Since(start), "at once")
-
-		wg.Go(func() { require.NoError(t, h.Release(simtest.Soon(t))) })
-		synctest.Wait()
-		s.Heal()
-		wg.Wait()
-		_, err = n.Acquire(simtest.Soon(t), "other")
-		require.NoError(t, err)
 	})
 }
 

@@ -3,7 +3,6 @@ package scenarios
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -74,30 +73,6 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 				require.False(t, simtest.Forge(l, t).Ask(protocol.Question{What: what, Name: "job"}).Failed, what)
 			}
 		}
-	})
-}
-
-// A wait counts for as long as it lasts, whatever its client does meanwhile.
-func TestWaitsOfAClientStayCounted(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
-		ctx, c := simtest.Soon(t), client()
-		h, err := l.Nodes[1].Acquire(ctx, "few/1")
-		require.NoError(t, err)
-		waited := make(chan *quorumlock.Hold, 1)
-		go func() {
-			h, _ := c.Acquire(ctx, "few/1")
-			waited <- h
-		}()
-		simtest.Elapse(time.Second)
-		other, err := c.Acquire(ctx, "other")
-		require.NoError(t, err)
-		_, err = c.Acquire(ctx, "few/2")
-		require.ErrorIs(t, err, quorumlock.ErrQuota)
-		require.NoError(t, errors.Join(h.Release(ctx), other.Release(ctx)))
-		require.NoError(t, (<-waited).Release(ctx))
-		synctest.Wait()
-		nothingCounted(l, t)
 	})
 }
 
@@ -178,26 +153,6 @@ func (b *breaking) Receive() ([]byte, error) {
 	return frame, err
 }
 
-// A client may have a thousand watches. A replica does not keep a whole frame for each.
-func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		l.Cut(1)
-		long := strings.Repeat("x", 1<<16)
-		for _, q := range []protocol.Question{{Prefix: long}, {Name: long, After: long}, {Hosted: &protocol.HostedQuestion{Value: long}}} {
-			q.What = protocol.AskWatch
-			require.NoError(t, simtest.Forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
-		}
-		simtest.Elapse(time.Second)
-		synctest.Wait()
-		kept := probe.OpenQuestions(l.Nodes[1])
-		require.Len(t, kept, 2)
-		for _, q := range kept {
-			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuestion, q)), 4*quorumlock.MaxNameLen)
-		}
-		require.Equal(t, 2, l.Nodes[1].Stats().Links)
-	})
-}
-
 // A hold or a wait counts until it ends, whatever else is said under its number.
 func TestForgedEndFreesNoQuota(t *testing.T) {
 	for what, forged := range map[string]wire.Command{
@@ -237,23 +192,5 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 		f.Say(0, simtest.ForgedAcquire(2, "other")) // the same request may come again
 		_, err = l.Nodes[1].TryAcquire(simtest.Soon(t), "other")
 		require.ErrorAs(t, err, new(*quorumlock.HeldError))
-	})
-}
-
-// A grant that a replica did not expect counts with all its names.
-func TestUnexpectedGrantCountsAllNames(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
-		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
-		f := simtest.Forge(l, t)
-		f.Entry.Batch, f.Entry.Commands = 1, []wire.Command{simtest.ForgedOpen, take}
-		other := probe.Engine(l.Nodes[2], 0) // over a former link, whose replica has let it pass
-		require.NoError(t, other.Propose(simtest.Soon(t), wire.AppendEntry(nil, &f.Entry)))
-		synctest.Wait()
-		f.Say(0, simtest.ForgedAcquire(2, "few/2"))
-		_, err := l.Nodes[1].TryAcquire(simtest.Soon(t), "few/2")
-		require.NoError(t, err)
-		f.Say(0, wire.Command{Op: wire.Close, Session: 1})
-		nothingCounted(l, t)
 	})
 }

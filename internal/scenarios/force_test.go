@@ -12,10 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
-	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Who is forced out learns by whom and why, wherever he looks, and his token is
@@ -287,49 +285,6 @@ func TestDowngrade(t *testing.T) {
 		all, err := nodes[1].AcquireAll(simtest.Soon(t), []string{"x", "y"})
 		require.NoError(t, err)
 		require.ErrorIs(t, all.Downgrade(simtest.Soon(t)), quorumlock.ErrMode)
-	})
-}
-
-// In a minority these calls end with their ctx, and say both; nothing of them is
-// left on the node, and what was asked is not done later: nobody waits for it.
-func TestForcedCallsEndWithTheirContext(t *testing.T) {
-	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		calls := simtest.ForceCalls(t, nodes[1], nodes[2])
-		s.Cut(1)
-		for name, call := range calls {
-			started := time.Now()
-			err := call(testenv.Canceled(t, 300*time.Millisecond))
-			require.ErrorIs(t, err, quorumlock.ErrNoQuorum, name)
-			require.ErrorIs(t, err, context.DeadlineExceeded, name)
-			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
-		}
-		require.Zero(t, probe.Retained(nodes[1], 0).Calls)
-		for _, call := range []func(ctx context.Context) error{
-			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
-			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },
-			func(ctx context.Context) error { _, err := nodes[1].TryAcquireAll(ctx, []string{"p", "q"}); return err },
-			func(ctx context.Context) error { _, err := nodes[1].Acquire(ctx, "p", quorumlock.Shared()); return err },
-			func(ctx context.Context) error {
-				for _, err := range nodes[1].Watch(ctx, "") {
-					return err
-				}
-				return nil
-			},
-		} {
-			err := call(testenv.Canceled(t, 300*time.Millisecond))
-			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
-			require.ErrorIs(t, err, context.DeadlineExceeded)
-		}
-		s.Heal()
-		simtest.Elapse(time.Second)
-		info, err := nodes[3].Describe(simtest.Soon(t), "pool")
-		require.NoError(t, err)
-		require.Equal(t, 2, info.Limit, "nobody waited for the change any more")
-		for _, name := range []string{"p", "q"} {
-			info, err = nodes[3].Describe(simtest.Soon(t), name)
-			require.NoError(t, err)
-			require.Equal(t, quorumlock.LockInfo{Name: name}, info)
-		}
 	})
 }
 

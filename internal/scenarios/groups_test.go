@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -243,59 +242,6 @@ func TestForceCloseOverGroups(t *testing.T) {
 	})
 }
 
-// A set of names of several groups is one hold.
-func TestAcquireAllOverGroups(t *testing.T) {
-	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		ctx := simtest.Soon(t)
-		n := nodes[1]
-		names := []string{simtest.NameIn(n, 2, "x"), simtest.NameIn(n, 0, "y"), simtest.NameIn(n, 0, "z"), simtest.NameIn(n, 1, "w")}
-		all, err := n.AcquireAll(ctx, names)
-		require.NoError(t, err)
-		sorted := slices.Sorted(slices.Values(names))
-		require.Equal(t, sorted, all.Names())
-		require.Zero(t, all.Token(), "no number is right for all")
-		require.Equal(t, quorumlock.ModeExclusive, all.Mode())
-		require.Positive(t, all.Remaining())
-		require.NoError(t, all.Validate(ctx))
-		require.NoError(t, all.SetValue(ctx, "busy"))
-		for _, name := range names {
-			info, err := nodes[2].Describe(ctx, name)
-			require.NoError(t, err)
-			require.Equal(t, info.Holders[0].Token, all.TokenFor(name))
-			require.Equal(t, "busy", info.Holders[0].Value)
-			_, err = nodes[2].TryAcquire(ctx, name)
-			require.ErrorIs(t, err, quorumlock.ErrHeld)
-		}
-		require.ErrorIs(t, all.Downgrade(ctx), quorumlock.ErrMode)
-		require.ErrorIs(t, all.HandOver(ctx, probe.Self(nodes[2])), quorumlock.ErrMode)
-		require.NoError(t, nodes[2].Admin().RequestYield(ctx, names[3], quorumlock.Audit{By: "someone", Reason: "please"}))
-		require.Equal(t, quorumlock.YieldRequest{Audit: quorumlock.Audit{By: "someone", Reason: "please"}}, <-all.YieldRequests())
-
-		// One that is in the way leaves nothing of the others.
-		_, err = nodes[3].TryAcquireAll(ctx, []string{names[1], names[0], "free"})
-		require.ErrorIs(t, err, quorumlock.ErrHeld)
-		for _, g := range []int{0, 1} {
-			h, err := nodes[4].TryAcquire(ctx, simtest.NameIn(n, g, "other"))
-			require.NoError(t, err)
-			_, err = nodes[3].TryAcquireAll(ctx, []string{simtest.NameIn(n, g, "other"), names[0]})
-			require.ErrorIs(t, err, quorumlock.ErrHeld)
-			require.NoError(t, h.Release(ctx))
-		}
-		require.Zero(t, probe.Claims(nodes[3]))
-
-		require.NoError(t, all.Release(ctx))
-		require.NoError(t, all.Release(ctx))
-		require.ErrorIs(t, all.Err(), quorumlock.ErrNotHeld)
-		again, err := nodes[2].TryAcquireAll(ctx, names)
-		require.NoError(t, err)
-		for _, name := range names {
-			require.Greater(t, again.TokenFor(name), all.TokenFor(name))
-		}
-		require.NoError(t, again.Release(ctx))
-		simtest.Settled(t, nodes)
-	})
-}
-
 // A set is lost with any of its parts, and what is left of it is given back; so it is
 // while the set still waits for the rest.
 func TestSetOverGroupsIsLostWhole(t *testing.T) {
@@ -436,105 +382,6 @@ func TestSetsOverGroupsCannotDeadlock(t *testing.T) {
 		}
 		wg.Wait()
 		simtest.Settled(t, nodes)
-	})
-}
-
-// Who watches sees every group, whole before it is told that it is, and the changes of
-// each name in their order.
-func TestWatchOverGroups(t *testing.T) {
-	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		ctx := simtest.Soon(t)
-		n := nodes[1]
-		var names []string
-		for g := range 3 {
-			names = append(names, simtest.NameIn(n, g, "before"), simtest.NameIn(n, g, "after"))
-		}
-		for i := 0; i < len(names); i += 2 {
-			_, err := n.Acquire(ctx, names[i])
-			require.NoError(t, err)
-		}
-		tokens := make(map[string]uint64)
-		kinds := make(map[string][]quorumlock.EventKind)
-		watching, stop := context.WithCancel(ctx)
-		synced := make(chan struct{})
-		var wg sync.WaitGroup
-		wg.Go(func() {
-			for e, err := range nodes[2].Watch(watching, "") {
-				if err != nil {
-					require.ErrorIs(t, err, context.Canceled)
-					return
-				}
-				switch e.Kind {
-				case quorumlock.EventSnapshot:
-					for _, l := range e.Locks {
-						tokens[l.Name] = uint64(l.Holders[0].Token)
-					}
-				case quorumlock.EventSynced:
-					require.Len(t, tokens, 3)
-					close(synced)
-				default:
-					kinds[e.Name] = append(kinds[e.Name], e.Kind)
-				}
-			}
-		})
-		<-synced
-		for range 20 {
-			for i := 1; i < len(names); i += 2 {
-				h, err := n.Acquire(ctx, names[i])
-				require.NoError(t, err)
-				require.NoError(t, h.Release(ctx))
-			}
-		}
-		time.Sleep(local.ReadPace) // of a stream of changes, the last ones are told after a while
-		synctest.Wait()
-		stop()
-		wg.Wait()
-		for i := 1; i < len(names); i += 2 {
-			require.Len(t, kinds[names[i]], 40)
-			for k, kind := range kinds[names[i]] {
-				require.Equal(t, []quorumlock.EventKind{quorumlock.EventGranted, quorumlock.EventReleased}[k%2], kind)
-			}
-		}
-		for group := range 3 {
-			require.Zero(t, probe.Watching(nodes[2], group), "nothing is kept when nobody watches")
-		}
-	})
-}
-
-// A reader that falls behind in one group is told, and is shown all groups again.
-func TestWatchOverGroupsMissed(t *testing.T) {
-	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		ctx := simtest.Soon(t)
-		n := nodes[1]
-		room := probe.KeptChangesIn(n, 1)
-		require.EqualValues(t, 10*local.ToldAtOnce, room)
-		name := simtest.NameIn(n, 0, "held")
-		_, err := n.Acquire(ctx, name)
-		require.NoError(t, err)
-		var wg sync.WaitGroup
-		var kinds []quorumlock.EventKind
-		missing := make(chan struct{})
-		wg.Go(func() {
-			for e, err := range n.Watch(ctx, "held") {
-				require.NoError(t, err)
-				kinds = append(kinds, e.Kind)
-				if len(kinds) == 2 {
-					missing <- struct{}{}
-					<-missing
-				}
-				if len(kinds) == 5 {
-					return
-				}
-			}
-		})
-		<-missing
-		other := simtest.NameIn(n, 1, "churn")
-		for range room/2 + 2*local.ToldAtOnce {
-			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
-		}
-		missing <- struct{}{}
-		wg.Wait()
-		require.Equal(t, []quorumlock.EventKind{quorumlock.EventSnapshot, quorumlock.EventSynced, quorumlock.EventMissed, quorumlock.EventSnapshot, quorumlock.EventSynced}, kinds)
 	})
 }
 

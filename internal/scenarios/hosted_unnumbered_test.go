@@ -10,8 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/probe"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -166,26 +164,6 @@ func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
 			require.LessOrEqual(s.T, time.Since(sent), wait+2*simtest.ServiceTTL)
 		})
 	}
-}
-
-func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
-	simtest.RunService(t, 1, func(s *simtest.Service) {
-		const name = "fast/job"
-		h, id := s.Hold(name), s.Session("worker", false)
-		via, _ := s.Bystander(name)
-		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
-		simtest.Elapse(time.Second)
-		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
-		probe.BreakSlotLink(s.Nodes[via], lab.SlotOf(name))
-		s.Cut(via)
-		simtest.Elapse(time.Millisecond)
-		require.NoError(s.T, h.Release(s.Ctx))
-		require.NoError(s.T, s.At(1).Release(s.Ctx, id, name, s.Grant(id, name, 0).Token))
-		require.Empty(s.T, s.Claims(name))
-		s.Heal()
-		require.ErrorIs(s.T, (<-zombie).Err, server.ErrDelayed)
-		require.Empty(s.T, s.Claims(name))
-	})
 }
 
 func TestUnnumberedRequestOnOtherTermsReplacesAnAbandonedWait(t *testing.T) {

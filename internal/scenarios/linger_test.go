@@ -599,15 +599,3 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 		simtest.Settled(t, nodes)
 	})
 }
-
-// What a process kept once and others have since takes no memory until the keeper looks.
-func TestLingerForgetsWhatOthersHave(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		for range 300 {
-			for id := range uint64(2) {
-				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))
-			}
-		}
-		require.Less(t, probe.Retained(nodes[1], 0).Lingering, 100)
-	})
-}

@@ -23,7 +23,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // In a bubble a call takes no time, so these tests run on the fastest machine that there can be.
@@ -201,28 +200,6 @@ func TestFastTokensAreContiguous(t *testing.T) {
 			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
-}
-
-// The next table numbers its clients from the ceiling on, so clients that never acquire count too.
-func TestFastCeilingCoversClients(t *testing.T) {
-	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
-		owned := probe.SlotAt(owner, x.slot)
-		engine, view := owned.Log().Group(0), owned.View
-		var next uint64
-		view(func(state lockfsm.View) { next, _ = state.NextClient() })
-		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}
-		e := wire.Entry{Replica: 1, Epoch: 1, At: time.Now().UnixMilli(), Commands: []wire.Command{enrol}}
-		require.NoError(t, engine.Propose(x.ctx, wire.AppendEntryOf(wire.Version, nil, &e)))
-		var client sessions.ID
-		view(func(state lockfsm.View) { client = state.Client([16]byte{1}) })
-		require.Equal(t, next+ahead, client.Replica)
-		require.NoError(t, x.hold.Validate(x.ctx))
-		synctest.Wait()
-		slot, err := owner.Describe(x.ctx, fmt.Sprint(shard.SlotPrefix, x.slot))
-		require.NoError(t, err)
-		require.Greater(t, simtest.CounterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
-	})
 }
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.

@@ -1,4 +1,4 @@
-package scenarios
+package local_test
 
 import (
 	"context"
@@ -376,5 +376,60 @@ func TestSessions(t *testing.T) {
 		require.NoError(t, a.Close(simtest.Soon(t)))
 		require.NoError(t, (<-waiting).Err)
 		check(b.ID().String() + " b on 4: 2 held, 0 waits")
+	})
+}
+
+// What clients know from a watch is what List says whenever nothing changes, although their links are cut again and again, and
+// the next replica lags behind.
+func TestClientWatchTellsAll(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		seed := testenv.Seed(t)
+		rng := rand.New(rand.NewPCG(seed, 5))
+		ctx, cancel := context.WithCancel(t.Context())
+		var watchers, calls sync.WaitGroup
+		var readers []*simtest.WatchReader
+		for i := range 6 {
+			c := client()
+			r := &simtest.WatchReader{Picture: simtest.NewPicture([]string{"", "a", "b1"}[i%3]), Slow: func() time.Duration { return 0 }}
+			readers = append(readers, r)
+			watchers.Go(func() { r.Run(ctx, c) })
+		}
+		for range 4 {
+			stop, end := context.WithCancel(ctx)
+			for id := range l.Nodes {
+				own := rand.New(rand.NewPCG(seed, rng.Uint64()))
+				calls.Go(func() { doAll(stop, t, l.Nodes[id], own) })
+			}
+			for range 5 {
+				simtest.Elapse(time.Duration(rng.IntN(1000)) * time.Millisecond)
+				to := uint64(1 + rng.IntN(5))
+				s.Pause(to, true)
+				l.Cut(to)
+				simtest.Elapse(time.Duration(rng.IntN(400)) * time.Millisecond)
+				s.Pause(to, false)
+			}
+			end()
+			calls.Wait()
+			simtest.Elapse(time.Minute) // MinHold and MaxHold end
+			synctest.Wait()
+			for i, r := range readers {
+				r.Look(func(p *simtest.Picture) {
+					require.NoError(t, p.Err, "reader %d", i)
+					require.True(t, p.Synced)
+					require.Equal(t, simtest.ListedText(t, l.Nodes[1], p.Prefix), p.Text(), "reader %d, of %q", i, p.Prefix)
+				})
+			}
+		}
+		cancel()
+		watchers.Wait()
+		for _, r := range readers {
+			require.ErrorIs(t, r.Picture.Err, context.Canceled)
+			require.NotZero(t, r.Picture.Missed)
+			require.NotZero(t, r.Picture.Kinds[quorumlock.EventLost]+r.Picture.Kinds[quorumlock.EventReleased])
+		}
+		synctest.Wait()
+		for id, n := range l.Nodes {
+			require.Zero(t, probe.Watching(n, 0).Watchers, "replica %d still watches", id)
+		}
 	})
 }

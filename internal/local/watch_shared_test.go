@@ -1,4 +1,4 @@
-package scenarios
+package local_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package scenarios
+package fast_test
 
 import (
 	"context"

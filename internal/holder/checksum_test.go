@@ -1,4 +1,4 @@
-package scenarios
+package holder_test
 
 import (
 	"context"

@@ -1,0 +1,83 @@
+package fast_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// A client asks a slot for names of others, and for what no slot has. It is not listened to.
+func TestClientsKeepToTheirSlot(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx, c := simtest.Soon(t), client()
+		h, err := c.Acquire(ctx, "fast/job")
+		require.NoError(t, err)
+		other := "fast/other"
+		for lab.SlotOf(other) == lab.SlotOf("fast/job") {
+			other += "s"
+		}
+		own, slot := h.Session().ID(), lab.SlotOf("fast/job")
+		for what, command := range map[string]wire.Command{
+			"a strict name":   {Op: wire.Acquire, Name: "job"},
+			"another slot":    {Op: wire.Acquire, Name: other},
+			"several names":   {Op: wire.Take, More: &wire.More{Names: []string{"fast/job", "fast/job2"}}},
+			"a scheduled job": {Op: wire.Claim, Name: "fast/job", More: &wire.More{Call: 1}},
+		} {
+			command.Session, command.Hold, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
+			require.NoError(t, h.Validate(ctx)) // over the last link
+			synctest.Wait()
+			var batch uint64
+			probe.SlotAt(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
+				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
+			})
+			l.Mu.Lock()
+			end := l.Last
+			l.Mu.Unlock()
+			require.NoError(t, end.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.Replica, Epoch: own.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
+			testenv.Eventually(t, "it needs another link after "+what, func() bool {
+				l.Mu.Lock()
+				defer l.Mu.Unlock()
+				return l.Last != end
+			})
+		}
+		for info, err := range c.List(ctx, "") {
+			require.NoError(t, err)
+			require.Contains(t, []string{"fast/job", shard.SlotName(lab.SlotOf("fast/job"))}, info.Name)
+		}
+		require.NoError(t, h.Release(ctx))
+	})
+}
+
+func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		const name = "fast/job"
+		h, id := s.Hold(name), s.Session("worker", false)
+		via, _ := s.Bystander(name)
+		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
+		simtest.Elapse(time.Second)
+		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
+		probe.BreakSlotLink(s.Nodes[via], lab.SlotOf(name))
+		s.Cut(via)
+		simtest.Elapse(time.Millisecond)
+		require.NoError(s.T, h.Release(s.Ctx))
+		require.NoError(s.T, s.At(1).Release(s.Ctx, id, name, s.Grant(id, name, 0).Token))
+		require.Empty(s.T, s.Claims(name))
+		s.Heal()
+		require.ErrorIs(s.T, (<-zombie).Err, server.ErrDelayed)
+		require.Empty(s.T, s.Claims(name))
+	})
+}
