@@ -24,6 +24,12 @@ import (
 
 func bookOf(n *quorumlock.Node) *peer.Book { return probe.Host(n).(*replica.Replica).Book() }
 
+// storageOf is the id of a replica's own storage.
+func storageOf(n *quorumlock.Node) [16]byte {
+	seen, _ := probe.Host(n).(*replica.Replica).Storages()
+	return seen[probe.Self(n).Replica]
+}
+
 // awaitPairs waits until the log names the storages of replicas, as a node sees it.
 func awaitPairs(c *testcluster.Cluster, n *quorumlock.Node, replicas ...uint64) {
 	c.T.Helper()
@@ -150,7 +156,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := quorumlock.Open(twin(c, dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
-	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).Seen()[5] == probe.Storage(b) })
+	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).Seen()[5] == storageOf(b) })
 	require.Empty(t, simtest.PairedIn(b), "it was told nothing")
 	require.NoError(t, b.Close())
 
@@ -163,7 +169,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	a := start(c, twin(c, dirA, addrs[0], 1))
 	votes(c, a, 5)
 	awaitPairs(c, c.Node(2), 5)
-	require.Equal(t, probe.Storage(a), simtest.PairedIn(c.Node(2))[5])
+	require.Equal(t, storageOf(a), simtest.PairedIn(c.Node(2))[5])
 	held, err := a.Acquire(ctx, "job")
 	require.NoError(t, err)
 	for range missed {
@@ -187,19 +193,19 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	c.Faults.Join()
 	a = start(c, again)
 	awaitPairs(c, c.Node(1), 5)
-	require.Equal(t, probe.Storage(a), simtest.PairedIn(c.Node(1))[5])
+	require.Equal(t, storageOf(a), simtest.PairedIn(c.Node(1))[5])
 	refused(c, b)
 	require.Empty(t, simtest.PairedIn(b))
 
 	// 1 is told where A is, and not where B is, and knows that after a restart too.
 	faultsOfA.Join()
 	for range 2 {
-		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).Seen()[5] == probe.Storage(a) })
+		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).Seen()[5] == storageOf(a) })
 		testenv.Eventually(t, "1 knows where A is", func() bool { return bookOf(c.Node(1)).Address(5) == addrs[1] })
 		c.CloseNodes(1)
 		c.OpenNodes(1)
-		require.True(t, bookOf(c.Node(1)).Owns(5, probe.Storage(a)))
-		require.False(t, bookOf(c.Node(1)).Owns(5, probe.Storage(b)))
+		require.True(t, bookOf(c.Node(1)).Owns(5, storageOf(a)))
+		require.False(t, bookOf(c.Node(1)).Owns(5, storageOf(b)))
 	}
 	require.NoError(t, a.Ready(ctx))
 
@@ -252,7 +258,7 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	a, err := quorumlock.Open(twin(c, t.TempDir(), addrs[0], 2))
 	require.NoError(t, err)
 	for _, id := range []uint64{1, 3, 4} {
-		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).Seen()[5] == probe.Storage(a) })
+		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).Seen()[5] == storageOf(a) })
 	}
 	require.NoError(t, a.Close())
 	c.Faults.Join()
@@ -263,8 +269,8 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	b := start(c, twin(c, t.TempDir(), addrs[0], 1, 3, 4))
 	for _, id := range []uint64{1, 2, 3, 4} {
 		awaitPairs(c, c.Node(id), 5)
-		require.Equal(t, probe.Storage(b), simtest.PairedIn(c.Node(id))[5])
-		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).Owns(5, probe.Storage(a)) })
+		require.Equal(t, storageOf(b), simtest.PairedIn(c.Node(id))[5])
+		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).Owns(5, storageOf(a)) })
 	}
 	require.NoError(t, b.Close())
 	c.Faults.Join()
@@ -300,7 +306,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	c.CloseNodes(3)
 	c.OpenNodes(3)
 	awaitPairs(c, a, 1, 2, 3, 5)
-	require.Equal(t, probe.Storage(a), simtest.PairedIn(a)[5])
+	require.Equal(t, storageOf(a), simtest.PairedIn(a)[5])
 }
 
 // While the log names nobody, two processes under one new id take no part, and a replacement
@@ -340,9 +346,9 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		lab.Tune(&o, members.PairLevel-1, 0)
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
-		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == probe.Storage(n) })
+		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == storageOf(n) })
 		require.NoError(t, n.Close())
-		return probe.Storage(n)
+		return storageOf(n)
 	}
 	a, b := twin(1), twin(2)
 	for _, id := range c.IDs() {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -276,7 +277,7 @@ func TestTLSRotation(t *testing.T) {
 			n := c.Node(id)
 			want, err := os.ReadFile(c.Options[probe.Self(n).Replica].TLS.Cert)
 			require.NoError(t, err)
-			testenv.Eventually(t, "the new files are in use", func() bool { return probe.UsesCertificate(n, want) })
+			testenv.Eventually(t, "the new files are in use", func() bool { return probe.Parts(n).Certificates.Holds(want) })
 		}
 		c.CloseNodes(restarted) // so that connections are made
 		c.OpenNodes(restarted)
@@ -328,7 +329,7 @@ func TestTLSOptions(t *testing.T) {
 			o := valid()
 			o.Dir = filepath.Join(dir, "untouched")
 			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
-			require.NoError(t, probe.CheckOptions(o))
+			require.NoError(t, node.SeamsOf(&o).Check())
 			if tt.spoil == nil {
 				o.Join, o.Members = true, nil
 			} else {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/probe"
@@ -41,7 +42,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			require.NoError(t, h.Validate(ctx)) // over the last link
 			synctest.Wait()
 			var batch uint64
-			probe.SlotAt(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)], slot).View(func(state lockfsm.View) {
+			fast.ProbeSlotAt(probe.Parts(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)]).Owner, slot).View(func(state lockfsm.View) {
 				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
 			})
 			l.Mu.Lock()
@@ -70,7 +71,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
 		simtest.Elapse(time.Second)
 		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
-		probe.BreakSlotLink(s.Nodes[via], lab.SlotOf(name))
+		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).Tier, lab.SlotOf(name))
 		s.Cut(via)
 		simtest.Elapse(time.Millisecond)
 		require.NoError(s.T, h.Release(s.Ctx))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/probe"
@@ -52,7 +53,7 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		id := s.Session("worker", true)
 		s.Grant(id, "fast/job", 1)
 		via, owner := s.Bystander("fast/job")
-		slot := probe.SlotAt(s.Nodes[owner], lab.SlotOf("fast/job"))
+		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, lab.SlotOf("fast/job"))
 		require.True(s.T, slot.Stop(s.Ctx))
 		short, cancel := context.WithTimeout(s.Ctx, 2*time.Second)
 		defer cancel()
@@ -72,7 +73,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 				if owner == heir {
 					heir = 5
 				}
-				require.NoError(s.T, probe.SlotAt(s.Nodes[owner], lab.SlotOf("fast/job")).HandOver(s.Ctx, heir))
+				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, lab.SlotOf("fast/job")).HandOver(s.Ctx, heir))
 			}
 			require.NoError(s.T, s.Nodes[holder].Close())
 			simtest.Elapse(time.Second)

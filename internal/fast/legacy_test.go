@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -45,7 +45,7 @@ func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSi
 func (x *upgradeSim) strict(id uint64, name string, options ...quorumlock.AcquireOption) *quorumlock.Hold {
 	s, err := x.nodes[id].OpenSession(x.ctx, quorumlock.TTL(time.Minute))
 	require.NoError(x.t, err)
-	h, err := probe.TryStrict(x.ctx, s, name, options...)
+	h, err := tryStrict(x.ctx, s, name, options...)
 	require.NoError(x.t, err)
 	return h
 }
@@ -166,4 +166,10 @@ func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, x.nodes[5].Status().Err)
 	})
+}
+
+// tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
+func tryStrict(ctx context.Context, s *quorumlock.Session, name string, options ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
+	h, _, err := (*holder.Session)(s).AcquireIn(ctx, holder.Request{Name: name, Options: holder.OptionsOf(options)}, false)
+	return (*quorumlock.Hold)(h), err
 }

@@ -64,7 +64,9 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 	})
 }
 
-func (x *fastSim) slotAt(id uint64) fast.SlotProbe { return probe.SlotAt(x.nodes[id], x.slot) }
+func (x *fastSim) slotAt(id uint64) fast.SlotProbe {
+	return fast.ProbeSlotAt(probe.Parts(x.nodes[id]).Owner, x.slot)
+}
 
 // restart has a replica die and start again at once, which ends all that it had.
 func (x *fastSim) restart(id uint64) {
@@ -365,7 +367,7 @@ func TestFastHoldersAreNotAlarmed(t *testing.T) {
 // A replica that shuts down is offered a slot by another one that does.
 func TestFastOwnersLeaveTogether(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		probe.LeaveFastTier(x.ctx, x.nodes[2])
+		leaveFastTier(x.ctx, x.nodes[2])
 		require.Error(t, x.slotAt(1).HandOver(x.ctx, 2))
 	})
 }
@@ -398,7 +400,7 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 func TestFastSlotHasOneClient(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		t := x.t
-		probe.OpenSlotClient(x.nodes[4], x.slot)
+		fast.ProbeOpenSlotClient(probe.Parts(x.nodes[4]).Tier, x.slot)
 		require.NoError(t, x.nodes[4].Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
 		require.NoError(t, err)
@@ -415,7 +417,7 @@ func TestFastWaitEndsWithShutdown(t *testing.T) {
 			waited <- err
 		}()
 		synctest.Wait()
-		probe.LeaveFastTier(x.ctx, n) // the first step of Shutdown; the others take their time
+		leaveFastTier(x.ctx, n) // the first step of Shutdown; the others take their time
 		require.ErrorIs(t, <-waited, quorumlock.ErrClosed)
 		require.NoError(t, n.Shutdown(x.ctx))
 		_, err := x.nodes[5].TryAcquire(x.ctx, x.hold.Name())
@@ -440,4 +442,13 @@ func TestFastIsReleasedAfterMaxHold(t *testing.T) {
 			require.NoError(t, next.Release(x.ctx))
 		}
 	})
+}
+
+// leaveFastTier takes the first step of Shutdown.
+func leaveFastTier(ctx context.Context, n *quorumlock.Node) {
+	if p := probe.Parts(n); p.Owner != nil {
+		p.Owner.Leave(ctx)
+	} else {
+		p.Tier.Leave(ctx)
+	}
 }

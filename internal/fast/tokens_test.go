@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/probe"
@@ -22,7 +23,7 @@ import (
 func TestFastCeilingCoversClients(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
-		owned := probe.SlotAt(owner, x.slot)
+		owned := fast.ProbeSlotAt(probe.Parts(owner).Owner, x.slot)
 		engine, view := owned.Log().Group(0), owned.View
 		var next uint64
 		view(func(state lockfsm.View) { next, _ = state.NextClient() })

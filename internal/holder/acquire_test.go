@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -33,14 +34,14 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrSessionClosed)
 		})
 		synctest.Wait()
-		require.Equal(t, 1, probe.Claims(n))
+		require.Equal(t, 1, holder.ProbeClaims(probe.Parts(n).Holder))
 		stats := n.Stats()
 		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
 		wg.Go(func() { require.NoError(t, session.Close(simtest.Soon(t))) })
 		synctest.Wait()
 		s.Pause(1, false)
 		wg.Wait()
-		require.Zero(t, probe.Claims(n))
+		require.Zero(t, holder.ProbeClaims(probe.Parts(n).Holder))
 		require.Zero(t, n.Stats().Waiting)
 	})
 }
@@ -61,7 +62,7 @@ func TestBusy(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		probe.FillAcquires(h)
+		holder.ProbeFillAcquires((*holder.Hold)(h))
 		start := time.Now()
 		_, err = n.Acquire(simtest.Soon(t), "other")
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
@@ -116,7 +117,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
-		require.Zero(t, probe.Claims(nodes[3]))
+		require.Zero(t, holder.ProbeClaims(probe.Parts(nodes[3]).Holder))
 
 		require.NoError(t, all.Release(ctx))
 		require.NoError(t, all.Release(ctx))

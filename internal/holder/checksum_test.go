@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/probe"
@@ -103,16 +104,16 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 			synctest.Wait()
 			for group := range 2 {
 				sum, excerpt := shownBy(1+uint64(i%5), group)
-				known, before := probe.OwnState(c, group)
+				known, before := holder.ProbeOwnState(probe.Parts(c).Holder, group)
 				require.Equal(t, sum, known)
 				heard <- protocol.GroupFrame(protocol.FrameState, group, excerpt)
 				synctest.Wait()
 				require.NotZero(t, c.Stats().Links, "it has accepted the excerpt")
-				_, after := probe.OwnState(c, group)
+				_, after := holder.ProbeOwnState(probe.Parts(c).Holder, group)
 				require.Equal(t, before, after)
 			}
 		}
-		require.NotZero(t, probe.Claims(c))
+		require.NotZero(t, holder.ProbeClaims(probe.Parts(c).Holder))
 		require.EqualValues(t, 1, dials.Load())
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -192,7 +193,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 // leftovers tells if a node keeps more than so many things for calls.
 func leftovers(n *quorumlock.Node, most int) error {
 	for group := range n.Status().Groups {
-		r := probe.Retained(n, group)
+		r := holder.ProbeRetained(probe.Parts(n).Holder, group)
 		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
 			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
@@ -249,8 +250,8 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		simtest.Elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		require.LessOrEqual(t, probe.Retained(n, 0).Asks, 2*len(stayed))
-		require.LessOrEqual(t, probe.Retained(n, 0).Acquires, 2*len(stayed))
+		require.LessOrEqual(t, holder.ProbeRetained(probe.Parts(n).Holder, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, holder.ProbeRetained(probe.Parts(n).Holder, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(simtest.Soon(t)))
 		wg.Wait()
@@ -284,7 +285,7 @@ func TestBusyWithCalls(t *testing.T) {
 			wg.Go(func() { _, _ = n.ClaimTick(simtest.Soon(t), fmt.Sprint("under way ", i), 1) })
 			synctest.Wait()
 		}
-		probe.FillCalls(n)
+		holder.ProbeFillCalls(probe.Parts(n).Holder)
 		start := time.Now()
 		_, err = n.ClaimTick(simtest.Soon(t), "other", 1)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
@@ -325,7 +326,7 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 					}
 				}
 				if c.busy {
-					probe.FillCalls(nodes[1])
+					holder.ProbeFillCalls(probe.Parts(nodes[1]).Holder)
 				}
 				err = h.HandOver(testenv.Canceled(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -353,7 +354,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, name)
 			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
 		}
-		require.Zero(t, probe.Retained(nodes[1], 0).Calls)
+		require.Zero(t, holder.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Calls)
 		for _, call := range []func(ctx context.Context) error{
 			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
 			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },
@@ -391,6 +392,6 @@ func TestLingerForgetsWhatOthersHave(t *testing.T) {
 				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))
 			}
 		}
-		require.Less(t, probe.Retained(nodes[1], 0).Lingering, 100)
+		require.Less(t, holder.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Lingering, 100)
 	})
 }

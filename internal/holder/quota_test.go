@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -50,7 +51,7 @@ func TestQuotasApplyTogether(t *testing.T) {
 		_, err = two.Acquire(simtest.Soon(t), "one more")
 		simtest.QuotaError(t, err, quorumlock.QuotaRate)
 		require.NoError(t, two.Close(simtest.Soon(t)))
-		require.Equal(t, 1, probe.Retained(n, 0).Sessions, "only the first")
+		require.Equal(t, 1, holder.ProbeRetained(probe.Parts(n).Holder, 0).Sessions, "only the first")
 		require.Empty(t, probe.Miscounted(n))
 
 		use := n.Stats().Quotas

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
@@ -54,7 +55,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			require.Error(t, hold.Err())
 			require.NoError(t, err)
 			<-hold.Done()
-			lost := probe.TrustedUntil(hold.Session()) // a timer may tell it late, and who asks knows
+			lost := holder.ProbeTrustedUntil((*holder.Session)(hold.Session())) // a timer may tell it late, and who asks knows
 			t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
 			require.Less(t, lost, granted)
 			require.Greater(t, next.Token(), hold.Token())

@@ -25,7 +25,7 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
 		time.Sleep(3 * members.MemberPause)
-		require.ErrorContains(t, probe.MayVote(joined, 0), "does not name the storage of replica 6 yet")
+		require.ErrorContains(t, members.ProbeMayVote(probe.Parts(joined).Roster, 0), "does not name the storage of replica 6 yet")
 		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))

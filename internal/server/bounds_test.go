@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
@@ -52,7 +53,7 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 		}
 		simtest.Elapse(time.Second)
 		synctest.Wait()
-		kept := probe.OpenQuestions(l.Nodes[1])
+		kept := server.ProbeOpenQuestions(probe.Parts(l.Nodes[1]).Server)
 		require.Len(t, kept, 2)
 		for _, q := range kept {
 			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuestion, q)), 4*quorumlock.MaxNameLen)

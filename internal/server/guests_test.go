@@ -200,7 +200,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 			require.NoError(t, h.Validate(ctx))
 		}
 		require.Equal(t, 4, l.Nodes[1].Stats().Links)
-		require.Equal(t, 3, probe.Guests(l.Nodes[1])["greedy"].Links)
+		require.Equal(t, 3, server.ProbeGuests(probe.Parts(l.Nodes[1]).Server)["greedy"].Links)
 	})
 }
 
@@ -259,7 +259,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		first, err := a.Acquire(ctx, "first")
 		require.NoError(t, err)
 		n := l.Nodes[1]
-		probe.BoundGuests(n, 8)
+		server.ProbeBoundGuests(probe.Parts(n).Server, 8)
 		var holds []*quorumlock.Hold
 		for i := 0; err == nil; i++ { // beside the session of each
 			var h *quorumlock.Hold
@@ -281,7 +281,7 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// Who is at its bound may still open a few sessions, and loses its link with more.
-		probe.BoundGuests(n, 1)
+		server.ProbeBoundGuests(probe.Parts(n).Server, 1)
 		liar := simtest.Forge(l, t)
 		liar.Open(1, 1)
 		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
@@ -343,7 +343,7 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 // nothingCounted requires that no quota is in use.
 func nothingCounted(l *simtest.Links, t *testing.T) {
 	for id, n := range l.Nodes {
-		for name, g := range probe.Guests(n) {
+		for name, g := range server.ProbeGuests(probe.Parts(n).Server) {
 			for _, u := range g.Quotas {
 				require.Zero(t, u, "%d %s", id, name)
 			}

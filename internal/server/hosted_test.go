@@ -48,7 +48,7 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		simtest.Elapse(20 * time.Second)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
-		enrolments := probe.Guests(n)["greedy"].Enrolments
+		enrolments := server.ProbeGuests(probe.Parts(n).Server)["greedy"].Enrolments
 		enrolments.ReserveN(time.Now(), server.EnrolmentBurst)
 		enrolments.ReserveN(time.Now(), 2*server.MaxEnrolments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)

@@ -3,53 +3,11 @@ package server
 import (
 	"context"
 
-	"golang.org/x/time/rate"
-
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/quota"
 )
 
-// This file shows the tests in other packages what the API hides. Nothing else calls it.
-
-// An GuestUse is what a replica counts for the clients and hosted sessions of one name.
-type GuestUse struct {
-	Links      int
-	Quotas     []struct{ Claims, Waiters int } // the use of each quota that they share
-	Enrolments *rate.Limiter
-}
-
-// ProbeGuests are the guests of a replica, by name.
-func ProbeGuests(srv *Server) map[string]GuestUse {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	all := make(map[string]GuestUse)
-	for name, g := range srv.guests {
-		all[name] = GuestUse{Links: g.links, Quotas: quota.ProbeShared(g.quotas), Enrolments: g.enrolments}
-	}
-	return all
-}
-
-// ProbeBoundGuests sets how many locks, waits and sessions each present guest of a replica may have, in place of maxGuestUse.
-func ProbeBoundGuests(srv *Server, most int) {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	for _, g := range srv.guests {
-		g.most, g.spare, g.again = most, 0, 0
-	}
-}
-
-// ProbeOpenQuestions are the questions with many answers that a replica keeps for its clients.
-func ProbeOpenQuestions(srv *Server) (kept []protocol.Question) {
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	for _, s := range srv.served {
-		for _, a := range s.streams {
-			kept = append(kept, a.question)
-		}
-	}
-	return kept
-}
+// A test of internal/fast calls this, since only that package has the server of a slot. Nothing else does.
 
 // ProbeOpenHosted does what a call does that has found its hosted session unknown in a slot.
 func ProbeOpenHosted(ctx context.Context, srv *Server, q *protocol.HostedQuestion) error {

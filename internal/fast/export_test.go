@@ -12,15 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// This file shows the tests in other packages what the API hides. Nothing else calls it.
-
 // ProbeOpenSlotClient does what a call does that has found no client of a slot.
 func ProbeOpenSlotClient(t *Tier, slot int) { <-t.open(slot).done }
 
 // ProbeBreakSlotLink closes the present link of a node to a slot.
 func ProbeBreakSlotLink(t *Tier, slot int) { t.using[slot].Load().Current().Close() }
 
-// An SlotProbe is a slot that a replica owns, or tries to.
+// A SlotProbe is a slot that a replica owns, or tries to.
 type SlotProbe struct{ o *ownedSlot }
 
 // Settled waits until it is known whether the replica owns the slot, and returns why it does not.

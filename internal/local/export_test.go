@@ -2,8 +2,6 @@ package local
 
 import "github.com/quorumlock/quorumlock/internal/lockfsm"
 
-// This file shows the tests in other packages what the API hides. Nothing else calls it.
-
 // WatchState is what a group does for watchers. It is zero while there are none.
 type WatchState struct {
 	Watchers int
