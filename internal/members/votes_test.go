@@ -2,7 +2,6 @@ package members_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,14 +23,14 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 6, simlog.Address(6)))
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
-		time.Sleep(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		require.ErrorContains(t, members.ProbeMayVote(probe.Parts(joined).Roster, 0), "does not name the storage of replica 6 yet")
 		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))
 		require.NotContains(t, simtest.PairedIn(nodes[1]), uint64(6))
 		s.Alter(func() { s.Unmet = 0 })
-		time.Sleep(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPause)
 		m, err = simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.True(t, m.Votes(6))

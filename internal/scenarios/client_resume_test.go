@@ -216,6 +216,7 @@ func TestResumeWaitsForTheFormerProcess(t *testing.T) {
 		require.Greater(t, at.Sub(begun), quorumlock.DefaultSessionTTL/4, "it relied on the lock meanwhile")
 		require.Len(t, b.Resumed(), 1)
 		require.NoError(t, b.Resumed()[0].Err())
+		require.Same(t, b.Resumed()[0], b.Resumed()[0], "one hold has one handle")
 	})
 }
 

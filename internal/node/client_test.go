@@ -1,0 +1,35 @@
+package node_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+)
+
+// TestClientReads in internal/scenarios has the other calls of Admin that a client refuses.
+func TestClientRefusesWhatOnlyAReplicaCanDo(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		c, ctx := client(), simtest.Soon(t)
+		h, claim := link.HostNumbered(c, &link.Caller{MaxClients: 1}), link.Claim{Name: "job", Number: 1}
+		got := make(map[string]error)
+		_, _, got["Open"] = h.Open(ctx, "worker", 0)
+		_, _, got["OpenNumbered"] = h.OpenNumbered(ctx, "worker", 0)
+		_, got["KeepAlive"] = h.KeepAlive(ctx, "id")
+		_, _, got["Renew"] = h.Renew(ctx, "id")
+		_, got["Acquire"] = h.Acquire(ctx, "id", "job", 0, simtest.Plain)
+		_, got["AcquireClaim"] = h.AcquireClaim(ctx, "id", claim, 0, simtest.Plain)
+		got["Release"] = h.Release(ctx, "id", "job", 1)
+		got["ReleaseClaim"] = h.ReleaseClaim(ctx, "id", claim, 1)
+		got["Close"] = h.Close(ctx, "id")
+		_, got["Page"] = h.Page(ctx, "", "")
+		got["ReplaceReplica"] = c.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: 3, ID: 9, Address: "127.0.0.1:9"})
+		for call, err := range got {
+			require.ErrorIs(t, err, quorumlock.ErrNotReplica, call)
+		}
+		require.NoError(t, l.WhyEnded(), "a refusal ends no link")
+	})
+}
