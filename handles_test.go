@@ -2,6 +2,7 @@ package quorumlock_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,9 +14,9 @@ import (
 
 // A program finds its own state by the pointer, so the callback gets the one that OpenSession returned.
 func TestOnJeopardyGetsTheCallersSession(t *testing.T) {
-	told := make(chan *quorumlock.Session, 1)
+	var told atomic.Pointer[quorumlock.Session]
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
-		o.OnJeopardy = func(s *quorumlock.Session, _ time.Time) { told <- s }
+		o.OnJeopardy = func(s *quorumlock.Session, _ time.Time) { told.Store(s) }
 	}, func(t *testing.T, sim *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		s, err := nodes[1].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
@@ -23,7 +24,8 @@ func TestOnJeopardyGetsTheCallersSession(t *testing.T) {
 		require.NoError(t, err)
 		require.Same(t, s, h.Session())
 		sim.Cut(1)
-		require.Same(t, s, <-told)
+		<-h.Done()
+		require.Same(t, s, told.Load())
 	})
 }
 
