@@ -2,15 +2,10 @@
 package probe
 
 import (
-	"context"
-	"io"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/backup"
-	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/peer"
@@ -69,20 +64,6 @@ func SetOpener(o *quorumlock.Options, open node.Opener) { *node.SeamsOf(o).Open 
 // Level is the highest feature level that options ask for, or 0 for that of this version.
 func Level(o quorumlock.Options) byte { return *node.SeamsOf(&o).Level }
 
-// Capture writes a backup straight to w, without the spool file of Admin.Backup.
-func Capture(ctx context.Context, n *quorumlock.Node, w io.Writer) error {
-	return backup.Capture(ctx, Parts(n).Local, w)
-}
-
 // Miscounted tells in which quota more or less is counted than there is: the claims of
 // all sessions of the node, those that the cluster has still to end too.
 func Miscounted(n *quorumlock.Node) string { return holder.ProbeMiscounted(Parts(n).Holder) }
-
-// OpenSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
-func OpenSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*holder.Holder, error) {
-	c, err := client.OpenSlot(Parts(n).Holder, slot, dial, nil)
-	if err != nil {
-		return nil, err
-	}
-	return c.Holder, nil
-}

@@ -79,7 +79,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			}}
 			_, err := nodes[id].Describe(simtest.Soon(t), "job") // it has then applied all that was complete
 			require.NoError(t, err)
-			require.NoError(t, probe.Capture(simtest.Soon(t), nodes[id], &w))
+			require.NoError(t, captureBackup(simtest.Soon(t), nodes[id], &w))
 			require.Greater(t, rounds.Load(), before+10, "the log stood still")
 			info, err := quorumlock.InspectBackup(bytes.NewReader(w.Bytes()))
 			require.NoError(t, err)
@@ -170,7 +170,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			require.NoError(t, err)
 		}
 		var w slowWriter
-		capture := func(ctx context.Context, w io.Writer) error { return probe.Capture(ctx, nodes[1], w) }
+		capture := func(ctx context.Context, w io.Writer) error { return captureBackup(ctx, nodes[1], w) }
 		for _, backup := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = slowWriter{each: cancel}
@@ -488,4 +488,9 @@ func TestNobodyJoinsBeforeAllIsRestored(t *testing.T) {
 			require.NoError(t, n.Ready(simtest.Soon(t)))
 		}
 	})
+}
+
+// captureBackup writes a backup straight to w, without the spool file of Admin.Backup.
+func captureBackup(ctx context.Context, n *quorumlock.Node, w io.Writer) error {
+	return backup.Capture(ctx, probe.Parts(n).Local, w)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -105,7 +107,7 @@ func TestSessionInASlotNeedsARenewal(t *testing.T) {
 		parent, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 		require.NoError(t, err)
 		defer parent.Close()
-		c, err := probe.OpenSlotOver(parent, slot, func(ctx context.Context) (link.Stream, error) {
+		c, err := openSlotOver(parent, slot, func(ctx context.Context) (link.Stream, error) {
 			if cut.Load() {
 				return nil, quorumlock.ErrNoQuorum
 			}
@@ -193,4 +195,13 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 		_, err = l.Nodes[1].TryAcquire(simtest.Soon(t), "other")
 		require.ErrorAs(t, err, new(*quorumlock.HeldError))
 	})
+}
+
+// openSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
+func openSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*holder.Holder, error) {
+	c, err := client.OpenSlot(probe.Parts(n).Holder, slot, dial, nil)
+	if err != nil {
+		return nil, err
+	}
+	return c.Holder, nil
 }
