@@ -124,7 +124,7 @@ func TestNextLinkSaysNothingTwice(t *testing.T) {
 		ctx, empty, full := simtest.Soon(t), atomic.Int32{}, atomic.Int32{}
 		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.Dial(ctx)
-			return simtest.Overheard{stream, func(frame []byte) {
+			return simtest.Overheard{Stream: stream, Tell: func(frame []byte) {
 				switch {
 				case frame[0] != protocol.FrameState:
 				case len(frame) == 2:

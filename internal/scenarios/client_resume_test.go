@@ -336,7 +336,7 @@ func TestResumedOverASecondLink(t *testing.T) {
 			s, err := way.Dial(ctx)
 			linked++
 			isFirst := linked == 1
-			return simtest.Overheard{deaf{s, 2}, func(frame []byte) {
+			return simtest.Overheard{Stream: deaf{s, 2}, Tell: func(frame []byte) {
 				if isFirst && frame[0] == protocol.FrameLeader {
 					simtest.Elapse(time.Second)
 					s.Close()

@@ -23,7 +23,7 @@ func atLevel9(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 		simtest.AwaitFeatureLevel(t, nodes, 9)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		test(&simtest.Service{s, t, ctx, nodes}, func() {
+		test(&simtest.Service{Sim: s, T: t, Ctx: ctx, Nodes: nodes}, func() {
 			require.NoError(t, nodes[5].Shutdown(ctx))
 			nodes[5] = s.Open(t, s.Options(5))
 			simtest.AwaitFeatureLevel(t, nodes, 10)
