@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,14 +19,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
-	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A client gets an error for each call that it may not make, and goes on.
 func TestAuthorize(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		var mu sync.Mutex
 		asked := map[string]int{}
 		l.Caller.Authorize = func(_ context.Context, verb, name string) error {
@@ -87,7 +85,7 @@ func TestAuthorize(t *testing.T) {
 
 // While the application thinks about one request, the client's other requests, releases and renewals go on.
 func TestSlowAuthorizeHoldsUpNothingElse(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		decide := make(chan error)
 		l.Caller.Authorize = func(ctx context.Context, verb, name string) error {
 			if !strings.HasPrefix(name, "slow") {
@@ -169,7 +167,7 @@ func TestSlowAuthorizeHoldsUpNothingElse(t *testing.T) {
 // The link ends while a request waits for a decision, without which its batch was applied. The next replica has not applied the batch yet, so
 // what it shows says nothing of the request.
 func TestLateDecisionAndALaggingReplica(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		var decided atomic.Bool
 		l.Caller.Authorize = func(ctx context.Context, _, name string) error {
 			if strings.HasPrefix(name, "slow") && !decided.Load() {
@@ -204,96 +202,9 @@ func TestLateDecisionAndALaggingReplica(t *testing.T) {
 	})
 }
 
-// Replicas disagree on what a client may do, and some of their answers are late, while links break and entries are lost,
-// repeated and delayed. Each call has one outcome, and leaves nothing behind but what it returned.
-func TestAuthorizeIsExactlyOnce(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		rng, mu := rand.New(rand.NewPCG(2, 2)), sync.Mutex{}
-		l.Caller.Authorize = func(ctx context.Context, verb, name string) error {
-			mu.Lock()
-			chance, late := rng.IntN(4), time.Duration(rng.IntN(100))*time.Millisecond
-			mu.Unlock()
-			switch {
-			case verb == link.VerbConnect:
-			case chance == 0:
-				return errors.New("not now")
-			case chance == 1:
-				simtest.Elapse(late)
-			}
-			return nil
-		}
-		l.Caller.Quotas = []quorumlock.Quota{{Prefix: "job", Holds: 1000, Waiters: 1000}}
-		clients := []*quorumlock.Node{client(), client(), client()}
-		s.Alter(func() {
-			s.Faults = simlog.Faults{Drop: 0.05, Duplicate: 0.05, Late: 0.05, Snapshot: 0.2, Delay: 20 * time.Millisecond}
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-		defer cancel()
-		var work sync.WaitGroup
-		inside, granted, denied, won := map[string]int{}, 0, 0, map[int64]int{}
-		for _, c := range clients {
-			for i := range 8 {
-				work.Go(func() {
-					for k := range 20 {
-						name := fmt.Sprintf("job %d", (i+k)%5)
-						if tick := int64(k + 1); i == 0 {
-							first, err := c.ClaimTick(ctx, "job", tick)
-							if err != nil {
-								require.ErrorIs(t, err, quorumlock.ErrDenied)
-							}
-							mu.Lock()
-							if first {
-								won[tick]++
-							}
-							require.LessOrEqual(t, won[tick], 1)
-							mu.Unlock()
-						}
-						h, err := c.Acquire(ctx, name)
-						mu.Lock()
-						if err != nil {
-							require.ErrorIs(t, err, quorumlock.ErrDenied)
-							denied++
-							mu.Unlock()
-							continue
-						}
-						granted++
-						inside[name]++
-						require.Equal(t, 1, inside[name])
-						mu.Unlock()
-						simtest.Elapse(time.Duration(k) * time.Millisecond)
-						mu.Lock()
-						inside[name]--
-						mu.Unlock()
-						require.NoError(t, h.Release(ctx))
-					}
-				})
-			}
-		}
-		var done atomic.Bool
-		go func() { work.Wait(); done.Store(true) }()
-		for !done.Load() {
-			simtest.Elapse(300 * time.Millisecond)
-			ids := []uint64{1, 2, 3, 4, 5}
-			mu.Lock()
-			rng.Shuffle(5, func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-			mu.Unlock()
-			l.Cut(ids...)
-		}
-		require.Greater(t, granted, 100)
-		require.Greater(t, denied, 50)
-		s.Alter(func() { s.Faults = simlog.Faults{} })
-		synctest.Wait()
-		for info, err := range l.Nodes[1].List(ctx, "") {
-			require.NoError(t, err)
-			require.Empty(t, info)
-		}
-		nothingCounted(l, t)
-	})
-}
-
 // A link ends before it is decided whether a client may claim a tick. The next replica decides, and the tick is not lost.
 func TestUndecidedTickIsNotLost(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		decide := make(chan error)
 		l.Caller.Authorize = func(ctx context.Context, verb, _ string) error {
 			if verb != link.VerbClaim {
@@ -324,7 +235,7 @@ func TestUndecidedTickIsNotLost(t *testing.T) {
 // A link ends after a batch was applied without what the application denied, and before the client is told. No call reports
 // a success that it did not have.
 func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		l.Caller.Authorize = func(_ context.Context, verb, _ string) error {
 			if verb == link.VerbManage {
 				return errors.New("no")
@@ -367,7 +278,7 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: server.ClientLevel}
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
 			mine, theirs := link.Pipe()

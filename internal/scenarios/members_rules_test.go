@@ -216,7 +216,7 @@ func allMoves(s *simtest.Sim, groups int) (all []uint64) {
 // 3 can be spared, and the address of 5 is free; in the others neither is so. What is refused
 // there is not begun in the first.
 func TestMembersRefusedByALaterGroup(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		outOfTheFirst(t, nodes[1], 4, 5)
 		s.Cut(4, 5)
@@ -237,7 +237,7 @@ func TestMembersRefusedByALaterGroup(t *testing.T) {
 // The look at all groups is no promise: what is lost behind it is seen at the turn of each
 // group, and the same call goes on once it can.
 func TestMembersLostBetweenGroups(t *testing.T) {
-	inGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.RunInGroups(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		outOfTheFirst(t, nodes[1], 4, 5)
 		s.Alter(func() {
 			s.Altered = func(raft.Change) { s.Replicas[4].Cut, s.Replicas[5].Cut = true, true }
@@ -249,31 +249,5 @@ func TestMembersLostBetweenGroups(t *testing.T) {
 		require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), 3))
 		require.Equal(t, []uint64{3, 1, 1}, allMoves(s, 3))
 		require.ErrorIs(t, nodes[3].Status().Err, quorumlock.ErrRemoved)
-	})
-}
-
-// A member that the log does not name takes no vote, at a level at which the log names storages.
-func TestNoVoteBeforeThePair(t *testing.T) {
-	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		for _, id := range []uint64{4, 5} { // so there is a vote to be had
-			require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), id))
-		}
-		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, members.PairLevel)
-		s.Alter(func() { s.Unmet = 6 })
-		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 6, simlog.Address(6)))
-		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
-		defer func() { require.NoError(t, joined.Close()) }()
-		time.Sleep(3 * members.MemberPause)
-		require.ErrorContains(t, probe.MayVote(joined, 0), "does not name the storage of replica 6 yet")
-		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
-		require.NoError(t, err)
-		require.False(t, m.Votes(6))
-		require.NotContains(t, simtest.PairedIn(nodes[1]), uint64(6))
-		s.Alter(func() { s.Unmet = 0 })
-		time.Sleep(3 * members.MemberPause)
-		m, err = simtest.Membership(simtest.Soon(t), nodes[1], 0)
-		require.NoError(t, err)
-		require.True(t, m.Votes(6))
-		require.Equal(t, simlog.Storage(6), simtest.PairedIn(nodes[1])[6])
 	})
 }

@@ -23,7 +23,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/simtest"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/internal/wire"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // In a bubble a call takes no time, so these tests run on the fastest machine that there can be.
@@ -48,14 +47,9 @@ func nameInSlot(slot, i int) string {
 	}
 }
 
-func counterOf(n *quorumlock.Node) (counter fencing.Token) {
-	probe.View(n, 0, func(state lockfsm.View) { counter = state.Token() })
-	return counter
-}
-
 // leadOf returns how far the counter is ahead of the clock.
 func leadOf(n *quorumlock.Node) time.Duration {
-	counter := counterOf(n)
+	counter := simtest.CounterOf(n)
 	return time.Until(time.UnixMicro(int64(counter)))
 }
 
@@ -77,7 +71,7 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 	}
 	e.Batch++
 	say(wire.Command{Op: wire.Advance, More: &wire.More{Token: to, Call: e.Batch}})
-	require.GreaterOrEqual(t, counterOf(n), to)
+	require.GreaterOrEqual(t, simtest.CounterOf(n), to)
 }
 
 // cycle acquires and releases a lock, and returns its token.
@@ -159,7 +153,7 @@ func TestTokensStayWithinTheirLead(t *testing.T) {
 	for name, use := range tokenUsers {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := openAlone(t, unchanged)
+				n := openAlone(t, simtest.Unchanged)
 				testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 				advanceCounter(t, n, holder.TokenAt(time.Now()))
 				use(t, n, func() { require.LessOrEqual(t, leadOf(n), holder.TokenLead) })
@@ -173,12 +167,12 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var before fencing.Token
 		for range 4 {
-			n := openAlone(t, unchanged)
+			n := openAlone(t, simtest.Unchanged)
 			require.Greater(t, cycle(t, n, "invoice"), before)
 			testenv.Eventually(t, "the level rises", func() bool { return n.Status().Level >= wire.Version })
 			advanceCounter(t, n, holder.TokenAt(time.Now()))
 			tokenUsers["first blocks of all slots"](t, n, func() {})
-			before = counterOf(n)
+			before = simtest.CounterOf(n)
 			require.Greater(t, leadOf(n), holder.TokenSlack)
 			require.NoError(t, n.Close())
 		}
@@ -201,33 +195,11 @@ func TestFastTokensAreContiguous(t *testing.T) {
 				}
 			}
 			synctest.Wait()
-			require.GreaterOrEqual(t, counterOf(n), last[1])
-			require.LessOrEqual(t, counterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
+			require.GreaterOrEqual(t, simtest.CounterOf(n), last[1])
+			require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.TokenBlock)
 			require.EqualValues(t, level, n.Status().Level)
 		})
 	}
-}
-
-// The next table numbers its clients from the ceiling on, so clients that never acquire count too.
-func TestFastCeilingCoversClients(t *testing.T) {
-	inFastSim(t, unchanged, func(x *fastSim) {
-		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
-		owned := probe.SlotAt(owner, x.slot)
-		engine, view := owned.Log().Group(0), owned.View
-		var next uint64
-		view(func(state lockfsm.View) { next, _ = state.NextClient() })
-		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}
-		e := wire.Entry{Replica: 1, Epoch: 1, At: time.Now().UnixMilli(), Commands: []wire.Command{enrol}}
-		require.NoError(t, engine.Propose(x.ctx, wire.AppendEntryOf(wire.Version, nil, &e)))
-		var client sessions.ID
-		view(func(state lockfsm.View) { client = state.Client([16]byte{1}) })
-		require.Equal(t, next+ahead, client.Replica)
-		require.NoError(t, x.hold.Validate(x.ctx))
-		synctest.Wait()
-		slot, err := owner.Describe(x.ctx, fmt.Sprint(shard.SlotPrefix, x.slot))
-		require.NoError(t, err)
-		require.Greater(t, counterOf(owner), slot.Holders[0].Token+fencing.Token(ahead))
-	})
 }
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.

@@ -1,4 +1,4 @@
-package scenarios
+package holder_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -78,7 +79,7 @@ func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 	if testing.Short() {
 		each = 200
 	}
-	for where, in := range map[string]func(*testing.T, func(*testing.T, *simtest.Sim, map[uint64]*quorumlock.Node)){"one group": simtest.Run, "three groups": inGroups} {
+	for where, in := range map[string]func(*testing.T, func(*testing.T, *simtest.Sim, map[uint64]*quorumlock.Node)){"one group": simtest.Run, "three groups": simtest.RunInGroups} {
 		t.Run(where, func(t *testing.T) {
 			in(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				n := nodes[1]
@@ -117,9 +118,9 @@ func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 					}
 				}
 				ask(10) // what is under way then, in window batches of each group, stays
-				before := heapNow()
+				before := testenv.HeapInUse()
 				ask(each)
-				grown := int64(heapNow()) - int64(before)
+				grown := int64(testenv.HeapInUse()) - int64(before)
 				require.Less(t, grown, int64(len(calls)*each*16), "bytes that are left of so many calls")
 				require.NoError(t, leftovers(n, 10*len(calls)))
 
@@ -192,7 +193,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 // leftovers tells if a node keeps more than so many things for calls.
 func leftovers(n *quorumlock.Node, most int) error {
 	for group := range n.Status().Groups {
-		r := probe.Retained(n, group)
+		r := holder.ProbeRetained(probe.Parts(n).Holder, group)
 		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
 			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
@@ -249,8 +250,8 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		simtest.Elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		require.LessOrEqual(t, probe.Retained(n, 0).Asks, 2*len(stayed))
-		require.LessOrEqual(t, probe.Retained(n, 0).Acquires, 2*len(stayed))
+		require.LessOrEqual(t, holder.ProbeRetained(probe.Parts(n).Holder, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, holder.ProbeRetained(probe.Parts(n).Holder, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(simtest.Soon(t)))
 		wg.Wait()
@@ -284,7 +285,7 @@ func TestBusyWithCalls(t *testing.T) {
 			wg.Go(func() { _, _ = n.ClaimTick(simtest.Soon(t), fmt.Sprint("under way ", i), 1) })
 			synctest.Wait()
 		}
-		probe.FillCalls(n)
+		holder.ProbeFillCalls(probe.Parts(n).Holder)
 		start := time.Now()
 		_, err = n.ClaimTick(simtest.Soon(t), "other", 1)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
@@ -325,7 +326,7 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 					}
 				}
 				if c.busy {
-					probe.FillCalls(nodes[1])
+					holder.ProbeFillCalls(probe.Parts(nodes[1]).Holder)
 				}
 				err = h.HandOver(testenv.Canceled(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -338,4 +339,59 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 			})
 		})
 	}
+}
+
+// In a minority these calls end with their ctx, and say both; nothing of them is
+// left on the node, and what was asked is not done later: nobody waits for it.
+func TestForcedCallsEndWithTheirContext(t *testing.T) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		calls := simtest.ForceCalls(t, nodes[1], nodes[2])
+		s.Cut(1)
+		for name, call := range calls {
+			started := time.Now()
+			err := call(testenv.Canceled(t, 300*time.Millisecond))
+			require.ErrorIs(t, err, quorumlock.ErrNoQuorum, name)
+			require.ErrorIs(t, err, context.DeadlineExceeded, name)
+			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
+		}
+		require.Zero(t, holder.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Calls)
+		for _, call := range []func(ctx context.Context) error{
+			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
+			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },
+			func(ctx context.Context) error { _, err := nodes[1].TryAcquireAll(ctx, []string{"p", "q"}); return err },
+			func(ctx context.Context) error { _, err := nodes[1].Acquire(ctx, "p", quorumlock.Shared()); return err },
+			func(ctx context.Context) error {
+				for _, err := range nodes[1].Watch(ctx, "") {
+					return err
+				}
+				return nil
+			},
+		} {
+			err := call(testenv.Canceled(t, 300*time.Millisecond))
+			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		}
+		s.Heal()
+		simtest.Elapse(time.Second)
+		info, err := nodes[3].Describe(simtest.Soon(t), "pool")
+		require.NoError(t, err)
+		require.Equal(t, 2, info.Limit, "nobody waited for the change any more")
+		for _, name := range []string{"p", "q"} {
+			info, err = nodes[3].Describe(simtest.Soon(t), name)
+			require.NoError(t, err)
+			require.Equal(t, quorumlock.LockInfo{Name: name}, info)
+		}
+	})
+}
+
+// What a process kept once and others have since takes no memory until the keeper looks.
+func TestLingerForgetsWhatOthersHave(t *testing.T) {
+	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		for range 300 {
+			for id := range uint64(2) {
+				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))
+			}
+		}
+		require.Less(t, holder.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Lingering, 100)
+	})
 }

@@ -1,12 +1,10 @@
-package scenarios
+package server_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,7 +31,7 @@ import (
 
 // A client that repeats itself, or numbers its batches as it likes, loses its link, and nobody else notices.
 func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, honest := simtest.Soon(t), client()
 		h, err := honest.Acquire(ctx, "job")
 		require.NoError(t, err)
@@ -72,7 +70,7 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 
 // What many clients say at once shares an entry of the log, unless that takes no time.
 func TestClientsShareEntries(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		l.Way.Reach(1)
 		var clients []*quorumlock.Node
 		for range 30 {
@@ -109,7 +107,7 @@ func TestClientsShareEntries(t *testing.T) {
 
 // A client that says it has no TTL to speak of is refused, and stays in no state for ever.
 func TestClientWithoutTTL(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		stream, err := l.Dial(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: server.ClientLevel})))
@@ -148,8 +146,11 @@ func TestComplaintsAboutClientsAreFew(t *testing.T) {
 type lineCounter struct{ n atomic.Int32 }
 
 func (c *lineCounter) Enabled(context.Context, slog.Level) bool { return true }
-func (c *lineCounter) WithAttrs([]slog.Attr) slog.Handler       { return c }
-func (c *lineCounter) WithGroup(string) slog.Handler            { return c }
+
+func (c *lineCounter) WithAttrs([]slog.Attr) slog.Handler { return c }
+
+func (c *lineCounter) WithGroup(string) slog.Handler { return c }
+
 func (c *lineCounter) Handle(_ context.Context, r slog.Record) error {
 	if strings.Contains(r.Message, "client") {
 		c.n.Add(1)
@@ -159,7 +160,7 @@ func (c *lineCounter) Handle(_ context.Context, r slog.Record) error {
 
 // A replica that is full sends clients of whoever has most of them elsewhere. These keep what they hold.
 func TestFullReplicaIsShared(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		var ways []*lab.Way
 		as := func(ctx context.Context, name string) (*quorumlock.Node, error) {
@@ -199,13 +200,13 @@ func TestFullReplicaIsShared(t *testing.T) {
 			require.NoError(t, h.Validate(ctx))
 		}
 		require.Equal(t, 4, l.Nodes[1].Stats().Links)
-		require.Equal(t, 3, probe.Guests(l.Nodes[1])["greedy"].Links)
+		require.Equal(t, 3, server.ProbeGuests(probe.Parts(l.Nodes[1]).Server)["greedy"].Links)
 	})
 }
 
 // The clients of one name share its quotas, also after their links have moved.
 func TestQuotasOfClients(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(1)
 		l.Caller = link.Caller{Name: "payouts", Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 3}, {Prefix: "slow/", Rate: 1, Burst: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}
@@ -251,14 +252,14 @@ func TestQuotasOfClients(t *testing.T) {
 
 // Who has very many locks or sessions gets no more of them, and keeps what it has.
 func TestClientsWithoutQuotasAreBounded(t *testing.T) {
-	inSimWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		l.Cut(1)
 		a, b := client(), client()
 		first, err := a.Acquire(ctx, "first")
 		require.NoError(t, err)
 		n := l.Nodes[1]
-		probe.BoundGuests(n, 8)
+		server.ProbeBoundGuests(probe.Parts(n).Server, 8)
 		var holds []*quorumlock.Hold
 		for i := 0; err == nil; i++ { // beside the session of each
 			var h *quorumlock.Hold
@@ -280,11 +281,11 @@ func TestClientsWithoutQuotasAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// Who is at its bound may still open a few sessions, and loses its link with more.
-		probe.BoundGuests(n, 1)
-		liar := forge(l, t)
-		liar.open(1, 1)
+		server.ProbeBoundGuests(probe.Parts(n).Server, 1)
+		liar := simtest.Forge(l, t)
+		liar.Open(1, 1)
 		require.NoError(t, l.WhyEnded(), "it needs one to begin with")
-		liar.open(2, server.FewSessions+1)
+		liar.Open(2, server.FewSessions+1)
 		require.ErrorIs(t, l.WhyEnded(), server.ErrFull)
 
 		require.NoError(t, first.Validate(ctx))
@@ -330,105 +331,22 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 		require.NoError(t, err)
 
 		// One that does not loses its link.
-		liar := forge(l, t)
-		liar.open(1, 2*limits.MaxClientSessions)
+		liar := simtest.Forge(l, t)
+		liar.Open(1, 2*limits.MaxClientSessions)
 		require.NotErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
-		liar.open(2*limits.MaxClientSessions+1, 2*limits.MaxClientSessions+1)
+		liar.Open(2*limits.MaxClientSessions+1, 2*limits.MaxClientSessions+1)
 		require.ErrorIs(t, l.WhyEnded(), protocol.ErrMalformed)
 		require.NoError(t, first.Validate(ctx))
 	})
 }
 
-// open opens the sessions with the numbers from first to last.
-func (f *forger) open(first, last uint64) {
-	var opens []wire.Command
-	for number := first; number <= last; number++ {
-		opens = append(opens, wire.Command{Op: wire.Open, Session: number, TTL: 60_000})
-	}
-	for some := range slices.Chunk(opens, limits.MaxBatchCommands) {
-		f.entry.Batch++
-		f.entry.Commands = some
-		require.NoError(f.t, f.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &f.entry))))
-		synctest.Wait()
-	}
-}
-
 // nothingCounted requires that no quota is in use.
 func nothingCounted(l *simtest.Links, t *testing.T) {
 	for id, n := range l.Nodes {
-		for name, g := range probe.Guests(n) {
+		for name, g := range server.ProbeGuests(probe.Parts(n).Server) {
 			for _, u := range g.Quotas {
 				require.Zero(t, u, "%d %s", id, name)
 			}
 		}
 	}
-}
-
-// Whatever a client sends, what comes into the log speaks for that client alone, and of what it may do.
-func FuzzFrames(f *testing.F) {
-	self := sessions.ID{Replica: sessions.FirstClient, Epoch: 1}
-	entry := func(group int, batch uint64, c ...wire.Command) []byte {
-		return protocol.GroupFrame(protocol.FrameEntry, group, wire.AppendEntry(nil, &wire.Entry{Replica: self.Replica, Epoch: 1, Renewal: 3, Batch: batch, Commands: c}))
-	}
-	acquire := entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: uint8(quorumlock.ModeExclusive)})
-	for _, frame := range [][]byte{
-		nil, {protocol.FrameEntry}, {protocol.FrameQuestion}, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{}), protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{What: protocol.AskLock, Name: "a"}),
-		protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{What: protocol.AskLocks, Prefix: "a"}), entry(0, 0), entry(9, 1),
-		entry(0, 2, wire.Command{Op: wire.Open, Session: 2, TTL: 1000, Owner: "a"}), acquire,
-		entry(0, 2, wire.Command{Op: wire.Acquire, Session: 1, Hold: 2, Name: "secret", Mode: 1}),
-		entry(0, 2, wire.Command{Op: wire.Take, Session: 1, Hold: 3, Mode: 1, More: &wire.More{Names: []string{"a", "secret"}}}),
-		entry(0, 2, wire.Command{Op: wire.Claim, Name: "a", More: &wire.More{Tick: 1, Call: 1}}), entry(0, 2, wire.Command{Op: wire.Boot}),
-	} {
-		f.Add(frame)
-	}
-	caller := &link.Caller{Name: "fuzz", MaxClients: 10, Quotas: []quorumlock.Quota{{Holds: 5}}, Authorize: func(_ context.Context, _, name string) error {
-		if strings.Contains(name, "secret") {
-			return errors.New("no")
-		}
-		return nil
-	}}
-	f.Fuzz(func(t *testing.T, frame []byte) {
-		synctest.Test(t, func(t *testing.T) {
-			s := simtest.NewLog(1, 1)
-			o := s.Options(1)
-			o.Logger = slog.New(slog.DiscardHandler)
-			n := s.Open(t, o)
-			defer n.Close()
-			require.NoError(t, n.Ready(simtest.Soon(t)))
-			simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: n}, wire.Version)
-			mine, theirs := link.Pipe()
-			var serving sync.WaitGroup
-			defer serving.Wait()
-			defer mine.Close()
-			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
-			client := forgeOver(t, mine)
-			require.Equal(t, self, sessions.ID{Replica: client.entry.Replica, Epoch: client.entry.Epoch})
-			synctest.Wait()
-			before := len(s.Entries())
-			hangUpAfter(mine, entry(0, 1, forgedOpen), frame)
-			simtest.Elapse(quorumlock.DefaultElectionTimeout) // renewals are passed on in rounds
-			synctest.Wait()
-			for _, bundle := range s.Entries()[before:] {
-				for _, one := range wire.Unbundle(nil, bundle) {
-					var e wire.Entry
-					require.NoError(t, wire.DecodeEntry(one, &e))
-					if e.Replica != 1 {
-						require.Equal(t, self, sessions.ID{Replica: e.Replica, Epoch: e.Epoch})
-					}
-					for i := range e.Commands {
-						c := &e.Commands[i]
-						require.Equal(t, e.Replica != 1, protocol.ClientMayPropose(e.Replica, c), "%v", c.Op)
-						_, names := server.Accesses(c)
-						for _, name := range names {
-							require.NotContains(t, name, "secret")
-						}
-					}
-				}
-			}
-			if bytes.Equal(frame, acquire) {
-				_, err := n.TryAcquire(simtest.Soon(t), "a")
-				require.ErrorIs(t, err, quorumlock.ErrHeld, "the frame does not reach the log")
-			}
-		})
-	})
 }
