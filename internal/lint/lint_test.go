@@ -57,8 +57,8 @@ var mayImport = map[string][]string{
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
 	"internal/memlog":              {"internal/raft", "internal/link"},
-	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                          // for tests only
-	"internal/simtest":             {".", "fencing", "internal/lab", "internal/link", "internal/lockfsm", "internal/probe", "internal/raft", "internal/replica", "internal/simlog", "internal/testenv"}, // for tests only
+	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                                                                                                                                                                        // for tests only
+	"internal/simtest":             {".", "fencing", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/lockfsm", "internal/probe", "internal/protocol", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/simlog", "internal/testenv", "internal/wire", "sessions"}, // for tests only
 	".":                            {"fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
 	"app":                          {".", "fencing", "internal/typed"},                // only what any user has
@@ -99,7 +99,7 @@ var mayImport = map[string][]string{
 	"internal/server":    {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/memlog", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/fast":      {"fencing", "internal/check", "internal/client", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/members", "internal/memlog", "internal/proc", "internal/protocol", "internal/raft", "internal/server", "internal/shard", "internal/topk", "internal/wire", "locktype", "sessions"},
 	"internal/node":      {"fencing", "internal/backup", "internal/check", "internal/client", "internal/errs", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
-	"internal/probe":     {".", "internal/backup", "internal/client", "internal/fast", "internal/holder", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/node", "internal/peer", "internal/protocol", "internal/raft", "internal/server", "sessions"}, // for tests only
+	"internal/probe":     {".", "internal/holder", "internal/lockfsm", "internal/node", "internal/peer", "internal/raft", "sessions"}, // for tests only
 }
 
 // mayLink says what else, beside the standard library, a package may import. What
