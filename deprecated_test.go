@@ -1,4 +1,4 @@
-package scenarios
+package quorumlock_test
 
 import (
 	"bytes"
