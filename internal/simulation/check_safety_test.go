@@ -129,9 +129,10 @@ func (k *checker) arrivalOrder() {
 			if !k.keepsPlace(a) {
 				continue
 			}
+			served := k.servedWith(a, look)
 			for _, b := range k.byName[look.Name] {
 				behind := slices.Contains(queue[i+1:], b) || b.Asked > look.To && b.Linger == 0 && !b.Resumed && !k.mayInherit(b)
-				if behind && b.Granted != 0 && b.Token < a.Token && !k.replacedBetween(min(a.Asked, b.Asked), max(a.Granted, b.Granted)) {
+				if behind && b.Granted != 0 && b.Token < served && !k.replacedBetween(min(a.Asked, b.Asked), max(a.Granted, b.Granted)) {
 					k.report("%v waited at %v, and was overtaken by %v", a, look.To, b)
 				}
 			}

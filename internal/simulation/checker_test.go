@@ -59,6 +59,18 @@ func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
 
+// forcedUnheard adds a waiter that is granted token 2, forced out before it hears of that, and granted token 4 when it asks again.
+// The waiter behind it has token 3.
+func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
+	a, b := s.hold(kindClient, "a", 4, 7, 8), s.hold(kindReplica, "a", 3, 5, 6)
+	a.Asked, b.Asked = at(1), at(1)
+	shown = &Look{Name: "a", From: at(3), To: at(3), Holders: []Seen{{a.Owner, a.tag()}}}
+	s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}, shown}
+	s.force(a, 3)
+	s.Forces[0].Token = 2
+	return b, shown
+}
+
 // Each case makes a history that breaks one guarantee, and returns the small change after which it breaks none.
 var badHistories = []struct {
 	check, name string
@@ -130,6 +142,23 @@ var badHistories = []struct {
 		a.Asked, b.Asked = at(1), at(1)
 		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
+	}},
+	{"arrival order", "overtaken before a grant that was forced out", func(s sketch) func() {
+		b, _ := s.forcedUnheard()
+		b.Token, b.LastToken, b.Granted, b.Until = 1, 1, at(2.2), at(2.4)
+		return func() { b.Token, b.LastToken, b.Granted, b.Until = 3, 3, at(5), at(6) }
+	}},
+	{"arrival order", "the force hit another claim of the owner", func(s sketch) func() {
+		_, shown := s.forcedUnheard()
+		tag := shown.Holders[0].Tag
+		shown.Holders[0].Tag = ""
+		return func() { shown.Holders[0].Tag = tag }
+	}},
+	{"arrival order", "overtaken after it asked again", func(s sketch) func() {
+		s.forcedUnheard()
+		again := &Look{Name: "a", From: at(4), To: at(4), Waiters: slices.Clone(s.Looks[0].Waiters)}
+		s.Looks = append(s.Looks, again)
+		return func() { slices.Reverse(again.Waiters) }
 	}},
 	{"waits last", "a wait ends early", func(s sketch) func() {
 		a := s.hold(kindUnnumbered, "a", 0, 1, 3)

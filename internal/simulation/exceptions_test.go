@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -40,6 +41,24 @@ func (k *checker) hitsResumed(f *Force, c *Claim) bool {
 		slices.ContainsFunc(k.Faults, func(x *Fault) bool {
 			return x.Kind == takeOver && x.Process == c.Owner && x.From <= f.To && x.To >= c.Granted
 		})
+}
+
+// servedWith returns the token of the grant that ended a wait which a look shows. It is not the claim's own if an operator forced
+// that grant out before its caller heard of it: a process that finds nothing left of a request asks again, at the end of the queue.
+func (k *checker) servedWith(c *Claim, waiting *Look) fencing.Token {
+	token := c.Token
+	for _, f := range k.Forces {
+		if f.Name != c.Name || f.Token == 0 || f.From < waiting.From || f.From > c.Granted ||
+			f.Owner != c.Owner && c.Mode != quorumlock.ModeShared { // readers are forced out together
+			continue
+		}
+		if slices.ContainsFunc(k.Looks, func(l *Look) bool { // the one from which the operator took the token
+			return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{c.Owner, c.tag()})
+		}) {
+			token = min(token, f.Token)
+		}
+	}
+	return token
 }
 
 // outlives reports whether old, a claim in a cluster that was then replaced, may still be relied on at some moment: until its lease
