@@ -161,7 +161,7 @@ func (k *checker) noLossWithoutFault() {
 		if c.fast() && k.kind(c).hosted() { // its next call may go to a replica that has no link to the slot yet
 			since -= greetTime
 		}
-		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
+		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
 			k.report("%v", c)
 		}
 	}

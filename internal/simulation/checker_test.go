@@ -256,6 +256,19 @@ var badHistories = []struct {
 		s.fault(newLeader, 3, 3)
 		return func() { s.fault(cut, 3, 4) }
 	}},
+	{"no loss without a fault", "a grant leaves the handler with too short a lease", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 1, 50, 52)
+		a.Asked, a.Prolonged, a.Outcome = at(1), at(1), lapsed
+		r := s.request(a, "Acquire", 1)
+		r.Done = at(49.5)
+		return func() { r.Done = at(48.5) }
+	}},
+	{"no loss without a fault", "a late grant leaves time for a KeepAlive", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 1, 49, 52)
+		a.Asked, a.Prolonged, a.Outcome = at(1), at(1), lapsed
+		s.request(a, "Acquire", 1).Done = at(48.5)
+		return func() { a.Granted = at(50) }
+	}},
 	{"progress", "a probe is refused", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)
 		a.Probe, a.Granted = true, 0

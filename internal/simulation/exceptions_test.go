@@ -174,3 +174,12 @@ func (k *checker) delayAteLease(c *Claim) bool {
 		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && r.Delivered-r.Sent > c.TTL/4
 	})
 }
+
+// answerAteLease reports whether the only lease of a hold would have lasted until the next KeepAlive is answered, had the grant not
+// been delayed on its way back. A request that is sent during bad requests can be answered long after that fault has ended.
+func (k *checker) answerAteLease(c *Claim) bool {
+	renewal := c.TTL/4 + k.Plan.Election/8
+	return c.Outcome == lapsed && c.Until-c.Granted < renewal && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
+		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && c.Until-r.Done >= renewal
+	})
+}
