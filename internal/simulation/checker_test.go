@@ -240,6 +240,14 @@ var badHistories = []struct {
 		s.shows(a, 4)
 		return func() { s.request(a, "Acquire", 3) }
 	}},
+	{"freed in time", "a repeat takes a fast lock again after the next claim", func(s sketch) func() {
+		a, b := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 2, 4, 5)
+		a.Freed, b.Freed = at(3), at(5)
+		repeat := s.request(a, "Acquire", 1.5)
+		repeat.Done, repeat.Answer = at(6), `{"granted":true}`
+		s.shows(a, 7)
+		return func() { s.fault(slotLost, 1, 2) }
+	}},
 	{"freed in time", "a cancelled wait stays", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 0, 1, 2)
 		a.Granted, a.Outcome = 0, refused

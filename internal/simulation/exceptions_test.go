@@ -121,8 +121,7 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 	for _, r := range k.requests[c.Life] {
 		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
 			at := k.arrival(c, r)
-			if c.fast() && c.Granted == 0 && r.Done > c.Until && // its replica may have been waiting for the slot
-				(strings.Contains(r.Answer, `"granted":true`) || k.disturbed(c, r.Delivered, r.Done, badRequests)) {
+			if c.fast() && r.Done > c.Until && k.waitedForSlot(c, r) {
 				at = max(at, r.Done)
 			}
 			if at >= ended {
@@ -131,6 +130,15 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 		}
 	}
 	return last
+}
+
+// waitedForSlot reports whether an Acquire of a fast name may have reached the slot's owner only just before it was answered.
+func (k *checker) waitedForSlot(c *Claim, r *Request) bool {
+	granted := strings.Contains(r.Answer, `"granted":true`)
+	if c.Granted != 0 { // a repeat that prolongs the hold waits in no queue, so only a fault can delay it
+		return granted && k.disturbed(c, r.Delivered-greetTime, r.Done, badRequests)
+	}
+	return granted || k.disturbed(c, r.Delivered, r.Done, badRequests)
 }
 
 // meetsEarlierCalls reports whether a call about an earlier claim on the name was served during a claim without a number. It can end that wait.
