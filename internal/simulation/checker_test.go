@@ -277,6 +277,14 @@ var badHistories = []struct {
 		s.request(a, "Acquire", 1).Done = at(48.5)
 		return func() { a.Granted = at(50) }
 	}},
+	{"no loss without a fault", "a force on another resumed set", func(s sketch) func() {
+		a, b := s.hold(kindIdentity, "a", 1, 1, 5), s.hold(kindIdentity, "b", 1, 1, 5)
+		for _, c := range s.Claims {
+			c.Set, c.Resumed, c.First, c.Outcome = true, true, c.ID, lost
+		}
+		s.force(b, 5)
+		return func() { b.First = a.ID }
+	}},
 	{"progress", "a probe is refused", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)
 		a.Probe, a.Granted = true, 0

@@ -28,7 +28,9 @@ func (f *Force) hits(c *Claim) bool {
 func (k *checker) forcedBy(c *Claim, at moment) bool {
 	parts := []*Claim{c}
 	if c.Set { // it ends as a whole
-		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool { return part.Life != c.Life || part.Asked != c.Asked })
+		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool {
+			return part.Life != c.Life || part.Asked != c.Asked || part.First != c.First
+		})
 	}
 	return slices.ContainsFunc(k.Forces, func(f *Force) bool {
 		return f.From <= at && slices.ContainsFunc(parts, func(part *Claim) bool { return f.hits(part) || k.hitsResumed(f, part) })

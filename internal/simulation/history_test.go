@@ -90,6 +90,7 @@ type Claim struct {
 	Slot        int // of a fast name
 	Life, Owner string
 	TTL         time.Duration
+	First       int `json:",omitempty"` // the first claim of a resumed hold: all holds of a life are resumed at the same moment
 	Terms
 
 	Asked, Granted, Until moment

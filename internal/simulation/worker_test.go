@@ -251,8 +251,9 @@ func (w *world) finishResumed(l *life) {
 		k := w.newWorker(l, l.dice.fork())
 		var claims []*Claim
 		for _, name := range h.Names() {
-			c := w.ask(l, k.owner, k.ttl, name, Terms{Mode: h.Mode(), Permits: len(h.Slots()), Resumed: true})
+			c := w.ask(l, k.owner, k.ttl, name, Terms{Mode: h.Mode(), Permits: len(h.Slots()), Set: len(h.Names()) > 1, Resumed: true})
 			claims = append(claims, c)
+			w.note(func() { c.First = claims[0].ID })
 		}
 		w.busy.Go(func() { k.use(h, claims, k.drawKeep(k.dice)) })
 	}
