@@ -92,7 +92,7 @@ func (k *checker) forcedHolderIsTold() {
 func (k *checker) tokenOrder() {
 	k.grantedPairs(func(a, b *Claim) {
 		readers := a.modeAt(b.Granted) == quorumlock.ModeShared && b.Mode == quorumlock.ModeShared
-		if a.LastToken < b.Token || readers && a.LastToken == b.Token {
+		if a.LastToken < b.Token || a.LastToken == b.Token && (readers || k.continues(b, a)) {
 			return
 		}
 		before := a.Granted < b.Asked && !b.Resumed && !k.mayInherit(b) ||

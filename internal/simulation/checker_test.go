@@ -128,6 +128,16 @@ var badHistories = []struct {
 		a, b := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 1, 3, 4)
 		return func() { a.Mode, b.Mode = quorumlock.ModeShared, quorumlock.ModeShared }
 	}},
+	{"token order", "the token of a released hold again", func(s sketch) func() {
+		a, _ := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 1, 3, 4)
+		return func() { a.Outcome = dropped }
+	}},
+	{"token order", "the token of a dropped hold after another holder", func(s sketch) func() {
+		a, _ := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 1, 5, 6)
+		between := s.hold(kindClient, "fast/a", 2, 3, 4)
+		a.Outcome = dropped
+		return func() { between.Granted, between.Until = at(7), at(8) }
+	}},
 	{"token order", "back after a restore", func(s sketch) func() {
 		_, b := s.hold(kindReplica, "a", 9, 1, 2), s.hold(kindClient, "a", 5, 20, 21)
 		s.fault(restore, 3, 4)

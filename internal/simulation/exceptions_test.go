@@ -158,6 +158,12 @@ func (k *checker) mayInherit(c *Claim) bool {
 	})
 }
 
+// continues reports whether a claim without a number can be a repeat of one that its caller dropped. That hold may still be there
+// after its lease, since a slot that moves begins each lapse anew.
+func (k *checker) continues(c, former *Claim) bool {
+	return k.kind(c) == kindUnnumbered && former.Life == c.Life && former.Outcome == dropped && former.Mode == c.Mode
+}
+
 // origin returns when the cluster was asked for a hold. That is before its caller asked if it was resumed, or granted from memory.
 func (k *checker) origin(c *Claim) moment {
 	if c.Resumed {
