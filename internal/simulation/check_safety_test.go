@@ -92,7 +92,7 @@ func (k *checker) forcedHolderIsTold() {
 func (k *checker) tokenOrder() {
 	k.grantedPairs(func(a, b *Claim) {
 		readers := a.modeAt(b.Granted) == quorumlock.ModeShared && b.Mode == quorumlock.ModeShared
-		if a.LastToken < b.Token || readers && a.LastToken == b.Token {
+		if a.LastToken < b.Token || a.LastToken == b.Token && (readers || k.continues(b, a)) {
 			return
 		}
 		before := a.Granted < b.Asked && !b.Resumed && !k.mayInherit(b) ||
@@ -129,9 +129,10 @@ func (k *checker) arrivalOrder() {
 			if !k.keepsPlace(a) {
 				continue
 			}
+			served := k.servedWith(a, look)
 			for _, b := range k.byName[look.Name] {
 				behind := slices.Contains(queue[i+1:], b) || b.Asked > look.To && b.Linger == 0 && !b.Resumed && !k.mayInherit(b)
-				if behind && b.Granted != 0 && b.Token < a.Token && !k.replacedBetween(min(a.Asked, b.Asked), max(a.Granted, b.Granted)) {
+				if behind && b.Granted != 0 && b.Token < served && !k.replacedBetween(min(a.Asked, b.Asked), max(a.Granted, b.Granted)) {
 					k.report("%v waited at %v, and was overtaken by %v", a, look.To, b)
 				}
 			}

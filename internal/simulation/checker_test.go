@@ -59,6 +59,18 @@ func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
 
+// forcedUnheard adds a waiter that is granted token 2, forced out before it hears of that, and granted token 4 when it asks again.
+// The waiter behind it has token 3.
+func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
+	a, b := s.hold(kindClient, "a", 4, 7, 8), s.hold(kindReplica, "a", 3, 5, 6)
+	a.Asked, b.Asked = at(1), at(1)
+	shown = &Look{Name: "a", From: at(3), To: at(3), Holders: []Seen{{a.Owner, a.tag()}}}
+	s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}, shown}
+	s.force(a, 3)
+	s.Forces[0].Token = 2
+	return b, shown
+}
+
 // Each case makes a history that breaks one guarantee, and returns the small change after which it breaks none.
 var badHistories = []struct {
 	check, name string
@@ -116,6 +128,16 @@ var badHistories = []struct {
 		a, b := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 1, 3, 4)
 		return func() { a.Mode, b.Mode = quorumlock.ModeShared, quorumlock.ModeShared }
 	}},
+	{"token order", "the token of a released hold again", func(s sketch) func() {
+		a, _ := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 1, 3, 4)
+		return func() { a.Outcome = dropped }
+	}},
+	{"token order", "the token of a dropped hold after another holder", func(s sketch) func() {
+		a, _ := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 1, 5, 6)
+		between := s.hold(kindClient, "fast/a", 2, 3, 4)
+		a.Outcome = dropped
+		return func() { between.Granted, between.Until = at(7), at(8) }
+	}},
 	{"token order", "back after a restore", func(s sketch) func() {
 		_, b := s.hold(kindReplica, "a", 9, 1, 2), s.hold(kindClient, "a", 5, 20, 21)
 		s.fault(restore, 3, 4)
@@ -130,6 +152,23 @@ var badHistories = []struct {
 		a.Asked, b.Asked = at(1), at(1)
 		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
+	}},
+	{"arrival order", "overtaken before a grant that was forced out", func(s sketch) func() {
+		b, _ := s.forcedUnheard()
+		b.Token, b.LastToken, b.Granted, b.Until = 1, 1, at(2.2), at(2.4)
+		return func() { b.Token, b.LastToken, b.Granted, b.Until = 3, 3, at(5), at(6) }
+	}},
+	{"arrival order", "the force hit another claim of the owner", func(s sketch) func() {
+		_, shown := s.forcedUnheard()
+		tag := shown.Holders[0].Tag
+		shown.Holders[0].Tag = ""
+		return func() { shown.Holders[0].Tag = tag }
+	}},
+	{"arrival order", "overtaken after it asked again", func(s sketch) func() {
+		s.forcedUnheard()
+		again := &Look{Name: "a", From: at(4), To: at(4), Waiters: slices.Clone(s.Looks[0].Waiters)}
+		s.Looks = append(s.Looks, again)
+		return func() { slices.Reverse(again.Waiters) }
 	}},
 	{"waits last", "a wait ends early", func(s sketch) func() {
 		a := s.hold(kindUnnumbered, "a", 0, 1, 3)
@@ -211,6 +250,14 @@ var badHistories = []struct {
 		s.shows(a, 4)
 		return func() { s.request(a, "Acquire", 3) }
 	}},
+	{"freed in time", "a repeat takes a fast lock again after the next claim", func(s sketch) func() {
+		a, b := s.hold(kindUnnumbered, "fast/a", 1, 1, 2), s.hold(kindUnnumbered, "fast/a", 2, 4, 5)
+		a.Freed, b.Freed = at(3), at(5)
+		repeat := s.request(a, "Acquire", 1.5)
+		repeat.Done, repeat.Answer = at(6), `{"granted":true}`
+		s.shows(a, 7)
+		return func() { s.fault(slotLost, 1, 2) }
+	}},
 	{"freed in time", "a cancelled wait stays", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 0, 1, 2)
 		a.Granted, a.Outcome = 0, refused
@@ -226,6 +273,27 @@ var badHistories = []struct {
 		s.hold(kindClient, "a", 1, 1, 5).Outcome = lost
 		s.fault(newLeader, 3, 3)
 		return func() { s.fault(cut, 3, 4) }
+	}},
+	{"no loss without a fault", "a grant leaves the handler with too short a lease", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 1, 50, 52)
+		a.Asked, a.Prolonged, a.Outcome = at(1), at(1), lapsed
+		r := s.request(a, "Acquire", 1)
+		r.Done = at(49.5)
+		return func() { r.Done = at(48.5) }
+	}},
+	{"no loss without a fault", "a late grant leaves time for a KeepAlive", func(s sketch) func() {
+		a := s.hold(kindUnnumbered, "a", 1, 49, 52)
+		a.Asked, a.Prolonged, a.Outcome = at(1), at(1), lapsed
+		s.request(a, "Acquire", 1).Done = at(48.5)
+		return func() { a.Granted = at(50) }
+	}},
+	{"no loss without a fault", "a force on another resumed set", func(s sketch) func() {
+		a, b := s.hold(kindIdentity, "a", 1, 1, 5), s.hold(kindIdentity, "b", 1, 1, 5)
+		for _, c := range s.Claims {
+			c.Set, c.Resumed, c.First, c.Outcome = true, true, c.ID, lost
+		}
+		s.force(b, 5)
+		return func() { b.First = a.ID }
 	}},
 	{"progress", "a probe is refused", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -27,7 +28,9 @@ func (f *Force) hits(c *Claim) bool {
 func (k *checker) forcedBy(c *Claim, at moment) bool {
 	parts := []*Claim{c}
 	if c.Set { // it ends as a whole
-		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool { return part.Life != c.Life || part.Asked != c.Asked })
+		parts = slices.DeleteFunc(slices.Clone(k.Claims), func(part *Claim) bool {
+			return part.Life != c.Life || part.Asked != c.Asked || part.First != c.First
+		})
 	}
 	return slices.ContainsFunc(k.Forces, func(f *Force) bool {
 		return f.From <= at && slices.ContainsFunc(parts, func(part *Claim) bool { return f.hits(part) || k.hitsResumed(f, part) })
@@ -40,6 +43,24 @@ func (k *checker) hitsResumed(f *Force, c *Claim) bool {
 		slices.ContainsFunc(k.Faults, func(x *Fault) bool {
 			return x.Kind == takeOver && x.Process == c.Owner && x.From <= f.To && x.To >= c.Granted
 		})
+}
+
+// servedWith returns the token of the grant that ended a wait which a look shows. It is not the claim's own if an operator forced
+// that grant out before its caller heard of it: a process that finds nothing left of a request asks again, at the end of the queue.
+func (k *checker) servedWith(c *Claim, waiting *Look) fencing.Token {
+	token := c.Token
+	for _, f := range k.Forces {
+		if f.Name != c.Name || f.Token == 0 || f.From < waiting.From || f.From > c.Granted ||
+			f.Owner != c.Owner && c.Mode != quorumlock.ModeShared { // readers are forced out together
+			continue
+		}
+		if slices.ContainsFunc(k.Looks, func(l *Look) bool { // the one from which the operator took the token
+			return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{c.Owner, c.tag()})
+		}) {
+			token = min(token, f.Token)
+		}
+	}
+	return token
 }
 
 // outlives reports whether old, a claim in a cluster that was then replaced, may still be relied on at some moment: until its lease
@@ -102,8 +123,7 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 	for _, r := range k.requests[c.Life] {
 		if r.Claim == c.ID && r.Method == "Acquire" && r.begun() {
 			at := k.arrival(c, r)
-			if c.fast() && c.Granted == 0 && r.Done > c.Until && // its replica may have been waiting for the slot
-				(strings.Contains(r.Answer, `"granted":true`) || k.disturbed(c, r.Delivered, r.Done, badRequests)) {
+			if c.fast() && r.Done > c.Until && k.waitedForSlot(c, r) {
 				at = max(at, r.Done)
 			}
 			if at >= ended {
@@ -112,6 +132,15 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 		}
 	}
 	return last
+}
+
+// waitedForSlot reports whether an Acquire of a fast name may have reached the slot's owner only just before it was answered.
+func (k *checker) waitedForSlot(c *Claim, r *Request) bool {
+	granted := strings.Contains(r.Answer, `"granted":true`)
+	if c.Granted != 0 { // a repeat that prolongs the hold waits in no queue, so only a fault can delay it
+		return granted && k.disturbed(c, r.Delivered-greetTime, r.Done, badRequests)
+	}
+	return granted || k.disturbed(c, r.Delivered, r.Done, badRequests)
 }
 
 // meetsEarlierCalls reports whether a call about an earlier claim on the name was served during a claim without a number. It can end that wait.
@@ -127,6 +156,12 @@ func (k *checker) mayInherit(c *Claim) bool {
 	return k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.byName[c.Name], func(former *Claim) bool {
 		return former.Life == c.Life && former.ID < c.ID && (former.Outcome == dropped || k.lateAcquire(former) != 0)
 	})
+}
+
+// continues reports whether a claim without a number can be a repeat of one that its caller dropped. That hold may still be there
+// after its lease, since a slot that moves begins each lapse anew.
+func (k *checker) continues(c, former *Claim) bool {
+	return k.kind(c) == kindUnnumbered && former.Life == c.Life && former.Outcome == dropped && former.Mode == c.Mode
 }
 
 // origin returns when the cluster was asked for a hold. That is before its caller asked if it was resumed, or granted from memory.
@@ -153,5 +188,14 @@ func (k *checker) waitAteLease(c *Claim) bool {
 func (k *checker) delayAteLease(c *Claim) bool {
 	return c.Outcome == lapsed && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
 		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && r.Delivered-r.Sent > c.TTL/4
+	})
+}
+
+// answerAteLease reports whether the only lease of a hold would have lasted until the next KeepAlive is answered, had the grant not
+// been delayed on its way back. A request that is sent during bad requests can be answered long after that fault has ended.
+func (k *checker) answerAteLease(c *Claim) bool {
+	renewal := c.TTL/4 + k.Plan.Election/8
+	return c.Outcome == lapsed && c.Until-c.Granted < renewal && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
+		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && c.Until-r.Done >= renewal
 	})
 }
