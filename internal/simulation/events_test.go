@@ -225,7 +225,7 @@ func (w *world) holdBack(l *life, yes bool) {
 func (w *world) changeMembers(e Event, d dice) {
 	f := w.begin(changeMembers, "", "")
 	defer w.finish(f, 2*w.Election)
-	id := uint64(100 + e.Seed%60_000)
+	id := w.joinerID(e)
 	joiner := w.addProcess(kindReplica, id)
 	joiner.take()
 	w.startReplica(joiner)

@@ -185,6 +185,16 @@ func (p *Plan) without(off ...feature) *Plan {
 	return p
 }
 
+// joinerID returns the id of the replica that a change of the members adds. No two have the same.
+func (p *Plan) joinerID(e Event) uint64 {
+	const first, drawn = 100, 60_000 // an id is also a port
+	at := slices.Index(p.Events, e)
+	if slices.ContainsFunc(p.Events[:at], func(x Event) bool { return x.Kind == changeMembers && x.Seed%drawn == e.Seed%drawn }) {
+		return first + drawn + uint64(at)
+	}
+	return first + e.Seed%drawn
+}
+
 func isPool(name string) bool { return strings.HasSuffix(name, "pool") }
 
 func (p *Plan) has(f feature) bool { return slices.Contains(p.Features, f) }

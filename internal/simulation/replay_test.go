@@ -40,3 +40,8 @@ func TestQuietRunRepeatsItsClaims(t *testing.T) {
 		require.Equal(t, first, play(t, p).Claims)
 	}
 }
+
+func TestJoinersHaveDistinctIDs(t *testing.T) {
+	p := &Plan{Events: []Event{{Kind: changeMembers, Seed: 7}, {Kind: changeMembers, Seed: 60_007}}}
+	require.NotEqual(t, p.joinerID(p.Events[0]), p.joinerID(p.Events[1]))
+}
