@@ -173,10 +173,12 @@ func (w *world) closeNode(l *life, how exit) {
 	l.stop()
 }
 
-// countReplicas records an outage for as long as too few replicas run. While the members change, one may be too many to lose.
+// countReplicas records an outage for as long as too few replicas take part. While the members change, one may be too many to lose.
 func (w *world) countReplicas() {
+	w.counting.Lock()
+	defer w.counting.Unlock()
 	down := len(w.ofKind(kindReplica)) - len(w.living(kindReplica))
-	without := 2*down >= w.Replicas || down > 0 && w.has(changeMembers)
+	without := 2*(down+read(w, &w.isolated)) >= w.Replicas || down > 0 && w.has(changeMembers)
 	switch f := read(w, &w.outage); {
 	case without && f == nil:
 		f = w.begin(outage, "", "")

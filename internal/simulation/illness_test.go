@@ -71,6 +71,10 @@ func (w *world) nextReplica(l *life) (id uint64) {
 func (w *world) beIll(l *life, how feature, lasts time.Duration) {
 	p, f := l.process, w.begin(illReplicas, "", l.Name+": "+string(how))
 	defer w.finish(f, 2*w.Election)
+	if how != stopReplica {
+		w.isolate(1)
+		defer w.isolate(-1)
+	}
 	switch how {
 	case stopReplica:
 		w.endReplica(l, byCrash)
@@ -89,6 +93,12 @@ func (w *world) beIll(l *life, how feature, lasts time.Duration) {
 		pause(w.ctx, lasts)
 		l.replica.cluster.log.AlterAll(func(s *simlog.Sim) { s.Replicas[p.id].Cut = false })
 	}
+}
+
+// isolate counts replicas that are frozen or cut off. Beside one that another event has stopped, two of them leave no majority.
+func (w *world) isolate(n int) {
+	w.note(func() { w.isolated += n })
+	w.countReplicas()
 }
 
 // callInTurn is call. Among ill replicas, renewals stay with one that answers, and go to the next if it does not.

@@ -32,6 +32,9 @@ type world struct {
 	processes []*process
 	addresses map[uint64]*life // each life of a replica has an address of its own, so a dead one's links can stay silent
 	outage    *Fault
+	isolated  int // replicas that run, but are frozen or cut off by an illness
+
+	counting sync.Mutex // held by countReplicas, so that an outage begins once
 }
 
 // A process is a machine that runs one life after the other.
