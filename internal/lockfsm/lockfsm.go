@@ -51,7 +51,7 @@ type FSM struct {
 const manyEffects = 1 << 16
 
 func New(speaks byte) *FSM {
-	return &FSM{level: wire.BaseVersion, speaks: speaks,
+	return &FSM{level: wire.BaseVersion, speaks: speaks, table: table{page: &noPages},
 		registry: new(sessions.Registry), times: make(map[TimeID]runningTime), jobs: make(map[string]*wire.Job),
 		pairs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
 		hosted: make(map[sessions.ID]*hostedState), parents: make(map[uint64]sessions.ID)}

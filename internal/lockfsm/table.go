@@ -20,7 +20,7 @@ const Pages = 1 << 12
 // and has no waiter is a record in a page; any other is a queue.Queue. Which of the
 // two a lock is shows nowhere: not in an effect, not in a snapshot.
 type table struct {
-	page [Pages]*page // nil for one that had nothing on it yet: most of an idle group's
+	page *[Pages]*page // nil for one that had nothing on it yet: most of an idle group's
 	n    int
 
 	captures []*Capture
@@ -34,6 +34,10 @@ type table struct {
 	recent  uint32 // the member that was looked up last: a batch is mostly of one session
 	warmth  uint32
 }
+
+// noPages are those of every table that has had no lock, and are never written. A client has such a table for each
+// group and slot.
+var noPages [Pages]*page
 
 // A spot is where a name is in the table, or would be.
 type spot struct {
@@ -75,6 +79,9 @@ func (t *table) seek(hash uint32, name string) spot {
 
 // begun returns page i, for what is to be put on it.
 func (t *table) begun(i int) *page {
+	if t.page == &noPages {
+		t.page = new([Pages]*page)
+	}
 	if t.page[i] == nil {
 		t.page[i] = new(page)
 	}
