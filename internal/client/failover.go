@@ -58,8 +58,8 @@ func (u *Uplink) patience(g *holder.Group) time.Duration {
 	defer u.mu.Unlock()
 	wait := l.ShortestTTL / 2
 	switch left := l.TrustEnd - u.since; {
-	case l.Renewed >= u.since: // this link has renewed the client
-		return l.Renewed + wait - hr.Trust()
+	case max(l.Renewed, l.Woke) >= u.since: // this link has renewed the client
+		return max(l.Renewed, l.Woke) + wait - hr.Trust()
 	case left > 0:
 		// Nothing shows yet that this link is better than the last, so half of the trust is kept for another. But a
 		// healthy replica needs time to answer, and one of an older version gathers even the first renewal for a round.

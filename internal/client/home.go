@@ -1,13 +1,11 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -219,61 +217,10 @@ func (u *Uplink) settle(cluster protocol.ClusterRef) {
 	}
 }
 
-// dialSlot asks any replica for a link to a slot.
-func (h *home) dialSlot(ctx context.Context, hello protocol.SlotHello) (link.Stream, error) {
-	dial := h.route.DialSlot
-	if dial == nil {
-		dial = h.route.Dial
+// dialSlots connects to the next address for the fast tier.
+func (h *home) dialSlots(ctx context.Context) (link.Stream, error) {
+	if h.route.DialSlot != nil {
+		return h.route.DialSlot(ctx)
 	}
-	s, err := dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := h.now.Load()
-	hello.Home, hello.Secret = &r.cluster, r.secret
-	if err := s.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
-		s.Close()
-		return nil, err
-	}
-	return &slotLink{Stream: s, of: r, stop: context.AfterFunc(r.left, s.Close)}, nil
-}
-
-// SlotDialer returns the way to the owner of a slot: any replica knows it.
-func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
-	return func(ctx context.Context) (link.Stream, error) { return u.home.dialSlot(ctx, h) }
-}
-
-// A slotLink is a client's link to a slot. It passes frames only from the client's cluster, and only while that is its cluster.
-type slotLink struct {
-	link.Stream
-	of      *residence
-	stop    func() bool
-	checked bool
-}
-
-func (l *slotLink) Receive() ([]byte, error) {
-	frame, err := l.Stream.Receive()
-	if err = cmp.Or(err, l.of.left.Err()); err != nil || l.checked {
-		return frame, err
-	}
-	l.checked = true
-	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has compared
-		return l.Receive()
-	}
-	// A replica of an older version compares nothing. It is of no cluster that has an id, and a slot's name begins with its cluster's.
-	var w protocol.Welcome
-	own := l.of.cluster
-	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
-		w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
-		return nil, fmt.Errorf("%w than %s", errForeign, own)
-	}
-	return frame, nil
-}
-
-// table returns a name for the slot's table that no table of an earlier cluster had, even with the same name and tokens.
-func (l *slotLink) table(name string) string { return fmt.Sprint(name, ", ", l.of.moves) }
-
-func (l *slotLink) Close() {
-	l.stop()
-	l.Stream.Close()
+	return h.route.Dial(ctx)
 }

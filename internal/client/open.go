@@ -34,7 +34,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error)
 	if id := route.Identity; id != nil {
 		u.hello.Secret, u.hello.Mark, u.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
-	u.home = newHome(route, u.hello.Secret)
+	u.home, u.carriers.u = newHome(route, u.hello.Secret), u
 	w, e, err := u.open(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -68,12 +68,12 @@ func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (s
 	cfg := Config{Process: parent.Config}
 	cfg.Process.Log = parent.Log.With("slot", slot)
 	u := newUplink(cfg.Process, dial)
-	u.inSlot, u.log = true, slog.New(slog.DiscardHandler) // see news
+	u.inSlot, u.hello.Dormancy, u.log = true, true, slog.New(slog.DiscardHandler) // see news
 	w, e, err := u.open(parent.Ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	u.assemble(e, w, parent.SlotConfig(u.push, binding))
+	u.assemble(e, w, parent.SlotConfig(u.push, binding, u.mayRest))
 	u.run()
 	return u, nil
 }

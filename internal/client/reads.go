@@ -115,6 +115,9 @@ func (u *Uplink) pose(q protocol.Question, answers int) *inquiry {
 	i.number, q.Number = u.asked, u.asked
 	u.questions[i.number] = i.answers
 	u.mu.Unlock()
+	if u.inSlot {
+		u.Holder.Wake()
+	}
 	i.followUp(q)
 	return i
 }

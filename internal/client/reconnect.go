@@ -25,10 +25,15 @@ func (u *Uplink) reconnectLoop() {
 	for {
 		begun, replica := hr.Age(), u.replica // nobody else changes it
 		hr.Log.Log(hr.Ctx, u.news(slog.LevelInfo), "linked to a replica", "replica", replica)
-		if err := u.follow(u.metered.Stream(stream), client); hr.Ctx.Err() == nil {
+		if err := u.follow(stream, client); hr.Ctx.Err() == nil {
 			hr.Log.Log(hr.Ctx, u.news(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
 			hr.CountBrokenLink()
 		}
+		if u.retireDormant(stream) {
+			hr.Fail(errs.ErrClosed)
+			return
+		}
+		hr.Wake()
 		if hr.Age()-begun < limits.MaxBackoff { // whatever ends it at once is not to be met again and again without a pause
 			hr.Sleep(u.jitter.Around(limits.MaxBackoff))
 		}
@@ -45,6 +50,9 @@ func (u *Uplink) follow(stream link.Stream, client sessions.ID) error {
 	hr := u.Holder
 	defer stream.Close()
 	defer context.AfterFunc(hr.Ctx, stream.Close)()
+	if u.carrier != nil {
+		defer u.carrier.Close()
+	}
 	if client != hr.ID() || u.moved {
 		u.moved = false
 		u.log.Warn("the cluster has forgotten this client: it begins anew", "client", client.Replica)
@@ -52,7 +60,7 @@ func (u *Uplink) follow(stream link.Stream, client sessions.ID) error {
 	}
 	u.use(stream)
 	defer u.use(nil)
-	link.Direct(stream, func(frame []byte) bool { return u.hear(frame) == nil }, u)
+	u.hearInline(stream)
 	watched := make(chan struct{})
 	defer close(watched)
 	hr.Goroutines.Go(func() { u.watch(stream, watched) })
@@ -90,12 +98,23 @@ func (u *Uplink) watch(stream link.Stream, over <-chan struct{}) {
 	hr := u.Holder
 	often := hr.ElectionTimeout // a session that is opened meanwhile lives for five of them at least
 	for wait := time.Duration(0); hr.Sleep(wait, over) && !proc.IsClosed(over); {
+		if dormant, awake := hr.Dormant(); dormant {
+			select {
+			case <-awake:
+			case <-over:
+			}
+			wait = 0
+			continue
+		}
 		wait = often
 		for _, g := range hr.Groups() {
 			wait = min(wait, u.patience(g))
 		}
 		if wait <= 0 {
 			hr.Log.Log(hr.Ctx, u.news(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+			if l, ok := stream.(*slotLink); ok {
+				l.ways.timedOut(l)
+			}
 			stream.Close()
 			return
 		}
@@ -183,10 +202,22 @@ func (u *Uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 		stream.Close()
 		return stream, w, err
 	}
+	if !u.inSlot {
+		stream = u.metered.Stream(stream)
+		u.carry(stream, &w)
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.greeted = time.Since(begun)
+	u.greeted, u.spared = time.Since(begun), w.Dormancy
 	return stream, w, nil
+}
+
+// carry has a new link carry those to slots too, if its replica can do that.
+func (u *Uplink) carry(stream link.Stream, w *protocol.Welcome) {
+	u.multiplexes.Store(w.Streams)
+	if u.carrier = nil; w.Streams {
+		u.carrier = u.carriers.add(stream, func(frame []byte) error { return u.transmit(stream, frame) }, w.Replica, 0)
+	}
 }
 
 // errNoIdentity is why a client that can be resumed turns away from a replica of an older version. That begins no incarnation, but shows what
@@ -218,7 +249,9 @@ func (u *Uplink) exchange(stream link.Stream) (w protocol.Welcome, err error) {
 	if err = protocol.ReadJSON(frame, &w); err == nil && u.home != nil {
 		err = u.checkHome(&w)
 	} else if l, ok := stream.(*slotLink); ok {
-		w.Cluster = l.table(w.Cluster)
+		if w.Cluster = l.table(w.Cluster); err == nil && w.Refused == "" {
+			l.ways.welcomed(l, w.Replica)
+		}
 	}
 	switch err = cmp.Or(err, w.Refusal.Err()); {
 	case err != nil:

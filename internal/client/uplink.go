@@ -34,11 +34,16 @@ type Uplink struct {
 	metered link.Meter
 	sending sync.Mutex // held while a frame is sent
 
+	carriers    carriers    // of its links to slots; a client of a slot has none
+	carrier     *carrier    // its link as one of them; nil if the replica takes no streams
+	multiplexes atomic.Bool // the replica behind its last link does
+
 	// mu is taken after Env.Mu.
 	mu        sync.Mutex
 	stream    atomic.Pointer[link.Stream] // nil while there is none; read without mu
 	replica   uint64                      // at the other end
 	greeted   time.Duration               // how long it took to make the link
+	spared    bool                        // the other end lets a client of a slot be dormant
 	since     time.Duration
 	asked     uint64
 	questions map[uint64]chan protocol.Answer
@@ -69,13 +74,17 @@ func (u *Uplink) Current() link.Stream {
 }
 
 func (u *Uplink) sendOver(stream link.Stream, frame []byte) {
-	if !link.IsDirect(stream) { // which may lead back to here
+	if u.transmit(stream, frame) != nil {
+		stream.Close()
+	}
+}
+
+func (u *Uplink) transmit(stream link.Stream, frame []byte) error {
+	if !link.IsDirect(stream) && carried(stream) == nil { // either may lead back to here
 		u.sending.Lock()
 		defer u.sending.Unlock()
 	}
-	if stream.Send(frame) != nil {
-		stream.Close()
-	}
+	return stream.Send(frame)
 }
 
 // hear acts on a frame of the replica.
@@ -96,6 +105,12 @@ func (u *Uplink) hear(frame []byte) error {
 		return err
 	case protocol.FrameNotices:
 		return u.hearNotices(frame)
+	case protocol.FrameStreams:
+		if u.carrier == nil {
+			return protocol.ErrMalformed
+		}
+		_, err := u.carrier.Deliver(frame)
+		return err
 	case protocol.FrameLeader:
 		var l protocol.LeaderNotice
 		if err := protocol.ReadJSON(frame, &l); err != nil || l.Group < 0 || l.Group >= len(u.Holder.Groups()) {

@@ -39,6 +39,7 @@ type Owner struct {
 	moving  atomic.Bool                // one of them is handed to a replica that has returned
 	binds   atomic.Bool                // the cluster has bindLevel
 	legacy  legacyLocks
+	trunks  trunks
 
 	mu      sync.Mutex // taken before Env.Mu
 	owned   [shard.Slots]*ownedSlot
@@ -47,7 +48,7 @@ type Owner struct {
 
 // NewOwner returns the tier of a replica.
 func NewOwner(ls *local.State, mon *members.Monitor) *Owner {
-	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}}
+	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
 	t.Tier = NewTier(ls.Holder, ls, t.Dial)
 	t.binding = func() (sessions.ID, bool) { return t.self, t.binds.Load() }
 	return t
@@ -144,7 +145,7 @@ func (t *Owner) Dial(h protocol.SlotHello) link.Dial {
 			}
 			return mine, nil
 		}
-		s, err := t.connect(ctx, h.Slot, to)
+		s, err := t.connect(ctx, h, to)
 		if err != nil {
 			tries.Add(2) // the next one is asked at once: there is nothing to wait for here
 			return nil, err
@@ -155,8 +156,11 @@ func (t *Owner) Dial(h protocol.SlotHello) link.Dial {
 
 // connect connects to a replica for a slot. One that does not answer is given up as soon as it is known not to be the one to ask:
 // another replica owns the slot, or none does and this one is lost.
-func (t *Owner) connect(ctx context.Context, slot int, to uint64) (link.Stream, error) {
-	ls := t.local
+func (t *Owner) connect(ctx context.Context, h protocol.SlotHello, to uint64) (link.Stream, error) {
+	ls, slot, guest, trunk := t.local, h.Slot, h.Name+h.Host != "", t.trunks.get(to)
+	if proc.IsClosed(trunk.done) && trunk.err == nil {
+		return t.trunks.open(ctx, trunk, to, guest)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lost := func(r locktype.ReplicaHealth) bool { return r.ID == to && !r.Reachable }
@@ -168,7 +172,7 @@ func (t *Owner) connect(ctx context.Context, slot int, to uint64) (link.Stream, 
 			}
 		}
 	})
-	return ls.Host.Connect(ctx, to)
+	return t.trunks.open(ctx, trunk, to, guest)
 }
 
 // OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
@@ -221,6 +225,8 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 		if h, err := protocol.ReadSlotHello(frame); err == nil {
 			t.serve(from, h, s)
 		}
+	case protocol.FrameCarrier:
+		t.acceptTrunk(from, s)
 	case protocol.FrameOffer:
 		if frame[1] < shard.Slots {
 			delay, _ := binary.Uvarint(frame[2:])
@@ -228,6 +234,9 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 		}
 	}
 }
+
+// Serve implements server.Slots.
+func (t *Owner) Serve(h protocol.SlotHello, s link.Stream) { t.serve(t.local.ReplicaID, h, s) }
 
 // serve serves a client of a slot, if this replica owns it or can.
 func (t *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {

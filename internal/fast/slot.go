@@ -188,8 +188,8 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		return err
 	}
 	ls.Attach(o.term.Log, id)
-	ls.Start(false)
 	o.table, o.server = ls, srv
+	ls.Start(false)
 	return ls.Holder.Ready(ctx)
 }
 
@@ -211,7 +211,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 func (o *ownedSlot) amendOverdue(g *local.Group, due local.Overdue) local.Overdue {
 	strict := o.group()
 	due.Times = o.t.legacy.extendDelays(g, due.Times)
-	due.Sessions = append(due.Sessions, orphans(g, strict)...)
+	due.Sessions, due.IdleExpected = append(o.server.SpareDormant(due.Sessions), orphans(g, strict)...), true
 	if level := strict.Level(); level > g.Level() {
 		due.Level = level
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -22,9 +23,8 @@ import (
 )
 
 const (
-	// FastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
-	// the owner a slot that nobody uses.
-	FastIdle = 30
+	// FastIdle is limits.FastIdle.
+	FastIdle = limits.FastIdle
 	// FastLevel is the lowest feature level that knows the tier.
 	FastLevel = 8
 )
@@ -68,11 +68,15 @@ func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request,
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
 	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
-		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) {
+		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) && !errors.Is(err, holder.ErrDormant) {
 			return h, queued, err
 		}
 	}
-	return t.acquireIn(ctx, slot, s, r, wait)
+	for {
+		if h, queued, err = t.acquireIn(ctx, slot, s, r, wait); !errors.Is(err, holder.ErrDormant) {
+			return h, queued, err
+		}
+	}
 }
 
 func (t *Tier) acquireIn(
@@ -173,8 +177,8 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 		return
 	}
 	defer t.counts.ended(c)
-	for last, now := uint64(0), uint64(1); hr.Sleep(FastIdle * hr.ElectionTimeout); last = now {
-		if now = c.LastAsked(); now == last && c.Retire() {
+	for last, now := uint64(0), uint64(1); hr.Sleep(FastIdle*hr.ElectionTimeout, c.Holder.Ctx.Done()); last = now {
+		if now = c.LastAsked(); c.Holder.Err() != nil || now == last && c.Retire() {
 			t.using[slot].CompareAndSwap(c, nil)
 			break
 		}

@@ -107,6 +107,7 @@ func (g *Group) acknowledgedLocked(e *lockfsm.Effect) {
 			}
 			g.holder.extendLocked(p)
 		}
+		g.renewedAwakeLocked()
 	}
 }
 

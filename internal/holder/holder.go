@@ -48,6 +48,7 @@ type Holder struct {
 	sessions              map[uint64]*Session
 	lastSession, lastHold uint64 // the last numbers given out
 	stats                 *stats // nil while nobody has asked for them
+	dormancy              dormancy
 	undo                  func(group int, c *wire.Command, hold uint64)
 	// What a former incarnation held. Of unsure ones nobody can say how much of their MaxHold is left.
 	inherited, unsure []*Hold
@@ -72,6 +73,8 @@ type Config struct {
 	push func(group int, e wire.Entry)
 	// binding returns the incarnation of the replica in which a client of a slot lives, if the owner is to be told. May be nil.
 	binding func() (sessions.ID, bool)
+	// mayRest reports whether the link lets a client of a slot become dormant. Env.Mu is held.
+	mayRest func() bool
 }
 
 // New returns a holder that sends nothing before Start is called.
@@ -82,6 +85,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 		work:     make(chan *Group, limits.Window),
 		wanted:   make(chan struct{}, 1),
 		resting:  limits.Window,
+		dormancy: dormancy{awake: make(chan struct{}, 1)},
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))
@@ -100,10 +104,13 @@ func (hr *Holder) IdentifyLocked(self sessions.ID, backup string) {
 
 // Start starts the senders and the renewals.
 func (hr *Holder) Start() {
+	hr.Goroutines.Go(hr.renewLoop)
+	if hr.inSlot() { // callers send there
+		return
+	}
 	for range limits.Window {
 		hr.Goroutines.Go(func() { hr.sendLoop(nil) })
 	}
-	hr.Goroutines.Go(hr.renewLoop)
 }
 
 // ID returns the replica and epoch of this incarnation.
@@ -176,6 +183,9 @@ func (hr *Holder) FailLocked(err error) {
 	}
 	if hr.kept.timer != nil {
 		hr.kept.timer.Stop()
+	}
+	if hr.dormancy.alarm != nil {
+		hr.dormancy.alarm.Stop()
 	}
 	for _, s := range hr.sessions {
 		hr.endSessionLocked(s, err)

@@ -82,7 +82,9 @@ func (g *Group) ApplyNotices(notices []wire.Notice) {
 		for _, b := range applied { // and all effects of its entry were among the notices
 			g.missLocked(b)
 		}
-		next = g.nextPushLocked()
+		if next = g.nextPushLocked(); hr.dormancy.sporadic {
+			g.restLocked()
+		}
 	})
 	g.sendEntry(&next)
 }

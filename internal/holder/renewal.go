@@ -69,7 +69,7 @@ func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group) {
 			continue // it says when it is done
 		}
 		shortest := g.shortestTTLLocked()
-		if shortest == 0 {
+		if shortest == 0 || g.restLocked() {
 			continue
 		}
 		left := g.heartbeat.since + sessions.RenewEvery(shortest) - hr.Trust()
@@ -132,6 +132,7 @@ func (g *Group) nextRenewalLocked() (k uint64) {
 // A Lease is how a process stands in a group, by the trust clock.
 type Lease struct {
 	Renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
+	Woke        time.Duration // when a client of a slot was dormant last; 0 for never
 	Acked       bool          // this incarnation has seen a renewal applied
 	ShortestTTL time.Duration // of the process and its sessions
 	TrustEnd    time.Duration // when that one ends unless it is renewed
@@ -142,5 +143,5 @@ func (g *Group) Lease() Lease {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
 	h, ttl := &g.heartbeat, g.shortestTTLLocked()
-	return Lease{Renewed: h.since, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.since + g.trustLocked(ttl)}
+	return Lease{Renewed: h.since, Woke: g.holder.dormancy.woke, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.since + g.trustLocked(ttl)}
 }

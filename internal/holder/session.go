@@ -44,6 +44,7 @@ type Session struct {
 	inGroups []*groupSession      // by group; nil where it was never needed
 	left     int                  // parts that the cluster has not ended
 	former   bool                 // a former incarnation may still rely on it
+	dormant  bool                 // it has no claim that was granted, and outlives its trust: see dormancy.go
 	cause    error                // why it is over
 	timer    *clock.Timer         // wakes at the next moment at which trust may be in doubt
 	troubled bool                 // trust was in doubt since the last renewal
@@ -266,6 +267,7 @@ func (hr *Holder) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionOver {
 		return
 	}
+	cause = s.dormantCause(cause)
 	s.state = sessionOver
 	s.cause = cause
 	if s.timer != nil {

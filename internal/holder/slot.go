@@ -13,8 +13,8 @@ import (
 )
 
 // SlotConfig returns what the holder of this process in a slot shares with this one.
-func (hr *Holder) SlotConfig(push func(group int, e wire.Entry), binding func() (sessions.ID, bool)) Config {
-	return Config{Quotas: hr.quotas, OnJeopardy: hr.cfg.OnJeopardy, parent: hr, push: push, binding: binding}
+func (hr *Holder) SlotConfig(push func(group int, e wire.Entry), binding func() (sessions.ID, bool), mayRest func() bool) Config {
+	return Config{Quotas: hr.quotas, OnJeopardy: hr.cfg.OnJeopardy, parent: hr, push: push, binding: binding, mayRest: mayRest}
 }
 
 // SessionForSlots returns the session for which a fast name is acquired: s, or nil for the slot's own. If quotas apply per
@@ -45,6 +45,7 @@ func (g *Group) nextPushLocked() (e wire.Entry) {
 	if b == nil {
 		return e
 	}
+	g.holder.wakeLocked()
 	g.noteLocked(b)
 	return g.entryLocked(b, b.commands)
 }
@@ -67,7 +68,7 @@ func (g *Group) Resend() {
 func (g *Group) entryLocked(b *batch, commands []wire.Command) wire.Entry {
 	h := &g.heartbeat
 	e := wire.Entry{Replica: b.speaker.Replica, Epoch: b.speaker.Epoch, Batch: b.number, Commands: commands}
-	if b.made-h.pushed >= h.span/8 || h.wall == 0 {
+	if b.made-h.pushed >= h.span/8 || h.wall == 0 || g.holder.dormancy.unrenewed {
 		h.pushed, h.wall, e.Renewal = b.made, g.holder.Clock.Now().UnixMilli(), g.nextRenewalLocked()
 	}
 	e.At = h.wall + int64((b.made-h.pushed)/time.Millisecond)

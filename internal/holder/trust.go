@@ -24,7 +24,7 @@ func (s *Session) remaining() time.Duration {
 
 // distrustLocked ends a session that can no longer be trusted by the clock. Env.Mu is held.
 func (hr *Holder) distrustLocked(s *Session) {
-	if s.state != sessionOpen || s.alive() {
+	if s.state != sessionOpen || s.dormant || s.alive() {
 		return
 	}
 	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String())
@@ -42,7 +42,7 @@ func (hr *Holder) extendLocked(p *groupSession) {
 	if !p.opened || p.state != sessionOpen || until <= p.until {
 		return
 	}
-	if !p.alive() {
+	if !p.dormant && !p.alive() {
 		hr.distrustLocked(p.Session) // what was once given up stays so
 		return
 	}
@@ -89,7 +89,7 @@ func (hr *Holder) doubt(s *Session) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	hr.distrustLocked(s)
-	if s.state != sessionOpen {
+	if s.state != sessionOpen || s.dormant {
 		return
 	}
 	if hr.doubtIn(s) <= 0 && !s.troubled {

@@ -25,6 +25,10 @@ const (
 	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 )
 
+// FastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
+// the owner a slot that nobody uses.
+const FastIdle = 30
+
 const (
 	// MaxGroups is the largest number of Raft groups in a cluster.
 	MaxGroups = 64

@@ -62,6 +62,8 @@ type Overdue struct {
 	Sessions []sessions.Expiry
 	Times    []lockfsm.TimeID
 	Level    byte // of a slot: the feature level to which the cluster has risen, or 0
+	// IdleExpected says that sessions without claims expire in the normal course of things, and are not logged.
+	IdleExpected bool
 }
 
 // findOverdue asks the monitor, and tells how soon it is to look again.
@@ -88,6 +90,12 @@ func (g *Group) Postpone(id lockfsm.TimeID, d time.Duration) {
 	g.timers.postpone(id, g.local.Clock.Now().Add(d))
 }
 
+// PostponeExpiryLocked gives a process that was found overdue another lease, from now.
+// The state machine's lock and Env.Mu are held, so that the monitor's note names the last renewal.
+func (g *Group) PostponeExpiryLocked(p *sessions.Process) {
+	g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
+}
+
 // CheckEvery is how often the monitor looks if this is the shortest ttl of all sessions,
 // 0 for none: each fortieth of its lease, since by so much a lease may be overrun. An
 // idle leader wakes for it, so it looks no more often than the shortest ttl that is
@@ -106,7 +114,7 @@ func CheckEvery(election, ttl time.Duration) time.Duration {
 func (g *Group) expire(due Overdue) {
 	var e wire.Entry
 	for _, j := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
-		if g.HasSessions(j.Replica, j.Epoch) { // a client that has shut down is only forgotten
+		if g.HasSessions(j.Replica, j.Epoch) && (!due.IdleExpected || g.HasClaims(j.Replica, j.Epoch)) { // a client that has shut down is only forgotten
 			g.local.Log.Info("session lease expired", "replica", j.Replica, "epoch", j.Epoch, "ttl", j.TTL)
 		}
 		e.Commands = append(e.Commands, wire.Command{

@@ -103,3 +103,16 @@ func (g *Group) HasSessions(replica, epoch uint64) (has bool) {
 	})
 	return has
 }
+
+// HasClaims reports whether a process holds or waits for a lock.
+func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
+	g.Machine.View(func(state lockfsm.View) {
+		if p := state.Registry().Process(replica, epoch); p != nil {
+			for s := range p.Sessions() {
+				holds, waits := state.Counts(s.ID)
+				has = has || holds+waits > 0
+			}
+		}
+	})
+	return has
+}

@@ -25,7 +25,12 @@ const (
 	FrameSlot     = 'f' // to a replica, first of all: a SlotHello
 	FrameCluster  = 'c' // replica: a ClusterRef, once the cluster has an id, and first of all over a link to a slot
 	FrameConfirm  = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
+	FrameCarrier  = 't' // to a replica, first of all: a SlotHello without a slot, for a connection that has only streams
+	FrameStreams  = 'x' // either end: records of the streams that the connection carries; see package mux
 )
+
+// IsStreams reports whether a frame is of the kind FrameStreams.
+func IsStreams(frame []byte) bool { return len(frame) > 0 && frame[0] == FrameStreams }
 
 // ErrMalformed ends a link over which something came that neither end says.
 var ErrMalformed = errors.New("quorumlock: malformed frame of a client")

@@ -28,6 +28,8 @@ type Hello struct {
 	Link   uint64      // counts the attempts of the process, from 1
 	Home   *ClusterRef `json:",omitempty"` // the cluster that it wants; nil for any
 	Former uint64      `json:",omitempty"` // its highest number in other clusters
+
+	Dormancy bool `json:",omitempty"` // to a slot: the client would send no renewal while it is idle
 }
 
 // A Welcome is the answer to a hello.
@@ -43,6 +45,9 @@ type Welcome struct {
 	ID, Parent string `json:",omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
 	Stranger   bool   `json:",omitempty"` // the client is of another cluster
 	Serves     bool   `json:",omitempty"` // and that is the only reason to refuse it
+
+	Streams  bool `json:",omitempty"` // the link may carry links to slots
+	Dormancy bool `json:",omitempty"` // of a slot: the client does not expire while it is linked and idle
 
 	// To a client that can be resumed:
 	First     uint64        // from where this incarnation counts its batches
@@ -67,6 +72,14 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 		err = ErrMalformed
 	}
 	return h, err
+}
+
+// A Vouch answers a SlotHello of a client of the replica's own cluster.
+type Vouch struct {
+	ClusterRef
+	// Older versions send neither.
+	Replica uint64   // that speaks
+	Owners  []uint64 // by slot, as far as it knows; 0 for none
 }
 
 // A ClusterRef names a cluster. The name alone does not tell it from one that was created again.

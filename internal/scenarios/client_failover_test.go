@@ -55,7 +55,7 @@ func inIllSim(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, 
 			l.Served.Wait()
 		}()
 		test(t, s, l, func(addresses ...uint64) (*quorumlock.Node, *atomic.Int32) {
-			way, slots, dials := l.NewWay(addresses...), l.NewWay(addresses...), new(atomic.Int32)
+			way, slots, dials := l.NewWay(addresses...), l.NewWay(slices.Concat(addresses[1:], addresses[:1])...), new(atomic.Int32)
 			c, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{DialSlot: slots.Dial,
 				Dial: func(ctx context.Context) (link.Stream, error) {
 					dials.Add(1)

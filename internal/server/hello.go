@@ -22,13 +22,9 @@ func (s *served) welcome(late *clock.Timer) error {
 	if err != nil {
 		return err
 	}
-	if len(frame) > 0 && frame[0] == protocol.FrameSlot && s.srv.cfg.Slots != nil {
+	if s.srv.cfg.Slots != nil && (s.carried || len(frame) > 0 && (frame[0] == protocol.FrameSlot || frame[0] == protocol.FrameCarrier)) {
 		late.Stop()
-		h, err := protocol.ReadSlotHello(frame)
-		if err == nil {
-			err = s.relayWithQuorum(h)
-		}
-		return err
+		return s.serveFastTier(frame)
 	}
 	full := s.enter()
 	if len(frame) == 0 || frame[0] != protocol.FrameHello {
@@ -55,7 +51,7 @@ func (s *served) welcome(late *clock.Timer) error {
 		w.Refused, w.TakenOver = err.Error(), err == errs.ErrTakenOver
 		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
-	w.Client = s.id
+	w.Client, w.Streams, w.Dormancy = s.id, srv.cfg.Slots != nil, srv.cfg.Slot != nil && s.hello.Dormancy
 	if err := s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
 		return err
 	}

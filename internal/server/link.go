@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/mux"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -36,8 +37,12 @@ type served struct {
 	passed    time.Duration         // when a renewal was passed on last
 	listing   sync.Mutex            // held while a list is read for it
 	work      sync.WaitGroup
-	body      []byte // of whoever sends: room for notices
-	near      bool   // it is in this process
+	body      []byte     // of whoever sends: room for notices
+	near      bool       // it is in this process
+	carried   bool       // it is a stream of another connection
+	impatient bool       // hearInline runs
+	streamsOf streams    // of who reads alone
+	sending   sync.Mutex // see transmit
 
 	// guarded by Env.Mu
 	out      []outgoing
@@ -49,6 +54,7 @@ type served struct {
 	batch    []uint64        // by group: the last one that was applied, as it was told
 	renewals []passedRenewal // by group
 	idle     int             // how many of its batches had no effect since the last one that had
+	reprieve reprieve
 	tally
 }
 
@@ -59,8 +65,9 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 	}
 	defer srv.Goroutines.Done()
 
-	s := srv.newServed(ctx, caller, srv.metered.Stream(stream))
+	s := srv.newServed(ctx, caller, stream)
 	defer s.work.Wait()
+	defer s.closeStreams()
 	defer s.leave()
 	defer s.end(nil)
 	defer context.AfterFunc(srv.Ctx, func() { s.end(srv.Err()) })()
@@ -83,9 +90,16 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 	if caller.Replica {
 		link.Direct(stream, s.hearEntry, s)
 	}
+	if inner, ok := stream.(*mux.Stream); ok && err == nil {
+		inner.Inline(s.hearInline)
+	}
 	for pace := rate.NewLimiter(maxFrames, maxFrames); err == nil; {
 		var frame []byte
-		if frame, err = s.receive(); err == nil {
+		if frame, err = s.receive(); err == nil && protocol.IsStreams(frame) && srv.cfg.Slots != nil {
+			err = s.hearStreams(frame)
+			continue
+		}
+		if err == nil {
 			err = s.hear(frame)
 		}
 		if err == nil && !caller.Replica {
@@ -102,8 +116,12 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 }
 
 func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream link.Stream) *served {
+	_, carried := stream.(*mux.Stream)
+	if !carried { // else its connection is counted
+		stream = srv.metered.Stream(stream)
+	}
 	s := &served{
-		srv: srv, caller: caller, stream: stream,
+		srv: srv, caller: caller, stream: stream, carried: carried,
 		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
 		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
 		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream),

@@ -137,7 +137,7 @@ func (s *served) send(out []outgoing) error {
 		}
 		frame := append(wire.AppendNoticeCount(append(make([]byte, 0, len(body)+8), protocol.FrameNotices), count), body...)
 		body, count = body[:0], 0
-		return s.stream.Send(frame)
+		return s.transmit(frame)
 	}
 	for i := range out {
 		o := &out[i]
@@ -151,7 +151,7 @@ func (s *served) send(out []outgoing) error {
 			if err := flush(); err != nil {
 				return err
 			}
-			if err := cmp.Or(s.stream.Send(o.frame), o.last); err != nil {
+			if err := cmp.Or(s.transmit(o.frame), o.last); err != nil {
 				return err
 			}
 		case near != nil && count == 0:

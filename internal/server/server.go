@@ -50,6 +50,8 @@ type Config struct {
 type Slots interface {
 	// Dial returns the way to the owner of a slot.
 	Dial(h protocol.SlotHello) link.Dial
+	// Serve serves a client of a slot that this replica owns, until the stream ends.
+	Serve(h protocol.SlotHello, s link.Stream)
 	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
 	OwnerOf(slot int) uint64
 	// Forward puts a call to the owner of a slot.

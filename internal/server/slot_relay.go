@@ -19,33 +19,50 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// relayWithQuorum is relay for as long as this replica has a quorum. Without one it may not reach the owner either.
-func (s *served) relayWithQuorum(h protocol.SlotHello) error {
+// serveFastTier serves a link to a slot, or a carrier of such links, for as long as this replica has a quorum. Without one
+// it may not reach the owner either. hello is the first frame.
+func (s *served) serveFastTier(hello []byte) error {
+	if len(hello) == 0 || hello[0] != protocol.FrameSlot && s.carried {
+		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
+	}
+	h, err := protocol.ReadSlotHello(hello)
+	if err != nil {
+		return err
+	}
+	refuse := func(err error, r protocol.Refusal) error {
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error(), Refusal: r})))
+	}
 	if err := s.srv.checkQuorum(); err != nil {
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error()})))
+		return refuse(err, protocol.Refusal{})
 	}
 	quorum := s.srv.cfg.Quorum()
 	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
+	defer s.leaveSlot()
+	if err := s.vouch(&h); err != nil {
+		return refuse(err, protocol.Refusal{})
+	}
+	if err = s.enterSlot(); err == nil {
+		err = s.may(s.ctx, link.VerbConnect, "")
+	}
+	if err != nil {
+		return refuse(err, protocol.RefusalFor(err))
+	}
+	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
+	switch slots := s.srv.cfg.Slots; {
+	case hello[0] == protocol.FrameCarrier:
+		return s.carry()
+	case s.gate == nil && s.tally.quotas == nil && slots.OwnerOf(h.Slot) == s.srv.ReplicaID: // there is nothing to decide
+		slots.Serve(h, s.stream)
+		return errSlotEnded
+	}
 	return s.relay(h)
 }
+
+var errSlotEnded = errors.New("quorumlock: the link to the slot has ended")
 
 // relay links a client of this replica to the owner of a slot. This replica decides what the client may do, and the owner
 // bounds what it can use up.
 func (s *served) relay(h protocol.SlotHello) error {
-	defer s.leaveSlot()
-	err := s.vouch(&h)
-	if err != nil {
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error()})))
-	}
-	err = s.enterSlot()
-	if err == nil {
-		err = s.may(s.ctx, link.VerbConnect, "")
-	}
-	if err != nil {
-		w := protocol.Welcome{Refused: err.Error(), Refusal: protocol.RefusalFor(err)}
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
-	}
-	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
 	to, err := s.srv.cfg.Slots.Dial(h)(s.ctx)
 	if err != nil {
 		return err

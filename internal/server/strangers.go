@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -171,5 +172,9 @@ func (s *served) vouch(h *protocol.SlotHello) error {
 	case s.isStranger(home, secret, true):
 		return errStranger
 	}
-	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, s.srv.clusterRef()))
+	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID}
+	for slot := range shard.Slots {
+		v.Owners = append(v.Owners, s.srv.cfg.Slots.OwnerOf(slot))
+	}
+	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

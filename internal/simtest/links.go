@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // Links connect clients with the replicas of a simulation, all in the same way.
@@ -96,6 +97,29 @@ func (o Overheard) Receive() ([]byte, error) {
 	frame, err := o.Stream.Receive()
 	if err == nil {
 		o.Tell(frame)
+	}
+	return frame, err
+}
+
+// WithoutStreams has replicas welcome a client as those of an older version do, whose links carry no links to slots.
+func WithoutStreams(dial link.Dial) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) {
+		s, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return withoutStreams{s}, nil
+	}
+}
+
+type withoutStreams struct{ link.Stream }
+
+func (s withoutStreams) Receive() ([]byte, error) {
+	frame, err := s.Stream.Receive()
+	var w protocol.Welcome
+	if err == nil && frame[0] == protocol.FrameWelcome && protocol.ReadJSON(frame, &w) == nil {
+		w.Streams = false
+		frame = protocol.JSONFrame(protocol.FrameWelcome, w)
 	}
 	return frame, err
 }
