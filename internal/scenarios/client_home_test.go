@@ -371,7 +371,7 @@ func TestClientThatFollowsLosesFastHolds(t *testing.T) {
 		old, fresh := b.cluster(nil), b.cluster(nil)
 		slots := b.links.NewWay(1, 2, 3, 4, 5)
 		b.lead(old[1])
-		c := b.client(link.Route{DialSlot: slots.Dial, Dial: simtest.WithoutStreams(b.links.Dial)})
+		c := b.client(link.Route{DialSlot: slots.Dial, Dial: simtest.WithoutStreams(b.way.Dial)})
 		h := b.hold(c, "fast/job")
 		b.lead(replicasOf(fresh)...)
 		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
