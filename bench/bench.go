@@ -62,10 +62,16 @@ var jobs = []job{
 	{slotsJob, (*bench).slots, false},
 	{returnJob, (*bench).returns, false},
 	{serviceJob, (*bench).service, false},
+	{mixJob, (*bench).mix, false},
 	{piecesJob, (*bench).runPieces, false},
 }
 
-func (b *bench) wants(name string) bool { return len(b.jobs) == 0 || slices.Contains(b.jobs, name) }
+func (b *bench) wants(name string) bool {
+	if name == mixJob && b.wants(serviceJob) {
+		return false // it is a part of that
+	}
+	return len(b.jobs) == 0 || slices.Contains(b.jobs, name)
+}
 
 // run runs all jobs. What cannot be measured is noted among the missing.
 func (b *bench) run(ctx context.Context) {

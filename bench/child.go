@@ -37,6 +37,10 @@ type order struct {
 	For     time.Duration     `json:",omitempty"`
 	TTL     time.Duration     `json:",omitempty"`
 	Profile string            `json:",omitempty"`
+
+	At       time.Time     `json:",omitzero"`  // when Warm begins, so that processes measure the same window
+	Deadline time.Duration `json:",omitempty"` // of each acquire of an offer
+	Tail     tail          `json:",omitzero"`
 }
 
 // profiled is an order to one of several processes, whose profiles go to files of their own.
@@ -53,6 +57,9 @@ type reply struct {
 	Text   string             `json:",omitempty"`
 	Times  []time.Duration    `json:",omitempty"` // what each acquire took
 	Fast   []time.Duration    `json:",omitempty"` // and each of the fast tier
+
+	Refused   []time.Duration `json:",omitempty"` // what each refusal with ErrBusy took
+	Intervals []interval      `json:",omitempty"`
 }
 
 // A child is a process in which one system, or one replica, runs. Each system has

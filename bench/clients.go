@@ -24,11 +24,8 @@ type clientSystem struct {
 // startClients connects o.Callers clients to the replicas at o.Members, some at a time.
 func startClients(ctx context.Context, o order) (*clientSystem, error) {
 	const atOnce = 32
-	runtime.GOMAXPROCS(max(1, runtime.NumCPU()/2)) // there are several such processes, and as many of replicas
-	var options remote.Options
-	for _, address := range o.Members {
-		options.Replicas = append(options.Replicas, "http://"+address)
-	}
+	limitClientProcs()
+	options := clientOptions(o)
 	s := &clientSystem{nodes: make([]*quorumlock.Node, o.Callers)}
 	errs := make([]error, atOnce)
 	var connecting sync.WaitGroup
@@ -41,6 +38,16 @@ func startClients(ctx context.Context, o order) (*clientSystem, error) {
 	}
 	connecting.Wait()
 	return s, errors.Join(errs...)
+}
+
+// limitClientProcs sets GOMAXPROCS in a process of clients: there are several such, and as many of replicas.
+func limitClientProcs() { runtime.GOMAXPROCS(max(1, runtime.NumCPU()/2)) }
+
+func clientOptions(o order) (options remote.Options) {
+	for _, address := range o.Members {
+		options.Replicas = append(options.Replicas, "http://"+address)
+	}
+	return options
 }
 
 func (s *clientSystem) about() string { return fmt.Sprintf("%d clients", len(s.nodes)) }
@@ -78,13 +85,12 @@ func keepTurn(ctx context.Context, s system, o order, values map[string]float64)
 	return err
 }
 
-// sessionsTurn counts the clients that lost what they keep.
+// sessionsTurn counts the clients that lost what they keep since it last counted.
 func sessionsTurn(_ context.Context, s system, _ order, values map[string]float64) error {
-	for _, h := range s.(*clientSystem).kept {
-		if h.Err() != nil {
-			values["sessions_lost"]++
-		}
-	}
+	clients := s.(*clientSystem)
+	before := len(clients.kept)
+	clients.kept = slices.DeleteFunc(clients.kept, func(h *quorumlock.Hold) bool { return h.Err() != nil })
+	values["sessions_lost"] = float64(before - len(clients.kept))
 	return nil
 }
 
@@ -95,25 +101,64 @@ func weighTurn(_ context.Context, s system, _ order, values map[string]float64) 
 	return nil
 }
 
-// offerTurn offers a load from all lockers of this process, and tells of each acquire how long it took.
-func offerTurn(ctx context.Context, s system, o order, r *reply) error {
-	lockers, err := s.lockers(ctx, o.Callers, everywhere, true)
+// connectTurn connects o.Callers clients at once. Each takes a lock, which shows that it has its session.
+func connectTurn(ctx context.Context, s system, o order, r *reply) error {
+	nodes := make([]*quorumlock.Node, o.Callers)
+	allAtOnce(ctx, o, r, func(ctx context.Context, i int) error {
+		n, err := remote.Connect(ctx, clientOptions(o))
+		if err != nil {
+			return err
+		}
+		nodes[i] = n
+		return takeAndRelease(ctx, n, lockName(o.Do, int(o.ID)+i))
+	})
+	s.(*clientSystem).nodes = slices.DeleteFunc(nodes, func(n *quorumlock.Node) bool { return n == nil })
+	return nil
+}
+
+// firstUseTurn has all clients at once take one lock in each slot of the fast tier.
+func firstUseTurn(ctx context.Context, s system, o order, r *reply) error {
+	nodes := s.(*clientSystem).nodes
+	o.Callers = len(nodes)
+	allAtOnce(ctx, o, r, func(ctx context.Context, i int) error {
+		for _, name := range nameInEachSlot(o.ID) {
+			if err := takeAndRelease(ctx, nodes[i], name); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return nil
+}
+
+func takeAndRelease(ctx context.Context, n *quorumlock.Node, name string) error {
+	h, err := n.Acquire(ctx, name)
 	if err != nil {
 		return err
 	}
-	f := &offer{share: o.Fast}
-	before, _ := processorTime()
-	f.run(ctx, lockers, o.Do, int(o.ID), o.Rate/2, o.Warm, o.For)
-	after, known := processorTime()
-	r.Times, r.Fast = f.acquires, f.fast
-	if known {
-		r.Values["cpu_s"] = (after - before).Seconds()
+	return h.Release(ctx)
+}
+
+// allAtOnce calls do for o.Callers clients at o.At, and tells how long each took and how many failed.
+func allAtOnce(ctx context.Context, o order, r *reply, do func(ctx context.Context, client int) error) {
+	began := o.start()
+	wait(ctx, time.Until(began))
+	ctx, cancel := context.WithTimeout(ctx, stallLimit)
+	defer cancel()
+	r.Times = make([]time.Duration, o.Callers)
+	errs := make([]error, o.Callers)
+	var calls sync.WaitGroup
+	for i := range o.Callers {
+		calls.Go(func() {
+			errs[i] = do(ctx, i)
+			r.Times[i] = time.Since(began)
+		})
 	}
-	r.Values["operations_per_s"], r.Values["errors"] = float64(f.done)/o.For.Seconds(), float64(f.errors)
-	if f.lastErr != nil {
-		r.Text = "last error: " + f.lastErr.Error()
+	calls.Wait()
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if r.Values["errors"] = float64(len(errs)); len(errs) > 0 {
+		r.Text = "an error: " + errs[0].Error()
 	}
-	return nil
 }
 
 // A crowd is some processes full of clients.
@@ -148,6 +193,7 @@ func (all crowd) ask(ctx context.Context, o order) (sum reply, err error) {
 	for i, p := range all {
 		part := o.profiled(uint64(i))
 		part.Callers, part.Locks, part.Rate = o.Callers/len(all), o.Locks/len(all), o.Rate/float64(len(all))
+		part.Tail.Rate /= float64(len(all))
 		part.ID = uint64(i * max(part.Locks, part.Callers))
 		asks.Go(func() {
 			r, failed := p.ask(ctx, part)
@@ -155,6 +201,10 @@ func (all crowd) ask(ctx context.Context, o order) (sum reply, err error) {
 			defer mu.Unlock()
 			err = errors.Join(err, failed)
 			sum.Times, sum.Fast = append(sum.Times, r.Times...), append(sum.Fast, r.Fast...)
+			sum.Refused = append(sum.Refused, r.Refused...)
+			for i, counts := range r.Intervals {
+				sum.Intervals = addInterval(sum.Intervals, i, counts)
+			}
 			sum.Text = cmp.Or(sum.Text, r.Text)
 			for name := range maps.Keys(r.Values) {
 				sum.Values[name] += r.Values[name]

@@ -33,11 +33,11 @@ type etcdSystem struct {
 	sessions [][]*concurrency.Session // by member
 }
 
-func startEtcd(ctx context.Context, _, dir string) (system, error) {
+func startEtcd(ctx context.Context, o order) (system, error) {
 	runtime.GOMAXPROCS(procs())
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	s := &etcdSystem{sessions: make([][]*concurrency.Session, replicas)}
-	return s, s.start(ctx, dir)
+	return s, s.start(ctx, o.Dir)
 }
 
 func (s *etcdSystem) start(ctx context.Context, dir string) error {

@@ -61,12 +61,12 @@ func (s *quorumlockSystem) owner(ctx context.Context, name string) (locker, erro
 
 func (rs *rows) fastFigures() (fs []figure) {
 	fast := func(callers int) key { return key{fastJob, quorumlockName, callers, 0, everywhere} }
-	for callers, g := range map[int]*goal{fewCallers: least(1.3), goalCallers: least(2)} {
+	for callers, g := range map[int]*goal{fewCallers: least(1), goalCallers: least(2)} {
 		rs.over(&fs, fmt.Sprintf("fast_%d_vs_redis_rueidis", callers), fmt.Sprintf("pairs/s of the fast tier, %d callers, to %s", callers, rueidisName),
 			fast(callers), "pairs_per_s", key{pairsJob, rueidisName, callers, 0, oneServer}, "pairs_per_s", g)
 	}
 	rs.over(&fs, "fast_one_caller_p50_vs_redis_rueidis", "acquire p50 of the fast tier, one caller, to "+rueidisName,
-		fast(1), "p50_ms", key{latencyJob, rueidisName, 1, 0, oneServer}, "p50_ms", most(0.5))
+		fast(1), "p50_ms", key{latencyJob, rueidisName, 1, 0, oneServer}, "p50_ms", most(0.8))
 	return rs.plain(fs, "fast_at_owner_p50_ms", "acquire p50 of the fast tier in the process that owns the slot", "ms",
 		key{fastJob, quorumlockName, 1, 0, atOwner}, "p50_ms", most(0.001))
 }

@@ -17,9 +17,9 @@ func (b *bench) groups(ctx context.Context) {
 		for _, n := range b.plan.groups {
 			b.groupsTurn(ctx, n, round)
 		}
-		for _, n := range b.plan.idleGroups {
-			b.groupsTurn(ctx, n, round)
-		}
+	}
+	for _, n := range b.plan.idleGroups {
+		b.groupsTurn(ctx, n, 0)
 	}
 }
 

@@ -118,7 +118,7 @@ func (rs *rows) lingerFigures() (fs []figure) {
 		if best == nil {
 			continue
 		}
-		name, g := "linger_vs_redis_rueidis_best", least(10)
+		name, g := "linger_vs_redis_rueidis_best", least(40)
 		if r.Where == everywhere {
 			name, g = "linger_everywhere_vs_redis_rueidis_best", nil
 		}

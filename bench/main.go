@@ -1,9 +1,10 @@
 // Command bench runs the same jobs on quorumlock, on etcd and on Redis, on one
 // machine and in turns, and prints what it measured with the ratios.
 //
-//	go run ./bench            everything, in about half an hour
+//	go run ./bench            everything, in about twenty minutes
 //	go run ./bench -short     what the goals need, in at most three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
+//	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //
 // quorumlock and etcd run as five replicas each, with their logs on the same disk
 // and with fsync; Redis is one server without persistence, which it starts itself
@@ -56,26 +57,59 @@ type settings struct {
 	jobs, systems string
 	dir, profiles string
 	callers       []int
-	limit         time.Duration
+	limit, offer  time.Duration
+	rates         []float64
+	held, clients int
 }
 
-func (s *settings) setCallers(list string) error {
-	s.callers = nil
-	for field := range strings.SplitSeq(list, ",") {
-		n, err := strconv.Atoi(field)
-		if err != nil || n < 1 || n > overloaded {
-			return fmt.Errorf("%q must be a number from 1 to %d", field, overloaded)
+// numberIn returns a flag's setter for a number from low to high.
+func numberIn(n *int, low, high int) func(string) error {
+	return func(value string) (err error) {
+		if *n, err = strconv.Atoi(value); err != nil || *n < low || *n > high {
+			return fmt.Errorf("%q must be a number from %d to %d", value, low, high)
 		}
-		s.callers = append(s.callers, n)
+		return nil
 	}
-	return nil
 }
 
-func (s *settings) setLimit(value string) (err error) {
-	if s.limit, err = time.ParseDuration(value); err != nil || s.limit <= 0 {
-		return errors.New("must be a positive duration, such as 5m")
+// numbersIn is numberIn for a list that is divided by commas.
+func numbersIn[T int | float64](list *[]T, low, high int) func(string) error {
+	return func(value string) error {
+		*list = nil
+		for field := range strings.SplitSeq(value, ",") {
+			var n int
+			if err := numberIn(&n, low, high)(field); err != nil {
+				return err
+			}
+			*list = append(*list, T(n))
+		}
+		return nil
 	}
-	return nil
+}
+
+func positive(d *time.Duration) func(string) error {
+	return func(value string) (err error) {
+		if *d, err = time.ParseDuration(value); err != nil || *d <= 0 {
+			return errors.New("must be a positive duration, such as 5m")
+		}
+		return nil
+	}
+}
+
+func (s *settings) plan() plan {
+	p := fullPlan()
+	if s.short {
+		p = shortPlan()
+	}
+	if s.callers != nil {
+		p.callers, p.callersSet = s.callers, true
+	}
+	if s.rates != nil {
+		p.rates, p.rate = s.rates, min(slices.Max(s.rates), wantOperations)
+	}
+	p.limit, p.offer, p.mixOffer = cmp.Or(s.limit, p.limit), cmp.Or(s.offer, p.offer), cmp.Or(s.offer, p.mixOffer)
+	p.kept, p.clients = cmp.Or(s.held, p.kept), cmp.Or(s.clients, p.clients)/p.crowds*p.crowds
+	return p
 }
 
 func run(args []string, stdout, stderr io.Writer) int {
@@ -88,8 +122,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
 	flags.StringVar(&s.dir, "dir", "", "keep the data under this `directory` while it runs (default: the system's for temporary files)")
 	flags.StringVar(&s.profiles, "cpuprofile", "", "write processor profiles of quorumlock's turns to this `directory`")
-	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", s.setCallers)
-	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", s.setLimit)
+	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", numbersIn(&s.callers, 1, overloaded))
+	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", positive(&s.limit))
+	flags.Func("rates", "offer the mix of service and mix at these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
+	flags.Func("held", "the `number` of locks that the clients of service and mix hold", numberIn(&s.held, 1, 10*wantLocks))
+	flags.Func("clients", "the `number` of clients of service and mix", numberIn(&s.clients, 4, 10_000))
+	flags.Func("offer", "offer each rate of service and mix for this `duration`", positive(&s.offer))
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK
@@ -105,14 +143,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "bench:", err)
 		return exitUsage
 	}
-	b := &bench{plan: fullPlan(), systems: wanted, jobs: todo, profiles: s.profiles, progress: stderr}
-	if s.short {
-		b.plan = shortPlan()
-	}
-	if s.callers != nil {
-		b.plan.callers, b.plan.callersSet = s.callers, true
-	}
-	b.plan.limit = cmp.Or(s.limit, b.plan.limit)
+	b := &bench{plan: s.plan(), systems: wanted, jobs: todo, profiles: s.profiles, progress: stderr}
 	return b.execute(s, stdout, stderr)
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 func TestBadSizesAreUsageErrors(t *testing.T) {
-	for _, flag := range []string{"-callers=", "-callers=0", "-callers=1,x", "-callers=80001", "-limit=0", "-limit=-1s", "-limit=5"} {
+	for _, flag := range []string{"-callers=", "-callers=0", "-callers=1,x", "-callers=80001", "-limit=0", "-limit=-1s", "-limit=5", "-rates=0", "-rates=9000,x", "-held=0", "-clients=1", "-offer=0"} {
 		var stderr strings.Builder
 		require.Equal(t, exitUsage, run([]string{flag}, io.Discard, &stderr), flag)
 		require.Contains(t, stderr.String(), "must be a", flag)

@@ -99,7 +99,7 @@ func (m *member) burden(ctx context.Context, o order, values map[string]float64)
 		}
 		return n
 	}
-	wait(ctx, o.Warm) // entries and processor time are counted over the same interval
+	wait(ctx, time.Until(o.start().Add(o.Warm))) // entries and processor time are counted over the same interval
 	o.Warm = 0
 	before, began := applied(), time.Now()
 	if percent, ok := restingPercent(ctx, o); ok {
@@ -107,6 +107,9 @@ func (m *member) burden(ctx context.Context, o order, values map[string]float64)
 	}
 	values["entries_per_s"] = float64(applied()-before) / time.Since(began).Seconds()
 	values["links"] = float64(m.links.Load())
+	if n, ok := openDescriptors(); ok {
+		values["descriptors"] = n
+	}
 	return ctx.Err()
 }
 

@@ -36,7 +36,7 @@ func (l scriptedLocker) lock(ctx context.Context, name string) (func(context.Con
 }
 
 func TestEachCallerUses64NamesOfItsOwn(t *testing.T) {
-	for do, callers := range map[string]int{"pairs": 3, "latency": 1, "fast": 3, "offer": 3} {
+	for do, callers := range map[string]int{"pairs": 3, "latency": 1, "fast": 3} {
 		synctest.Test(t, func(t *testing.T) {
 			used := []map[string]bool{{}, {}, {}}
 			h := host{sys: scriptedSystem(func(_ context.Context, caller int, name string) error {
@@ -44,7 +44,7 @@ func TestEachCallerUses64NamesOfItsOwn(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				return nil
 			})}
-			o := order{Do: do, Where: everywhere, Callers: callers, Rate: 2000, Fast: fastShare, For: 6 * time.Second}
+			o := order{Do: do, Where: everywhere, Callers: callers, For: 6 * time.Second}
 			require.NoError(t, h.do(t.Context(), o, new(reply)))
 			all := make(map[string]bool)
 			for _, names := range used[:callers] {
@@ -78,5 +78,14 @@ func TestACallersFastNamesSpreadOverAllSlots(t *testing.T) {
 	for _, slot := range slots {
 		require.Positive(t, slot.Holds)
 		require.LessOrEqual(t, slot.Holds, namesPerCaller/4)
+	}
+	for _, name := range nameInEachSlot(0) {
+		_, err := node.TryAcquire(t.Context(), name)
+		require.NoError(t, err)
+	}
+	after, err := node.Slots(t.Context())
+	require.NoError(t, err)
+	for i, slot := range after {
+		require.Equal(t, slots[i].Holds+1, slot.Holds, "nameInEachSlot")
 	}
 }

@@ -2,105 +2,217 @@ package main
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 )
 
-// An offer is a load that does not wait for the system: pairs of an acquire and a release begin when they are due, however
-// long those before them take. An acquire takes the time since it was due, so a system that stalls is charged for all
-// that it kept waiting.
+// An offer is an open loop: each pair of an acquire and a release begins when it is due, at a random locker and
+// with a new name, whatever that locker has in flight. An acquire takes the time since it was due, so a system
+// that stalls is charged for all that it kept waiting.
 type offer struct {
-	mu       sync.Mutex
-	acquires []time.Duration
-	fast     []time.Duration // of the fast tier
-	share    float64         // which part of the pairs is of that
-	done     int             // acquires and releases
-	errors   int
-	lastErr  error
+	order
+	lockers   []locker
+	from, end time.Time // the measured window
+	last      time.Time // the end of the tail
 }
 
-// drainLimit is how long after the end of an offer its calls are cancelled, so that a collapsed system cannot hang
-// the run. It exceeds the 8 s for which the death of its owner blocks a fast-tier slot.
-const drainLimit = 15 * time.Second
+// A tail is a load that follows the measured window without a pause, to show how soon a system recovers.
+type tail struct {
+	Rate   float64 // operations a second
+	For    time.Duration
+	Normal time.Duration // an acquire that takes longer counts as slow
+}
+
+// An interval counts the acquires that were due in one step of an offer with a tail.
+type interval struct{ Due, Slow int }
+
+// step is the length of an interval.
+func (t tail) step() time.Duration { return t.For / 32 }
+
+const (
+	// drainLimit is how long after the end of an offer its calls are cancelled, so that a collapsed system cannot hang
+	// the run. It exceeds the 8 s for which the death of its owner blocks a fast-tier slot.
+	drainLimit = 15 * time.Second
+	// maxInFlight bounds the pairs in flight in one process. Further ones wait, and are charged for it.
+	maxInFlight = 8192
+)
 
 // An arrival is one pair of an offer.
 type arrival struct {
-	at   time.Time
-	name int // which of its locker's names
-	fast bool
+	at     time.Time
+	locker locker
+	fast   bool
 }
 
-// run has some lockers, each with namesPerCaller names of its own, take and give back perSecond locks a second for d after the
-// time warm. A pair falls to the locker that has been idle longest. What is not begun by the end counts with the time that it
-// has waited. The lockers are the job's callers from number first on.
-func (f *offer) run(ctx context.Context, lockers []locker, job string, first int, perSecond float64, warm, d time.Duration) {
-	random := rand.New(rand.NewPCG(uint64(first), uint64(perSecond)))
-	due := make(chan arrival, int(2*perSecond*(warm+d).Seconds())+len(lockers)) // nobody ever waits to put one in
-	began := time.Now()
-	from, end := began.Add(warm), began.Add(warm+d)
+// An offerTally is what one worker of an offer saw of the measured window.
+type offerTally struct {
+	strict, fast, refused []time.Duration
+	due, done             int // operations that were due in the window, and that were completed in it
+	timedOut, errors      int
+	lastErr               error
+	intervals             []interval
+}
+
+// runOffer offers o.Rate operations a second from o.At on: for o.Warm, for the measured o.For, and then o.Tail.
+func runOffer(ctx context.Context, lockers []locker, o order) (sum offerTally) {
+	f := &offer{order: o, lockers: lockers, from: o.start().Add(o.Warm)}
+	f.end = f.from.Add(o.For)
+	f.last = f.end.Add(o.Tail.For)
 	ctx, cancel := context.WithCancel(ctx) // a deadline would be passed on with each call by some clients
 	defer cancel()
-	defer time.AfterFunc(warm+d+drainLimit, cancel).Stop()
-	var callers sync.WaitGroup
-	for i, lk := range lockers {
-		callers.Go(func() {
-			for a := range due {
-				name := callerName(job, first+i, a.name)
-				if a.fast {
-					name = quorumlock.FastPrefix + name
+	defer time.AfterFunc(time.Until(f.last)+drainLimit, cancel).Stop()
+	var tallies []*offerTally
+	var workers sync.WaitGroup
+	workers.Go(func() { // the goroutine that carries out orders has a thread of its own, which costs at each pause
+		idle := make(chan arrival)
+		defer close(idle)
+		f.schedule(ctx, func(a arrival) {
+			select {
+			case idle <- a:
+				return
+			default:
+			}
+			if len(tallies) == maxInFlight {
+				idle <- a
+				return
+			}
+			t := &offerTally{}
+			tallies = append(tallies, t)
+			workers.Go(func() {
+				for next, ok := a, true; ok; next, ok = <-idle {
+					f.pair(ctx, next, t)
 				}
-				f.pair(ctx, lk, name, a.at, a.at.After(from), end)
-			}
+			})
 		})
-	}
-	callers.Go(func() { // the goroutine that carries out orders has a thread of its own, which costs at each pause
-		defer close(due)
-		for at := began; ctx.Err() == nil; {
-			at = at.Add(time.Duration(random.ExpFloat64() / perSecond * float64(time.Second))) // as many that know nothing of each other
-			if at.After(end) {
-				break
-			}
-			if pause := time.Until(at); pause > 0 {
-				wait(ctx, pause)
-			}
-			due <- arrival{at, random.IntN(namesPerCaller), random.Float64() < f.share}
-		}
 	})
-	callers.Wait()
+	workers.Wait()
+	for _, t := range tallies {
+		sum.add(t)
+	}
+	return sum
 }
 
-func (f *offer) pair(ctx context.Context, lk locker, name string, at time.Time, measured bool, end time.Time) {
-	var unlock func(context.Context) error
-	var err error
-	if time.Now().Before(end) {
-		unlock, err = lk.lock(ctx, name)
+// schedule calls begin for each arrival of a Poisson process when it is due.
+func (f *offer) schedule(ctx context.Context, begin func(arrival)) {
+	random := rand.New(rand.NewPCG(f.ID, uint64(f.Rate)))
+	for at := f.from.Add(-f.Warm); ctx.Err() == nil; {
+		rate := f.Rate
+		if at.After(f.end) {
+			rate = f.Tail.Rate
+		}
+		if at = at.Add(time.Duration(random.ExpFloat64() / (rate / 2) * float64(time.Second))); at.After(f.last) {
+			return
+		}
+		time.Sleep(time.Until(at))
+		begin(arrival{at, f.lockers[random.IntN(len(f.lockers))], random.Float64() < f.Fast})
 	}
-	took, done := time.Since(at), 0
-	if unlock != nil && err == nil {
-		done++
-		if err = unlock(ctx); err == nil {
-			done++
+}
+
+var errNotBegun = errors.New("not begun by the end: too many calls were in flight")
+
+func (f *offer) pair(ctx context.Context, a arrival, t *offerTally) {
+	unlock, err := f.acquire(ctx, a)
+	took := time.Since(a.at)
+	if f.Tail.For > 0 && a.at.After(f.from) {
+		slow := interval{Due: 1}
+		if err != nil || took > f.Tail.Normal {
+			slow.Slow = 1
+		}
+		t.intervals = addInterval(t.intervals, int(a.at.Sub(f.from)/f.Tail.step()), slow)
+	}
+	refused := f.Deadline > 0 && errors.Is(err, quorumlock.ErrBusy)
+	timedOut := f.Deadline > 0 && err != nil && took >= f.Deadline
+	if err == nil {
+		if f.measured(a.at.Add(took)) {
+			t.done++
+		}
+		if err = unlock(ctx); err == nil && f.measured(time.Now()) {
+			t.done++
 		}
 	}
-	if !measured {
+	if !f.measured(a.at) {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if strings.HasPrefix(name, quorumlock.FastPrefix) {
-		f.fast = append(f.fast, took)
-	} else {
-		f.acquires = append(f.acquires, took)
-	}
-	if time.Now().Before(end) {
-		f.done += done
+	t.due += 2
+	switch {
+	case refused:
+		t.refused = append(t.refused, took)
+		return
+	case timedOut:
+		t.timedOut++
+		return
+	case a.fast:
+		t.fast = append(t.fast, took)
+	default:
+		t.strict = append(t.strict, took)
 	}
 	if err != nil {
-		f.errors++
-		f.lastErr = err
+		t.errors++
+		t.lastErr = err
 	}
+}
+
+func (f *offer) acquire(ctx context.Context, a arrival) (unlock func(context.Context) error, err error) {
+	if time.Since(f.last) > time.Second { // a scheduling delay at the end is no error
+		return nil, errNotBegun
+	}
+	if f.Deadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, a.at.Add(f.Deadline))
+		defer cancel()
+	}
+	return a.locker.lock(ctx, newName(f.ID, a.fast))
+}
+
+func (f *offer) measured(at time.Time) bool { return at.After(f.from) && !at.After(f.end) }
+
+func (t *offerTally) add(other *offerTally) {
+	t.strict, t.fast, t.refused = append(t.strict, other.strict...), append(t.fast, other.fast...), append(t.refused, other.refused...)
+	t.due, t.done = t.due+other.due, t.done+other.done
+	t.timedOut, t.errors = t.timedOut+other.timedOut, t.errors+other.errors
+	if other.lastErr != nil {
+		t.lastErr = other.lastErr
+	}
+	for i, counts := range other.intervals {
+		t.intervals = addInterval(t.intervals, i, counts)
+	}
+}
+
+func addInterval(all []interval, i int, counts interval) []interval {
+	all = append(all, make([]interval, max(0, i+1-len(all)))...)
+	all[i].Due += counts.Due
+	all[i].Slow += counts.Slow
+	return all
+}
+
+// offerTurn offers a load from all lockers of this process, and tells of each acquire how long it took.
+func offerTurn(ctx context.Context, s system, o order, r *reply) error {
+	lockers, err := s.lockers(ctx, o.Callers, everywhere, true)
+	if err != nil {
+		return err
+	}
+	if len(lockers) == 0 {
+		return errors.New("no client is connected")
+	}
+	if o.At.Before(time.Now()) { // opening the lockers' sessions is not part of the load
+		o.At = time.Now()
+	}
+	var metering sync.WaitGroup
+	metering.Go(func() { o.meter(ctx, s, r.Values) })
+	t := runOffer(ctx, lockers, o)
+	metering.Wait()
+	r.Times, r.Fast, r.Refused, r.Intervals = t.strict, t.fast, t.refused, t.intervals
+	r.Values["operations_per_s"], r.Values["due_per_s"] = float64(t.done)/o.For.Seconds(), float64(t.due)/o.For.Seconds()
+	r.Values["errors"] = float64(t.errors)
+	if o.Deadline > 0 {
+		r.Values["refused"], r.Values["timed_out"] = float64(len(t.refused)), float64(t.timedOut)
+	}
+	if t.lastErr != nil {
+		r.Text = "last error: " + t.lastErr.Error()
+	}
+	return nil
 }

@@ -74,3 +74,16 @@ func fileSystem(dir string) (name string, disk bool) {
 	}
 	return fmt.Sprintf("type %#x", s.Type), true
 }
+
+// processorTimeOf is processorTime of another process.
+func processorTimeOf(pid int) (time.Duration, bool) {
+	var t unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &t) // the clock that clock_getcpuclockid(3) returns
+	return time.Duration(t.Nano()), err == nil
+}
+
+// openDescriptors returns how many file descriptors this process has open.
+func openDescriptors() (float64, bool) {
+	entries, err := os.ReadDir("/proc/self/fd")
+	return float64(len(entries)), err == nil
+}

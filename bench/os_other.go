@@ -19,3 +19,7 @@ func userTime() (time.Duration, bool) { return 0, false }
 func residentBytes() (float64, bool) { return 0, false }
 
 func fileSystem(string) (name string, disk bool) { return "unknown", true }
+
+func processorTimeOf(int) (time.Duration, bool) { return 0, false }
+
+func openDescriptors() (float64, bool) { return 0, false }

@@ -5,4 +5,4 @@ package main
 import "context"
 
 // peers is empty: see peers.go.
-var peers map[string]func(ctx context.Context, name, dir string) (system, error)
+var peers map[string]func(ctx context.Context, o order) (system, error)

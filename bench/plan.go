@@ -2,48 +2,53 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
 
 // A plan says how much is measured. Every loop of the program is bounded by it.
 type plan struct {
-	short       bool
-	limit       time.Duration // for the whole run, compilation apart
-	rounds      int           // in each, every system has its turn
-	kindRounds  int           // the same, for locks that are not just exclusive
-	kindCallers int
-	callers     []int
-	callersSet  bool          // by -callers, for all systems
-	turn        time.Duration // one system's turn with many callers
-	lone        time.Duration // with one caller, or one name
-	floor       time.Duration
-	sustained   int // callers; overload has ten times as many
-	overload    time.Duration
-	costLives   int // in each, the clusters are started anew
-	costRounds  int // in each of a life, every cluster has its turn
-	costCallers int
-	costTurn    time.Duration
-	locks       []int         // held, in growing order
-	listed      []int         // the same, to be listed
-	share       int           // locks that one replica of five processes holds
-	fast        int           // the same, of the fast tier
-	leave       time.Duration // how long the others work while an owner of slots shuts down
-	idle        time.Duration
-	groups      []int         // Raft groups
-	idleGroups  []int         // more of them, whose cost is the point
-	away, back  time.Duration // how long the others work without a replica, and with it back
-	deaths      int           // of leaders, and as many of holders
-	clients     int           // of the service, in so many processes
-	moreClients int           // only at rest
-	crowds      int
-	kept        int           // locks that they hold
-	rates       []float64     // acquires and releases a second: the first at which acquires are quick enough
-	offer       time.Duration // how long one rate is offered
-	death       time.Duration // the same, while a replica dies
-	applies     string
-	watched     string // how many pairs are applied while some watch
-	once        string // how often the benchmarks of snapshots are run
+	short        bool
+	limit        time.Duration // for the whole run, compilation apart
+	rounds       int           // in each, every system has its turn
+	kindRounds   int           // the same, for locks that are not just exclusive
+	kindCallers  int
+	callers      []int
+	callersSet   bool          // by -callers, for all systems
+	turn         time.Duration // one system's turn with many callers
+	lone         time.Duration // with one caller, or one name
+	floor        time.Duration
+	sustained    int // callers; overload has ten times as many
+	overload     time.Duration
+	costLives    int // in each, the clusters are started anew
+	costRounds   int // in each of a life, every cluster has its turn
+	costCallers  int
+	costTurn     time.Duration
+	locks        []int         // held, in growing order
+	listed       []int         // the same, to be listed
+	share        int           // locks that one replica of five processes holds
+	fast         int           // the same, of the fast tier
+	leave        time.Duration // how long the others work while an owner of slots shuts down
+	idle         time.Duration
+	groups       []int         // Raft groups
+	idleGroups   []int         // more of them, whose cost is the point
+	away, back   time.Duration // how long the others work without a replica, and with it back
+	deaths       int           // of leaders, and as many of holders
+	clients      int           // of the service, in so many processes
+	moreClients  int           // only at rest
+	crowds       int
+	kept         int           // locks that they hold
+	keptInDeaths int           // the same, at most, while replicas die
+	rate         float64       // acquires and releases a second of the service, at which systems are compared
+	rates        []float64     // those through which the mix rises
+	offer        time.Duration // how long one rate is offered
+	mixOffer     time.Duration // the same, in the mix job
+	recovery     time.Duration // how long the sustained rate follows an overload
+	death        time.Duration // how long a rate is offered while a replica dies
+	applies      string
+	watched      string // how many pairs are applied while some watch
+	once         string // how often the benchmarks of snapshots are run
 }
 
 // wantLocks is the number of locks that the goals speak of.
@@ -51,13 +56,14 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 35 * time.Minute, rounds: 3, kindRounds: 3, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
-		turn: 3 * time.Second, lone: 3 * time.Second, floor: time.Second, sustained: sustainable, overload: 5 * time.Second,
-		costLives: 16, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
-		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 3 * time.Second, idle: 10 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 40 * time.Second, back: 10 * time.Second, deaths: 20,
-		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, rates: []float64{wantOperations, 9000, 4500, 2000, 1000, 500},
-		offer: 5 * time.Second, death: 30 * time.Second,
-		applies: "2s", watched: "1000000x", once: "3x", listed: []int{20_000, 200_000, wantLocks},
+		limit: 30 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000},
+		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond, sustained: sustainable, overload: 4 * time.Second,
+		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
+		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,
+		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
+		rate: wantOperations, rates: []float64{2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
+		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second,
+		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 	}
 }
 
@@ -69,18 +75,22 @@ func shortPlan() plan {
 		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond, sustained: sustainable, overload: 900 * time.Millisecond,
 		costLives: 1, costRounds: 3, costCallers: goalCallers, costTurn: 300 * time.Millisecond,
 		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,
-		clients: 60, moreClients: 120, crowds: 2, kept: 6000, rates: []float64{600},
-		offer: 400 * time.Millisecond, death: 1500 * time.Millisecond,
+		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
+		rate: 1200, rates: []float64{1200},
+		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond,
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 	}
 }
+
+// strictPart is the load of the service without its fast operations.
+func (p *plan) strictPart() amount { return amount{rate: math.Round(p.rate * (1 - fastShare))} }
 
 // warm is how long a turn runs before it is measured: until each caller has had
 // some turns, however many they are.
 func (p *plan) warm(callers int) time.Duration {
 	base := 100 * time.Millisecond
 	if !p.short {
-		base = 500 * time.Millisecond
+		base = 300 * time.Millisecond
 	}
 	return base + time.Duration(callers)*15*time.Microsecond
 }

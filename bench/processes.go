@@ -39,9 +39,8 @@ type cluster struct {
 	program string
 	dir     string
 	members map[uint64]string
-	web     map[uint64]string  // where they serve clients, if they do
-	child   map[uint64]*child  // those that live
-	elected chan time.Duration // how long that took after a death
+	web     map[uint64]string // where they serve clients, if they do
+	child   map[uint64]*child // those that live
 }
 
 // startCluster starts one with its data under that name, which serves clients if web says where.
@@ -53,7 +52,7 @@ func (b *bench) startCluster(ctx context.Context, name string, web map[uint64]st
 	if b.built.lean.err != nil {
 		return nil, b.built.lean.err
 	}
-	c := &cluster{program: b.built.lean.path, dir: filepath.Join(b.dir, name), members: members, web: web, child: make(map[uint64]*child), elected: make(chan time.Duration, 2)}
+	c := &cluster{program: b.built.lean.path, dir: filepath.Join(b.dir, name), members: members, web: web, child: make(map[uint64]*child)}
 	for id := range members {
 		if err := c.begin(id, b.dir); err != nil {
 			c.end()

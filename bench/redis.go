@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -45,7 +46,8 @@ type redisSystem struct {
 	goredis *goredis.Client
 }
 
-func startRedis(ctx context.Context, client, dir string) (system, error) {
+// startRedis starts a server, at o.Web if that is set, and the client that o.System names.
+func startRedis(ctx context.Context, o order) (system, error) {
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
 		return nil, errors.New("redis-server is not installed")
@@ -54,15 +56,21 @@ func startRedis(ctx context.Context, client, dir string) (system, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Web != "" {
+		addresses[0] = o.Web
+	}
 	host, port, _ := strings.Cut(addresses[0], ":")
 	s := &redisSystem{}
 	s.server = exec.Command(path, "--bind", host, "--port", port, "--save", "", "--appendonly", "no",
-		"--dir", dir, "--maxclients", "20000")
+		"--dir", o.Dir, "--maxclients", "20000")
 	tied(s.server)
 	if err := s.launch(ctx); err != nil {
 		return nil, err
 	}
-	if client == rueidisName {
+	if o.System == redisServerName {
+		return s, nil
+	}
+	if o.System == rueidisName {
 		s.rueidis, err = rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses, DisableCache: true,
 			PipelineMultiplex: redisConns, MaxFlushDelay: redisFlushDelay})
 	} else {
@@ -122,6 +130,8 @@ func (s *redisSystem) about() string {
 	return fmt.Sprintf("Redis %s, one server, no persistence; %s", s.version, client)
 }
 
+func (s *redisSystem) serverPID() int { return s.server.Process.Pid }
+
 func (s *redisSystem) stop() {
 	_ = s.server.Process.Kill() // it has nothing to save
 	_ = s.server.Wait()
@@ -146,12 +156,11 @@ var rueidisUnlock = rueidis.NewLuaScript(compareAndDelete)
 type rueidisLocker struct {
 	c    rueidis.Client
 	id   string
-	last int
+	last atomic.Int64
 }
 
 func (l *rueidisLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
-	l.last++
-	value := l.id + "-" + strconv.Itoa(l.last)
+	value := l.id + "-" + strconv.FormatInt(l.last.Add(1), 10)
 	err := l.c.Do(ctx, l.c.B().Set().Key(name).Value(value).Nx().PxMilliseconds(redisTTL.Milliseconds()).Build()).Error()
 	if rueidis.IsRedisNil(err) {
 		return nil, errNotTaken
@@ -167,12 +176,11 @@ var goredisUnlock = goredis.NewScript(compareAndDelete)
 type goredisLocker struct {
 	c    *goredis.Client
 	id   string
-	last int
+	last atomic.Int64
 }
 
 func (l *goredisLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
-	l.last++
-	value := l.id + "-" + strconv.Itoa(l.last)
+	value := l.id + "-" + strconv.FormatInt(l.last.Add(1), 10)
 	err := l.c.SetArgs(ctx, name, value, goredis.SetArgs{Mode: "NX", TTL: redisTTL}).Err()
 	if errors.Is(err, goredis.Nil) {
 		return nil, errNotTaken

@@ -71,8 +71,12 @@ func (h *host) do(ctx context.Context, o order, r *reply) error {
 		}
 		return err
 	}
-	if o.Do == "offer" && h.sys != nil {
-		return offerTurn(ctx, h.sys, o, r)
+	if f := timedOrders[o.Do]; f != nil && h.sys != nil {
+		return f(ctx, h.sys, o, r)
+	}
+	if o.Do == "burden" && h.sys != nil { // a server that is no replica
+		o.meter(ctx, h.sys, r.Values)
+		return ctx.Err()
 	}
 	if f := systemOrders[o.Do]; f != nil {
 		if h.sys == nil {
@@ -87,6 +91,13 @@ func (h *host) do(ctx context.Context, o order, r *reply) error {
 		return f(h.member, ctx, o, r.Values)
 	}
 	return fmt.Errorf("unknown order")
+}
+
+// timedOrders are the orders to a whole system whose reply has the time of each call, by name.
+var timedOrders = map[string]func(ctx context.Context, s system, o order, r *reply) error{
+	"offer":     offerTurn,
+	"connect":   connectTurn,
+	"first use": firstUseTurn,
 }
 
 // systemOrders are the orders to a whole system, by name.

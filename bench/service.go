@@ -1,15 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 )
 
@@ -17,8 +13,15 @@ import (
 // million locks and make 18,000 acquires and releases a second, at moments of their own.
 const serviceJob = "service"
 
-// clientsName is a process full of clients, as startSystem knows it.
-const clientsName = "clients"
+// mixJob is the part of serviceJob that tuning needs, with shorter offers. Its rows are those of serviceJob.
+const mixJob = "mix"
+
+// Processes of this job, as startSystem knows them.
+const (
+	clientsName     = "clients"           // full of quorumlock's clients
+	connectionsName = "redis-connections" // full of Redis's clients, with a connection each
+	redisServerName = "redis-server"      // the Redis of those
+)
 
 const (
 	// wantOperations is how many acquires and releases a second the goals speak of, and wantClients how many clients.
@@ -26,45 +29,42 @@ const (
 	wantClients    = 1200
 	wantP99        = 15 // ms
 	wantFastP99    = 3
-	// wantDone is the share of a load that must be done in time. Calls in flight at the end do not count.
-	wantDone = 0.95
+	// wantDone is the share of a load that must be done in its window. Calls in flight at either end blur it.
+	wantDone = 0.99
+	// sustainedShare is the same for a rate to count as sustained.
+	sustainedShare = 0.95
 	// fastShare is which part of the operations of the mix is for names of the fast tier.
 	fastShare = 0.7
 )
 
 // What happens while the load is offered.
 const (
-	undisturbed   = "nobody dies"
-	leaderDies    = "the leader dies"
-	gatewayDies   = "the follower with most links dies"
-	ownerDies     = "the follower with most slots dies"
-	clientsAtRest = "at rest"
+	undisturbed     = "nobody dies"
+	leaderDies      = "the leader dies"
+	gatewayDies     = "the follower with most links dies"
+	ownerDies       = "the follower with most slots dies"
+	overloadedTwice = "twice the sustained rate"
+	moreConnect     = "as many clients again connect at once"
 )
 
-// An amount is a load that is offered.
-type amount struct {
-	rate float64 // operations a second
-	fast float64 // which part of them is for names of the fast tier
-}
-
-func (a amount) String() string {
-	if a.fast == 0 {
-		return fmt.Sprintf("%.0f operations/s", a.rate)
-	}
-	return fmt.Sprintf("%.0f operations/s with %.0f %% fast ones", a.rate, 100*a.fast)
-}
-
-// ofFast begins where a row has only the operations of the fast tier.
-const ofFast = "the fast ones of "
+// Rows without an offered load.
+const (
+	clientsAtRest = "at rest"
+	restAfterMix  = "at rest after the mix"
+	firstUse      = "first use of the fast tier"
+	allConnect    = "all connect at once"
+	highestRates  = "highest rates of the mix"
+)
 
 func (b *bench) service(ctx context.Context) {
+	b.redisConnections(ctx) // first: the other rows are compared with it
 	for _, name := range b.systems {
 		if name == quorumlockName {
 			continue
 		}
 		c, err := b.launch(ctx, name, serviceJob+"-"+name, order{})
 		if err == nil {
-			err = b.highestRate(ctx, nil, crowd{c}, row{System: name, Callers: b.plan.clients})
+			_, err = b.steady(ctx, stage{nil, crowd{c}, row{System: name, Callers: b.plan.clients}}, amount{rate: b.plan.rate})
 			c.end()
 		}
 		if err != nil {
@@ -77,13 +77,55 @@ func (b *bench) service(ctx context.Context) {
 	if err := b.bareTrips(ctx); err != nil {
 		b.miss(serviceJob, tripsName, err)
 	}
-	b.servicePhase(ctx, "rates", b.serviceRates)
+	b.servicePhase(ctx, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, true) })
 	b.servicePhase(ctx, "deaths", b.serviceDeaths)
 	b.servicePhase(ctx, "idle", func(ctx context.Context, c *cluster) error {
-		clients, err := b.idleClients(ctx, c, b.plan.moreClients)
+		clients, _, err := b.idleClients(ctx, c, b.plan.moreClients)
 		clients.end()
 		return err
 	})
+}
+
+func (b *bench) mix(ctx context.Context) {
+	defer func(p plan) { b.plan = p }(b.plan)
+	b.plan.offer, b.plan.idle = b.plan.mixOffer, min(b.plan.idle, 2*time.Second)
+	b.redisConnections(ctx)
+	if b.has(quorumlockName) {
+		b.servicePhase(ctx, "rates", func(ctx context.Context, c *cluster) error { return b.serviceRates(ctx, c, false) })
+	}
+}
+
+// redisConnections offers the whole load and its strict part to one Redis with a connection for each client.
+func (b *bench) redisConnections(ctx context.Context) {
+	if !b.has(rueidisName) && !b.has(goredisName) {
+		return
+	}
+	measure := func() error {
+		web, err := initialMembers(1)
+		if err != nil {
+			return err
+		}
+		server, err := b.launch(ctx, redisServerName, redisServerName, order{Web: web[1]})
+		if err != nil {
+			return err
+		}
+		c := &cluster{web: web, child: map[uint64]*child{1: server}}
+		defer c.end()
+		clients, err := b.gather(ctx, c, connectionsName, connectionsName, b.plan.clients)
+		if err != nil {
+			return err
+		}
+		defer clients.end()
+		s := stage{c, clients, row{System: connectionsName, Callers: b.plan.clients}}
+		if _, err := b.steady(ctx, s, amount{rate: b.plan.rate}); err != nil {
+			return err
+		}
+		_, err = b.steady(ctx, s, b.plan.strictPart())
+		return err
+	}
+	if err := measure(); err != nil {
+		b.miss(serviceJob, connectionsName, err)
+	}
 }
 
 // servicePhase runs a part of the job on a new cluster. A used one may have collapsed, and frees the locks of its
@@ -106,51 +148,99 @@ func (b *bench) servicePhase(ctx context.Context, name string, run func(context.
 	}
 }
 
-// serviceRates measures clients at rest, under the strict load, and under the mix of both tiers.
-func (b *bench) serviceRates(ctx context.Context, c *cluster) error {
-	clients, err := b.idleClients(ctx, c, b.plan.clients)
+// serviceRates measures clients at rest, under the strict load, under the mix of both tiers, and at rest again.
+func (b *bench) serviceRates(ctx context.Context, c *cluster, withStress bool) error {
+	clients, empty, err := b.idleClients(ctx, c, b.plan.clients)
 	defer clients.end()
 	if err != nil {
 		return err
 	}
-	r := row{System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.kept}
-	if _, err := clients.ask(ctx, order{Do: "keep", Locks: r.Locks}); err != nil {
+	s := stage{c, clients, row{Job: serviceJob, System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.kept}}
+	if _, err := clients.ask(ctx, order{Do: "keep", Locks: s.row.Locks}); err != nil {
 		return err
 	}
-	if err := b.highestRate(ctx, c, clients, r); err != nil {
+	if _, err := b.steady(ctx, s, b.plan.strictPart()); err != nil {
 		return err
 	}
-	// The mix rises, and stops at a collapse: any later row would measure the aftermath.
+	if err := b.atOnce(ctx, s, firstUse, order{Do: "first use"}); err != nil {
+		return err
+	}
+	sustained, err := b.risingMix(ctx, s)
+	if err != nil {
+		return err
+	}
+	if err := b.restAfterMix(ctx, s, empty); err != nil || !withStress {
+		return err
+	}
+	if sustained.rate == 0 {
+		return errors.New("no rate of the mix was sustained, so none can be doubled")
+	}
+	return b.stress(ctx, s, sustained)
+}
+
+// atOnce has all clients do the same at the same moment, and notes how long each took.
+func (b *bench) atOnce(ctx context.Context, s stage, where string, o order) error {
+	o.Callers, o.At = s.row.Callers, soon()
+	got, err := s.clients.ask(ctx, o)
+	if err != nil {
+		return fmt.Errorf("%s: %w", where, err)
+	}
+	r := s.row
+	r.Job, r.Where, r.Values, r.Note = serviceJob, where, got.Values, got.Text
+	r.Values["all_s"] = slices.Max(got.Times).Seconds()
+	spread(r.Values, "", got.Times)
+	b.note(r, nil)
+	return nil
+}
+
+// risingMix offers the mix at rising rates, and returns the highest that was sustained. It stops at a collapse, whose
+// aftermath any later row would measure, and beyond the rate of the goals at the first that is not sustained.
+func (b *bench) risingMix(ctx context.Context, s stage) (sustained amount, _ error) {
+	r := s.row
+	r.Where, r.Values = highestRates, map[string]float64{"quick_per_s": 0, "sustained_per_s": 0}
 	for _, rate := range slices.Sorted(slices.Values(b.plan.rates)) {
-		got, err := b.offered(ctx, c, clients, r, amount{rate, fastShare}, undisturbed, b.plan.offer)
-		if err != nil || got.collapsed {
-			return err
+		a := amount{rate, fastShare}
+		got, err := b.steady(ctx, s, a)
+		if err != nil {
+			return sustained, err
+		}
+		if got.quick {
+			r.Values["quick_per_s"] = rate
+		}
+		if got.sustained {
+			sustained, r.Values["sustained_per_s"] = a, rate
+			r.Values["peak_per_s"], _ = b.rows.value(key{serviceJob, r.System, r.Callers, r.Locks, a.during(undisturbed)}, "operations_per_s")
+		}
+		if got.collapsed || !got.sustained && rate >= b.plan.rate {
+			break
 		}
 	}
-	return nil
+	b.note(r, nil)
+	return sustained, nil
 }
 
-// serviceDeaths kills one replica after another under the lowest rate of the mix.
-func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
-	clients, err := b.gather(ctx, c, clientsName, "clients-deaths-", b.plan.clients)
+// restAfterMix measures what clients that have used both tiers cost the replicas while they ask for nothing.
+func (b *bench) restAfterMix(ctx context.Context, s stage, empty map[string]float64) error {
+	after, err := s.servers.sum(ctx, order{Do: "burden", Warm: b.plan.idle / 4, For: b.plan.idle,
+		Profile: b.profile(quorumlockName, "replica", amount{}, restAfterMix)})
 	if err != nil {
 		return err
 	}
-	defer clients.end()
-	r := row{System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.kept}
-	if _, err := clients.ask(ctx, order{Do: "keep", Locks: r.Locks}); err != nil {
-		return err
+	r := s.row
+	r.Where, r.Values = restAfterMix, map[string]float64{
+		"cpu_percent_total":      reading(after, "cpu_percent"),
+		"cpu_percent":            growth(empty, after, "cpu_percent"),
+		"entries_per_s":          reading(after, "entries_per_s") / replicas,
+		"descriptors_per_client": growth(empty, after, "descriptors") / float64(r.Callers),
+		"links":                  growth(empty, after, "links"),
 	}
-	for _, where := range []string{leaderDies, ownerDies, gatewayDies} {
-		if err := b.offerWhile(ctx, c, clients, r, amount{slices.Min(b.plan.rates), fastShare}, where); err != nil {
-			return fmt.Errorf("%s: %w", where, err)
-		}
-	}
+	b.note(r, nil)
 	return nil
 }
 
-// idleClients connects clients, and measures what they cost the replicas while they ask for nothing.
-func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, error) {
+// idleClients connects clients, and measures what they cost the replicas while they ask for nothing. It returns
+// the readings of the empty cluster too.
+func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, map[string]float64, error) {
 	burden := func(profile string) (map[string]float64, error) {
 		sum, err1 := c.sum(ctx, order{Do: "burden", Warm: b.plan.idle / 4, For: b.plan.idle / 2, Profile: profile})
 		weight, err2 := c.sum(ctx, order{Do: "weigh"})
@@ -158,19 +248,19 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, erro
 		return sum, errors.Join(err1, err2)
 	}
 	if err := c.settle(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	before, err := burden("")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	clients, err := b.gather(ctx, c, clientsName, fmt.Sprint("clients", n, "-"), n)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	after, err := burden(b.profile(fmt.Sprintf("replica-%d-clients", n), amount{}, undisturbed))
+	after, err := burden(b.profile(quorumlockName, fmt.Sprintf("replica-%d-clients", n), amount{}, undisturbed))
 	if err != nil {
-		return clients, err
+		return clients, before, err
 	}
 	own, err := clients.ask(ctx, order{Do: "weigh clients"})
 	b.note(row{Job: serviceJob, System: quorumlockName, Callers: n, Where: clientsAtRest, Values: map[string]float64{
@@ -180,7 +270,7 @@ func (b *bench) idleClients(ctx context.Context, c *cluster, n int) (crowd, erro
 		"bytes_in_its_own_process": own.Values["bytes"] / float64(n),
 		"links":                    growth(before, after, "links"),
 	}}, err)
-	return clients, err
+	return clients, before, err
 }
 
 // sum gives every replica an order, and adds up what they say.
@@ -193,170 +283,4 @@ func (c *cluster) sum(ctx context.Context, o order) (map[string]float64, error) 
 		}
 	}
 	return sum, err
-}
-
-// highestRate offers less and less of the strict load until acquires are quick enough.
-func (b *bench) highestRate(ctx context.Context, c *cluster, clients crowd, r row) error {
-	for _, rate := range b.plan.rates {
-		got, err := b.offered(ctx, c, clients, r, amount{rate: rate}, undisturbed, b.plan.offer)
-		if got.quick || err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (b *bench) profile(of string, a amount, where string) string {
-	if b.profiles == "" || where != undisturbed {
-		return ""
-	}
-	return filepath.Join(b.profiles, fmt.Sprintf("%s-%.0f-%.0f-%s.pprof", serviceJob, a.rate, 100*a.fast, of))
-}
-
-// An outcome is how a system coped with an offered load.
-type outcome struct {
-	quick     bool // no call failed, and strict acquires met their goal
-	collapsed bool // less than half of the load was done
-}
-
-// offered offers a load for a while, and notes its rows.
-func (b *bench) offered(ctx context.Context, c *cluster, clients crowd, r row, a amount, where string, d time.Duration) (outcome, error) {
-	var spent map[string]float64
-	var spentErr error
-	var asking sync.WaitGroup
-	if c != nil && where == undisturbed {
-		asking.Go(func() {
-			spent, spentErr = c.sum(ctx, order{Do: "burden", Warm: d / 4, For: d, Profile: b.profile("replica", a, where)})
-		})
-	}
-	got, err := clients.ask(ctx, order{Do: "offer", Callers: r.Callers, Rate: a.rate, Fast: a.fast, Warm: d / 4, For: d, Profile: b.profile("clients", a, where)})
-	asking.Wait()
-	if err := errors.Join(err, spentErr); err != nil {
-		return outcome{}, fmt.Errorf("%v: %w", a, err)
-	}
-	r.Job, r.Where, r.Values = serviceJob, fmt.Sprintf("%v, %s", a, where), got.Values
-	_, timed := r.Values["cpu_s"] // only Linux reports it
-	if done := r.Values["operations_per_s"]; timed && done > 0 {
-		r.Values["clients_us_per_operation"] = r.Values["cpu_s"] * 1e6 / (done * d.Seconds()) * 4 / 5 // without what it took to get warm
-		if spent != nil {
-			r.Values["replicas_us_per_operation"] = reading(spent, "cpu_percent") / 100 * 1e6 / done
-		}
-	}
-	delete(r.Values, "cpu_s")
-	if spent != nil {
-		r.Values["entries_per_s"] = reading(spent, "entries_per_s") / replicas
-	}
-	if where != undisturbed {
-		if elected := <-c.elected; where == leaderDies {
-			r.Values["election_ms"] = ms(elected)
-		}
-	}
-	if r.System == quorumlockName {
-		lost, err := clients.ask(ctx, order{Do: "sessions"})
-		if err != nil {
-			return outcome{}, err
-		}
-		r.Values["sessions_lost"] = lost.Values["sessions_lost"]
-	}
-	return b.noteOffer(r, got, d), nil
-}
-
-// noteOffer adds the latencies of an offer that lasted d to its row, and notes that and the row of the fast tier.
-func (b *bench) noteOffer(r row, got reply, d time.Duration) (result outcome) {
-	due := 2 * float64(len(got.Times)+len(got.Fast))
-	r.Values["done_share"] = r.Values["operations_per_s"] * d.Seconds() / due
-	if len(got.Times) > 0 {
-		spread(r.Values, "", got.Times)
-		r.Values["max_ms"] = ms(slices.Max(got.Times))
-	}
-	result.quick = reading(r.Values, "p99_ms") <= wantP99 && r.Values["errors"] == 0
-	result.collapsed = r.Values["done_share"] < 0.5
-	r.Note = got.Text
-	if result.collapsed {
-		r.Note = strings.TrimSuffix("collapsed; "+r.Note, "; ")
-	}
-	b.note(r, nil)
-	if len(got.Fast) > 0 {
-		r.Where, r.Note = ofFast+r.Where, ""
-		r.Values = map[string]float64{"max_ms": ms(slices.Max(got.Fast)), "errors": r.Values["errors"]} // of both tiers
-		spread(r.Values, "", got.Fast)
-		b.note(r, nil)
-	}
-	return result
-}
-
-// offerWhile offers a load while a replica dies, and starts that again afterwards.
-func (b *bench) offerWhile(ctx context.Context, c *cluster, clients crowd, r row, a amount, where string) error {
-	victim, err := c.victim(ctx, where)
-	if err != nil {
-		return err
-	}
-	killed := time.AfterFunc(b.plan.death/2, func() {
-		_ = c.child[victim].cmd.Process.Kill()
-		c.elected <- c.election(ctx, victim)
-	})
-	defer killed.Stop()
-	if _, err := b.offered(ctx, c, clients, r, a, where, b.plan.death); err != nil {
-		return err
-	}
-	_, reap := c.kill(victim)
-	reap()
-	return c.restart(ctx, victim)
-}
-
-// election returns how long it takes until another replica sees one lead that is not the victim.
-func (c *cluster) election(ctx context.Context, victim uint64) time.Duration {
-	began, witness := time.Now(), c.child[victim%replicas+1]
-	for ctx.Err() == nil {
-		wait(ctx, 5*poll)
-		r, err := witness.ask(ctx, order{Do: "status"})
-		if leader := uint64(r.Values["leader"]); err != nil || leader != 0 && leader != victim {
-			break
-		}
-	}
-	return time.Since(began)
-}
-
-func (c *cluster) victim(ctx context.Context, where string) (uint64, error) {
-	leader, others, err := c.roles(ctx)
-	if err != nil || where == leaderDies {
-		return leader, err
-	}
-	do, most := "status", "links"
-	if where == ownerDies {
-		do, most = "slots", "slots"
-	}
-	got, err := c.askAll(ctx, func(uint64) order { return order{Do: do} })
-	return slices.MaxFunc(others, func(a, b uint64) int { return cmp.Compare(got[a][most], got[b][most]) }), err
-}
-
-func (rs *rows) serviceFigures() (fs []figure) {
-	for _, r := range rs.of(serviceJob) {
-		what := fmt.Sprintf("%s, %d clients, %s", r.System, r.Callers, r.Where)
-		if r.Where == clientsAtRest {
-			fs = rs.plain(fs, "", "processor time of all replicas for "+what, "% of a core", r.key(), "cpu_percent", r.goal(most(5)))
-			fs = rs.plain(fs, "", "entries a second for "+what, "", r.key(), "entries_per_s", r.goal(most(10)))
-			fs = rs.plain(fs, "", "memory of a replica for each of "+what, "bytes", r.key(), "bytes_per_client", most(20_000))
-			continue
-		}
-		var g *goal
-		switch {
-		case strings.HasPrefix(r.Where, ofFast):
-			g = most(wantFastP99)
-		case r.System == quorumlockName:
-			g = most(wantP99)
-			fs = rs.plain(fs, "", "share of the load done, "+what, "", r.key(), "done_share", least(wantDone))
-			fs = rs.plain(fs, "", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
-		}
-		fs = rs.plain(fs, "", "acquire p99, "+what, "ms", r.key(), "p99_ms", g)
-	}
-	return fs
-}
-
-// goal leaves out a goal of clients at rest that speaks of fewer than there are.
-func (r *row) goal(g *goal) *goal {
-	if r.Callers > wantClients {
-		return nil
-	}
-	return g
 }

@@ -20,8 +20,8 @@ const (
 
 	slotsAtRest = "all slots owned, at rest"
 	ownerLeaves = "the follower with most slots shuts down"
-	// leavingRate is how many locks a second each of the others takes meanwhile, and leavingCallers how many can wait there at once.
-	leavingRate, leavingCallers = 500, 64
+	// leavingRate is how many locks a second each of the others takes meanwhile.
+	leavingRate = 500
 )
 
 func (b *bench) slots(ctx context.Context) {
@@ -102,7 +102,7 @@ func (b *bench) ownersLeave(ctx context.Context, c *cluster) error {
 			ended <- err
 		}()
 		got, err := others.askAll(ctx, func(id uint64) order {
-			return order{Do: "call", ID: id * leavingCallers, Callers: leavingCallers, Rate: leavingRate, For: b.plan.leave}
+			return order{Do: "call", ID: id, Rate: 2 * leavingRate, Fast: 1, For: b.plan.leave}
 		})
 		if err = errors.Join(err, <-ended); err != nil {
 			return err
@@ -128,8 +128,7 @@ func (m *member) leave(ctx context.Context, _ order, _ map[string]float64) error
 
 // call offers a load of the fast tier, and tells how long the slowest acquire took.
 func (m *member) call(ctx context.Context, o order, values map[string]float64) error {
-	f := &offer{share: 1}
-	f.run(ctx, slices.Repeat([]locker{nodeLocker{m.node}}, o.Callers), slotsJob, int(o.ID), o.Rate, 0, o.For)
+	f := runOffer(ctx, []locker{nodeLocker{m.node}}, o)
 	if len(f.fast) > 0 {
 		values["longest_ms"] = ms(slices.Max(f.fast))
 	}

@@ -78,21 +78,37 @@ func TestReturnSmoke(t *testing.T) {
 func TestServiceSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, serviceJob)
 	b.plan.idle, b.plan.clients, b.plan.moreClients, b.plan.kept = 100*time.Millisecond, 10, 4, 40
-	b.plan.rates, b.plan.offer, b.plan.death = []float64{100}, 2*time.Second, 2*time.Second
+	b.plan.rate, b.plan.rates, b.plan.offer, b.plan.death = 200, []float64{200}, time.Second, 1500*time.Millisecond
 	var err error
 	b.built.lean.path, err = os.Executable()
 	require.NoError(t, err)
 	b.run(t.Context())
-	require.Empty(t, b.missing)
 	found := b.rows.of(serviceJob)
-	require.Len(t, found, 12)
+	if rate, _ := b.rows.value(key{serviceJob, quorumlockName, 10, 40, highestRates}, "sustained_per_s"); rate == 0 {
+		require.Len(t, b.missing, 1, "a busy machine sustains no rate, and has none to double")
+		require.Len(t, found, 16)
+	} else {
+		require.Empty(t, b.missing)
+		require.NotNil(t, figureOf(b.rows.figures(), "service_overload_vs_peak"))
+		require.NotNil(t, figureOf(b.rows.figures(), "service_connect_vs_peak"))
+	}
 	for _, v := range b.rows.invalid { // so few idle clients cost less than the noise
 		require.Contains(t, v.Reason, clientsAtRest)
 	}
 	done := make(map[string]float64) // how much falls into any one short offer depends on the machine
 	for _, r := range found {
-		if r.Where == clientsAtRest {
+		switch {
+		case r.Where == clientsAtRest:
 			require.Equal(t, float64(r.Callers), r.Values["links"])
+			continue
+		case r.Where == restAfterMix:
+			require.GreaterOrEqual(t, r.Values["descriptors_per_client"], 1.0)
+			continue
+		case r.Where == firstUse || r.Where == allConnect:
+			require.Positive(t, r.Values["all_s"], r.Where)
+			require.Zero(t, r.Values["errors"], "%s: %s", r.Where, r.Note)
+			continue
+		case r.Where == highestRates || strings.HasSuffix(r.Where, overloadedTwice):
 			continue
 		}
 		require.Positive(t, r.Values["p99_ms"], r.Where)

@@ -67,7 +67,7 @@ func startSystem(ctx context.Context, o order) (system, error) {
 		return startTrips(ctx, o)
 	}
 	if start := peers[o.System]; start != nil {
-		return start(ctx, o.System, o.Dir)
+		return start(ctx, o)
 	}
 	return nil, fmt.Errorf("no system %q", o.System)
 }

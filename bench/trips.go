@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"sync"
 )
 
 // tripsName is a process with as many connections as clients have links, over which every call is a bare round trip. It
@@ -31,7 +32,7 @@ func (b *bench) bareTrips(ctx context.Context) error {
 		return err
 	}
 	defer callers.end()
-	_, err = b.offered(ctx, c, callers, row{System: tripsName, Callers: b.plan.clients}, amount{rate: b.plan.rates[0]}, undisturbed, b.plan.offer)
+	_, err = b.steady(ctx, stage{c, callers, row{System: tripsName, Callers: b.plan.clients}}, amount{rate: b.plan.rate})
 	return err
 }
 
@@ -58,6 +59,7 @@ func (m *member) echo(_ context.Context, o order, _ map[string]float64) error {
 type tripSystem []net.Conn
 
 func startTrips(ctx context.Context, o order) (s tripSystem, err error) {
+	limitClientProcs()
 	for len(s) < o.Callers {
 		for _, address := range o.Members {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -75,15 +77,20 @@ func (s tripSystem) stop()         {}
 
 func (s tripSystem) lockers(context.Context, int, string, bool) (ls []locker, _ error) {
 	for _, conn := range s {
-		ls = append(ls, tripLocker{conn})
+		ls = append(ls, &tripLocker{Conn: conn})
 	}
 	return ls, nil
 }
 
-type tripLocker struct{ net.Conn }
+type tripLocker struct {
+	net.Conn
+	mu sync.Mutex // one trip at a time
+}
 
-func (l tripLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
+func (l *tripLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
 	trip := func(context.Context) error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
 		buf := []byte(name)
 		if _, err := l.Write(buf); err != nil {
 			return err

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// acquireDeadline is how long a caller waits for an acquire under overload.
+const acquireDeadline = time.Second
+
+// stress offers twice the highest sustained rate, and then has as many clients again connect under that rate.
+func (b *bench) stress(ctx context.Context, s stage, sustained amount) error {
+	before := s.row
+	before.Job, before.Where = serviceJob, sustained.during(undisturbed)
+	p99, _ := b.rows.value(before.key(), "p99_ms")
+	after := tail{Rate: sustained.rate, For: b.plan.recovery, Normal: time.Duration(max(2*p99, wantP99) * float64(time.Millisecond))}
+	_, err := b.offered(ctx, s, trial{amount: amount{2 * sustained.rate, sustained.fast}, event: overloadedTwice,
+		length: b.plan.offer, deadline: acquireDeadline, tail: after})
+	if err != nil {
+		return err
+	}
+	more, err := b.gather(ctx, s.servers, clientsName, "clients-more-", 0)
+	if err != nil {
+		return err
+	}
+	defer more.end()
+	_, err = b.offered(ctx, s, trial{amount: sustained, event: moreConnect, length: b.plan.offer, tail: after,
+		disturb: func(values map[string]float64) (time.Duration, error) {
+			got, err := more.ask(ctx, order{Do: "connect", Members: s.servers.web, Callers: s.row.Callers})
+			if err != nil {
+				return 0, err
+			}
+			took := slices.Max(got.Times)
+			values["connect_s"], values["connect_errors"] = took.Seconds(), got.Values["errors"]
+			return took, nil
+		}})
+	return err
+}
+
+// serviceDeaths has all clients connect at once, and then kills one replica after another under the lowest rate of the mix.
+func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
+	clients, err := b.gather(ctx, c, clientsName, "clients-deaths-", 0)
+	if err != nil {
+		return err
+	}
+	defer clients.end()
+	s := stage{c, clients, row{System: quorumlockName, Callers: b.plan.clients}}
+	if err := b.atOnce(ctx, s, allConnect, order{Do: "connect", Members: c.web}); err != nil {
+		return err
+	}
+	s.row.Locks = min(b.plan.kept, b.plan.keptInDeaths)
+	for _, o := range []order{{Do: "keep", Locks: s.row.Locks}, {Do: "first use", Callers: s.row.Callers}} {
+		if _, err := clients.ask(ctx, o); err != nil {
+			return err
+		}
+	}
+	for _, event := range []string{leaderDies, ownerDies, gatewayDies} {
+		if err := b.offerWhile(ctx, s, amount{slices.Min(b.plan.rates), fastShare}, event); err != nil {
+			return fmt.Errorf("%s: %w", event, err)
+		}
+	}
+	return nil
+}
+
+// offerWhile offers a load while a replica dies, and starts that again afterwards.
+func (b *bench) offerWhile(ctx context.Context, s stage, a amount, event string) error {
+	c := s.servers
+	victim, err := c.victim(ctx, event)
+	if err != nil {
+		return err
+	}
+	_, err = b.offered(ctx, s, trial{amount: a, event: event, length: b.plan.death,
+		disturb: func(values map[string]float64) (time.Duration, error) {
+			wait(ctx, b.plan.death/12)
+			_, reap := c.kill(victim)
+			defer reap()
+			if event == leaderDies {
+				values["election_ms"] = ms(c.election(ctx, victim))
+			}
+			return 0, nil
+		}})
+	if err != nil {
+		return err
+	}
+	return c.restart(ctx, victim)
+}
+
+// election returns how long it takes until another replica sees one lead that is not the victim.
+func (c *cluster) election(ctx context.Context, victim uint64) time.Duration {
+	began, witness := time.Now(), c.child[victim%replicas+1]
+	for ctx.Err() == nil {
+		wait(ctx, 5*poll)
+		r, err := witness.ask(ctx, order{Do: "status"})
+		if leader := uint64(r.Values["leader"]); err != nil || leader != 0 && leader != victim {
+			break
+		}
+	}
+	return time.Since(began)
+}
+
+func (c *cluster) victim(ctx context.Context, where string) (uint64, error) {
+	leader, others, err := c.roles(ctx)
+	if err != nil || where == leaderDies {
+		return leader, err
+	}
+	do, most := "status", "links"
+	if where == ownerDies {
+		do, most = "slots", "slots"
+	}
+	got, err := c.askAll(ctx, func(uint64) order { return order{Do: do} })
+	return slices.MaxFunc(others, func(a, b uint64) int { return cmp.Compare(got[a][most], got[b][most]) }), err
+}
