@@ -78,7 +78,7 @@ func TestReturnSmoke(t *testing.T) {
 func TestServiceSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, serviceJob)
 	b.plan.idle, b.plan.clients, b.plan.moreClients, b.plan.kept = 100*time.Millisecond, 10, 4, 40
-	b.plan.rate, b.plan.rates, b.plan.offer, b.plan.death = 200, []float64{200}, time.Second, 1500*time.Millisecond
+	b.plan.rate, b.plan.rates, b.plan.offer, b.plan.death = 200, []float64{200}, 600*time.Millisecond, time.Second
 	var err error
 	b.built.lean.path, err = os.Executable()
 	require.NoError(t, err)
@@ -205,4 +205,18 @@ func TestAChildThatDiesIsReported(t *testing.T) {
 	defer c.end()
 	_, err = c.ask(t.Context(), order{Do: "start"})
 	require.Error(t, err)
+}
+
+func TestRedisConnectionsSmoke(t *testing.T) {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		t.Skip("redis-server is not installed: Debian's package redis-server has it")
+	}
+	b := tiny(t, []string{rueidisName}, mixJob)
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	require.Len(t, b.rows.list, 2)
+	for _, r := range b.rows.list {
+		require.Zero(t, r.Values["errors"], r.Note)
+		require.Positive(t, r.Values["p99_ms"])
+	}
 }
