@@ -26,24 +26,28 @@ type stream struct {
 	conn io.ReadWriteCloser
 	r    *bufio.Reader
 	max  uint32
+	head [4]byte // of the frame that is read
+	out  []byte  // room for the frame that is written
 }
 
 func newStream(conn io.ReadWriteCloser, max uint32) *stream {
-	return &stream{conn, bufio.NewReaderSize(conn, readAhead), max}
+	return &stream{conn: conn, r: bufio.NewReaderSize(conn, readAhead), max: max}
 }
 
 func (s *stream) Send(frame []byte) error {
-	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(frame)), uint32(len(frame)))
-	_, err := s.conn.Write(append(b, frame...))
+	b := append(binary.BigEndian.AppendUint32(slices.Grow(s.out[:0], 4+len(frame)), uint32(len(frame))), frame...)
+	if cap(b) <= readAhead {
+		s.out = b
+	}
+	_, err := s.conn.Write(b)
 	return err
 }
 
 func (s *stream) Receive() ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(s.r, head[:]); err != nil {
+	if _, err := io.ReadFull(s.r, s.head[:]); err != nil {
 		return nil, err
 	}
-	n := binary.BigEndian.Uint32(head[:])
+	n := binary.BigEndian.Uint32(s.head[:])
 	if n > s.max {
 		return nil, fmt.Errorf("frame of %d bytes, more than %d", n, s.max)
 	}
