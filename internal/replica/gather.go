@@ -15,6 +15,9 @@ const (
 	gatherTime = 2 * time.Millisecond
 	// companyTime is how long a round waits for others after the one before it, at most.
 	companyTime = time.Millisecond
+	// After rounds of a crowd of proposals, the first of the next waits for crowdTime, if it comes within crowdMemory.
+	// Replicas that pace their clients propose at about the same moment, but later than companyTime.
+	crowd, crowdTime, crowdMemory = 3, 2 * time.Millisecond, 5 * time.Millisecond
 )
 
 // A gatherer hands proposals to the engine of the replica that leads their group. A round of
@@ -43,6 +46,9 @@ func (g *gatherer) add(e raftpb.Entry) {
 	wait := gatherTime
 	if g.round == 0 {
 		if len(g.waiting) < g.expected {
+			if len(g.waiting) == 1 && g.expected >= crowd && time.Since(g.until) < crowdMemory {
+				g.until = time.Now().Add(crowdTime)
+			}
 			wait = time.Until(g.until)
 		} else {
 			wait = 0

@@ -228,6 +228,7 @@ type batchLink struct {
 	link    *peer.Link
 	buf     []byte
 	told    *[]byte // the account that was sent last
+	acks    ackFilter
 }
 
 func (l *batchLink) Close() { l.link.Close() }
@@ -240,7 +241,7 @@ func (l *batchLink) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if slices.ContainsFunc(batch.Requests, needless) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), needless)
 	}
-	if batch = l.carrier.feeder.sending(batch); len(batch.Requests) == 0 {
+	if batch = l.acks.sending(l.carrier.feeder.sending(batch)); len(batch.Requests) == 0 {
 		return nil
 	}
 	payload, err := marshal(&l.buf, batch.SizeUpperLimit(), batch.MarshalTo)
