@@ -53,6 +53,7 @@ type served struct {
 	shown    []bool          // by group: it was shown the state, and is told what follows
 	batch    []uint64        // by group: the last one that was applied, as it was told
 	renewals []passedRenewal // by group
+	active   []int64         // by group: see pacer.count
 	idle     int             // how many of its batches had no effect since the last one that had
 	reprieve reprieve
 	tally
@@ -125,7 +126,7 @@ func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream li
 		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
 		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
 		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream),
-		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)),
+		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)), active: make([]int64, len(srv.groups)),
 	}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	if caller.Authorize != nil {

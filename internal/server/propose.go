@@ -152,6 +152,7 @@ type relay struct {
 	roundEnd time.Duration           // when, as Env.Age counts
 	waiting  []relayed               // entries that are not proposed yet
 	senders  int                     // that propose them
+	pacer    pacer
 }
 
 // A relayed entry is one of a client.
@@ -167,16 +168,52 @@ func (g *serverGroup) relay(r relayed) {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
 	g.clients.waiting = append(g.clients.waiting, r)
-	if g.clients.senders < limits.Window || !together {
-		g.clients.senders++
-		g.srv.Goroutines.Go(g.relayAll)
+	p := &g.clients.pacer
+	p.count(g.srv.Age(), &r.of.active[g.Index])
+	held := p.holdsBack(len(g.clients.waiting)) && (g.clients.senders > 0 || p.pausing)
+	if g.clients.senders < limits.Window && !held || !together {
+		g.addSenderLocked()
+	}
+}
+
+func (g *serverGroup) addSenderLocked() {
+	g.clients.senders++
+	g.srv.Goroutines.Go(g.relayAll)
+}
+
+// pauses ends the work of a sender whose bundle was applied, if the next one is to wait for more entries.
+func (g *serverGroup) pauses() bool {
+	g.srv.Mu.Lock()
+	defer g.srv.Mu.Unlock()
+	p := &g.clients.pacer
+	if !p.holdsBack(len(g.clients.waiting)) {
+		return false
+	}
+	if g.clients.senders--; g.clients.senders > 0 || p.pausing {
+		return true
+	}
+	if p.pausing = true; p.timer == nil {
+		p.timer = g.srv.Clock.AfterFunc(p.pause(), g.endPause)
+	} else {
+		p.timer.Reset(p.pause())
+	}
+	return true
+}
+
+func (g *serverGroup) endPause() {
+	g.srv.Mu.Lock()
+	defer g.srv.Mu.Unlock()
+	g.clients.pacer.pausing = false
+	if len(g.clients.waiting) > 0 && g.clients.senders == 0 && g.srv.ErrLocked() == nil {
+		g.addSenderLocked()
 	}
 }
 
 // relayAll proposes what clients want in the log, until nothing waits.
 func (g *serverGroup) relayAll() {
 	for {
-		some := g.nextRelayed(g.Level() >= BundleLevel)
+		together := g.Level() >= BundleLevel
+		some := g.nextRelayed(together)
 		if len(some) == 0 {
 			return
 		}
@@ -191,6 +228,9 @@ func (g *serverGroup) relayAll() {
 		g.ProposeEncoded(entry)
 		for _, r := range some {
 			<-r.of.under
+		}
+		if together && g.pauses() {
+			return
 		}
 	}
 }
