@@ -174,6 +174,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	c.Cluster, c.Log = cluster, c.Log.With("slot", o.slot)
 	ls := local.New(proc.New(c), holder.Config{Groups: 1}, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
+		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})
 	o.term.Slot, o.term.Left = o.slot, o.hold.Remaining
 	srv := server.New(ls, server.Config{
@@ -211,7 +212,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 func (o *ownedSlot) amendOverdue(g *local.Group, due local.Overdue) local.Overdue {
 	strict := o.group()
 	due.Times = o.t.legacy.extendDelays(g, due.Times)
-	due.Sessions, due.IdleExpected = append(o.server.SpareDormant(due.Sessions), orphans(g, strict)...), true
+	due.Sessions, due.IdleExpected = append(due.Sessions, orphans(g, strict)...), true
 	if level := strict.Level(); level > g.Level() {
 		due.Level = level
 	}

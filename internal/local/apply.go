@@ -41,6 +41,8 @@ func (g *Group) trackLocked(e *lockfsm.Effect) {
 		g.queued++
 	case lockfsm.Renewed:
 		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
+	case lockfsm.Opened:
+		g.leaseBeginsLocked(e.Session)
 	case lockfsm.Timed:
 		g.timers.begin(lockfsm.TimeID{Who: e.Session, Hold: e.Hold, What: e.What}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
 	case lockfsm.Untimed:
@@ -55,6 +57,7 @@ func (g *Group) trackLocked(e *lockfsm.Effect) {
 	case lockfsm.Enrolled:
 		if e.Cause == 0 {
 			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0, g.local.Clock.Now())
+			g.leaseBeginsLocked(e.Session)
 		}
 	case lockfsm.Dropped:
 		g.monitor.Forgotten(e.Session.Replica)
@@ -76,6 +79,7 @@ func (g *Group) reconcile() {
 	for p := range state.Registry().Processes() {
 		g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
+	g.ahead = lookAhead{}
 	g.timers.keep(state.Times(), g.local.Clock.Now())
 	g.local.observer.StateReplaced(g.Index)
 	g.ReconcileLocked()

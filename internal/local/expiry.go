@@ -18,6 +18,7 @@ func (ls *State) leaderLoop() {
 	for ls.whileLeading(next) {
 		next = CheckEvery(ls.ElectionTimeout, 0)
 		for _, g := range ls.Leading() {
+			g.lookAhead()
 			due, again := g.findOverdue()
 			next = min(next, again)
 			if len(due.Sessions)+len(due.Times) > 0 || due.Level > 0 {
@@ -66,16 +67,22 @@ type Overdue struct {
 	IdleExpected bool
 }
 
+var nobody sessions.Registry
+
 // findOverdue asks the monitor, and tells how soon it is to look again.
 func (g *Group) findOverdue() (due Overdue, next time.Duration) {
 	g.Machine.View(func(state lockfsm.View) {
 		g.local.Mu.Lock()
 		defer g.local.Mu.Unlock()
 		now := g.local.Clock.Now()
-		due.Sessions = g.monitor.Look(now, state.Registry())
+		registry := state.Registry()
+		if now.Add(CheckEvery(g.local.ElectionTimeout, 0)).Before(g.ahead.calm) {
+			registry = &nobody // the monitor must still see that this process runs
+		}
+		due.Sessions = g.monitor.Look(now, registry)
 		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Reprieved(e.Replica) })
 		due.Times = g.timers.due(now, limits.MaxBatchCommands)
-		next = CheckEvery(g.local.ElectionTimeout, state.Registry().ShortestTTL())
+		next = CheckEvery(g.local.ElectionTimeout, registry.ShortestTTL())
 	})
 	if f := g.local.hooks.Amend; f != nil {
 		due = f(g, due)

@@ -25,6 +25,7 @@ type Group struct {
 	// Env.Mu guards these, and is taken after the state machine's lock.
 	monitor sessions.Monitor
 	timers  timers
+	ahead   lookAhead
 
 	// Of leaderLoop alone: closed when the last call of each kind has returned.
 	expiring, hooking chan struct{}
@@ -77,6 +78,7 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 	ls.observer.LeaderChanged(g.Index)
 	if g.leadsLocked() {
 		g.monitor.Lead(ls.Clock.Now())
+		g.ahead = lookAhead{}
 		proc.Signal(ls.led)
 	} else {
 		g.monitor.Follow()

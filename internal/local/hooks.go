@@ -1,6 +1,9 @@
 package local
 
-import "github.com/quorumlock/quorumlock/internal/lockfsm"
+import (
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/sessions"
+)
 
 // Hooks are what the composition adds to a State. All but NoQuorum may be nil.
 type Hooks struct {
@@ -12,6 +15,8 @@ type Hooks struct {
 	OnLead func(group int)
 	// Guard is shown the state after each entry, before anybody learns of its effects. An error stops the node.
 	Guard func(state lockfsm.View) error
+	// Spare may postpone leases that end soon, and returns the others.
+	Spare func(ending []sessions.Expiry) []sessions.Expiry
 	// Amend may change what the leader of a group has found to be over.
 	Amend func(g *Group, due Overdue) Overdue
 }

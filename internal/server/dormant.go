@@ -19,11 +19,11 @@ type reprieve struct {
 	since   time.Duration // as Env.Age counts; 0 if it was never spared
 }
 
-// SpareDormant postpones the expiry of dormant clients of a slot, and returns the rest of due. Those are linked, and hold and
+// SpareDormant postpones the expiry of dormant clients of a slot, and returns the rest of those whose lease ends soon. Those are linked, and hold and
 // wait for nothing, so nobody waits for them either. A later expiry is always safe.
-func (srv *Server) SpareDormant(due []sessions.Expiry) []sessions.Expiry {
+func (srv *Server) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
 	g := srv.groups[0]
-	return slices.DeleteFunc(due, func(e sessions.Expiry) (spared bool) {
+	return slices.DeleteFunc(ending, func(e sessions.Expiry) (spared bool) {
 		if g.HasClaims(e.Replica, e.Epoch) {
 			return false
 		}
