@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/mux"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/shard"
 )
@@ -32,14 +33,16 @@ type carriers struct {
 	mu        sync.Mutex // taken before Env.Mu
 	all       []*carrier // the newest first
 	routes    [shard.Slots]slotRoute
-	exploring bool
-	explored  time.Duration // when that ended last, as Env.Age counts; 0 for never
+	exploring int            // dials under way
+	changed   proc.Broadcast // rings when one of them ends
+	explored  time.Duration  // when that ended last, as Env.Age counts; 0 for never
 }
 
 // A slotRoute is what a client knows of the way to one slot.
 type slotRoute struct {
 	owner    uint64        // as last heard; 0 if unknown
 	link     *slotLink     // the last one that was welcomed; nil once it is closed
+	used     bool          // an attempt was made
 	attempts int           // since then
 	silent   *carrier      // over which that link timed out
 	moved    time.Duration // when a link was last closed for a better way; 0 for never
@@ -85,6 +88,7 @@ func (cs *carriers) choose(slot int) *carrier {
 		ways = append(ways, nil)
 	}
 	turn := r.attempts
+	r.used = true
 	if r.attempts++; r.attempts > 2*IllAttempts { // that is too long ago to matter
 		r.silent = nil
 	}
@@ -116,12 +120,7 @@ func (cs *carriers) welcomed(l *slotLink, owner uint64) {
 	r := &cs.routes[l.slot]
 	r.owner, r.link, r.attempts, r.silent = owner, l, 0, nil
 	cs.improveLocked(l.slot)
-	hr := cs.u.Holder
-	if cs.exploring || cs.explored != 0 && hr.Age()-cs.explored < retryElections*hr.ElectionTimeout ||
-		!cs.u.multiplexes.Load() || cs.addresses() < 2 || cs.reachesLocked(owner) {
-		return
-	}
-	cs.exploring = hr.Go(cs.explore)
+	cs.exploreLocked(owner)
 }
 
 // timedOut keeps the next attempts off the carrier of a link that has fallen silent.
@@ -168,18 +167,47 @@ func (cs *carriers) reachesLocked(replica uint64) bool {
 	return slices.ContainsFunc(cs.usableLocked(replica), func(c *carrier) bool { return c.replica == replica })
 }
 
-// explore tries each address once, since only its answer tells which replica is there. It keeps a carrier to each. Those
-// that no link uses end by themselves.
-func (cs *carriers) explore() {
+// exploreLocked tries all addresses if no carrier leads to a replica, since only its answer tells which one is at an address.
+// It keeps a carrier to each. Those that no link uses end by themselves.
+func (cs *carriers) exploreLocked(replica uint64) {
 	hr := cs.u.Holder
-	for range min(cs.addresses(), assumedAddresses) {
+	if cs.exploring > 0 || cs.explored != 0 && hr.Age()-cs.explored < retryElections*hr.ElectionTimeout ||
+		replica == 0 || !cs.u.multiplexes.Load() || cs.addresses() < 2 || cs.reachesLocked(replica) {
+		return
+	}
+	try := func() {
 		if err := cs.dial(); err != nil {
 			hr.Log.Debug("no direct connection for the fast tier", "err", err)
 		}
+		cs.mu.Lock()
+		defer cs.mu.Unlock()
+		cs.exploring, cs.explored = cs.exploring-1, hr.Age()
+		cs.changed.Notify()
 	}
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	cs.exploring, cs.explored = false, hr.Age()
+	for range min(cs.addresses(), assumedAddresses) {
+		if hr.Go(try) {
+			cs.exploring++
+		}
+	}
+}
+
+// awaitOwner gives the first link to a slot a moment to find its owner: a relayed one would have to be made again. Later links
+// do not wait, since they may have holds.
+func (cs *carriers) awaitOwner(ctx context.Context, slot int) {
+	hr, r := cs.u.Holder, &cs.routes[slot]
+	for until := hr.Age() + hr.ElectionTimeout/2; hr.Age() < until && ctx.Err() == nil; {
+		changed := cs.changed.Wait()
+		cs.mu.Lock()
+		first := !r.used
+		if first {
+			cs.exploreLocked(r.owner)
+		}
+		waits := first && cs.exploring > 0 && !cs.reachesLocked(r.owner)
+		cs.mu.Unlock()
+		if !waits || !hr.Sleep(until-hr.Age(), changed, ctx.Done()) {
+			return
+		}
+	}
 }
 
 // dial makes a carrier to the next address, unless there is one to its replica.

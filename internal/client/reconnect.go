@@ -215,6 +215,7 @@ func (u *Uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 // carry has a new link carry those to slots too, if its replica can do that.
 func (u *Uplink) carry(stream link.Stream, w *protocol.Welcome) {
 	u.multiplexes.Store(w.Streams)
+	u.carriers.noteOwners(w.Owners)
 	if u.carrier = nil; w.Streams {
 		u.carrier = u.carriers.add(stream, func(frame []byte) error { return u.transmit(stream, frame) }, w.Replica, 0)
 	}

@@ -21,6 +21,7 @@ func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
 
 // dialSlot asks any replica for a link to a slot.
 func (u *Uplink) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
+	u.carriers.awaitOwner(ctx, hello.Slot)
 	l := &slotLink{ways: &u.carriers, slot: hello.Slot, over: u.carriers.choose(hello.Slot)}
 	if l.over != nil {
 		l.Stream, err = l.over.Open(false)

@@ -40,6 +40,7 @@ type Owner struct {
 	binds   atomic.Bool                // the cluster has bindLevel
 	legacy  legacyLocks
 	trunks  trunks
+	likely  atomic.Pointer[likelyOwners]
 
 	mu      sync.Mutex // taken before Env.Mu
 	owned   [shard.Slots]*ownedSlot

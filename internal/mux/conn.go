@@ -122,6 +122,7 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.asked, c.unanswered, c.corked = time.Time{}, 0, true
+	opened := c.lastID
 	for rest := frame[1:]; len(rest) > 0 && err == nil && !c.closed; records++ {
 		var r record
 		if r, rest, err = cutRecord(rest); err == nil {
@@ -129,7 +130,7 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 		}
 	}
 	c.corked = false
-	if c.dials() {
+	if c.dials() || c.lastID != opened { // the new stream's first frames may share the write
 		c.flushAsideLocked()
 	} else {
 		c.flushLocked()

@@ -51,7 +51,11 @@ func (s *Stream) Send(frame []byte) error {
 			kind = recordLast
 		}
 		c.queueLocked(record{kind: kind, id: s.id, payload: part})
-		if s.backpressure || kind == recordLast { // a flush releases the mutex, and another Send could come between the parts
+		switch {
+		case !s.backpressure && kind == recordPart: // a flush releases the mutex, and another Send could come between the parts
+		case s.inline == nil: // a handshake or a relay: more is likely to follow
+			c.flushAsideLocked()
+		default:
 			c.flushLocked()
 		}
 	}

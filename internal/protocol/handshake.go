@@ -46,8 +46,9 @@ type Welcome struct {
 	Stranger   bool   `json:",omitempty"` // the client is of another cluster
 	Serves     bool   `json:",omitempty"` // and that is the only reason to refuse it
 
-	Streams  bool `json:",omitempty"` // the link may carry links to slots
-	Dormancy bool `json:",omitempty"` // of a slot: the client does not expire while it is linked and idle
+	Streams  bool     `json:",omitempty"` // the link may carry links to slots
+	Owners   []uint64 `json:",omitempty"` // as in Vouch
+	Dormancy bool     `json:",omitempty"` // of a slot: the client does not expire while it is linked and idle
 
 	// To a client that can be resumed:
 	First     uint64        // from where this incarnation counts its batches
@@ -79,7 +80,7 @@ type Vouch struct {
 	ClusterRef
 	// Older versions send neither.
 	Replica uint64   // that speaks
-	Owners  []uint64 // by slot, as far as it knows; 0 for none
+	Owners  []uint64 // by slot: who owns it or would be asked to; a hint
 }
 
 // A ClusterRef names a cluster. The name alone does not tell it from one that was created again.

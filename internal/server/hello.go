@@ -51,7 +51,10 @@ func (s *served) welcome(late *clock.Timer) error {
 		w.Refused, w.TakenOver = err.Error(), err == errs.ErrTakenOver
 		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
-	w.Client, w.Streams, w.Dormancy = s.id, srv.cfg.Slots != nil, srv.cfg.Slot != nil && s.hello.Dormancy
+	w.Client, w.Dormancy = s.id, srv.cfg.Slot != nil && s.hello.Dormancy
+	if slots := srv.cfg.Slots; slots != nil {
+		w.Streams, w.Owners = true, slots.LikelyOwners()
+	}
 	if err := s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
 		return err
 	}

@@ -54,6 +54,8 @@ type Slots interface {
 	Serve(h protocol.SlotHello, s link.Stream)
 	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
 	OwnerOf(slot int) uint64
+	// LikelyOwners returns who owns each slot or would be asked to, as of a moment ago. The caller does not change it.
+	LikelyOwners() []uint64
 	// Forward puts a call to the owner of a slot.
 	Forward(ctx context.Context, slot int, call SlotCall) error
 }

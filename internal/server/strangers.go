@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -172,9 +171,6 @@ func (s *served) vouch(h *protocol.SlotHello) error {
 	case s.isStranger(home, secret, true):
 		return errStranger
 	}
-	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID}
-	for slot := range shard.Slots {
-		v.Owners = append(v.Owners, s.srv.cfg.Slots.OwnerOf(slot))
-	}
+	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID, Owners: s.srv.cfg.Slots.LikelyOwners()}
 	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }
