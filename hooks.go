@@ -67,6 +67,7 @@ func init() {
 		o.level, o.snapshots = level, snapshotEntries
 	}
 	lab.Seed = func(options any, seed uint64) { options.(*Options).jitter = proc.NewJitter(seed) }
+	lab.InstallSchedulingDelay = func(options any, delay func() time.Duration) { options.(*Options).schedulingDelay = delay }
 	lab.Look = func(n any) lab.Insides { return unwrap(n).Insides() }
 	lab.MoveSlots = func(ctx context.Context, n any, to uint64) { unwrap(n).Parts().Owner.HandOverAll(ctx, to) }
 	lab.SlotOf, lab.GroupOf = shard.SlotOf, shard.GroupOf

@@ -189,6 +189,8 @@ type Options struct {
 
 	snapshots uint64 // tests: entries between two snapshots
 
+	schedulingDelay func() time.Duration // tests: replaces the measurement
+
 	hardware *lab.Hardware // of package locktest; nil for the machine's own
 	start    node.Opener   // of tests; nil for that of production
 }
@@ -374,6 +376,7 @@ func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
 		MaxLevel: o.level, Log: o.Logger, Clock: o.clock, Trust: o.trust, Jitter: o.jitter,
+		Scheduling: proc.NewSchedulingMeter(o.schedulingDelay),
 	}}
 	if f := o.OnJeopardy; f != nil {
 		c.OnJeopardy = func(s *holder.Session, until time.Time) { f((*Session)(s), until) }

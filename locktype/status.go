@@ -18,7 +18,7 @@ type Status struct {
 	Sessions  int               // of this process
 	Holds     int               // of this process, until the cluster has freed them; a hold on names in several groups counts in each
 	Waits     int               // acquires of this process that the cluster has not answered yet, likewise
-	Warnings  []string          // conditions that need attention: voters are missing, the loss of one zone would take the majority, ElectionTimeout differs between replicas, a job cannot be claimed because a clock was ahead
+	Warnings  []string          // conditions that need attention: voters are missing, the loss of one zone would take the majority, ElectionTimeout differs between replicas, a job cannot be claimed because a clock was ahead, this process is starved of CPU, its disk is slow
 	Level     int               // the feature level in force, as seen here: a replica that does not support it stops
 	MaxLevel  int               // the highest feature level that this version supports
 	Err       error             // why this node has failed or ended, or nil
@@ -34,6 +34,9 @@ type Status struct {
 	// leader and its term.
 	Client bool
 	Link   uint64
+	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent samples. From 10 ms
+	// on the process counts as starved, and Warnings says so if that lasts.
+	SchedulingDelay time.Duration
 
 	// Deprecated: Use Groups[0].
 	Leader, Term, Applied uint64

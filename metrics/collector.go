@@ -208,6 +208,7 @@ var metrics = []metric{
 	gauge("sessions", "Sessions of this process.", func(r *reading) float64 { return float64(r.Sessions) }),
 
 	gauge("ready", "1 if this replica can lock: it has begun, and a majority answers.", func(r *reading) float64 { return is(r.Ready) }),
+	gauge("scheduling_delay_seconds", "How long a goroutine of this process waits for a processor.", func(r *reading) float64 { return r.SchedulingDelay.Seconds() }),
 	gauge("failed", "1 if this node can do nothing any more.", func(r *reading) float64 { return is(r.Err != nil) }),
 	ofReplicas(gauge("voters", "Replicas with a vote; of several groups, those of the first.", func(r *reading) float64 { return float64(r.Health.Voters) })),
 	ofReplicas(gauge("voters_reachable", "Of these, those that can be reached.", func(r *reading) float64 { return float64(r.Health.Reachable) })),

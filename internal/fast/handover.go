@@ -45,10 +45,13 @@ func (o *ownedSlot) rebalance() {
 	}
 }
 
-// first returns the present incarnation of the first replica in the order of the slot that is alive, if that comes before this one.
+// first returns the present incarnation of the first replica in the order of the slot that is alive and not slow, if that comes before
+// this one.
 func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 	ls := o.t.local
-	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool { return CompareOwners(o.slot, id, ls.ReplicaID) >= 0 })
+	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool {
+		return CompareOwners(o.slot, id, ls.ReplicaID) >= 0 || o.t.monitor.Delays.Avoided(id)
+	})
 	if len(before) == 0 { // as a rule
 		return p
 	}
@@ -62,7 +65,8 @@ func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 // handOver gives the slot with its table to another replica. If that does not get so far that it could have the slot, this one goes on.
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ls := o.t.local
-	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2) // if it does not answer, there is time for another one
+	// If it does not answer, there is time for another one.
+	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Allowance(connectWaits))
 	s, err := ls.Host.Connect(some, to)
 	done()
 	if err != nil {
@@ -99,7 +103,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	if err := s.Send(nil); err != nil {
 		return err
 	}
-	if err := o.group().ReadBarrier(ctx); err != nil { // nobody could hand the lock over
+	if err := o.checkQuorum(ctx); err != nil { // nobody could hand the lock over
 		return err
 	}
 	if !inTime() || !o.awaits(heir) {
@@ -107,7 +111,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// From here on there is no way back. If the next owner is not told, all is lost: so there is time for as long as anybody relies on
 	// the slot.
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining())
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Allowance(proposalWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := o.hold.HandOverTo(ctx, heir); err != nil {

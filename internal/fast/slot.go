@@ -39,6 +39,8 @@ type ownedSlot struct {
 
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
+	failures int           // of leaveToFaster,
+	retryAt  time.Duration // and when it may try again, as Env.Age counts
 
 	supply tokenSupply
 }
@@ -81,6 +83,9 @@ func (o *ownedSlot) keep() {
 		case <-o.hold.Done():
 		case <-o.table.Ctx.Done():
 		case <-ls.Ctx.Done():
+		case <-o.t.monitor.Delays.Outpaced.Wait():
+			o.leaveToFaster()
+			continue
 		case <-idle.C:
 			if !o.idle() {
 				o.rebalance()

@@ -76,10 +76,17 @@ type Source interface {
 
 // Log logs which voters are lost and come back, and at growing intervals that there is no majority.
 func Log(e *proc.Env, source Source) {
+	logBetween(e, source, func(d time.Duration) bool { return e.Sleep(d) })
+}
+
+// LogAndSample is Log, and samples the scheduling delay each time that it wakes. So a client needs no wake-up for that.
+func LogAndSample(e *proc.Env, source Source) { logBetween(e, source, e.SleepAndSample) }
+
+func logBetween(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 	patience := e.LossTimeout()
 	lost := make(map[uint64]bool)
 	pause, next := patience, time.Duration(0)
-	for before := e.Age(); e.Sleep(patience / 3); before = e.Age() {
+	for before := e.Age(); sleep(patience / 3); before = e.Age() {
 		if e.Age()-before > patience && !e.Sleep(e.ElectionTimeout) { // this process was stopped, and the others could not be heard
 			return
 		}

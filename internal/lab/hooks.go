@@ -17,3 +17,7 @@ var GroupOf func(name string, groups int) int
 
 // MoveSlots has node, a *quorumlock.Node, try to hand all its slots of the fast tier to another replica.
 var MoveSlots func(ctx context.Context, node any, to uint64)
+
+// InstallSchedulingDelay has the node that options describe believe delay instead of measuring how long its goroutines wait
+// for a processor. As Install.
+var InstallSchedulingDelay func(options any, delay func() time.Duration)

@@ -69,6 +69,8 @@ func (h *Host) Unreachable() map[uint64]error                 { return nil }
 func (h *Host) LastContacts([]uint64) map[uint64]raft.Contact { return nil }
 func (h *Host) Levels() map[uint64]byte                       { return nil }
 func (h *Host) Departed() map[uint64]bool                     { return nil }
+func (h *Host) Delays() map[uint64]raft.DelayReport           { return nil }
+func (h *Host) ReportDelays(raft.Delays)                      {}
 func (h *Host) Goodbye()                                      {}
 
 func (h *Host) Close() error {

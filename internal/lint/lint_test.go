@@ -68,7 +68,7 @@ var mayImport = map[string][]string{
 	"dashboard/...":                {}, // a browser, which looks from outside
 	"examples/...":                 {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/ports"},
 	"examples/torture":             {".", "remote", "fencing", "fencing/...", "internal/harm", "examples/internal/...", "internal/ports"},
-	"bench":                        {".", "remote", "fencing", "internal/ports"},
+	"bench":                        {".", "remote", "fencing", "internal/lab", "internal/ports"},
 	"adapters/...":                 {".", "fencing", "adapters/internal/...", "internal/ports"},
 	"adapters/redistier":           {".", "fencing", "internal/boottime"}, // its own locks, and a holder's clock as ours
 	"metrics":                      {"."},                                 // only what any user has

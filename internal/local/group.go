@@ -46,7 +46,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 		if err := ls.Err(); err != nil {
 			return err
 		}
-		try, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/4)
+		try, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/4+ls.Scheduling.Allowance(raft.ReadWaits))
 		err := question(try)
 		cancel()
 		if err == nil {

@@ -41,6 +41,7 @@ func (ro *Roster) Start(storage [16]byte, wantsVote bool) {
 	ro.Goroutines.Go(func() { ro.memberLoop(wantsVote) })
 	ro.Goroutines.Go(ro.levelLoop)
 	ro.Goroutines.Go(ro.resignLoop)
+	ro.Goroutines.Go(ro.slowLeaderLoop)
 }
 
 // OnMembers is called by the engine when the members may have changed.

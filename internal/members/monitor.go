@@ -18,6 +18,8 @@ import (
 // A Monitor judges the health of the cluster from one replica: who is reachable, and whether there is a quorum.
 type Monitor struct {
 	*proc.Env
+	Delays *DelayWatch
+
 	local    *local.State
 	address  string // of this replica
 	onOutage func() // is called when who is missing has changed
@@ -28,15 +30,18 @@ type Monitor struct {
 // NewMonitor returns the monitor of a replica at an address.
 func NewMonitor(ls *local.State, address string) *Monitor {
 	mon := &Monitor{Env: ls.Env, local: ls, address: address, waiting: make(map[uint64]bool)}
+	mon.Delays = &DelayWatch{Env: ls.Env, local: ls}
 	mon.quorum.leaderless = make(chan struct{}, 1)
 	mon.quorum.ctx, mon.quorum.lose = context.WithCancelCause(context.Background())
 	return mon
 }
 
-// Start starts the loops. onOutage is called, with no lock held, when who is missing has changed.
+// Start starts the loops. onOutage is called, with no lock held, when who is missing has changed, or whether this replica
+// is slow.
 func (mon *Monitor) Start(onOutage func()) {
 	mon.onOutage = onOutage
 	mon.Goroutines.Go(mon.quorumLoop)
+	mon.Goroutines.Go(func() { mon.Delays.loop(onOutage) })
 	mon.Goroutines.Go(func() { health.Log(mon.Env, mon) })
 }
 
@@ -45,6 +50,9 @@ func (mon *Monitor) AddStatus(s *locktype.Status) {
 	s.Health, s.Voters, s.Unreachable = mon.health(), maps.Clone(mon.local.Groups[0].Engine.Members()), mon.local.Host.Unreachable()
 	for _, risk := range mon.risks(s.Voters) {
 		s.Warnings = append(s.Warnings, risk.what)
+	}
+	if own := mon.Delays.Own(); mon.Delays.Slow() && own.Scheduling < proc.StarvedAbove && own.Sync >= proc.StarvedAbove {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))
 	}
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -67,6 +68,10 @@ func (n *Node) Status() locktype.Status {
 	s.Ready = n.holder.IsReady() && s.Health.Level != locktype.HealthNoMajority
 	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
+	}
+	s.SchedulingDelay = n.holder.Scheduling.Delays().Median()
+	if delay := n.holder.Scheduling.Starved(); delay > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundDelay(delay)))
 	}
 	n.holder.AddStatus(&s)
 	n.tier.AddStatus(&s)

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/backup"
 	"github.com/quorumlock/quorumlock/internal/fast"
@@ -45,10 +46,11 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 	}
 	r := newReplica(c, &engine)
 	ls := r.local
+	engine.Allowance = ls.Scheduling.Allowance
 	n := newNode(ls.Holder, r.fast.Tier, r.fast, c.Tracer, r)
 	host, id, err := open(engine, ls.Machines(), raft.Events{
 		Leader: r.onLeader, Refused: ls.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
-		Connected: r.fast.Accept, Synced: ls.Holder.CountSync,
+		Connected: r.fast.Accept, Synced: r.onSynced,
 	})
 	if err != nil {
 		ls.Abort()
@@ -93,6 +95,11 @@ func (r *replicaRole) onLeader(group int, leader, term uint64) {
 	case changed && group == 0:
 		r.local.Log.Info("leader", "replica", leader, "term", term)
 	}
+}
+
+func (r *replicaRole) onSynced(took time.Duration) {
+	r.local.Holder.CountSync(took)
+	r.monitor.Delays.Synced(took)
 }
 
 func (r *replicaRole) clients(ctx context.Context) ([]locktype.ClientInfo, error) {

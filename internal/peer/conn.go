@@ -79,7 +79,7 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string, oneWa
 	if addr == "" {
 		return nil, fmt.Errorf("peer: dial replica %d: unknown address", replica)
 	}
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, greetTimeout+t.greetAllowance())
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
 	raw, err := t.connect(ctx, addr)
@@ -307,7 +307,7 @@ func (l *Link) connect(ctx context.Context) bool {
 	if l.t.cfg.TLS != nil {
 		patience *= 2
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, patience+l.t.greetAllowance())
 	defer cancel()
 	addr := l.route.Address(l.replica)
 	conn, err := l.t.Dial(ctx, l.replica, addr)

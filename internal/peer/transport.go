@@ -71,6 +71,9 @@ type Config struct {
 	// dialled, by its configuration and not by the other. Needed with TLS only.
 	Told func(replica uint64) []string
 
+	// Allowance, when set, returns what a timeout needs in addition if what it bounds waits so many times for a processor.
+	Allowance func(waits int) time.Duration
+
 	Logger *slog.Logger
 	Faults *Faults
 }
@@ -252,10 +255,21 @@ func (t *Transport) turnedAway(remote net.Addr, err error) {
 	t.cfg.Logger.Debug("connection refused", "remote", remote.String(), "err", err)
 }
 
+// greetAllowance is how much longer a handshake takes while this process is starved. Without it such a process could not connect
+// to a new leader.
+func (t *Transport) greetAllowance() time.Duration {
+	const waits = 8 // for the name, the connection, TLS and the greeting
+	if t.cfg.Allowance == nil {
+		return 0
+	}
+	return t.cfg.Allowance(waits)
+}
+
 func (t *Transport) greet(raw net.Conn) (hello, net.Conn, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, greetTimeout)
+	timeout := greetTimeout + t.greetAllowance()
+	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	_ = raw.SetDeadline(time.Now().Add(greetTimeout))
+	_ = raw.SetDeadline(time.Now().Add(timeout))
 	tune(raw)
 	conn, err := t.secure(ctx, raw, 0)
 	if err != nil {

@@ -19,6 +19,8 @@ type Config struct {
 	Clock  clock.Clock
 	Trust  TrustClock
 	Jitter *Jitter
+
+	Scheduling *SchedulingMeter // New makes one if it is nil
 }
 
 // A TrustClock is the clock for a holder's own lease: only differences count, and it must

@@ -34,6 +34,9 @@ type Env struct {
 
 // New returns the environment of a node that opens now.
 func New(c Config) *Env {
+	if c.Scheduling == nil {
+		c.Scheduling = NewSchedulingMeter(nil)
+	}
 	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
 	e.Ctx, e.stop = context.WithCancel(context.Background())
 	e.UntilClose, e.leave = context.WithCancel(context.Background())

@@ -95,6 +95,13 @@ type Host interface {
 	// one speaks; 0 for one of a version that does not say.
 	Levels() map[uint64]byte
 
+	// ReportDelays tells the others how slow this replica is. It does not block, and is to be called again and again: a
+	// report may be lost.
+	ReportDelays(d Delays)
+
+	// Delays returns the latest report of each replica. Those of an older version make none.
+	Delays() map[uint64]DelayReport
+
 	// Goodbye tells the others that this replica ends now, as far as they can be told in
 	// a moment.
 	Goodbye()

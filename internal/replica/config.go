@@ -27,6 +27,9 @@ type Config struct {
 	Level           byte   // the highest feature level that this process speaks
 	SnapshotEntries uint64 // between two snapshots, and so their bytes: see bytesPerEntry; 0 for the default
 
+	// Allowance returns what a timeout needs in addition if what it bounds waits so many times for a processor. It may be nil.
+	Allowance func(waits int) time.Duration
+
 	// Certificates are nil for connections without TLS.
 	Certificates *peer.Certificates
 

@@ -30,6 +30,8 @@ type account struct {
 type contact struct {
 	Ago time.Duration `json:"ago"`
 	Err string        `json:"err,omitempty"`
+
+	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if it has reported none
 }
 
 // maxAccount bounds an account, in bytes: there are few voters, and few words are said of each.
@@ -42,6 +44,7 @@ func (r *Replica) keepAccount() {
 	for {
 		select {
 		case <-again.C:
+		case <-r.delays.news:
 		case <-r.closing:
 			return
 		}
@@ -52,11 +55,14 @@ func (r *Replica) keepAccount() {
 			continue
 		}
 		r.carrier.echo.expect(ids(s.Members()))
-		all := make(map[uint64]contact)
+		all, reports := make(map[uint64]contact), r.Delays()
 		for id, c := range r.LastContacts(ids(s.Members())) {
 			told := contact{Ago: c.Ago}
 			if c.Err != nil {
 				told.Err = c.Err.Error()
+			}
+			if report, ok := reports[id]; ok {
+				told.Delays = &report
 			}
 			all[id] = told
 		}
@@ -81,6 +87,11 @@ func (r *Replica) accounts(from uint64, text []byte) error {
 	}
 	if leader == from {
 		r.told.Store(a)
+	}
+	for id, c := range a.of {
+		if c.Delays != nil && id != r.id && from == r.shards[0].addressee() {
+			r.delays.note(id, *c.Delays)
+		}
 	}
 	return nil
 }
@@ -160,10 +171,10 @@ func (r *Replica) missed(by uint64) bool {
 	return leader == by && told != nil && told.by == leadership{leader, term} && !told.since.IsZero() && told.at.Sub(told.since) >= r.try/2
 }
 
-// hears reports whether a replica was heard within an election timeout.
+// hears reports whether a replica was heard within an election timeout. In a starved process, messages wait to be read.
 func (r *Replica) hears(replica uint64) bool {
 	ago := r.peers.Heard(replica)
-	return replica == r.id || ago >= 0 && ago < r.try
+	return replica == r.id || ago >= 0 && ago < r.try+r.allowance(2)
 }
 
 var (

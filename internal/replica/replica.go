@@ -32,6 +32,10 @@ type Replica struct {
 	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
 	forwarder *forwarder
+	delays    delayBook
+	repeater  heartbeatRepeater
+
+	schedulingAllowance func(waits int) time.Duration // Config.Allowance
 
 	dir     *directory
 	self    peer.Identity
@@ -104,7 +108,9 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 	if cfg.Hardware != nil {
 		r.atClose = cfg.Hardware.Closing
 	}
-	r.forwarder = newForwarder()
+	r.forwarder, r.schedulingAllowance = newForwarder(), cfg.Allowance
+	r.repeater.r = r
+	r.delays.of, r.delays.news = make(map[uint64]datedDelays), make(chan struct{}, 1)
 	for i := range m {
 		s := &shard{r: r, id: shardOf(i), changed: make(chan struct{})}
 		s.leads.Store(&leadership{})

@@ -25,6 +25,9 @@ type shard struct {
 
 	leads   atomic.Pointer[leadership]
 	changed chan struct{} // closed and replaced at each change of leads, with r.mu held
+
+	lastLeader atomic.Pointer[leadership] // the last value of leads that had a leader; nil if none had
+	heir       atomic.Uint64              // to whom this replica is handing over leadership, or 0
 }
 
 type leadership struct{ replica, term uint64 }
@@ -61,7 +64,7 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	leader, _ := s.Leader()
+	leader := s.addressee()
 	if leader == 0 {
 		return fmt.Errorf("%w: nobody leads", raft.ErrDropped)
 	}
@@ -83,7 +86,7 @@ func (s *shard) Barrier(ctx context.Context) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	ctx, cancel := context.WithTimeout(ctx, r.try)
+	ctx, cancel := context.WithTimeout(ctx, r.try+r.allowance(raft.ReadWaits))
 	defer cancel()
 	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
 	if err != nil {
@@ -142,7 +145,10 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	if s == nil {
 		return
 	}
-	s.leads.Store(&leadership{replica: info.LeaderID, term: info.Term})
+	now := &leadership{replica: info.LeaderID, term: info.Term}
+	if s.leads.Store(now); now.replica != 0 {
+		s.lastLeader.Store(now)
+	}
 	r.mu.Lock()
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -174,6 +180,8 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	case <-ctx.Done():
 	case <-r.closing:
 	}
+	s.heir.Store(to)
+	defer s.heir.CompareAndSwap(to, 0)
 	again := time.NewTicker(r.try)
 	defer again.Stop()
 	for {
@@ -243,7 +251,7 @@ func (s *shard) Members() map[uint64]string {
 // Hears reports whether the leader was heard of late, and hears this replica, or by a leader a majority.
 func (s *shard) Hears() bool {
 	r := s.r
-	leader, _ := s.Leader()
+	leader := s.addressee()
 	if leader != r.id {
 		return leader != 0 && r.hears(leader) && !r.missed(leader)
 	}

@@ -107,6 +107,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		left: make(map[uint64]bool), moved: make(chan struct{}, 1), added: make(chan struct{}, 1)}
 	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
 	r.carrier.feeder.deliver = r.deliver
+	r.carrier.delays, r.carrier.observe = r.receiveDelays, r.observe
 	r.self = peer.Identity{
 		Cluster:      m.Cluster,
 		Replica:      m.Replica,
@@ -142,6 +143,8 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		Show:     r.dir.show,
 		Logger:   r.logger,
 		Faults:   cfg.Faults,
+
+		Allowance: cfg.Allowance,
 	})
 	r.carrier.peers, r.carrier.first = r.peers, r.peers.First
 }

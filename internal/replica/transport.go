@@ -29,6 +29,7 @@ const (
 	kindGoodbye = peer.KindUser + 4 // the sender ends: its epoch
 	kindAccount = peer.KindUser + 5 // when the sender, which leads, heard each voter last: see account
 	kindRemoved = peer.KindUser + 6 // the ids of the shards that the receiver was removed from
+	kindDelays  = peer.KindUser + 7 // how slow the sender is: raft.Delays in JSON
 )
 
 var (
@@ -62,6 +63,8 @@ type carrier struct {
 	proposed func(shard uint64, tagged []byte) // must not block, nor keep what it is given
 	departs  func(replica, epoch uint64)       // nor this
 	accounts func(from uint64, text []byte) error
+	delays   func(from uint64, text []byte) error
+	observe  func(raftpb.MessageBatch) // sees what the engine is about to hear, and must not keep it; may be nil
 
 	account atomic.Pointer[[]byte] // that followers are to be sent; nil while another replica leads
 }
@@ -106,6 +109,9 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 			return errIsolated
 		}
 		w.echo.heard(batch)
+		if w.observe != nil {
+			w.observe(batch)
+		}
 		if batch = w.feeder.received(batch); len(batch.Requests) > 0 {
 			return w.handOver(from, "a batch", func() error { w.message(batch); return nil })
 		}
@@ -126,6 +132,8 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		w.departs(from, binary.BigEndian.Uint64(payload))
 	case kindAccount:
 		return w.accounts(from, payload)
+	case kindDelays:
+		return w.delays(from, payload)
 	case kindRemoved:
 		return w.receiveRemovals(payload)
 	case kindChunk:

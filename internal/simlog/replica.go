@@ -27,6 +27,9 @@ type Replica struct {
 	proposed uint64            // the highest of its own batches that has reached the log or was lost
 	term     uint64            // the last one that it was told it leads
 	heardBye map[uint64]uint64 // who said goodbye to it, and in which incarnation
+	delays   map[uint64]heardDelays
+
+	Unreporting bool // reports no delays, as an older version
 
 	Marked   func(io.Writer, <-chan struct{}) error // a snapshot that is still to be written
 	MarkedAt int

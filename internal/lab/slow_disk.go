@@ -1,0 +1,48 @@
+package lab
+
+import (
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/lni/vfs"
+)
+
+// A SlowDisk is the machine's own file system, with syncs that can be made to take longer.
+type SlowDisk struct {
+	vfs.FS
+	extra atomic.Int64
+}
+
+// InstallSlowDisk has the replica that options describe keep its log on a SlowDisk, which is not slow yet. As Install.
+func InstallSlowDisk(options any) *SlowDisk {
+	d := &SlowDisk{FS: vfs.Default}
+	Install(options, &Hardware{
+		Listen: func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
+		Disk:   d,
+		Clock:  func(machine time.Duration) time.Duration { return machine },
+	})
+	return d
+}
+
+// Slow makes each later sync of a file take that much longer.
+func (d *SlowDisk) Slow(by time.Duration) { d.extra.Store(int64(by)) }
+
+// ReuseForWrite implements vfs.FS. The log opens all that it appends to this way.
+func (d *SlowDisk) ReuseForWrite(from, to string) (vfs.File, error) {
+	f, err := d.FS.ReuseForWrite(from, to)
+	if err != nil {
+		return nil, err
+	}
+	return slowFile{f, d}, nil
+}
+
+type slowFile struct {
+	vfs.File
+	disk *SlowDisk
+}
+
+func (f slowFile) Sync() error {
+	time.Sleep(time.Duration(f.disk.extra.Load()))
+	return f.File.Sync()
+}

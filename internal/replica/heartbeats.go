@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+const (
+	// overdueTicks without a heartbeat or an answer to one make a replica ask whether it is starved. The engine acts after six.
+	overdueTicks = 3
+	// heartbeatWaits is how often a heartbeat and its answer wait for a processor, if both ends are starved.
+	heartbeatWaits = 4
+	// aheadTicks is how many repetitions are scheduled at once. Each has its own timer, since any one may wait in the run queue.
+	aheadTicks = 6
+)
+
+// A heartbeatRepeater keeps the engine of a starved process from timing out over messages that wait to be read. Timers run on time
+// in such a process and reads do not, so a follower would campaign and a leader step down. Nothing can slow the engine's ticks. So the
+// last heartbeat of each peer, or answer to one, is delivered again, as a network might, for as long as the wait explains the silence.
+// A repetition confirms no read and no entry.
+type heartbeatRepeater struct {
+	r *Replica
+
+	mu        sync.Mutex // nothing is called with it held
+	last      map[raftio.NodeInfo]heardHeartbeat
+	overdue   *time.Timer
+	scheduled time.Time     // the last repetition that has a timer
+	yielding  time.Time     // since when a probe waits in the run queue; zero if none does
+	yielded   time.Duration // how long the last one did
+}
+
+type heardHeartbeat struct {
+	batch   raftpb.MessageBatch // without its messages
+	message raftpb.Message
+	at      time.Time
+}
+
+// heard notes the heartbeats and their answers in a batch.
+func (h *heartbeatRepeater) heard(batch raftpb.MessageBatch) {
+	messages := batch.Requests
+	batch.Requests = nil
+	for i := range messages {
+		if t := messages[i].Type; t != raftpb.Heartbeat && t != raftpb.HeartbeatResp {
+			continue
+		}
+		m := messages[i]
+		m.Hint, m.HintHigh = 0, 0 // which would confirm a read
+		h.mu.Lock()
+		if h.overdue == nil {
+			h.last, h.overdue = make(map[raftio.NodeInfo]heardHeartbeat), time.AfterFunc(overdueTicks*h.r.tick, h.probe)
+		} else {
+			h.overdue.Reset(overdueTicks * h.r.tick)
+		}
+		h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = heardHeartbeat{batch, m, time.Now()}
+		h.mu.Unlock()
+	}
+}
+
+// probe measures the scheduling delay now. The process may have become busy since its last sample.
+func (h *heartbeatRepeater) probe() {
+	if !h.r.enter() {
+		return
+	}
+	defer h.r.leave()
+	h.mu.Lock()
+	begun, probing := time.Now(), !h.yielding.IsZero()
+	if !probing {
+		h.yielding = begun
+	}
+	h.scheduleLocked()
+	h.mu.Unlock()
+	if probing {
+		return
+	}
+	runtime.Gosched()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.yielding, h.yielded = time.Time{}, time.Since(begun)
+}
+
+func (h *heartbeatRepeater) scheduleLocked() {
+	now := time.Now()
+	if h.scheduled.Before(now) {
+		h.scheduled = now
+	}
+	for h.scheduled.Sub(now) < aheadTicks*h.r.tick {
+		h.scheduled = h.scheduled.Add(h.r.tick)
+		time.AfterFunc(h.scheduled.Sub(now), h.repeat)
+	}
+}
+
+// repeat delivers what is overdue by no more than the scheduling delay explains.
+func (h *heartbeatRepeater) repeat() {
+	for _, last := range h.overdueNow(h.r.allowance(1)) {
+		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
+			last.batch.Requests = []raftpb.Message{last.message}
+			if batch := h.r.carrier.feeder.received(last.batch); len(batch.Requests) > 0 {
+				h.r.deliver(batch)
+			}
+		}
+	}
+}
+
+func (h *heartbeatRepeater) overdueNow(wait time.Duration) (due []heardHeartbeat) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if wait = max(wait, h.yielded); !h.yielding.IsZero() {
+		wait = max(wait, time.Since(h.yielding))
+	}
+	for _, last := range h.last {
+		if late := time.Since(last.at) - overdueTicks*h.r.tick; late > 0 && late < heartbeatWaits*wait {
+			due = append(due, last)
+		}
+	}
+	if len(due) > 0 {
+		h.scheduleLocked()
+	}
+	return due
+}

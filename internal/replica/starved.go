@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+// This file has what the engine needs in a starved process. The argument is in docs/design/starvation.md.
+
+// allowance is what a timeout needs in addition if what it bounds waits so many times for a processor.
+func (r *Replica) allowance(waits int) time.Duration {
+	if r.schedulingAllowance == nil {
+		return 0
+	}
+	return r.schedulingAllowance(waits)
+}
+
+// addressee returns to whom proposals go, or 0. That is the leader, but a starved replica knows it late. Its engine gives up a leader
+// whose heartbeats wait to be read, and takes no proposals long after its heir has begun to lead.
+func (s *shard) addressee() uint64 {
+	self := s.r.id
+	leader, term := s.Leader()
+	if leader != 0 && leader != self || s.r.allowance(1) == 0 {
+		return leader
+	}
+	last := s.lastLeader.Load()
+	switch heir := s.heir.Load(); {
+	case last == nil:
+	case last.replica == self && heir != 0:
+		return heir
+	case last.replica != self && last.term == term: // no other one is known to have been elected
+		return last.replica
+	}
+	return leader
+}
+
+// observe sees what the engine is about to hear.
+func (r *Replica) observe(batch raftpb.MessageBatch) {
+	r.repeater.heard(batch)
+	r.repeatTimeoutNow(batch)
+}
+
+// repeatTimeoutNow delivers a leader's request to take over again, as a network might. The engine ignores it while committed entries
+// are to be applied, and under load the last commit arrives together with it. The leader takes no proposals until its request has
+// timed out, so a moment later there are none.
+func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
+	for i := range batch.Requests {
+		if batch.Requests[i].Type != raftpb.TimeoutNow {
+			continue
+		}
+		m, again := batch.Requests[i], batch
+		for _, after := range []time.Duration{r.try / 200, r.try / 40, r.try / 8} {
+			time.AfterFunc(after, func() {
+				if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term {
+					once := again
+					once.Requests = []raftpb.Message{m}
+					r.deliver(once)
+				}
+			})
+		}
+	}
+}
