@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"sync"
 	"time"
 
@@ -124,6 +123,7 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 		return err
 	}
 	var page []byte
+	others := newYielder()
 	for i := range lockfsm.Pages {
 		if proc.IsClosed(stop) {
 			return raft.ErrStopped
@@ -133,7 +133,7 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 		m.mu.Unlock()
 		// An entry that waited for the lock is runnable now, behind this goroutine,
 		// which would otherwise go on for its whole time slice.
-		runtime.Gosched()
+		others.yield()
 		if len(page) == 0 {
 			continue
 		}
