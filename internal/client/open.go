@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error)
 func (u *Uplink) Start(ctx context.Context, onMove func()) error {
 	u.onMove = onMove
 	u.run()
-	u.Holder.Goroutines.Go(func() { health.Log(u.Holder.Env, u) })
+	u.Holder.Goroutines.Go(func() { health.LogAndSample(u.Holder.Env, u) })
 	if !u.Resumable() {
 		return nil
 	}
@@ -80,7 +81,7 @@ func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (s
 
 func newUplink(c proc.Config, dial link.Dial) *Uplink {
 	return &Uplink{
-		dial: dial, jitter: c.Jitter, log: c.Log, questions: make(map[uint64]chan protocol.Answer),
+		dial: dial, jitter: c.Jitter, scheduling: cmp.Or(c.Scheduling, proc.NewSchedulingMeter(nil)), log: c.Log, questions: make(map[uint64]chan protocol.Answer),
 		hello: protocol.Hello{Secret: newSecret(), TTL: min(c.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: c.MaxLevel},
 	}
 }

@@ -81,6 +81,7 @@ func (u *Uplink) use(stream link.Stream) {
 	defer u.mu.Unlock()
 	u.since = u.Holder.Trust()
 	u.stream.Store(nil)
+	u.departure.wanted.Store(false)
 	if stream != nil {
 		u.stream.Store(&stream)
 		u.Holder.Changed.Notify() // for those who have something to ask
@@ -106,9 +107,12 @@ func (u *Uplink) watch(stream link.Stream, over <-chan struct{}) {
 			wait = 0
 			continue
 		}
+		if u.leaveSlow(stream) {
+			return
+		}
 		wait = often
 		for _, g := range hr.Groups() {
-			wait = min(wait, u.patience(g))
+			wait = min(wait, u.patience(g)+u.scheduling.Allowance(acknowledgeWaits))
 		}
 		if wait <= 0 {
 			hr.Log.Log(hr.Ctx, u.news(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
@@ -141,12 +145,13 @@ func (u *Uplink) connect(ctx context.Context) (link.Stream, protocol.Welcome, er
 	}
 	timeouts := 0
 	for backoff, tries := limits.MinBackoff, 0; ; backoff, tries = min(2*backoff, 4*limits.MaxBackoff), tries+1 {
-		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts))
+		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts)+u.scheduling.Allowance(greetWaits))
 		if err == nil || u.Holder == nil && (errors.Is(err, errs.ErrDenied) || err == errs.ErrTakenOver) {
 			return stream, w, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			timeouts++
+			u.scheduling.Probe()
 		}
 		wait := backoff
 		if missing, ok := errors.AsType[outageRefusal](err); ok {
@@ -186,7 +191,7 @@ func (u *Uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 		u.hello.Home = u.home.asked()
 	}
 	u.hello.Link++
-	stream, err := u.dial(ctx)
+	stream, err := u.nextStream(ctx)
 	if err != nil {
 		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 			err = errors.Join(err, ctx.Err())

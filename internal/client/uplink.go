@@ -34,6 +34,9 @@ type Uplink struct {
 	metered link.Meter
 	sending sync.Mutex // held while a frame is sent
 
+	scheduling *proc.SchedulingMeter // of the node
+	departure  departure
+
 	carriers    carriers    // of its links to slots; a client of a slot has none
 	carrier     *carrier    // its link as one of them; nil if the replica takes no streams
 	multiplexes atomic.Bool // the replica behind its last link does
@@ -117,6 +120,7 @@ func (u *Uplink) hear(frame []byte) error {
 			return errors.Join(err, protocol.ErrMalformed)
 		}
 		u.miss(l.Missing)
+		u.departure.wanted.Store(l.Slow)
 		u.Holder.Mu.Lock()
 		defer u.Holder.Mu.Unlock()
 		u.Holder.Groups()[l.Group].SetLeaderLocked(l.Replica, l.Term)

@@ -188,7 +188,7 @@ func (t *Owner) OwnerOf(slot int) (owner uint64) {
 	return owner
 }
 
-// order returns in which order replicas are asked to own a slot.
+// order returns in which order replicas are asked to own a slot. Slow ones come last.
 func (t *Owner) order(slot int) []uint64 {
 	departed := t.local.Host.Departed()
 	var ids []uint64
@@ -198,6 +198,7 @@ func (t *Owner) order(slot int) []uint64 {
 		}
 	}
 	slices.SortFunc(ids, func(a, b uint64) int { return CompareOwners(slot, a, b) })
+	t.monitor.Delays.AvoidedLast(ids)
 	return ids
 }
 

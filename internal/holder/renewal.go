@@ -43,6 +43,10 @@ func (p *heartbeat) ack(k uint64) bool {
 func (hr *Holder) renewLoop() {
 	for {
 		wait, due := hr.nextRenewals()
+		if len(due) == 1 && len(hr.groups) == 1 { // nothing else can become due, and another goroutine may wait for a processor
+			due[0].renew()
+			due = nil
+		}
 		for _, g := range due {
 			hr.Goroutines.Go(g.renew)
 		}
@@ -72,7 +76,7 @@ func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 || g.restLocked() {
 			continue
 		}
-		left := g.heartbeat.since + sessions.RenewEvery(shortest) - hr.Trust()
+		left := g.heartbeat.since + hr.renewEvery(shortest) - hr.Trust()
 		if hr.backend.Reconnected(g.heartbeat.since) {
 			left = 0
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -27,11 +28,12 @@ func (hr *Holder) distrustLocked(s *Session) {
 	if s.state != sessionOpen || s.dormant || s.alive() {
 		return
 	}
-	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String())
+	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(hr.Scheduling.Worst()))
 	why := hr.LastOutage()
 	if hr.inSlot() && hr.groups[0].heartbeat.span > hr.ElectionTimeout { // else the owner was about to lose the slot, and said so
 		why = ownerLost{}
 	}
+	why = hr.blameStarvation(why, hr.groups[0].trustLocked(s.ttl))
 	hr.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, why))
 }
 

@@ -51,7 +51,7 @@ func (w *DelayWatch) Synced(took time.Duration) {
 }
 
 // loop samples seldom while all is well, since an idle replica wakes for each sample. onChange is called when Slow has changed.
-func (w *DelayWatch) loop(onChange func()) {
+func (w *DelayWatch) loop(onChange func(slow bool)) {
 	for pause := w.LossTimeout() / 6; w.SleepAndSample(pause); {
 		peers := w.local.Host.Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
@@ -60,7 +60,7 @@ func (w *DelayWatch) loop(onChange func()) {
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
 		w.local.Host.ReportDelays(report)
 		if changed {
-			onChange()
+			onChange(w.Slow())
 		}
 		if w.Slow() {
 			w.Outpaced.Notify()

@@ -36,12 +36,12 @@ func NewMonitor(ls *local.State, address string) *Monitor {
 	return mon
 }
 
-// Start starts the loops. onOutage is called, with no lock held, when who is missing has changed, or whether this replica
-// is slow.
-func (mon *Monitor) Start(onOutage func()) {
+// Start starts the loops. onOutage is called, with no lock held, when who is missing has changed, and onSlow when
+// DelayWatch.Slow has.
+func (mon *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	mon.onOutage = onOutage
 	mon.Goroutines.Go(mon.quorumLoop)
-	mon.Goroutines.Go(func() { mon.Delays.loop(onOutage) })
+	mon.Goroutines.Go(func() { mon.Delays.loop(onSlow) })
 	mon.Goroutines.Go(func() { health.Log(mon.Env, mon) })
 }
 

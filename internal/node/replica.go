@@ -61,7 +61,7 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 
 	ls.Start(id.Backup == "") // what is restored from a backup brings its own tokens
 	r.roster.Start(id.Storage, len(engine.Members) == 0 && !engine.NonVoting)
-	r.monitor.Start(r.server.BroadcastOutage)
+	r.monitor.Start(r.server.BroadcastOutage, r.server.SetSlow)
 	ls.Goroutines.Go(r.server.IdentityLoop)
 	if id.Backup != "" && restore != nil {
 		ls.Goroutines.Go(func() { restore.Run(ls, id.Backup) })

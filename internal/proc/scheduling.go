@@ -88,7 +88,7 @@ func (m *SchedulingMeter) allow(wait time.Duration) {
 	m.allowance.Store(int64(wait))
 }
 
-// Probe measures the allowance at once, for a node whose loops do not run yet.
+// Probe measures the allowance at once. The process may have become busy since the last sample, or have none yet.
 func (m *SchedulingMeter) Probe() { m.allow(m.yield()) }
 
 // Evidence is for how much time a sample counts that was taken after a pause. Two samples have shown the median, so a long

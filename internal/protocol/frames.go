@@ -96,6 +96,7 @@ type LeaderNotice struct {
 	Group         int
 	Replica, Term uint64
 	Missing       string `json:",omitempty"`
+	Slow          bool   `json:",omitempty"` // the replica that speaks is much slower than another
 }
 
 // RenewalRound is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more

@@ -53,6 +53,14 @@ func (srv *Server) BroadcastOutage() {
 	srv.groups[0].tellLeaderLocked()
 }
 
+// SetSlow tells clients whether this replica is much slower than another. Those that can then go elsewhere.
+func (srv *Server) SetSlow(slow bool) {
+	srv.Mu.Lock()
+	defer srv.Mu.Unlock()
+	srv.slow = slow
+	srv.groups[0].tellLeaderLocked()
+}
+
 // show is showLocked for a new link. Clients of a dead replica come at once, and the state machine's lock goes to whoever has waited
 // longest. So one at a time asks for it, and an entry that renews others waits for one excerpt at most.
 func (g *serverGroup) show(s *served) {
@@ -183,6 +191,6 @@ func (g *serverGroup) tellLeaderLocked() {
 func (g *serverGroup) leaderFrameLocked() []byte {
 	leader, term := g.LeaderLocked()
 	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
-		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Holder.Outage(),
+		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Holder.Outage(), Slow: g.srv.slow,
 	})
 }

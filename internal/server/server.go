@@ -32,6 +32,7 @@ type Server struct {
 	hosted        map[uint64]*hostedUse // sessions of other languages that were served here, by client
 	guests        map[string]*guest     // to whom they belong
 	routes        map[uint64]linkedTo   // through which replicas clients speak
+	slow          bool                  // see SetSlow
 	acquaintances acquaintances         // clients that the state does not have
 }
 

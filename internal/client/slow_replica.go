@@ -1,0 +1,74 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// How often a client waits for a processor in a handshake, and between the arrival of an acknowledgement and its effect.
+const greetWaits, acknowledgeWaits = 8, 2
+
+// maxLeaveElections bounds the pause between two attempts to leave a slow replica, in election timeouts.
+const maxLeaveElections = 64
+
+// A departure is how a client leaves a replica that says that it is much slower than another.
+type departure struct {
+	wanted atomic.Bool                 // the replica behind the link has said so
+	next   atomic.Pointer[link.Stream] // a connection for the next hello, or nil
+
+	mu        sync.Mutex
+	pause, at time.Duration // after the last attempt, and when the next is due, as Env.Age counts
+}
+
+// due reports whether to make an attempt now. The pause doubles, since the next address may be slow too, or the same replica.
+func (d *departure) due(now, election time.Duration) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.wanted.Load() || now < d.at {
+		return false
+	}
+	if now > d.at+maxLeaveElections*election {
+		d.pause = 0
+	}
+	d.pause = min(max(2*d.pause, election), maxLeaveElections*election)
+	d.at = now + d.pause
+	return true
+}
+
+// leaveSlow ends the link to a slow replica, and reports whether it did. It does so only once it has a connection that was made
+// quickly: a slow replica is better than none, and may be too slow for another handshake.
+func (u *Uplink) leaveSlow(stream link.Stream) bool {
+	hr, d := u.Holder, &u.departure
+	if u.inSlot || !d.due(hr.Age(), hr.ElectionTimeout) || u.carriers.addresses() < 2 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(hr.Ctx, hr.ElectionTimeout/4)
+	next, err := u.dial(ctx)
+	cancel()
+	if err != nil {
+		return false
+	}
+	if !d.next.CompareAndSwap(nil, &next) {
+		next.Close()
+		return false
+	}
+	hr.Log.Info("the replica is much slower than another: trying the next", "replica", u.behind())
+	stream.Close()
+	hr.Sleep(hr.ElectionTimeout)
+	if d.next.CompareAndSwap(&next, nil) { // the link had ended already, or the node has
+		next.Close()
+	}
+	return true
+}
+
+// nextStream returns the connection that leaveSlow has made, or makes one.
+func (u *Uplink) nextStream(ctx context.Context) (link.Stream, error) {
+	if next := u.departure.next.Swap(nil); next != nil {
+		return *next, nil
+	}
+	return u.dial(ctx)
+}
