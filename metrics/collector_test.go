@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 	"github.com/quorumlock/quorumlock/metrics"
@@ -233,4 +234,16 @@ func TestCollectorShowsNoNameUnlessAsked(t *testing.T) {
 		series += len(f.GetMetric())
 	}
 	require.Less(t, series, 75, "however many names there are")
+}
+
+func TestCollectorShowsTheSchedulingDelay(t *testing.T) {
+	var o quorumlock.Options
+	lab.InstallSchedulingDelay(&o, func() time.Duration { return 250 * time.Millisecond })
+	n := testcluster.Single(t, o)
+	testenv.Eventually(t, "two samples", func() bool { return n.Status().SchedulingDelay > 0 })
+	require.NoError(t, testutil.GatherAndCompare(gather(t, metrics.New(n)), strings.NewReader(`
+# HELP quorumlock_scheduling_delay_seconds How long a goroutine of this process waits for a processor.
+# TYPE quorumlock_scheduling_delay_seconds gauge
+quorumlock_scheduling_delay_seconds 0.25
+`), "quorumlock_scheduling_delay_seconds"))
 }

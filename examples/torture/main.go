@@ -22,7 +22,7 @@
 // It ends with a table, and with status 0 only if nothing that is promised was broken.
 //
 // Where to read: client.go and service_claim.go are what is done with locks,
-// history.go and models.go how that is judged, nemesis.go and harm.go what goes wrong,
+// history.go and models.go how that is judged, nemesis.go, harm.go and starve.go what goes wrong,
 // store.go what the token is for.
 package main
 

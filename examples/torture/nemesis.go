@@ -40,6 +40,7 @@ var allFaults = []fault{
 	{name: "failed-fsync", cannot: !harm.CanFailFsync, least: time.Second, most: 3 * sessionTTL, begin: (*director).failedFsync},
 	{name: "blocked-log", least: sessionTTL, most: 3 * sessionTTL, begin: (*director).blockedLog},
 	{name: "clock-rate", cannot: !harm.CanSetClocks, least: 2 * sessionTTL, most: 4 * sessionTTL, begin: (*director).clockRate},
+	{name: "starve", least: 2 * sessionTTL, most: 3 * sessionTTL, begin: (*director).starve},
 }
 
 func faultNames() (names []string) {

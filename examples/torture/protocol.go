@@ -29,6 +29,8 @@ type order struct {
 	Do   string
 	Rate float64 `json:",omitempty"`
 	Keep bool    `json:",omitempty"` // hold locks for longer than a lease
+
+	Goroutines int `json:",omitempty"`
 }
 
 const (
@@ -37,6 +39,7 @@ const (
 	orderBlockLog  = "block log"  // let no log line be written, as a pipe that nobody reads
 	orderFreeLog   = "free log"   // let them be written again
 	orderRate      = "rate"       // have the clocks go at Rate, and Keep locks or not
+	orderCompute   = "compute"    // keep so many Goroutines busy
 )
 
 type reportKind string

@@ -48,6 +48,8 @@ type worker struct {
 	lines sink
 	keeps atomic.Bool // its clients hold each lock for longer than a lease
 
+	computing atomic.Uint64 // busy goroutines end when it changes
+
 	mu  sync.Mutex // guards out
 	out *json.Encoder
 }
@@ -109,6 +111,9 @@ func (w *worker) suffer(o order) error {
 		return nil
 	case orderFreeLog:
 		w.lines.gate.Unlock()
+		return nil
+	case orderCompute:
+		w.compute(o.Goroutines)
 		return nil
 	case orderRate:
 		w.keeps.Store(o.Keep)

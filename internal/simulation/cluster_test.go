@@ -89,6 +89,7 @@ func (w *world) equip(o *quorumlock.Options, l *life) {
 		o.Quotas = []quorumlock.Quota{{Holds: quotaHolds}}
 	}
 	lab.InstallClock(o, l.process.clock, l.process.clock.Trust)
+	lab.InstallSchedulingDelay(o, func() time.Duration { return time.Duration(l.process.delay.Load()) })
 	lab.Seed(o, l.dice.Uint64())
 }
 

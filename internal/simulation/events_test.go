@@ -34,6 +34,8 @@ func (w *world) happen(e Event) {
 		w.withOne(d, func(p *process) { w.lagThenCut(d, p) }, kindReplica)
 	case freeze, suspend, wallJump:
 		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
+	case starve:
+		w.withOne(d, func(p *process) { w.starve(e, d, p) }, pick(d, []kind{kindReplica}, []kind{kindReplica, kindClient, kindIdentity})...)
 	case stopReplica:
 		w.withOne(d, func(p *process) {
 			w.awaitHold(p, d)

@@ -72,6 +72,7 @@ const (
 	recreate      feature = "re-create"
 	restore       feature = "restore"
 	illReplicas   feature = "ill replicas" // one or two of five are dead, frozen or cut off
+	starve        feature = "starve"       // the goroutines of a process wait long for a processor
 )
 
 // featureOdds say how likely a feature is on, and for an event how often it happens at most.
@@ -93,6 +94,7 @@ var odds = []featureOdds{
 	{strayAddress, .25, 0}, {stopHosted, .5, 4}, {badRequests, .65, 4}, {force, .25, 8}, {operate, .15, 8}, {hotLoop, .08, 1},
 	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .35, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
 	{illReplicas, 0, 0}, // see addIllness
+	{starve, 0, 0},      // see addStarvation
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -167,6 +169,7 @@ func newPlan(seed uint64) *Plan {
 			p.Events[i].At = other.At + d.upTo(pick(d, other.For/8+1, other.For))
 		}
 	}
+	p.addStarvation(newDice(seed, "starvation"))
 	return p
 }
 

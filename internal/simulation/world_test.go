@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,6 +44,7 @@ type process struct {
 	kind  kind
 	id    uint64 // of a replica
 	clock *simlog.Clock
+	delay atomic.Int64  // the scheduling delay that it measures
 	turn  chan struct{} // has a token while an event has the process to itself
 	lives int
 	life  *life // nil while it is down
