@@ -149,6 +149,7 @@ var tooLong = map[string]string{}
 // for something is none: wait for the event.
 var maySleep = map[string]string{
 	"internal/simlog/trouble.go":       "it runs in bubbles of testing/synctest",
+	"internal/lab/slow_disk.go":        "the delay is the fault",
 	"internal/simtest/simtest.go":      "it runs in bubbles of testing/synctest",
 	"internal/proctest/child_test.go":  "a process that works in small steps until it is stopped; nothing waits for it",
 	"internal/testenv/testenv.go":      "load that leaves the processors to what it is a load on; nothing waits for it",

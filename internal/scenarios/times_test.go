@@ -52,6 +52,8 @@ func (c ratedClock) Now() time.Time {
 	return c.start.Add(time.Duration(c.rate * float64(time.Since(c.start))))
 }
 
+func (c ratedClock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
+
 // real is how long a span of this clock takes.
 func (c ratedClock) real(d time.Duration) time.Duration {
 	return time.Duration(math.Ceil(float64(d) / c.rate))
