@@ -63,6 +63,8 @@ var jobs = []job{
 	{returnJob, (*bench).returns, false},
 	{serviceJob, (*bench).service, false},
 	{mixJob, (*bench).mix, false},
+	{busyJob, (*bench).busy, false},
+	{longHoldJob, (*bench).longHold, false},
 	{piecesJob, (*bench).runPieces, false},
 }
 

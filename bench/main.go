@@ -5,6 +5,7 @@
 //	go run ./bench -short     what the goals need, in at most three minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
+//	go run ./bench -job busy-hold   busy holders keep their locks for ten minutes; only if named
 //
 // quorumlock and etcd run as five replicas each, with their logs on the same disk
 // and with fsync; Redis is one server without persistence, which it starts itself
@@ -17,7 +18,7 @@
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
 // cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, returns.go, service.go,
-// deaths.go and pieces.go are the jobs.
+// deaths.go, busy.go and pieces.go are the jobs.
 package main
 
 import (
@@ -138,7 +139,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitUsage
 	}
 	wanted, err1 := chosen(s.systems, systemNames)
-	todo, err2 := chosen(s.jobs, jobNames())
+	todo, err2 := chosenJobs(s.jobs)
 	if err := errors.Join(err1, err2); err != nil {
 		fmt.Fprintln(stderr, "bench:", err)
 		return exitUsage
@@ -152,6 +153,14 @@ func jobNames() (names []string) {
 		names = append(names, j.name)
 	}
 	return names
+}
+
+// chosenJobs is chosen for jobs. The long hold is not among the default ones.
+func chosenJobs(flag string) ([]string, error) {
+	if flag == "" {
+		return slices.DeleteFunc(jobNames(), func(name string) bool { return name == longHoldJob }), nil
+	}
+	return chosen(flag, jobNames())
 }
 
 // chosen returns those of all that a flag names, in their own order.

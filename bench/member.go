@@ -39,6 +39,11 @@ var memberOrders = map[string]func(m *member, ctx context.Context, o order, valu
 	"leave":   (*member).leave,
 	"call":    (*member).call,
 	"echo":    (*member).echo,
+
+	"connect":   (*member).connect,
+	"lead":      (*member).lead,
+	"compute":   (*member).compute,
+	"slow disk": (*member).slowSyncs,
 }
 
 // open opens the replica with default options, and returns when it is ready.

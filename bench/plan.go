@@ -46,6 +46,7 @@ type plan struct {
 	mixOffer     time.Duration // the same, in the mix job
 	recovery     time.Duration // how long the sustained rate follows an overload
 	death        time.Duration // how long a rate is offered while a replica dies
+	busy         busyPlan
 	applies      string
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
@@ -63,6 +64,7 @@ func fullPlan() plan {
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
 		rate: wantOperations, rates: []float64{2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second,
+		busy:    fullBusyPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 	}
 }
@@ -78,6 +80,7 @@ func shortPlan() plan {
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond,
+		busy:    shortBusyPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 	}
 }

@@ -38,6 +38,7 @@ func (b *bench) processes(ctx context.Context) {
 type cluster struct {
 	program string
 	dir     string
+	with    string
 	members map[uint64]string
 	web     map[uint64]string // where they serve clients, if they do
 	child   map[uint64]*child // those that live
@@ -45,6 +46,11 @@ type cluster struct {
 
 // startCluster starts one with its data under that name, which serves clients if web says where.
 func (b *bench) startCluster(ctx context.Context, name string, web map[uint64]string) (*cluster, error) {
+	return b.startClusterWith(ctx, name, "", web)
+}
+
+// startClusterWith is startCluster for replicas that are opened with something: see openNode.
+func (b *bench) startClusterWith(ctx context.Context, name, with string, web map[uint64]string) (*cluster, error) {
 	members, err := initialMembers(replicas)
 	if err != nil {
 		return nil, err
@@ -52,7 +58,7 @@ func (b *bench) startCluster(ctx context.Context, name string, web map[uint64]st
 	if b.built.lean.err != nil {
 		return nil, b.built.lean.err
 	}
-	c := &cluster{program: b.built.lean.path, dir: filepath.Join(b.dir, name), members: members, web: web, child: make(map[uint64]*child)}
+	c := &cluster{program: b.built.lean.path, dir: filepath.Join(b.dir, name), with: with, members: members, web: web, child: make(map[uint64]*child)}
 	for id := range members {
 		if err := c.begin(id, b.dir); err != nil {
 			c.end()
@@ -76,7 +82,7 @@ func (c *cluster) begin(id uint64, logs string) (err error) {
 }
 
 func (c *cluster) opening(id uint64) order {
-	return order{Do: "open", ID: id, Members: c.members, Dir: c.dir, Web: c.web[id]}
+	return order{Do: "open", ID: id, Members: c.members, Dir: c.dir, With: c.with, Web: c.web[id]}
 }
 
 // restart starts a replica that died again, and waits until it is ready.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // A quorumlockSystem is five replicas in this process, with default options and what
@@ -52,6 +53,9 @@ func openNode(dir, with string, id uint64, members map[uint64]string, groups int
 		Groups:    groups,
 	}
 	provide(with, &o)
+	if with == withSlowDisk {
+		slowDisk = lab.InstallSlowDisk(&o)
+	}
 	return quorumlock.Open(o)
 }
 

@@ -41,6 +41,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.overloadFigures()...)
 	fs = append(fs, rs.returnFigures()...)
 	fs = append(fs, rs.serviceFigures()...)
+	fs = append(fs, rs.busyFigures()...)
 	fs = append(fs, rs.costFigures()...)
 	fs = append(fs, rs.memoryFigures()...)
 	fs = append(fs, rs.listingFigures()...)
