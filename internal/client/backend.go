@@ -22,7 +22,7 @@ func (u *Uplink) Propose(_ context.Context, group int, entry []byte) {
 	}
 }
 
-// push is Propose for a slot. An owner in this process gets the entry as it is.
+// push is Propose in the goroutine of a caller. An owner in this process gets the entry as it is.
 func (u *Uplink) push(group int, e wire.Entry) {
 	stream := u.Current()
 	if stream == nil {

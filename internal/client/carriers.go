@@ -19,6 +19,9 @@ import (
 // retryElections is after how many election timeouts a client looks for an owner again, or moves a link again.
 const retryElections = 10
 
+// maxMisses is how often it does so by itself. The owner may be at none of its addresses.
+const maxMisses = 3
+
 // A carrier is a connection to a replica that carries links to slots: the client's own link, or one made for that purpose.
 type carrier struct {
 	*mux.Conn
@@ -34,6 +37,7 @@ type carriers struct {
 	all       []*carrier // the newest first
 	routes    [shard.Slots]slotRoute
 	exploring int            // dials under way
+	misses    int            // explorations in a row after which a link was relayed
 	changed   proc.Broadcast // rings when one of them ends
 	explored  time.Duration  // when that ended last, as Env.Age counts; 0 for never
 }
@@ -183,11 +187,29 @@ func (cs *carriers) exploreLocked(replica uint64) {
 		defer cs.mu.Unlock()
 		cs.exploring, cs.explored = cs.exploring-1, hr.Age()
 		cs.changed.Notify()
+		if cs.exploring == 0 && cs.misses < maxMisses {
+			cs.misses++
+			hr.Clock.AfterFunc(retryElections*hr.ElectionTimeout, cs.exploreAgain)
+		}
 	}
 	for range min(cs.addresses(), assumedAddresses) {
 		if hr.Go(try) {
 			cs.exploring++
 		}
+	}
+}
+
+// exploreAgain follows an exploration while links are still relayed: an overloaded replica may have answered too late.
+func (cs *carriers) exploreAgain() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	for slot := range cs.routes {
+		if r := &cs.routes[slot]; r.link != nil {
+			cs.exploreLocked(r.owner)
+		}
+	}
+	if cs.exploring == 0 {
+		cs.misses = 0
 	}
 }
 
@@ -213,7 +235,7 @@ func (cs *carriers) awaitOwner(ctx context.Context, slot int) {
 // dial makes a carrier to the next address, unless there is one to its replica.
 func (cs *carriers) dial() error {
 	u, hr, r := cs.u, cs.u.Holder, cs.u.home.now.Load()
-	ctx, cancel := context.WithTimeout(hr.Ctx, protocol.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(hr.Ctx, retryElections*hr.ElectionTimeout) // nobody waits for it
 	defer cancel()
 	s, err := u.home.dialSlots(ctx)
 	if err != nil {

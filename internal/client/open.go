@@ -74,7 +74,7 @@ func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (s
 	if err != nil {
 		return nil, err
 	}
-	u.assemble(e, w, parent.SlotConfig(u.push, binding, u.mayRest))
+	u.assemble(e, w, parent.SlotConfig(binding, u.mayRest))
 	u.run()
 	return u, nil
 }
@@ -115,6 +115,7 @@ func (u *Uplink) open(ctx context.Context, cfg Config) (*protocol.Welcome, *proc
 func (u *Uplink) assemble(e *proc.Env, w *protocol.Welcome, cfg holder.Config) {
 	cfg.Groups, cfg.ProcessTTL, cfg.MaxSessions, cfg.Resumable = w.Groups, u.hello.TTL, limits.MaxClientSessions, u.Resumable()
 	cfg.RetryPause = e.ElectionTimeout // an entry was only sent: what came of it is not known yet
+	cfg.Push = u.push
 	u.Holder = holder.New(e, cfg, u)
 	e.Mu.Lock()
 	defer e.Mu.Unlock()

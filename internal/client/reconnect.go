@@ -99,13 +99,8 @@ func (u *Uplink) watch(stream link.Stream, over <-chan struct{}) {
 	hr := u.Holder
 	often := hr.ElectionTimeout // a session that is opened meanwhile lives for five of them at least
 	for wait := time.Duration(0); hr.Sleep(wait, over) && !proc.IsClosed(over); {
-		if dormant, awake := hr.Dormant(); dormant {
-			select {
-			case <-awake:
-			case <-over:
-			}
-			wait = 0
-			continue
+		if u.inSlot && hr.ParkWatch(func() { u.watch(stream, over) }, over) {
+			return
 		}
 		if u.leaveSlow(stream) {
 			return

@@ -119,6 +119,5 @@ func (u *Uplink) retireDormant(ended link.Stream) bool {
 	if l, ok := ended.(*slotLink); ok && l.moving.Load() {
 		return false
 	}
-	dormant, _ := u.Holder.Dormant()
-	return dormant && u.Retire()
+	return u.Holder.Dormant() && u.Retire()
 }

@@ -67,16 +67,28 @@ func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request,
 	if s, err = t.holder.SessionForSlots(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
+	// A call that has no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
+	// the next owner, like one that begins a moment later.
+	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+		h, queued, err = t.acquireOnce(ctx, slot, s, r, wait)
+		if err == nil || queued || !errors.Is(err, errs.ErrSessionExpired) || s != nil && s.Err() != nil {
+			return h, queued, err
+		}
+		if t.holder.Sleep(backoff, ctx.Done()); ctx.Err() != nil {
+			return nil, false, errs.WithContext(err, ctx.Err())
+		}
+	}
+}
+
+func (t *Tier) acquireOnce(
+	ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool,
+) (h *holder.Hold, queued bool, err error) {
 	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
-		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) && !errors.Is(err, holder.ErrDormant) {
+		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) {
 			return h, queued, err
 		}
 	}
-	for {
-		if h, queued, err = t.acquireIn(ctx, slot, s, r, wait); !errors.Is(err, holder.ErrDormant) {
-			return h, queued, err
-		}
-	}
+	return t.acquireIn(ctx, slot, s, r, wait)
 }
 
 func (t *Tier) acquireIn(

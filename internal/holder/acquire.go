@@ -68,7 +68,7 @@ func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool)
 // AcquireIn claims what is asked for of one group and waits for the answer.
 func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold, queued bool, err error) {
 	hr := s.holder
-	h, answer, next, err := hr.beginClaim(s, r, wait)
+	h, answer, next, err := hr.beginClaim(ctx, s, r, wait)
 	if err != nil {
 		hr.answers.Put(answer) // nobody knows of it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
@@ -104,9 +104,12 @@ func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold,
 }
 
 // beginClaim queues a claim to be sent, and returns what will have a token when it was
-// answered. What is to be sent to a slot for it is in next: see nextPushLocked.
-func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
+// answered. What its caller is to send for it is in next: see nextPushLocked.
+func (hr *Holder) beginClaim(
+	ctx context.Context, s *Session, r Request, wait bool,
+) (h *Hold, told chan struct{}, next wire.Entry, err error) {
 	g := hr.GroupOf(r.Name)
+	left, bounded := g.timeLeft(ctx)
 	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.cfg.Resumable) {
 		r.Options.Linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
 	}
@@ -131,6 +134,11 @@ func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told ch
 	case g.proposer.acquiring() >= maxPending:
 		hr.stats.refused(locktype.RefusalBusy)
 		return nil, told, next, errs.ErrBusy
+	case bounded:
+		if err := g.shedLocked(left); err != nil {
+			hr.stats.refused(locktype.RefusalBusy)
+			return nil, told, next, err
+		}
 	}
 	hr.kept.vacateLocked(&r)
 	if err := hr.quotas.Admit(quota.Ticket{Account: s.quota, Rule: h.rule, Names: r.Names}, wait); err != nil {
@@ -138,10 +146,10 @@ func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told ch
 		return nil, told, next, err
 	}
 	g.pushes = true
-	defer func() { g.pushes = false }()
 	h.session = s.inLocked(g)
 	hr.stats.asked(&r)
 	h.askLocked()
+	g.pushes = false
 	return h, told, g.nextPushLocked(), nil
 }
 

@@ -173,7 +173,7 @@ func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
 		return
 	}
 	hr := c.session.holder
-	c.session.rouseLocked()
+	c.session.reliesLocked()
 	hr.stats.leavesQueue(c)
 	hr.stats.granted(c)
 	if hr.quotas != nil && c.wait {

@@ -3,6 +3,7 @@ package holder
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -22,6 +23,8 @@ type Group struct {
 	booted chan struct{} // closed once this incarnation has begun in the log
 	ready  chan struct{} // closed once it may ask for anything
 
+	congested atomic.Bool // the last batch was slow: see shed.go
+
 	// Env.Mu guards all below, and is taken after the state machine's lock.
 	leader, term uint64
 	termCtx      context.Context // ends when another leader is known
@@ -31,6 +34,7 @@ type Group struct {
 	sessions     map[uint64]*groupSession // of this process's sessions, by number
 	senders      int                      // that are at work
 	pushes       bool                     // who holds Env.Mu calls push afterwards
+	direct       directBatch
 	heartbeat    heartbeat
 	renewing     <-chan struct{} // closed by what acknowledges the renewal under way; nil if none is
 	inherited    bool            // it has seen what a former incarnation has left
@@ -47,6 +51,7 @@ func newGroup(hr *Holder, index int) *Group {
 		sessions: make(map[uint64]*groupSession),
 	}
 	g.proposer.prepare(g.dispatchLocked, g.unwantedLocked)
+	g.proposer.onSettle = g.settledLocked
 	g.Machine.OnRestore(g.reconcileExcerpt) // a replica, whose machine has the whole state, takes its place
 	g.heartbeat.news = make(chan struct{})
 	g.termCtx, g.termStop = context.WithCancel(hr.Ctx)
@@ -169,4 +174,5 @@ func (g *Group) restoredPartLocked(e *lockfsm.Effect) {
 func (g *Group) resendLocked() {
 	g.termStop()
 	g.termCtx, g.termStop = context.WithCancel(g.holder.Ctx)
+	g.retryDirectLocked()
 }

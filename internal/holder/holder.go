@@ -66,11 +66,13 @@ type Config struct {
 	RetryPause  time.Duration // before a proposal is repeated; 0 for an exponential backoff
 	Resumable   bool          // the next incarnation takes over the sessions
 
+	// Push sends an entry over the link of a client, in its caller's goroutine. It takes a value, since a pointer would escape
+	// to the heap. It is nil on a replica.
+	Push func(group int, e wire.Entry)
+
 	// parent is set in a slot of the fast tier: it is this process's holder in the strict tier. Callers send their batches
 	// themselves there, and trust lasts no longer than the slot's owner promises.
 	parent *Holder
-	// push sends an entry to the slot's owner. It takes a value, since a pointer would escape to the heap.
-	push func(group int, e wire.Entry)
 	// binding returns the incarnation of the replica in which a client of a slot lives, if the owner is to be told. May be nil.
 	binding func() (sessions.ID, bool)
 	// mayRest reports whether the link lets a client of a slot become dormant. Env.Mu is held.
@@ -85,7 +87,6 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 		work:     make(chan *Group, limits.Window),
 		wanted:   make(chan struct{}, 1),
 		resting:  limits.Window,
-		dormancy: dormancy{awake: make(chan struct{}, 1)},
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))

@@ -65,7 +65,7 @@ func (g *Group) ApplyNotices(notices []wire.Notice) {
 		hr.Mu.Lock()
 		defer hr.Mu.Unlock()
 		hr.stats.entered()
-		g.pushes = true
+		g.pushes = hr.inSlot()
 		defer func() { g.told, g.pushes = nil, false }()
 		applied := make([]*batch, 0, limits.Window)
 		for i := range notices {
@@ -81,6 +81,9 @@ func (g *Group) ApplyNotices(notices []wire.Notice) {
 		}
 		for _, b := range applied { // and all effects of its entry were among the notices
 			g.missLocked(b)
+		}
+		if !hr.inSlot() {
+			return
 		}
 		if next = g.nextPushLocked(); hr.dormancy.sporadic {
 			g.restLocked()

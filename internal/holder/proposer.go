@@ -29,8 +29,10 @@ type proposer struct {
 	acquires []*claim
 	last     uint64            // number of the last batch made
 	sent     map[uint64]*batch // batches under way
-	spare    *batch            // to a slot, that was applied: the next one uses its room
+	spare    *batch            // that a caller sent, and that was applied: the next one uses its room
+	took     time.Duration     // the last batch that was applied, from when it was made
 	wake     func()            // is called when there is something to send
+	onSettle func(*batch)      // is told of each batch that settle has ended; may be nil
 
 	// What was withdrawn before it was sent stays in its queue until it is half of it,
 	// so that to withdraw takes no search.
@@ -162,6 +164,9 @@ func (s *proposer) settle(number uint64) {
 			close(s.progress)
 			s.progress = nil
 		}
+		if s.onSettle != nil {
+			s.onSettle(b)
+		}
 	}
 }
 
@@ -174,7 +179,7 @@ type batch struct {
 	through        uint64        // how many urgent commands are in it and in those before it
 	made           time.Duration // when: see Env.Age
 	tried, counted bool          // sent before; counted by stats
-	settled        chan struct{} // closed once it is known to have been applied; nil for a batch to a slot
+	settled        chan struct{} // closed once it is known to have been applied; nil for one that a caller sends
 }
 
 // sweep takes out of a queue what nobody wants, and gives back the room if little is left.

@@ -42,7 +42,10 @@ func (p *heartbeat) ack(k uint64) bool {
 // a while. Renewals stand outside the stream of batches: nothing delays them.
 func (hr *Holder) renewLoop() {
 	for {
-		wait, due := hr.nextRenewals()
+		wait, due, parked := hr.nextRenewals()
+		if parked {
+			return
+		}
 		if len(due) == 1 && len(hr.groups) == 1 { // nothing else can become due, and another goroutine may wait for a processor
 			due[0].renew()
 			due = nil
@@ -63,17 +66,20 @@ func (hr *Holder) renewLoop() {
 }
 
 // nextRenewals returns the groups in which a renewal is due, and how long it is until
-// the next one is: negative for never.
-func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group) {
+// the next one is: negative for never. A client of a slot may need no loop for now.
+func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
+	if hr.inSlot() && hr.groups[0].parkRenewalsLocked() {
+		return 0, nil, true
+	}
 	wait = -1
 	for _, g := range hr.groups {
 		if g.renewing != nil {
 			continue // it says when it is done
 		}
 		shortest := g.shortestTTLLocked()
-		if shortest == 0 || g.restLocked() {
+		if shortest == 0 {
 			continue
 		}
 		left := g.heartbeat.since + hr.renewEvery(shortest) - hr.Trust()
@@ -88,7 +94,7 @@ func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group) {
 			wait = left
 		}
 	}
-	return wait, due
+	return wait, due, false
 }
 
 // shortestTTLLocked is that of the sessions that this process has in the group, and of the process itself if it is

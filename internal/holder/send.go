@@ -54,7 +54,7 @@ func (g *Group) dispatchLocked() {
 		}
 		return
 	}
-	if g.senders == limits.Window || !proc.IsClosed(g.ready) || hr.ErrLocked() != nil {
+	if g.pushes && g.sendsDirectLocked() || g.senders >= g.windowLocked() || !proc.IsClosed(g.ready) || hr.ErrLocked() != nil {
 		return
 	}
 	g.senders++

@@ -267,7 +267,6 @@ func (hr *Holder) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionOver {
 		return
 	}
-	cause = s.dormantCause(cause)
 	s.state = sessionOver
 	s.cause = cause
 	if s.timer != nil {

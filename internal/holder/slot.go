@@ -13,8 +13,8 @@ import (
 )
 
 // SlotConfig returns what the holder of this process in a slot shares with this one.
-func (hr *Holder) SlotConfig(push func(group int, e wire.Entry), binding func() (sessions.ID, bool), mayRest func() bool) Config {
-	return Config{Quotas: hr.quotas, OnJeopardy: hr.cfg.OnJeopardy, parent: hr, push: push, binding: binding, mayRest: mayRest}
+func (hr *Holder) SlotConfig(binding func() (sessions.ID, bool), mayRest func() bool) Config {
+	return Config{Quotas: hr.quotas, OnJeopardy: hr.cfg.OnJeopardy, parent: hr, binding: binding, mayRest: mayRest}
 }
 
 // SessionForSlots returns the session for which a fast name is acquired: s, or nil for the slot's own. If quotas apply per
@@ -35,10 +35,12 @@ func (g *Group) push() {
 	g.sendEntry(&e)
 }
 
-// nextPushLocked returns the entry that push is to send, or one without a batch: to other groups than slots, senders send.
-// Env.Mu is held.
+// nextPushLocked returns the entry that push is to send, or one without a batch. Env.Mu is held.
 func (g *Group) nextPushLocked() (e wire.Entry) {
-	if !g.holder.inSlot() || len(g.proposer.sent) > 0 || g.holder.ErrLocked() != nil || !proc.IsClosed(g.ready) {
+	if !g.holder.inSlot() {
+		return g.nextDirectLocked()
+	}
+	if len(g.proposer.sent) > 0 || g.holder.ErrLocked() != nil || !proc.IsClosed(g.ready) {
 		return e
 	}
 	b := g.proposer.next()
@@ -53,6 +55,7 @@ func (g *Group) nextPushLocked() (e wire.Entry) {
 // Resend is push after another link has begun: what was under way may have got lost with the former one.
 func (g *Group) Resend() {
 	g.holder.Mu.Lock()
+	g.holder.dormancy.unrenewed = true
 	e := g.nextPushLocked()
 	for _, b := range g.proposer.sent { // there is one at most
 		if e.Batch == 0 { // it may still be on its way over the former link, too
@@ -75,10 +78,10 @@ func (g *Group) entryLocked(b *batch, commands []wire.Command) wire.Entry {
 	return e
 }
 
-// sendEntry sends an entry to the owner of a slot, if there is one.
+// sendEntry sends what nextPushLocked has returned.
 func (g *Group) sendEntry(e *wire.Entry) {
 	if e.Batch != 0 {
-		g.holder.cfg.push(g.Index, *e)
+		g.holder.cfg.Push(g.Index, *e)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 const (
 	// pacingEpoch is the interval over which the load of clients is counted.
 	pacingEpoch = 250 * time.Millisecond
-	// maxPause is the longest pause between two bundles, and fullLoad the entries in an epoch from which it applies.
-	maxPause, fullLoad = 3 * time.Millisecond, 200
+	// maxPause is the pause between two bundles from fullLoad entries in an epoch on. It is shorter below that.
+	maxPause, fullLoad = 2 * time.Millisecond, 200
 	// minPacedClients is from how many active clients bundles are paced.
 	minPacedClients = 16
 )
