@@ -117,8 +117,11 @@ type reader struct {
 // streamBuffer is how much is read from a stream at once. No text is longer.
 const streamBuffer = 64 << 10
 
+// firstStreamBuffer is the buffer until a stream proves longer. Most excerpts fit, and a client reads one with each link.
+const firstStreamBuffer = 512
+
 func newStreamReader(src io.Reader) reader {
-	return reader{src: src, buf: make([]byte, 0, streamBuffer)}
+	return reader{src: src, buf: make([]byte, 0, firstStreamBuffer)}
 }
 
 func (r *reader) left() int {
@@ -140,7 +143,11 @@ func (r *reader) ready(n int) bool {
 	if left := len(r.buf) - r.at; n <= left || r.src == nil {
 		return n <= left
 	}
-	kept := copy(r.buf[:cap(r.buf)], r.buf[r.at:])
+	rest := r.buf[r.at:]
+	if cap(r.buf) < streamBuffer && (len(r.buf) == cap(r.buf) || n > cap(r.buf)) {
+		r.buf = make([]byte, 0, streamBuffer)
+	}
+	kept := copy(r.buf[:cap(r.buf)], rest)
 	got, _ := io.ReadAtLeast(r.src, r.buf[kept:cap(r.buf)], n-kept)
 	r.buf, r.at = r.buf[:kept+got], 0
 	return n <= len(r.buf)
