@@ -83,6 +83,7 @@ func (ts *trunks) run(t *trunk, to uint64) {
 	if t.err = err; err == nil {
 		t.conn = mux.New(mux.Config{
 			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.FastIdle * ls.ElectionTimeout,
+			MayYield: func() bool { return ls.Scheduling.Allowance(1) == 0 },
 		})
 	}
 	close(t.done)

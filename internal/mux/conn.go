@@ -28,6 +28,8 @@ type Config struct {
 	// MaxUnread bounds the bytes that wait for the receiver of one stream.
 	MaxUnread int
 
+	// MayYield reports whether a yield is cheap in this process. If so, concurrent callers yield to share a write. It may be nil.
+	MayYield func() bool
 	// IdleTimeout ends a link that has had no stream for so long. Zero keeps it.
 	IdleTimeout time.Duration
 }

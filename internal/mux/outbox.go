@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"runtime"
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -12,6 +13,8 @@ const (
 	maxUnanswered = 16 << 10
 	// maxSpare is the largest buffer that is kept between writes.
 	maxSpare = 16 << 10
+	// crowdMemory is for how many frames a link counts as crowded.
+	crowdMemory = 16
 )
 
 // An outbox has the frames that a Conn is to write. Its mutex guards it.
@@ -19,6 +22,7 @@ type outbox struct {
 	frames     [][]byte
 	spare      []byte
 	unanswered int       // bytes queued since the other end was heard
+	crowd      int       // frames until the link is crowded no more
 	writing    bool      // somebody writes until frames is empty
 	corked     bool      // Deliver runs, and flushes afterwards
 	room       sync.Cond // signals that a frame was written, or a stream has ended
@@ -39,6 +43,14 @@ func (c *Conn) queueLocked(r record) {
 
 // congestedLocked reports whether a full frame waits behind the write that is under way.
 func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
+
+// crowdedLocked counts a frame, and reports whether recent ones were sent while others had no answer yet.
+func (c *Conn) crowdedLocked() bool {
+	if c.crowd = max(c.crowd-1, 0); c.unanswered > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
+		c.crowd = crowdMemory
+	}
+	return c.crowd > 0
+}
 
 // flushLocked writes what is queued. The caller makes the first write itself if that cannot block, which saves a hand-over.
 func (c *Conn) flushLocked() {
@@ -68,6 +80,11 @@ func (c *Conn) flushAsideLocked() {
 func (c *Conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.crowd > 0 { // callers that are runnable add their frames first
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+	}
 	for len(c.frames) > 0 {
 		c.writeLocked()
 	}

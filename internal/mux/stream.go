@@ -50,10 +50,11 @@ func (s *Stream) Send(frame []byte) error {
 		if frame = frame[len(part):]; len(frame) == 0 {
 			kind = recordLast
 		}
+		crowded := c.crowdedLocked()
 		c.queueLocked(record{kind: kind, id: s.id, payload: part})
 		switch {
 		case !s.backpressure && kind == recordPart: // a flush releases the mutex, and another Send could come between the parts
-		case s.inline == nil: // a handshake or a relay: more is likely to follow
+		case s.inline == nil, crowded: // a handshake, a relay or many callers: more is likely to follow
 			c.flushAsideLocked()
 		default:
 			c.flushLocked()
