@@ -80,8 +80,7 @@ func workerMain() int {
 	ctx, end := context.WithCancel(context.Background())
 	defer end()
 	go func() {
-		var o order
-		for in.Decode(&o) == nil {
+		for o := (order{}); in.Decode(&o) == nil; o = (order{}) { // else a field that is left out would keep its last value
 			if o.Do == orderEnd {
 				end()
 				continue
