@@ -55,7 +55,7 @@ func (w *DelayWatch) loop(onChange func(slow bool)) {
 	for pause := w.LossTimeout() / 6; w.SleepAndSample(pause); {
 		peers := w.local.Host.Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == w.ReplicaID || r.Age > w.LossTimeout()+w.Scheduling.Allowance(4)
+			return id == w.ReplicaID || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
 		})
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
 		w.local.Host.ReportDelays(report)

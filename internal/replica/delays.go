@@ -73,7 +73,11 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	defer r.leave()
 	r.delays.note(r.id, raft.DelayReport{Delays: d})
 	leader, _ := r.shards[0].Leader()
-	if r.carrier.isolated.Load() || !r.delays.due(leader, d, r.try*9/10) {
+	every := r.try * 9 / 10
+	if d.Total() < newsworthy { // an idle leader wakes for each report
+		every *= 3
+	}
+	if r.carrier.isolated.Load() || !r.delays.due(leader, d, every) {
 		return
 	}
 	receivers := []uint64{leader}

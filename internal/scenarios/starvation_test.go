@@ -138,7 +138,7 @@ func TestNothingMovesToAnOlderVersion(t *testing.T) {
 		for id := range x.nodes {
 			report(id, false)
 		}
-		simtest.Elapse(5 * time.Second)
+		simtest.Elapse(10 * time.Second)
 		x.starve(busyDelay, 1)
 		require.Zero(t, x.termsIn(20*time.Second))
 		report(3, true)
