@@ -62,7 +62,7 @@ func fullPlan() plan {
 		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
-		rate: wantOperations, rates: []float64{2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
+		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second,
 		busy:    fullBusyPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},

@@ -40,7 +40,7 @@ func (b *bench) stress(ctx context.Context, s stage, sustained amount) error {
 	return err
 }
 
-// serviceDeaths has all clients connect at once, and then kills one replica after another under the lowest rate of the mix.
+// serviceDeaths has all clients connect at once, and then kills one replica after another under a ninth of the mix.
 func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
 	clients, err := b.gather(ctx, c, clientsName, "clients-deaths-", 0)
 	if err != nil {
@@ -58,7 +58,7 @@ func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
 		}
 	}
 	for _, event := range []string{leaderDies, ownerDies, gatewayDies} {
-		if err := b.offerWhile(ctx, s, amount{slices.Min(b.plan.rates), fastShare}, event); err != nil {
+		if err := b.offerWhile(ctx, s, amount{max(slices.Min(b.plan.rates), b.plan.rate/9), fastShare}, event); err != nil {
 			return fmt.Errorf("%s: %w", event, err)
 		}
 	}
