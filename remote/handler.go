@@ -20,8 +20,8 @@ type HandlerOptions struct {
 	Authorize func(ctx context.Context, a Access) error
 	// MaxClients is how many clients may be linked to this replica at once. Others are sent to other replicas: first those
 	// of the name, or without certificates the host, that has most. As many sessions of processes in other languages may be open
-	// that were opened through this replica. One name or host gets at most half of these. A client that uses the fast tier has up to
-	// eight connections more, which do not count. Default: 16384.
+	// that were opened through this replica. One name or host gets at most half of these. A client that uses the fast tier also
+	// connects to the other replicas, which does not count. Default: 16384.
 	MaxClients int
 	// Quotas limit what the clients of one name, or without certificates of one host, may acquire through this replica: all
 	// of them together, or with PerSession each client by itself. A process in another language counts with all that its session

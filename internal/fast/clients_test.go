@@ -23,8 +23,11 @@ import (
 
 // A client asks a slot for names of others, and for what no slot has. It is not listened to.
 func TestClientsKeepToTheirSlot(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		ctx, c := simtest.Soon(t), client()
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		ctx := simtest.Soon(t)
+		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, simtest.WithoutStreams(l.Dial)) // so that l.Last leads to the slot
+		require.NoError(t, err)
+		defer c.Close()
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		other := "fast/other"
@@ -80,5 +83,34 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		s.Heal()
 		require.ErrorIs(s.T, (<-zombie).Err, server.ErrDelayed)
 		require.Empty(s.T, s.Claims(name))
+	})
+}
+
+// The link to a paused slot shares its connection with the client's own, whose calls must not wait behind it.
+func TestPausedSlotDelaysNoOtherStream(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx, slot := simtest.Soon(t), lab.SlotOf("fast/job")
+		owner := simtest.SlotOrder(l.Nodes[1], slot)[0]
+		l.Way.Reach(owner)
+		_, err := l.Nodes[owner].Describe(ctx, "fast/job")
+		require.NoError(t, err)
+		c := client()
+		h, err := c.Acquire(ctx, "fast/job")
+		require.NoError(t, err)
+		synctest.Wait()
+		paused := fast.ProbeSlotAt(probe.Parts(l.Nodes[owner]).Owner, slot)
+		require.True(t, paused.Stop(ctx))
+		released := make(chan error, 1)
+		go func() { released <- h.Release(ctx) }()
+		synctest.Wait()
+
+		began := time.Now()
+		_, err = c.Acquire(ctx, "job")
+		took, early := time.Since(began), len(released)
+		paused.GoOn()
+		require.NoError(t, err)
+		require.Zero(t, took)
+		require.Zero(t, early)
+		require.NoError(t, <-released)
 	})
 }
