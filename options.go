@@ -189,7 +189,8 @@ type Options struct {
 
 	snapshots uint64 // tests: entries between two snapshots
 
-	schedulingDelay func() time.Duration // tests: replaces the measurement
+	schedulingDelay func() time.Duration  // tests: replaces the measurement
+	scheduling      *proc.SchedulingMeter // of the node, once the defaults are filled in
 
 	hardware *lab.Hardware // of package locktest; nil for the machine's own
 	start    node.Opener   // of tests; nil for that of production
@@ -282,6 +283,7 @@ func (o *Options) fillDefaults() {
 	if o.level == 0 {
 		o.level = wire.Version
 	}
+	o.scheduling = proc.NewSchedulingMeter(o.schedulingDelay)
 	o.Members, o.Quotas = maps.Clone(o.Members), slices.Clone(o.Quotas)
 	o.Contacts = maps.Clone(o.Contacts)
 	delete(o.Contacts, o.ReplicaID) // who it is itself need not be asked
@@ -364,6 +366,7 @@ func (o *Options) config() replica.Config {
 		OnFatal:         o.OnFatal,
 		Level:           o.level,
 		SnapshotEntries: o.snapshots,
+		Allowance:       o.scheduling.Allowance,
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Faults:          o.faults,
@@ -376,7 +379,7 @@ func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
 		MaxLevel: o.level, Log: o.Logger, Clock: o.clock, Trust: o.trust, Jitter: o.jitter,
-		Scheduling: proc.NewSchedulingMeter(o.schedulingDelay),
+		Scheduling: o.scheduling,
 	}}
 	if f := o.OnJeopardy; f != nil {
 		c.OnJeopardy = func(s *holder.Session, until time.Time) { f((*Session)(s), until) }

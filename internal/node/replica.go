@@ -46,7 +46,6 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 	}
 	r := newReplica(c, &engine)
 	ls := r.local
-	engine.Allowance = ls.Scheduling.Allowance
 	n := newNode(ls.Holder, r.fast.Tier, r.fast, c.Tracer, r)
 	host, id, err := open(engine, ls.Machines(), raft.Events{
 		Leader: r.onLeader, Refused: ls.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,

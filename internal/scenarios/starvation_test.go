@@ -44,7 +44,7 @@ func inStarvedSim(t *testing.T, test func(t *testing.T, x *starvedSim)) {
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		x.Sim, x.t, x.nodes = s, t, nodes
 		simtest.AwaitFeatureLevel(t, nodes, server.BundleLevel)
-		s.Lead(1)
+		s.Alter(func() { s.Lead(1) })
 		simtest.Elapse(time.Second)
 		test(t, x)
 	})
