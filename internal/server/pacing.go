@@ -10,7 +10,7 @@ const (
 	// pacingEpoch is the interval over which the load of clients is counted.
 	pacingEpoch = 250 * time.Millisecond
 	// maxPause is the pause between two bundles from fullLoad entries in an epoch on. It is shorter below that.
-	maxPause, fullLoad = 2 * time.Millisecond, 200
+	maxPause, fullLoad = time.Millisecond, 200
 	// minPacedClients is from how many active clients bundles are paced.
 	minPacedClients = 16
 )
