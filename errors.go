@@ -61,8 +61,8 @@ var (
 	// *NoQuorumError, which says who cannot be reached, and why. A client finds it once its replica has told it.
 	ErrNoQuorum = errs.ErrNoQuorum
 	// ErrBusy is returned at once when the node's send queue is full: one for acquires, one
-	// for other calls. Calls whose ctx has ended do not count. An acquire also gets it if the
-	// cluster is so overloaded that no answer could come before the deadline of its ctx.
+	// for other calls. Calls whose ctx has ended do not count. An acquire of a client also gets it if
+	// the cluster is so overloaded that no answer could come before the deadline of its ctx.
 	ErrBusy = errs.ErrBusy
 	// ErrQuota is returned at once when an acquire would exceed one of Options.Quotas. The
 	// error is a *QuotaError, which says which quota, and when to retry.

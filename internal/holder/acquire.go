@@ -2,10 +2,13 @@ package holder
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/internal/admission"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -44,6 +47,29 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 	return s.holder.router.Route(ctx, s, r, wait)
 }
 
+// Admit waits until an overloaded cluster can take an acquire of a client. The caller ends the turn when it has its answer.
+func (hr *Holder) Admit(ctx context.Context, r *Request) (*admission.Turn, error) {
+	if !hr.gate.Congested() || r.Options.Linger > 0 { // which may be granted from memory
+		return nil, nil
+	}
+	lane := shard.Slots // of the strict tier
+	if r.IsFast() {
+		lane = shard.SlotOf(r.Name)
+	}
+	turn, err := hr.gate.Enter(ctx, lane)
+	if err == nil {
+		return turn, nil
+	}
+	refusal := locktype.RefusalBusy
+	if !errors.Is(err, errs.ErrBusy) {
+		refusal, err = locktype.RefusalGaveUp, hr.NoAnswer(err)
+	}
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	hr.stats.refused(refusal)
+	return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+}
+
 // Acquire takes what is asked for, for a session or, if that is nil, the node's own. It
 // also tells whether a claim waited in the queue.
 func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool) (h *Hold, queued bool, err error) {
@@ -68,7 +94,7 @@ func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool)
 // AcquireIn claims what is asked for of one group and waits for the answer.
 func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold, queued bool, err error) {
 	hr := s.holder
-	h, answer, next, err := hr.beginClaim(ctx, s, r, wait)
+	h, answer, next, err := hr.beginClaim(s, r, wait)
 	if err != nil {
 		hr.answers.Put(answer) // nobody knows of it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
@@ -105,11 +131,8 @@ func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold,
 
 // beginClaim queues a claim to be sent, and returns what will have a token when it was
 // answered. What its caller is to send for it is in next: see nextPushLocked.
-func (hr *Holder) beginClaim(
-	ctx context.Context, s *Session, r Request, wait bool,
-) (h *Hold, told chan struct{}, next wire.Entry, err error) {
+func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
 	g := hr.GroupOf(r.Name)
-	left, bounded := g.timeLeft(ctx)
 	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.cfg.Resumable) {
 		r.Options.Linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
 	}
@@ -134,11 +157,6 @@ func (hr *Holder) beginClaim(
 	case g.proposer.acquiring() >= maxPending:
 		hr.stats.refused(locktype.RefusalBusy)
 		return nil, told, next, errs.ErrBusy
-	case bounded:
-		if err := g.shedLocked(left); err != nil {
-			hr.stats.refused(locktype.RefusalBusy)
-			return nil, told, next, err
-		}
 	}
 	hr.kept.vacateLocked(&r)
 	if err := hr.quotas.Admit(quota.Ticket{Account: s.quota, Rule: h.rule, Names: r.Names}, wait); err != nil {

@@ -60,7 +60,9 @@ func (g *Group) windowLocked() int {
 
 // settledLocked is told of each batch that is known to have been applied.
 func (g *Group) settledLocked(b *batch) {
-	g.timedLocked(b)
+	if gate := g.holder.gate; gate != nil {
+		gate.Observe(g.holder.Age() - b.made)
+	}
 	if g.direct.batch != b {
 		return
 	}

@@ -3,7 +3,6 @@ package holder
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -22,8 +21,6 @@ type Group struct {
 	holder *Holder
 	booted chan struct{} // closed once this incarnation has begun in the log
 	ready  chan struct{} // closed once it may ask for anything
-
-	congested atomic.Bool // the last batch was slow: see shed.go
 
 	// Env.Mu guards all below, and is taken after the state machine's lock.
 	leader, term uint64

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/admission"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -27,6 +28,7 @@ type Holder struct {
 	groups  []*Group
 	quotas  *quota.Set // nil if there are none
 	pacer   tokenPacer
+	gate    *admission.Gate // of a client, and shared with its holders in slots; nil in a replica
 
 	// Every call reads these, and none takes the mutex for it.
 	own      atomic.Pointer[Session]                // the node's own
@@ -87,6 +89,11 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 		work:     make(chan *Group, limits.Window),
 		wanted:   make(chan struct{}, 1),
 		resting:  limits.Window,
+	}
+	if cfg.parent != nil {
+		hr.gate = cfg.parent.gate
+	} else if cfg.Push != nil {
+		hr.gate = admission.New(e)
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))

@@ -30,7 +30,6 @@ type proposer struct {
 	last     uint64            // number of the last batch made
 	sent     map[uint64]*batch // batches under way
 	spare    *batch            // that a caller sent, and that was applied: the next one uses its room
-	took     time.Duration     // the last batch that was applied, from when it was made
 	wake     func()            // is called when there is something to send
 	onSettle func(*batch)      // is told of each batch that settle has ended; may be nil
 

@@ -56,6 +56,7 @@ var mayImport = map[string][]string{
 	"internal/soak":                {},                                                  // runs the test binary, and imports nothing of it
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
+	"internal/admission":           {"internal/errs", "internal/proc"},
 	"internal/mux":                 {"internal/protocol"},
 	"internal/memlog":              {"internal/raft", "internal/link"},
 	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                                                                                                                                                                        // for tests only
@@ -92,7 +93,7 @@ var mayImport = map[string][]string{
 	"internal/protocol":  {"fencing", "internal/errs", "internal/link", "internal/lockfsm", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/quota":     {"internal/errs", "internal/limits", "internal/shard", "internal/wire", "locktype", "sessions"},
 	"internal/health":    {"internal/peer", "internal/proc", "locktype"},
-	"internal/holder":    {"fencing", "internal/check", "internal/errs", "internal/histogram", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/holder":    {"fencing", "internal/admission", "internal/check", "internal/errs", "internal/histogram", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/local":     {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/raft", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/members":   {"internal/check", "internal/errs", "internal/health", "internal/limits", "internal/local", "internal/lockfsm", "internal/peer", "internal/proc", "internal/protocol", "internal/raft", "internal/replica", "internal/wire", "locktype", "sessions"},
 	"internal/backup":    {"fencing", "internal/errs", "internal/holder", "internal/limits", "internal/local", "internal/lockfsm", "internal/machine", "internal/peer", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue"},

@@ -86,6 +86,11 @@ func (n *Node) Route(ctx context.Context, s *holder.Session, r holder.Request, w
 }
 
 func (n *Node) acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+	turn, err := n.holder.Admit(ctx, &r)
+	if err != nil {
+		return nil, false, err
+	}
+	defer turn.End()
 	if r.IsFast() {
 		return n.tier.Acquire(ctx, s, r, wait)
 	}

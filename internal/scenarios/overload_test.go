@@ -16,58 +16,45 @@ import (
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
-func TestAcquireThatCannotMeetItsDeadlineIsRefused(t *testing.T) {
+func TestOverloadedClientTakesTurns(t *testing.T) {
 	const trip = 400 * time.Millisecond
-	for tier, name := range map[string]func(i int) string{
-		"strict": func(i int) string { return fmt.Sprint("job", i) },
-		"fast":   func(i int) string { return nameInSlot(0, i) },
-	} {
-		t.Run(tier, func(t *testing.T) {
-			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-				c, calls := client(), 0
-				c.Stats() // which starts the counting
-				var beside sync.WaitGroup
-				defer beside.Wait()
-				acquire := func(i int, patience time.Duration) error {
-					ctx, cancel := context.WithTimeout(t.Context(), patience)
-					defer cancel()
-					_, err := c.Acquire(ctx, name(i))
-					return err
-				}
-				next := func(patience time.Duration) error { calls++; return acquire(calls, patience) }
-				fillWindow := func() {
-					for range 2 {
-						calls++
-						i := calls
-						beside.Go(func() { assert.NoError(t, acquire(i, time.Minute)) })
-						synctest.Wait()
-					}
-					simtest.Elapse(trip / 4)
-				}
-				require.NoError(t, next(time.Minute))
-				l.Way.Is(simtest.Slow(trip))
-				fillWindow()
-				require.ErrorIs(t, next(trip/8), context.DeadlineExceeded, "one slow batch may have met an election")
-				beside.Wait()
-				simtest.Elapse(2 * trip)
-				require.NoError(t, next(trip*5/4), "nothing is in flight")
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		c := client()
+		c.Stats() // which starts the counting
+		releaseAll(t, holdInEachSlot(t, c))
+		l.Way.Is(simtest.Slow(trip))
+		kept, err := c.Acquire(simtest.Soon(t), "kept")
+		require.NoError(t, err)
+		_, err = c.Acquire(simtest.Soon(t), "second")
+		require.NoError(t, err)
 
-				fillWindow()
-				began := time.Now()
-				err := next(trip * 5 / 4)
-				require.ErrorIs(t, err, quorumlock.ErrBusy)
-				require.ErrorContains(t, err, "a round trip takes 400ms, and ctx has 500ms left")
-				require.True(t, quorumlock.Retryable(err))
-				require.Zero(t, time.Since(began))
-				require.EqualValues(t, 1, c.Stats().Refusals[quorumlock.RefusalBusy])
-				require.NoError(t, next(2*trip), "it has the time")
-
-				l.Way.Is(lab.Faults{})
-				beside.Wait()
-				require.NoError(t, next(time.Millisecond))
-			})
-		})
-	}
+		began := time.Now()
+		var callers sync.WaitGroup
+		for slot := range 3 {
+			for i := range 4 {
+				callers.Go(func() {
+					_, err := c.Acquire(t.Context(), nameInSlot(slot, i))
+					assert.NoError(t, err)
+					assert.Greater(t, time.Since(began), time.Duration(slot)*trip)
+				})
+			}
+			synctest.Wait()
+		}
+		simtest.Elapse(trip / 4)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = c.Acquire(ctx, "late")
+		require.ErrorIs(t, err, quorumlock.ErrBusy)
+		require.ErrorContains(t, err, `acquire "late": `)
+		require.ErrorContains(t, err, "overloaded: an answer would take 1.5s, and ctx has 1s left")
+		require.True(t, quorumlock.Retryable(err))
+		require.EqualValues(t, 1, c.Stats().Refusals[quorumlock.RefusalBusy])
+		require.Equal(t, trip/4, time.Since(began))
+		require.NoError(t, kept.Release(ctx))
+		require.Equal(t, trip+trip/4, time.Since(began), "a release waits for no turn")
+		callers.Wait()
+		l.Way.Is(lab.Faults{})
+	})
 }
 
 // With nothing but requests in flight, renewals would add to an overload and protect nothing.
@@ -109,7 +96,7 @@ func TestBundlesGrowWithTheLoad(t *testing.T) {
 			simtest.Elapse(gap)
 		}
 		callers.Wait()
-		require.Less(t, s.Length()-entries, calls/2/6)
+		require.Less(t, s.Length()-entries, calls/2/3)
 
 		for i, c := range all {
 			callers.Go(func() {
