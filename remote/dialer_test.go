@@ -110,9 +110,12 @@ func TestCredentials(t *testing.T) {
 		require.NoError(t, err)
 		defer client.Close()
 		ofLink := latest.Load()
-		_, err = client.Acquire(patiently(t), "fast/a")
+		urls, err := parse(o.Replicas, nil)
 		require.NoError(t, err)
-		require.Greater(t, latest.Load(), ofLink, "the link to a slot has one too")
+		further, err := newDialer(urls, nil, o.Token).dial(patiently(t))
+		require.NoError(t, err)
+		further.Close()
+		require.Greater(t, latest.Load(), ofLink, "a connection for the fast tier has one too")
 	})
 	t.Run("refused", func(t *testing.T) {
 		token := func(context.Context) (string, error) { return "hidden", nil }

@@ -30,6 +30,9 @@ type Config struct {
 	// Allowance returns what a timeout needs in addition if what it bounds waits so many times for a processor. It may be nil.
 	Allowance func(waits int) time.Duration
 
+	// Paced reports whether an entry is of a proposer that pauses between its proposals under load. It may be nil.
+	Paced func(entry []byte) bool
+
 	// Certificates are nil for connections without TLS.
 	Certificates *peer.Certificates
 

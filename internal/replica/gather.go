@@ -11,13 +11,10 @@ import (
 )
 
 const (
-	// gatherTime is how long a proposal waits for the round before it, at most, and maxGatherTime how long while rounds are congested.
-	gatherTime, maxGatherTime = 2 * time.Millisecond, 50 * time.Millisecond
+	// gatherTime is how long a proposal waits for the round before it, at most.
+	gatherTime = 2 * time.Millisecond
 	// companyTime is how long a round waits for others after the one before it, at most.
 	companyTime = time.Millisecond
-	// After rounds of a crowd of proposals, the first of the next waits for crowdTime, if it comes within crowdMemory.
-	// Replicas that pace their clients propose at about the same moment, but later than companyTime.
-	crowd, crowdTime, crowdMemory = 3, 2 * time.Millisecond, 5 * time.Millisecond
 )
 
 // A gatherer hands proposals to the engine of the replica that leads their group. A round of
@@ -38,18 +35,19 @@ type gatherer struct {
 	until    time.Time   // and until when
 	late     *time.Timer // runs while something waits
 
-	congestion congestion
+	pacedRounds
 }
 
 func (g *gatherer) add(e raftpb.Entry) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.waiting = append(g.waiting, e)
-	wait := max(gatherTime, min(4*g.congestion.delay, maxGatherTime))
+	g.notePaced(e.Cmd[1+tagLen:])
+	wait := max(gatherTime, g.roundWait())
 	if g.round == 0 {
 		if len(g.waiting) < g.expected {
-			if len(g.waiting) == 1 && g.expected >= crowd && time.Since(g.until) < crowdMemory {
-				g.until = time.Now().Add(max(crowdTime, g.congestion.delay))
+			if company := g.pacedCompany(); len(g.waiting) == 1 && company > 0 && time.Since(g.until) < pacedGap {
+				g.until = time.Now().Add(company)
 			}
 			wait = time.Until(g.until)
 		} else {
@@ -93,11 +91,11 @@ func (g *gatherer) committed(numbers []uint64) {
 		return
 	}
 	now := time.Now()
-	g.congestion.observe(now.Sub(g.began))
+	g.timeRound(now.Sub(g.began))
 	company := min(now.Sub(g.began)/2, companyTime)
 	met := g.size + len(g.waiting)
-	if expected := max(met, g.before); expected >= crowd && len(g.waiting) < expected {
-		company = max(company, g.congestion.delay)
+	if len(g.waiting) < max(met, g.before) {
+		company = max(company, g.pacedCompany())
 	}
 	g.round, g.expected, g.before, g.until = 0, max(met, g.before), met, now.Add(company)
 	switch {
@@ -116,20 +114,6 @@ func (g *gatherer) expire() {
 	if len(g.waiting) > 0 {
 		g.beginLocked()
 	}
-}
-
-// A congestion is by how much rounds take longer than they can. Distance and a slow disk do not count, and a shortage of
-// processor time does. Overlapping rounds would only add to that.
-type congestion struct{ delay, fastest time.Duration }
-
-// maxCongestion bounds the delay of one round, which may have met an election.
-const maxCongestion = 20 * time.Millisecond
-
-func (c *congestion) observe(took time.Duration) {
-	if c.fastest += c.fastest / 1024; c.fastest == 0 || took < c.fastest {
-		c.fastest = took
-	}
-	c.delay += (min(took-c.fastest, maxCongestion) - c.delay) / 8
 }
 
 // entry is what the engine makes of a command that was proposed to it. It wants a key, by which

@@ -53,6 +53,12 @@ func (c *watchedClient) dial(ctx context.Context) (link.Stream, error) {
 	return watchedStream{s, c, sync.OnceFunc(func() { c.open.Add(-1) })}, nil
 }
 
+// Close also ends the links at the replicas, which a fault may keep from hearing of it.
+func (c *watchedClient) Close() {
+	_ = c.Node.Close()
+	c.way.Cut()
+}
+
 // watchClient connects a client that has the addresses of some replicas, and begins at the first. The caller closes it.
 func watchClient(t *testing.T, l *simtest.Links, wrap func(link.Dial) link.Dial, addresses ...uint64) *watchedClient {
 	c := &watchedClient{way: l.NewWay(addresses...)}

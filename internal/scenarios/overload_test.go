@@ -46,7 +46,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		_, err = c.Acquire(ctx, "late")
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.ErrorContains(t, err, `acquire "late": `)
-		require.ErrorContains(t, err, "overloaded: an answer would take 1.5s, and ctx has 1s left")
+		require.ErrorContains(t, err, "overloaded: an answer would take 1.9s, and ctx has 1s left")
 		require.True(t, quorumlock.Retryable(err))
 		require.EqualValues(t, 1, c.Stats().Refusals[quorumlock.RefusalBusy])
 		require.Equal(t, trip/4, time.Since(began))

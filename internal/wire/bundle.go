@@ -24,10 +24,15 @@ func AppendBundle(b []byte, entries [][]byte) []byte {
 	})
 }
 
+// IsBundle reports whether an entry of the log begins like a bundle.
+func IsBundle(b []byte) bool {
+	return len(b) >= 2 && b[0] >= bundleVersion && b[1] == smallArray|bundleArity
+}
+
 // Unbundle appends to list what an entry of the log holds: several, if it is a bundle, and else itself. They are views of b. A
 // malformed bundle holds nothing.
 func Unbundle(list [][]byte, b []byte) [][]byte {
-	if len(b) < 2 || b[0] < bundleVersion || b[1] != smallArray|bundleArity {
+	if !IsBundle(b) {
 		return append(list, b)
 	}
 	r, whole := reader{buf: b[2:]}, list
