@@ -11,6 +11,10 @@ import (
 // one goroutine that never blocks adds on its processor.
 const StarvedAbove = 10 * time.Millisecond
 
+// maxAllowance bounds the allowance for one wait. A process that is stopped during a sample measures the stop, and a timeout
+// that is set afterwards must still end.
+const maxAllowance = 2 * time.Second
+
 // A SchedulingMeter knows how long the goroutines of this process wait for a processor. All Envs of a node share one. It has no
 // goroutine: one loop of the node calls SleepAndSample. docs/design/starvation.md has the reasons.
 type SchedulingMeter struct {
@@ -85,7 +89,7 @@ func (m *SchedulingMeter) allow(wait time.Duration) {
 	if wait < StarvedAbove {
 		wait = 0
 	}
-	m.allowance.Store(int64(wait))
+	m.allowance.Store(int64(min(wait, maxAllowance)))
 }
 
 // Probe measures the allowance at once. The process may have become busy since the last sample, or have none yet.

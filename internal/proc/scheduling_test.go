@@ -75,3 +75,17 @@ func TestWorstIncludesAnOverdueSample(t *testing.T) {
 type stoppedTimers struct{ clock.Clock }
 
 func (c stoppedTimers) Timer(time.Duration) *clock.Timer { return c.Clock.Timer(time.Hour) }
+
+// A process that is stopped during a yield, or twice in a row, measures the stop.
+func TestAllowanceIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := meteredEnv(func() time.Duration { return time.Hour })
+		e.Scheduling.Probe()
+		require.Equal(t, maxAllowance, e.Scheduling.Allowance(1))
+		for range 3 {
+			e.SleepAndSample(time.Second)
+			require.Equal(t, maxAllowance, e.Scheduling.Allowance(1))
+		}
+		require.Equal(t, time.Hour, e.Scheduling.Starved())
+	})
+}
