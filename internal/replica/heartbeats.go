@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// overdueTicks without a heartbeat or an answer to one make a replica ask whether it is starved. The engine acts after six.
-	overdueTicks = 3
 	// heartbeatWaits is how often a heartbeat and its answer wait for a processor, if both ends are starved.
 	heartbeatWaits = 4
 	// aheadTicks is how many repetitions are scheduled at once. Each has its own timer, since any one may wait in the run queue.
 	aheadTicks = 6
+	// maxProbeWait bounds what a probe counts for: the process may have been stopped during it.
+	maxProbeWait = 2 * time.Second
 )
 
 // A heartbeatRepeater keeps the engine of a starved process from timing out over messages that wait to be read. Timers run on time
@@ -39,6 +39,12 @@ type heardHeartbeat struct {
 	at      time.Time
 }
 
+// overdueAfter is the silence after which a replica asks whether it is starved: a tick more than lies between two heartbeats.
+func (h *heartbeatRepeater) overdueAfter() time.Duration {
+	_, heartbeat := ticks(h.r.try)
+	return time.Duration(heartbeat+1) * h.r.tick
+}
+
 // heard notes the heartbeats and their answers in a batch.
 func (h *heartbeatRepeater) heard(batch raftpb.MessageBatch) {
 	messages := batch.Requests
@@ -51,13 +57,21 @@ func (h *heartbeatRepeater) heard(batch raftpb.MessageBatch) {
 		m.Hint, m.HintHigh = 0, 0 // which would confirm a read
 		h.mu.Lock()
 		if h.overdue == nil {
-			h.last, h.overdue = make(map[raftio.NodeInfo]heardHeartbeat), time.AfterFunc(overdueTicks*h.r.tick, h.probe)
+			h.last, h.overdue = make(map[raftio.NodeInfo]heardHeartbeat), time.AfterFunc(h.overdueAfter(), h.probe)
 		} else {
-			h.overdue.Reset(overdueTicks * h.r.tick)
+			h.overdue.Reset(h.overdueAfter())
 		}
 		h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = heardHeartbeat{batch, m, time.Now()}
 		h.mu.Unlock()
 	}
+}
+
+// hears is Replica.hears for the heartbeats of one shard, and the answers to them.
+func (h *heartbeatRepeater) hears(shard, replica uint64) bool {
+	h.mu.Lock()
+	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
+	h.mu.Unlock()
+	return ok && time.Since(last.at) < h.r.try+h.r.allowance(2)
 }
 
 // probe measures the scheduling delay now. The process may have become busy since its last sample.
@@ -108,11 +122,13 @@ func (h *heartbeatRepeater) repeat() {
 func (h *heartbeatRepeater) overdueNow(wait time.Duration) (due []heardHeartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if wait = max(wait, h.yielded); !h.yielding.IsZero() {
-		wait = max(wait, time.Since(h.yielding))
+	probed := h.yielded
+	if !h.yielding.IsZero() {
+		probed = max(probed, time.Since(h.yielding))
 	}
+	wait = max(wait, min(probed, maxProbeWait))
 	for _, last := range h.last {
-		if late := time.Since(last.at) - overdueTicks*h.r.tick; late > 0 && late < heartbeatWaits*wait {
+		if late := time.Since(last.at) - h.overdueAfter(); late > 0 && late < heartbeatWaits*wait {
 			due = append(due, last)
 		}
 	}

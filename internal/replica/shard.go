@@ -252,6 +252,9 @@ func (s *shard) Members() map[uint64]string {
 func (s *shard) Hears() bool {
 	r := s.r
 	leader := s.addressee()
+	if known, _ := s.Leader(); known == 0 && !r.repeater.hears(s.id, leader) {
+		return false // a leader that has stepped down keeps its term, and is still heard when it asks for votes
+	}
 	if leader != r.id {
 		return leader != 0 && r.hears(leader) && !r.missed(leader)
 	}

@@ -49,15 +49,18 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {
 			continue
 		}
-		m, again := batch.Requests[i], batch
+		m, envelope, heard := batch.Requests[i], batch, time.Now()
 		for _, after := range []time.Duration{r.try / 200, r.try / 40, r.try / 8} {
-			time.AfterFunc(after, func() {
-				if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term {
-					once := again
-					once.Requests = []raftpb.Message{m}
-					r.deliver(once)
-				}
-			})
+			time.AfterFunc(after, func() { r.deliverTimeoutNow(envelope, m, heard) })
 		}
+	}
+}
+
+// deliverTimeoutNow delivers m in the envelope of batch, unless the transfer is over. A timer may be late, and a leader that has
+// given the transfer up would be deposed by a replica that lacks its newest entries.
+func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, heard time.Time) {
+	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(heard) < r.try/3 {
+		batch.Requests = []raftpb.Message{m}
+		r.deliver(batch)
 	}
 }

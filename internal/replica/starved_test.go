@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
@@ -109,5 +111,80 @@ func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/2)
 		defer cancel()
 		require.NoError(t, c.running[c.lead].Transfer(ctx, c.follower))
+	})
+}
+
+// A leader without a quorum steps down in its term, and is still heard when it asks for votes.
+func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := peer.NewFaults(1)
+		c := newSimulatedReplicas(t, 5, func(o *Config) {
+			o.Faults, o.Allowance = net, func(waits int) time.Duration { return time.Duration(waits) * electionTimeout / 20 }
+		})
+		c.openAll()
+		lead := c.leader()
+		follower := lead%5 + 1
+		c.propose(follower, "first")
+		for id := range c.running {
+			if id != lead && id != follower {
+				net.Isolate(id)
+			}
+		}
+		time.Sleep(4 * electionTimeout)
+		for range 30 {
+			time.Sleep(electionTimeout / 10)
+			require.False(t, c.running[follower].Hears())
+		}
+	})
+}
+
+// The process was stopped for an hour while its probe waited in the run queue.
+func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		c.net.Isolate(c.lead)
+		h := &c.running[c.follower].host.(*Replica).repeater
+		time.Sleep(h.overdueAfter() + h.r.tick)
+		h.mu.Lock()
+		h.yielded = time.Hour
+		h.mu.Unlock()
+		time.Sleep(heartbeatWaits*maxProbeWait + 4*electionTimeout)
+		leader, _ := c.running[c.follower].Leader()
+		require.NotEqual(t, c.lead, leader)
+	})
+}
+
+// The timers of a stopped process fire when it resumes. By then the leader has given up the transfer.
+func TestOldRequestToTakeOverIsNotRepeated(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		r := c.running[c.follower].host.(*Replica)
+		_, term := r.shards[0].Leader()
+		leaderAfter := func(age time.Duration) uint64 {
+			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion},
+				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
+			time.Sleep(electionTimeout)
+			return c.leader()
+		}
+		require.Equal(t, c.lead, leaderAfter(electionTimeout))
+		require.Equal(t, c.follower, leaderAfter(electionTimeout/8))
+	})
+}
+
+// With a long election timeout, heartbeats are many ticks apart.
+func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const election = 3 * time.Second
+		c := newSimulatedReplicas(t, 3, func(o *Config) { o.ElectionTimeout = election })
+		c.openAll()
+		c.propose(c.leader(), "first")
+		time.Sleep(election)
+		begun := time.Now()
+		time.Sleep(3 * election)
+		for _, r := range c.running {
+			h := &r.host.(*Replica).repeater
+			h.mu.Lock()
+			scheduled := h.scheduled
+			h.mu.Unlock()
+			require.True(t, scheduled.Before(begun))
+		}
 	})
 }
