@@ -1,0 +1,138 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+)
+
+// A natTable drops what is sent over the connections that it has forgotten. New ones work.
+type natTable struct{ flushes atomic.Int32 }
+
+type natStream struct {
+	link.Stream
+	table *natTable
+	made  int32
+}
+
+func (n *natTable) track(s link.Stream, err error) (link.Stream, error) {
+	if err != nil {
+		return nil, err
+	}
+	return natStream{s, n, n.flushes.Load()}, nil
+}
+
+func (s natStream) Send(frame []byte) error {
+	if s.made != s.table.flushes.Load() {
+		return nil
+	}
+	return s.Stream.Send(frame)
+}
+
+func (n *natTable) connect(t *testing.T, l *simtest.Links, addresses ...uint64) *quorumlock.Node {
+	way := l.NewWay(addresses...)
+	client, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{
+		Dial:      func(ctx context.Context) (link.Stream, error) { return n.track(way.Dial(ctx)) },
+		Addresses: func() int { return len(addresses) },
+	})
+	require.NoError(t, err)
+	return client
+}
+
+type natHost struct {
+	raft.Host
+	table *natTable
+}
+
+func (h natHost) Connect(ctx context.Context, replica uint64) (raft.Stream, error) {
+	return h.table.track(h.Host.Connect(ctx, replica))
+}
+
+// atEachPhase runs a test at several moments between two renewals.
+func atEachPhase(t *testing.T, test func(t *testing.T, phase time.Duration)) {
+	for phase := 3 * time.Second; phase < 7*time.Second; phase += 500 * time.Millisecond {
+		t.Run(fmt.Sprint(phase), func(t *testing.T) { test(t, phase) })
+	}
+}
+
+func requireOutlivesFlush(t *testing.T, h *quorumlock.Hold, nat *natTable, after time.Duration) {
+	simtest.Elapse(after)
+	nat.flushes.Add(1)
+	simtest.Elapse(quorumlock.DefaultSessionTTL)
+	require.NoError(t, h.Err())
+}
+
+func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
+	atEachPhase(t, func(t *testing.T, phase time.Duration) {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+			var nat natTable
+			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			client := nat.connect(t, l, order[4], order[3], order[2], order[1], order[0])
+			defer client.Close()
+			h, err := client.Acquire(simtest.Soon(t), "fast/job")
+			require.NoError(t, err)
+			requireOutlivesFlush(t, h, &nat, phase)
+		})
+	})
+}
+
+func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
+	atEachPhase(t, func(t *testing.T, phase time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			var nat natTable
+			s, nodes := simtest.NewLog(1, 5), make(map[uint64]*quorumlock.Node)
+			for _, id := range s.IDs() {
+				o := s.Options(id)
+				lab.InstallEngine(&o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+					host, who := s.OpenReplica(id, zone, level, m, ev)
+					return natHost{host, &nat}, who
+				}, probe.Trust(o))
+				n, err := quorumlock.Open(o)
+				require.NoError(t, err)
+				nodes[id] = n
+				defer n.Close()
+			}
+			order := simtest.SlotOrder(nodes[1], lab.SlotOf("fast/job"))
+			h, err := nodes[order[4]].Acquire(simtest.Soon(t), "fast/job")
+			require.NoError(t, err)
+			requireOutlivesFlush(t, h, &nat, phase)
+		})
+	})
+}
+
+// Each read ends before the alarm of the client that it has woken.
+func TestShortReadsLeaveASilentLink(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		var nat natTable
+		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		client := nat.connect(t, l, order[4], order[0])
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		require.NoError(t, h.Release(simtest.Soon(t)))
+		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout)
+		nat.flushes.Add(1)
+		for range 120 {
+			ctx, cancel := context.WithTimeout(t.Context(), quorumlock.DefaultElectionTimeout/5)
+			_, err = client.Describe(ctx, "fast/job")
+			cancel()
+			if err == nil {
+				return
+			}
+			simtest.Elapse(quorumlock.DefaultElectionTimeout / 2)
+		}
+		require.NoError(t, err, "after 84 election timeouts")
+	})
+}
