@@ -49,6 +49,9 @@ func init() {
 		o := options.(*Options)
 		o.hardware, o.faults = h, h.Faults
 		o.trust = func() time.Duration { return h.Clock(boottime.Now()) }
+		if o.schedulingDelay == nil { // a loaded test machine is to cause no warning or hand-over
+			o.schedulingDelay = func() time.Duration { return 0 }
+		}
 	}
 	lab.InstallEngine = func(options any, start lab.StartEngine, clock func() time.Duration) {
 		o := options.(*Options)

@@ -367,6 +367,7 @@ func (o *Options) config() replica.Config {
 		Level:           o.level,
 		SnapshotEntries: o.snapshots,
 		Allowance:       o.scheduling.Allowance,
+		Paced:           wire.IsBundle,
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Faults:          o.faults,

@@ -46,7 +46,8 @@
 //
 // Everything except the hardware is real. Node returns the *quorumlock.Node of production,
 // with the same engine, protocol and log format. Time is real too. The default timeouts are
-// shorter than in production, so a lease ends after three seconds.
+// shorter than in production, so a lease ends after three seconds. No node counts as starved
+// of CPU, so a loaded test machine moves no leader by itself.
 //
 // # What is simulated
 //

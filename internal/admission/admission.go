@@ -32,7 +32,7 @@ type Gate struct {
 	last     time.Duration // the latest one
 	trip     time.Duration // what the next one is expected to take
 	observed time.Duration // when, as Env.Age counts
-	since    time.Duration // when the congestion began
+	occupied time.Duration // since when one turn has followed the other
 	current  *Turn
 	waiting  []*Turn // at most one for each lane
 }
@@ -73,7 +73,6 @@ func (g *Gate) setLocked(congested bool) {
 		return
 	}
 	g.congested.Store(congested)
-	g.since = g.observed
 	for !congested && g.current != nil {
 		g.nextLocked()
 	}
@@ -120,9 +119,13 @@ func (g *Gate) join(lane int, left time.Duration, bounded bool) (*Turn, error) {
 		place = len(g.waiting)
 	}
 	if g.current != nil && bounded {
-		// The congestion must have lasted: the last two batches may have been in flight together, during one election.
-		need := max(g.trip-(now-g.current.began), 0) + time.Duration(place+1)*g.trip
-		if need > left && max(now-g.current.began, g.observed-g.since) >= election/congestedPart {
+		// The evidence must be fresh: slow batches may have met an election or a failover that is over.
+		trip := g.trip
+		if g.last-g.fastest < election/congestedPart {
+			trip = g.last
+		}
+		need := max(trip-(now-g.current.began), 0) + time.Duration(place+1)*trip
+		if need > left && trip > g.fastest+election/congestedPart && now-g.occupied >= election/congestedPart {
 			return nil, fmt.Errorf("%w: the cluster is overloaded: an answer would take %v, and ctx has %v left",
 				errs.ErrBusy, need.Round(time.Millisecond), max(left, 0).Round(time.Millisecond))
 		}
@@ -132,6 +135,7 @@ func (g *Gate) join(lane int, left time.Duration, bounded bool) (*Turn, error) {
 	}
 	t := g.waiting[place]
 	if t.callers++; g.current == nil {
+		g.occupied = now
 		g.nextLocked()
 	}
 	return t, nil

@@ -108,6 +108,13 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		time.AfterFunc(trip, turn.End)
 		require.NoError(t, try(2*trip))
 
+		g.Observe(time.Millisecond)
+		require.True(t, g.Congested())
+		turn = <-enter(t.Context(), g, 0)
+		<-time.After(trip / 2)
+		time.AfterFunc(time.Millisecond, turn.End)
+		require.NoError(t, try(trip/4), "the last batch was quick")
+
 		<-time.After(5 * time.Second)
 		require.NoError(t, try(time.Millisecond))
 		require.False(t, g.Congested(), "the round trips are too old")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -30,6 +31,11 @@ func (u *Uplink) push(group int, e wire.Entry) {
 	}
 	if owner, ok := link.Near(stream).(protocol.InProcessServer); ok {
 		owner.ApplyEntry(group, e)
+		return
+	}
+	if !u.inSlot && proc.IsLocked(&u.sending) { // by a long write, perhaps to a frozen replica
+		frame := wire.AppendEntry([]byte{protocol.FrameEntry, byte(group)}, &e)
+		u.Holder.Go(func() { u.sendOver(stream, frame) })
 		return
 	}
 	room := frameRoom.Get().(*[]byte)

@@ -53,11 +53,10 @@ type slotRoute struct {
 }
 
 // add has a connection carry links from now on. The caller reads it, and closes the carrier when it ends.
-func (cs *carriers) add(s link.Stream, send func([]byte) error, replica uint64, idle time.Duration) *carrier {
-	c := &carrier{replica: replica, Conn: mux.New(mux.Config{
-		Send: send, Close: s.Close, MaxUnread: math.MaxInt, IdleTimeout: idle, // an excerpt may have any size
-		Go: func(f func()) bool { return cs.u.Holder.Go(f) },
-	})}
+func (cs *carriers) add(replica uint64, cfg mux.Config) *carrier {
+	cfg.MaxUnread = math.MaxInt // an excerpt may have any size
+	cfg.Go = func(f func()) bool { return cs.u.Holder.Go(f) }
+	c := &carrier{replica: replica, Conn: mux.New(cfg)}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.all = slices.Insert(slices.DeleteFunc(cs.all, (*carrier).Closed), 0, c)
@@ -88,7 +87,9 @@ func (cs *carriers) choose(slot int) *carrier {
 	defer cs.mu.Unlock()
 	r := &cs.routes[slot]
 	ways := slices.DeleteFunc(cs.usableLocked(r.owner), func(c *carrier) bool { return c == r.silent })
-	if len(ways) < max(cs.addresses(), 2) {
+	if r.silent != nil { // all connections may have fallen silent together, as after a change of the network
+		ways = slices.Insert(ways, min(1, len(ways)), nil)
+	} else if len(ways) < max(cs.addresses(), 2) {
 		ways = append(ways, nil)
 	}
 	turn := r.attempts
@@ -251,7 +252,7 @@ func (cs *carriers) dial() error {
 		return err
 	}
 	s = u.metered.Stream(s)
-	c := cs.add(s, s.Send, v.Replica, limits.FastIdle*hr.ElectionTimeout)
+	c := cs.add(v.Replica, mux.Config{Send: s.Send, Close: s.Close, IdleTimeout: limits.FastIdle * hr.ElectionTimeout})
 	if !hr.Go(func() {
 		defer context.AfterFunc(r.left, c.Close)()
 		c.Serve(hr.Ctx, s.Receive)

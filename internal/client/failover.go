@@ -51,6 +51,17 @@ func (u *Uplink) greetTimeout(tries, timeouts int) time.Duration {
 	return timeout
 }
 
+// allowance is what a timeout needs in addition in a starved process. Half of the trust that is left is kept for another replica.
+func (u *Uplink) allowance(waits int) time.Duration {
+	more := u.scheduling.Allowance(waits)
+	if more > 0 && u.Holder != nil {
+		if left := u.trustLeft(); left > 0 {
+			return min(more, left/2)
+		}
+	}
+	return more
+}
+
 // patience is for how much longer a client waits for a renewal to be acknowledged in a group.
 func (u *Uplink) patience(g *holder.Group) time.Duration {
 	hr, l := u.Holder, g.Lease()

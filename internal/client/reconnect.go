@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/mux"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -107,7 +108,7 @@ func (u *Uplink) watch(stream link.Stream, over <-chan struct{}) {
 		}
 		wait = often
 		for _, g := range hr.Groups() {
-			wait = min(wait, u.patience(g)+u.scheduling.Allowance(acknowledgeWaits))
+			wait = min(wait, u.patience(g)+u.allowance(acknowledgeWaits))
 		}
 		if wait <= 0 {
 			hr.Log.Log(hr.Ctx, u.news(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
@@ -140,7 +141,7 @@ func (u *Uplink) connect(ctx context.Context) (link.Stream, protocol.Welcome, er
 	}
 	timeouts := 0
 	for backoff, tries := limits.MinBackoff, 0; ; backoff, tries = min(2*backoff, 4*limits.MaxBackoff), tries+1 {
-		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts)+u.scheduling.Allowance(greetWaits))
+		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts)+u.allowance(greetWaits))
 		if err == nil || u.Holder == nil && (errors.Is(err, errs.ErrDenied) || err == errs.ErrTakenOver) {
 			return stream, w, err
 		}
@@ -217,7 +218,10 @@ func (u *Uplink) carry(stream link.Stream, w *protocol.Welcome) {
 	u.multiplexes.Store(w.Streams)
 	u.carriers.noteOwners(w.Owners)
 	if u.carrier = nil; w.Streams {
-		u.carrier = u.carriers.add(stream, func(frame []byte) error { return u.transmit(stream, frame) }, w.Replica, 0)
+		u.carrier = u.carriers.add(w.Replica, mux.Config{
+			Send: func(frame []byte) error { return u.transmit(stream, frame) }, Close: stream.Close,
+			Contended: func() bool { return proc.IsLocked(&u.sending) },
+		})
 	}
 }
 

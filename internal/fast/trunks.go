@@ -33,7 +33,8 @@ type trunk struct {
 // errNoTrunks is how an older version answers: it hangs up.
 var errNoTrunks = errors.New("quorumlock: replica takes no multiplexed links")
 
-// get returns the trunk to a replica. It replaces one that has ended, or has not answered for an election timeout.
+// get returns the trunk to a replica. It replaces one that has ended, or has owed an answer for a quarter of an election
+// timeout: a link that has timed out over it has little trust left.
 func (ts *trunks) get(to uint64) *trunk {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -43,7 +44,7 @@ func (ts *trunks) get(to uint64) *trunk {
 	case !proc.IsClosed(t.done):
 		return t
 	case t.err != nil:
-	case !t.conn.Closed() && t.conn.Silence() < ts.local.ElectionTimeout:
+	case !t.conn.Closed() && t.conn.Silence() < ts.local.ElectionTimeout/4+ts.local.Scheduling.Allowance(4):
 		return t
 	default:
 		t.conn.Close()

@@ -59,10 +59,11 @@ func (g *Group) parkRenewalsLocked() bool {
 	return true
 }
 
-// restLocked makes a client of a slot dormant if it is idle, and reports whether it is dormant.
+// restLocked makes a client of a slot dormant if it is idle, and reports whether it is dormant. It first needs a renewal since
+// it woke, or calls that give up early would never find that the link is silent.
 func (g *Group) restLocked() bool {
 	hr, d := g.holder, &g.holder.dormancy
-	if d.dormant || hr.cfg.mayRest == nil || !g.idleLocked() || !hr.cfg.mayRest() {
+	if d.dormant || d.unrenewed || hr.cfg.mayRest == nil || !g.idleLocked() || !hr.cfg.mayRest() {
 		return d.dormant
 	}
 	d.dormant = true

@@ -17,7 +17,9 @@ func (ro *Roster) slowLeaderLoop() {
 			return
 		}
 		if proc.Parallel(ro.leading(), (*memberGroup).leaveToFaster) == nil {
-			pause = ro.ElectionTimeout
+			if len(ro.leading()) == 0 { // else there was no heir this time
+				pause = ro.ElectionTimeout
+			}
 			continue
 		}
 		ro.Sleep(pause) // the group takes no proposals during an attempt

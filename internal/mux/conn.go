@@ -16,6 +16,8 @@ var ErrClosed = errors.New("quorumlock: link closed")
 type Config struct {
 	// Send writes a frame to the link. It is called once at a time, and does not keep the frame.
 	Send func(frame []byte) error
+	// Contended reports whether somebody else writes to the link, behind whom Send could wait. It may be nil.
+	Contended func() bool
 	// Close ends the link, and a Send that is under way.
 	Close func()
 	// Go runs a function in a goroutine that the node waits for. It reports false if the node has ended.
@@ -137,6 +139,9 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 	} else {
 		c.flushLocked()
 	}
+	for !c.dials() && c.congestedLocked() && !c.closed { // or a peer that reads nothing would pile up acknowledgements
+		c.room.Wait()
+	}
 	return records, err
 }
 
@@ -212,6 +217,7 @@ func (c *Conn) closeIf(due func() bool) {
 		return
 	}
 	c.closed, c.frames = true, nil
+	c.room.Broadcast()
 	for _, s := range c.streams {
 		s.endLocked()
 	}

@@ -311,3 +311,26 @@ func FuzzDeliver(f *testing.F) {
 		}
 	})
 }
+
+func TestCallerDoesNotWaitBehindAnotherWriter(t *testing.T) {
+	var stuck atomic.Bool
+	var free chan struct{}
+	withRig(t, func(dialer, _ *Config) {
+		send := dialer.Send
+		dialer.Contended = stuck.Load
+		dialer.Send = func(frame []byte) error {
+			if stuck.Load() {
+				<-free
+			}
+			return send(frame)
+		}
+	}, func(t *testing.T, r *rig) {
+		free = make(chan struct{}) // of the bubble
+		mine, theirs := r.open(t, false)
+		mine.Inline(func([]byte) bool { return true })
+		stuck.Store(true)
+		require.NoError(t, mine.Send([]byte("renewal")))
+		close(free)
+		requireReceives(t, theirs, "renewal")
+	})
+}

@@ -60,6 +60,7 @@ func (c *Conn) flushLocked() {
 	case c.unanswered > maxUnanswered:
 	case c.corked:
 		return
+	case c.cfg.Contended != nil && c.cfg.Contended():
 	default:
 		c.writing = true
 		c.writeLocked()

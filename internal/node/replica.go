@@ -17,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/server"
-	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -45,7 +44,6 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 			engine.Backup = restore.Sum()
 		}
 	}
-	engine.Paced = wire.IsBundle
 	r := newReplica(c, &engine)
 	ls := r.local
 	n := newNode(ls.Holder, r.fast.Tier, r.fast, c.Tracer, r)

@@ -38,14 +38,30 @@ func (s *served) serveFastTier(hello []byte) error {
 	quorum := s.srv.cfg.Quorum()
 	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
 	defer s.leaveSlot()
-	if err := s.vouch(&h); err != nil {
-		return refuse(err, protocol.Refusal{})
+	vouch := func() error {
+		if err := s.vouch(&h); err != nil {
+			return refuse(err, protocol.Refusal{})
+		}
+		return nil
 	}
-	if err = s.enterSlot(); err == nil {
-		err = s.may(s.ctx, link.VerbConnect, "")
+	admit := func() (err error) {
+		if err = s.enterSlot(); err == nil {
+			err = s.may(s.ctx, link.VerbConnect, "")
+		}
+		if err != nil {
+			return refuse(err, protocol.RefusalFor(err))
+		}
+		return nil
 	}
-	if err != nil {
-		return refuse(err, protocol.RefusalFor(err))
+	first, second := vouch, admit          // the client of a link believes a refusal only from its own cluster
+	if hello[0] == protocol.FrameCarrier { // that of a carrier takes the vouch for its acceptance
+		first, second = admit, vouch
+	}
+	if err := first(); err != nil {
+		return err
+	}
+	if err := second(); err != nil {
+		return err
 	}
 	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
 	switch slots := s.srv.cfg.Slots; {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/mux"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/shard"
 )
@@ -33,9 +34,13 @@ type streams struct {
 // hearStreams acts on a frame of the streams of this connection.
 func (s *served) hearStreams(frame []byte) error {
 	if s.streamsOf.Conn == nil {
-		pace := rate.NewLimiter(maxRecords, maxRecords)
+		pace, idle := rate.NewLimiter(maxRecords, maxRecords), 2*limits.FastIdle*s.srv.ElectionTimeout
+		if s.id.Replica != 0 { // the client's own link ends with its lease
+			idle = 0
+		}
 		s.streamsOf = streams{pace: pace, Conn: mux.New(mux.Config{
-			Send: s.transmit, Close: func() { s.end(mux.ErrClosed) }, Go: s.srv.Go, MaxStreams: maxCarried, MaxUnread: maxUnread,
+			Send: s.transmit, Close: func() { s.end(mux.ErrClosed) }, Go: s.srv.Go, MaxStreams: maxCarried, MaxUnread: maxUnread, IdleTimeout: idle,
+			Contended: func() bool { return proc.IsLocked(&s.sending) },
 			Accept: func(stream *mux.Stream) {
 				if pace.WaitN(s.ctx, streamCost) == nil {
 					_ = s.srv.Serve(s.ctx, s.caller, stream) // which logs what is worth it
@@ -68,6 +73,9 @@ func (s *served) transmit(frame []byte) error {
 
 // carry serves a connection that has only streams.
 func (s *served) carry() error {
+	if err := s.hearStreams([]byte{protocol.FrameStreams}); err != nil { // which starts the idle timeout
+		return err
+	}
 	for {
 		frame, err := s.stream.Receive()
 		if err == nil && !protocol.IsStreams(frame) {

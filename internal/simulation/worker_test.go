@@ -149,12 +149,22 @@ func (k *worker) expect(err error) {
 	if k.has(sets) && k.has(groups) { // a part of a set may be lost while the next is waited for
 		usual = append(usual, quorumlock.ErrLost)
 	}
+	if k.life.client != nil && k.faultSince(k.now()-k.TTL) { // its round trips were slow
+		usual = append(usual, quorumlock.ErrBusy)
+	}
 	if k.has(quotas) {
 		usual = append(usual, quorumlock.ErrQuota)
 	}
 	if !slices.ContainsFunc(usual, func(u error) bool { return errors.Is(err, u) }) {
 		k.surprise("%s: %v", k.life.Name, err)
 	}
+}
+
+// faultSince reports whether any fault has lasted beyond a moment.
+func (w *world) faultSince(moment time.Duration) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.history.Faults, func(f *Fault) bool { return f.To > moment })
 }
 
 // use relies on a hold until keep is over or the hold is lost. A lost hold is not released, so its LockDelay applies.

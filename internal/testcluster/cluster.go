@@ -60,7 +60,7 @@ func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *
 			Logger: testenv.Logger(t),
 		}
 		probe.SetFaults(&o, c.Faults)
-		lab.InstallSchedulingDelay(&o, func() time.Duration { return 0 }) // the load of the machine is to cause no warning
+		ignoreLoad(&o)
 		for _, f := range change {
 			f(&o)
 		}

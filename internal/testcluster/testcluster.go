@@ -41,6 +41,11 @@ func New(t testing.TB, conf locktest.Config) *locktest.Cluster {
 	return c
 }
 
+// ignoreLoad keeps the load of the machine from causing a warning or a hand-over.
+func ignoreLoad(o *quorumlock.Options) {
+	lab.InstallSchedulingDelay(o, func() time.Duration { return 0 })
+}
+
 // Single opens a cluster of one replica on loopback and the real disk, until the test ends. It sets the id, the
 // addresses and the timeouts of o, and the directory if o has none.
 func Single(t testing.TB, o quorumlock.Options) *quorumlock.Node {
@@ -49,6 +54,7 @@ func Single(t testing.TB, o quorumlock.Options) *quorumlock.Node {
 	o.ReplicaID, o.Address = 1, testenv.FreeAddresses(t, 1)[0]
 	o.Members = map[uint64]string{1: o.Address}
 	o.ElectionTimeout, o.SessionTTL = locktest.DefaultElectionTimeout, SessionTTL
+	ignoreLoad(&o)
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
 	}
