@@ -267,3 +267,18 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 		require.Zero(t, simtest.SlotOwner(l.Node(1), lab.SlotOf("fast/job")))
 	})
 }
+
+// The owner still has the connection of a frozen client, and must not take its silence for dormancy.
+func TestFrozenHolderIsNotDormant(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		client := watchClient(t, l, nil, order[4], order[0])
+		defer client.Close()
+		simtest.Acquired(t, client.Node, "fast/job")
+		simtest.Elapse(quorumlock.DefaultElectionTimeout)
+		client.way.Hold(true)
+		frozen := time.Now()
+		simtest.Acquired(t, l.Node(order[0]), "fast/job")
+		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)
+	})
+}

@@ -31,6 +31,7 @@ const (
 	lockDelays       feature = "LockDelay"
 	lingering        feature = "Linger"
 	longHolds        feature = "long holds"
+	naps             feature = "naps" // clients pause for so long that their sessions in slots are dormant beyond their trust
 	ownSessions      feature = "own sessions"
 	holdCalls        feature = "calls about holds"
 	tags             feature = "tags"
@@ -95,6 +96,7 @@ var odds = []featureOdds{
 	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .35, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
 	{illReplicas, 0, 0}, // see addIllness
 	{starve, 0, 0},      // see addStarvation
+	{naps, 0, 0},        // drawn last
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -170,6 +172,9 @@ func newPlan(seed uint64) *Plan {
 		}
 	}
 	p.addStarvation(newDice(seed, "starvation"))
+	if p.has(clients) && p.has(fastTier) && newDice(seed, "naps").chance(.4) {
+		p.Features = append(p.Features, naps)
+	}
 	return p
 }
 

@@ -62,6 +62,9 @@ func (k *worker) run() {
 			names, terms.Set, terms.Linger, terms.Mode = append(names, other), true, 0, quorumlock.ModeExclusive
 		}
 		k.lock(names, terms, k.drawKeep(k.dice))
+		if k.has(naps) && k.life.Kind == kindClient && k.dice.chance(.5) {
+			pause(k.life.ctx, k.TTL+k.dice.upTo(k.TTL))
+		}
 	}
 }
 
@@ -181,6 +184,10 @@ func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
 	}
 	// Err reads the clock, so this sees what a frozen process would if it woke now.
 	for h.Err() == nil && k.now() < end {
+		if h.Remaining() == 0 && h.Err() == nil {
+			k.surprise("%s: the hold on %s outlives its trust", k.life.Name, h.Name())
+			break
+		}
 		t := time.NewTimer(min(end-k.now(), k.life.process.clock.Truly(h.Remaining())+1))
 		select {
 		case <-h.Done():
