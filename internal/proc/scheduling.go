@@ -50,7 +50,7 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 	}
 	switch delay, changed := m.record(late, m.yield(), d, e.SustainTime()); {
 	case changed && m.Starved() > 0:
-		e.Log.Warn("this process is starved of CPU: its goroutines wait long to run", "delay", RoundDelay(delay))
+		e.Log.Warn("this process is starved of CPU: bound its busy goroutines, or give it more CPU", "delay", RoundDelay(delay))
 	case changed:
 		e.Log.Info("this process is no longer starved of CPU", "delay", RoundDelay(delay))
 	}

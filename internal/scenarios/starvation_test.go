@@ -113,7 +113,7 @@ func TestStarvedLeaderHandsOver(t *testing.T) {
 		require.Equal(t, busyDelay, x.nodes[1].Status().SchedulingDelay)
 		require.Equal(t, "this process is starved of CPU: its goroutines wait 80ms to run", x.warnings(1))
 		require.Empty(t, x.warnings(4))
-		require.Contains(t, x.logs[1].String(), `starved of CPU: its goroutines wait long to run" delay=80ms`)
+		require.Contains(t, x.logs[1].String(), `starved of CPU: bound its busy goroutines, or give it more CPU" delay=80ms`)
 
 		x.starve(0)
 		require.Zero(t, x.termsIn(time.Minute))
@@ -300,5 +300,20 @@ func TestStarvedClientSaysSo(t *testing.T) {
 		l.Way.Is(lab.Faults{})
 		simtest.Elapse(2 * reaction)
 		require.Contains(t, client.Status().Warnings, "this process is starved of CPU: its goroutines wait 650ms to run")
+	})
+}
+
+// A replica gathers its clients' renewals for most of the time that they can spare. A starved one needs that time itself.
+func TestStarvedReplicaPassesRenewalsOnSooner(t *testing.T) {
+	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
+		l := simtest.NewLinks(x.nodes)
+		defer l.Served.Wait()
+		client := watchClient(t, l, nil, 2)
+		defer client.Close()
+		holds := []*quorumlock.Hold{simtest.Acquired(t, client.Node, "job")}
+		quiet := leastTrust(holds, 2*quorumlock.DefaultSessionTTL)
+		x.starve(busyDelay, 2)
+		simtest.Elapse(quorumlock.DefaultSessionTTL)
+		require.Greater(t, leastTrust(holds, 2*quorumlock.DefaultSessionTTL), quiet+6*busyDelay)
 	})
 }

@@ -267,16 +267,20 @@ func (g *serverGroup) nextRelayed(together bool) (some []relayed) {
 // A passedRenewal is the last renewal of a client that a replica passed on, and the last that it saw applied.
 type passedRenewal struct{ passed, applied uint64 }
 
+// renewalWaits is how often a replica waits for a processor between the arrival of a renewal and its acknowledgement.
+const renewalWaits = 8
+
 // passOn puts the renewals of clients into one entry a round. The first renewal of a link, and one that follows a lost one,
-// shorten the round: their client may have little trust left.
+// shorten the round: their client may have little trust left. So does starvation, since a full round leaves no time for it.
 func (g *serverGroup) passOn(s *served, renewal uint64) {
 	srv := g.srv
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	round := protocol.RenewalRound(s.hello.TTL, srv.ElectionTimeout)
+	shortest := srv.ElectionTimeout / 20
+	round := max(protocol.RenewalRound(s.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Allowance(renewalWaits), shortest)
 	if last := &s.renewals[g.Index]; renewal > 0 {
 		if last.passed == 0 || last.applied < last.passed {
-			round = srv.ElectionTimeout / 20
+			round = shortest
 		}
 		last.passed = renewal
 	}
