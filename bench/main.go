@@ -125,10 +125,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&s.profiles, "cpuprofile", "", "write processor profiles of quorumlock's turns to this `directory`")
 	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", numbersIn(&s.callers, 1, overloaded))
 	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", positive(&s.limit))
-	flags.Func("rates", "offer the mix of service and mix at these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
-	flags.Func("held", "the `number` of locks that the clients of service and mix hold", numberIn(&s.held, 1, 10*wantLocks))
-	flags.Func("clients", "the `number` of clients of service and mix", numberIn(&s.clients, 4, 10_000))
-	flags.Func("offer", "offer each rate of service and mix for this `duration`", positive(&s.offer))
+	flags.Func("rates", "in the jobs service and mix, offer these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
+	flags.Func("held", "in the jobs service and mix, hold this `number` of locks (default 2000000)", numberIn(&s.held, 1, 10*wantLocks))
+	flags.Func("clients", "in the jobs service and mix, run this `number` of clients (default 1200)", numberIn(&s.clients, 4, 10_000))
+	flags.Func("offer", "offer each rate for this `duration` (default 5s in the job service, 2s in mix)", positive(&s.offer))
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK

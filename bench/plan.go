@@ -57,7 +57,7 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 30 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000},
+		limit: 35 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
 		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond, sustained: sustainable, overload: 4 * time.Second,
 		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,

@@ -58,7 +58,11 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 		t.owns.Add(1)
 		o.keep()
 		t.owns.Add(-1)
-		ls.Log.Info("owns the slot no more", "slot", o.slot, "err", cmp.Or(o.hold.Err(), o.table.Err()))
+		if why := cmp.Or(o.hold.Err(), o.table.Err()); errors.Is(why, errs.ErrNotHeld) { // it was handed over or released
+			ls.Log.Info("owns the slot no more", "slot", o.slot)
+		} else {
+			ls.Log.Info("owns the slot no more", "slot", o.slot, "err", why)
+		}
 	}
 	if o.table != nil {
 		_ = o.table.Holder.Close()
