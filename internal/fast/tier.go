@@ -67,7 +67,7 @@ func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request,
 	if s, err = t.holder.SessionForSlots(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	// A call that has no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
+	// A call that knows of no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
 	// the next owner, like one that begins a moment later.
 	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
 		h, queued, err = t.acquireOnce(ctx, slot, s, r, wait)

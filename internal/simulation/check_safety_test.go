@@ -156,7 +156,7 @@ func (k *checker) waitsLast() {
 func (k *checker) waiting(look *Look) (claims []*Claim) {
 	for _, s := range look.Waiters {
 		for _, c := range k.byName[look.Name] {
-			if s.Tag == c.tag() && c.Granted >= look.From {
+			if s.Tag == c.tag() && c.Granted >= look.From && !k.askedAgain(c, s) {
 				claims = append(claims, c)
 			}
 		}

@@ -64,8 +64,8 @@ func (s sketch) force(c *Claim, when float64) {
 func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
 	a, b := s.hold(kindClient, "a", 4, 7, 8), s.hold(kindReplica, "a", 3, 5, 6)
 	a.Asked, b.Asked = at(1), at(1)
-	shown = &Look{Name: "a", From: at(3), To: at(3), Holders: []Seen{{a.Owner, a.tag()}}}
-	s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}, shown}
+	shown = &Look{Name: "a", From: at(3), To: at(3), Holders: []Seen{{Owner: a.Owner, Tag: a.tag()}}}
+	s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}, {Owner: b.Owner, Tag: b.tag()}}}, shown}
 	s.force(a, 3)
 	s.Forces[0].Token = 2
 	return b, shown
@@ -150,7 +150,7 @@ var badHistories = []struct {
 	{"arrival order", "the second is served first", func(s sketch) func() {
 		a, b := s.hold(kindNumbered, "a", 2, 5, 6), s.hold(kindClient, "a", 1, 3, 4)
 		a.Asked, b.Asked = at(1), at(1)
-		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{a.Owner, a.tag()}, {b.Owner, b.tag()}}}}
+		s.Looks = []*Look{{Name: "a", From: at(2), To: at(2), Waiters: []Seen{{Owner: a.Owner, Tag: a.tag()}, {Owner: b.Owner, Tag: b.tag()}}}}
 		return func() { slices.Reverse(s.Looks[0].Waiters) }
 	}},
 	{"arrival order", "overtaken before a grant that was forced out", func(s sketch) func() {

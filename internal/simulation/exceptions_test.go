@@ -55,7 +55,7 @@ func (k *checker) servedWith(c *Claim, waiting *Look) fencing.Token {
 			continue
 		}
 		if slices.ContainsFunc(k.Looks, func(l *Look) bool { // the one from which the operator took the token
-			return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{c.Owner, c.tag()})
+			return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{Owner: c.Owner, Tag: c.tag()})
 		}) {
 			token = min(token, f.Token)
 		}
@@ -198,4 +198,10 @@ func (k *checker) answerAteLease(c *Claim) bool {
 	return c.Outcome == lapsed && c.Until-c.Granted < renewal && slices.ContainsFunc(k.requests[c.Life], func(r *Request) bool {
 		return r.Claim == c.ID && r.Method == "Acquire" && r.Sent == c.Prolonged && c.Until-r.Done >= renewal
 	})
+}
+
+// askedAgain reports whether a fast acquire was granted in another session than the one in which it was seen to wait. A call that
+// has not heard of its place goes on when a fault ends its session in the slot, and queues anew.
+func (k *checker) askedAgain(c *Claim, waiter Seen) bool {
+	return c.fast() && c.Session != "" && c.Session != waiter.Session && k.disturbed(c, c.Asked-c.TTL, c.Granted)
 }

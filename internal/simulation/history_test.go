@@ -89,6 +89,7 @@ type Claim struct {
 	Name        string
 	Slot        int // of a fast name
 	Life, Owner string
+	Session     string `json:",omitempty"` // of a hold in the Go API
 	TTL         time.Duration
 	First       int `json:",omitempty"` // the first claim of a resumed hold: all holds of a life are resumed at the same moment
 	Terms
@@ -180,8 +181,9 @@ type Look struct {
 
 // Seen is a holder or a waiter in a look.
 type Seen struct {
-	Owner string
-	Tag   string `json:",omitempty"`
+	Owner   string
+	Tag     string `json:",omitempty"`
+	Session string `json:",omitempty"` // of a waiter
 }
 
 // A LogHold is a hold of the strict tier as the log has it: from the commit of its grant until that of its end.

@@ -37,11 +37,11 @@ func (w *world) look(l *life, name string) (info quorumlock.LockInfo) {
 	look.To, look.Delayed = w.now(), !info.DelayedUntil.IsZero()
 	for _, h := range info.Holders {
 		if !h.Released { // else only MinHold keeps it
-			look.Holders = append(look.Holders, Seen{h.Owner, h.Value})
+			look.Holders = append(look.Holders, Seen{Owner: h.Owner, Tag: h.Value})
 		}
 	}
 	for _, x := range info.Waiters {
-		look.Waiters = append(look.Waiters, Seen{x.Owner, x.Value})
+		look.Waiters = append(look.Waiters, Seen{x.Owner, x.Value, x.Session.String()})
 	}
 	w.note(func() { w.history.Looks = append(w.history.Looks, look) })
 	return info

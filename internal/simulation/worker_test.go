@@ -172,10 +172,10 @@ func (w *world) faultSince(moment time.Duration) bool {
 
 // use relies on a hold until keep is over or the hold is lost. A lost hold is not released, so its LockDelay applies.
 func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
-	slots := h.Slots()
+	slots, session := h.Slots(), h.Session().ID().String()
 	for _, c := range claims {
 		token := h.TokenFor(c.Name)
-		k.note(func() { c.Granted, c.Token, c.LastToken, c.Slots = k.now(), token, token, slots })
+		k.note(func() { c.Granted, c.Token, c.LastToken, c.Slots, c.Session = k.now(), token, token, slots, session })
 	}
 	end := k.now() + keep
 	if k.has(holdCalls) && k.dice.chance(.4) {
