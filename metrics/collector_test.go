@@ -237,9 +237,9 @@ func TestCollectorShowsNoNameUnlessAsked(t *testing.T) {
 }
 
 func TestCollectorShowsTheSchedulingDelay(t *testing.T) {
-	var o quorumlock.Options
-	lab.InstallSchedulingDelay(&o, func() time.Duration { return 250 * time.Millisecond })
-	n := testcluster.Single(t, o)
+	n := testcluster.OpenAt(t, testenv.FreeAddresses(t, 1), func(o *quorumlock.Options) {
+		lab.InstallSchedulingDelay(o, func() time.Duration { return 250 * time.Millisecond })
+	}).Nodes[1]
 	testenv.Eventually(t, "two samples", func() bool { return n.Status().SchedulingDelay > 0 })
 	require.NoError(t, testutil.GatherAndCompare(gather(t, metrics.New(n)), strings.NewReader(`
 # HELP quorumlock_scheduling_delay_seconds How long a goroutine of this process waits for a processor.
