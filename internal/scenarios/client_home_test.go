@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -513,9 +512,9 @@ func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
 		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
 			own, other := b.cluster(change[0]), b.cluster(change[1])
 			dial := func(addresses ...uint64) link.Dial {
+				var turn atomic.Int32
 				return func(ctx context.Context) (link.Stream, error) {
-					address := addresses[0]
-					addresses = append(slices.Clone(addresses[1:]), address)
+					address := addresses[int(turn.Add(1)-1)%len(addresses)]
 					s, err := b.links.NewWay(address).Dial(ctx)
 					if address == 1 {
 						s = olderReplica{s}

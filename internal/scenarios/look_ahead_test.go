@@ -18,7 +18,7 @@ func TestShortLeaseEndsBeforeTheLeadersHorizon(t *testing.T) {
 			o.ElectionTimeout, o.SessionTTL = ttl/5, ttl
 		}
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		s.Lead(1)
+		s.Alter(func() { s.Lead(1) })
 		simtest.Elapse(election / 2)
 		_, err := nodes[5].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
