@@ -252,6 +252,12 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	}
 	onlyTwoLeads()
 	testenv.Eventually(t, "2 leads", func() bool { return c.Leader() == 2 })
+	// Proposals and reports of delays share a link to the leader. If that were opened later, its greeting would tell of A.
+	for _, id := range []uint64{1, 3, 4} {
+		h, err := c.Node(id).Acquire(ctx, "job")
+		require.NoError(t, err)
+		require.NoError(t, h.Release(ctx))
+	}
 	addrs := testenv.FreeAddresses(t, 2)
 	knows(c, 1, addrs[0], func() error { return c.Node(2).Admin().AddReplica(ctx, 5, addrs[0]) })
 	c.Faults.Cut(2, 5)
@@ -275,7 +281,10 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	require.NoError(t, b.Close())
 	c.Faults.Join()
 	again, err := quorumlock.Open(twin(c, probe.Options(a).Dir, addrs[0]))
-	require.NoError(t, err)
+	if err != nil { // the refusal came before Open returned
+		require.ErrorIs(t, err, quorumlock.ErrWiped)
+		return
+	}
 	refused(c, again)
 	require.NoError(t, again.Close())
 }
