@@ -22,6 +22,10 @@ import (
 // congestedPart is the part of an election timeout by which round trips must exceed the fastest.
 const congestedPart = 20
 
+// staleElections is after how many election timeouts without a round trip the last ones say nothing: there was an outage, or a
+// pause of the program.
+const staleElections = 4
+
 // A Gate admits the acquires of one client. A nil Gate admits all.
 type Gate struct {
 	env       *proc.Env
@@ -81,6 +85,23 @@ func (g *Gate) setLocked(congested bool) {
 // Congested reports whether acquires have to enter.
 func (g *Gate) Congested() bool { return g != nil && g.congested.Load() }
 
+func (g *Gate) staleLocked(now time.Duration) bool {
+	return now-g.observed > staleElections*g.env.ElectionTimeout
+}
+
+// RoundTrip returns how long an answer is expected to take while round trips are congested, and otherwise 0.
+func (g *Gate) RoundTrip() time.Duration {
+	if !g.Congested() {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.staleLocked(g.env.Age()) {
+		return 0
+	}
+	return g.trip
+}
+
 // Enter returns when an acquire may be sent in a lane. The caller ends the turn, which may be nil, when it has its answer.
 // The error matches ErrBusy if the answer could not come by the deadline of ctx. Otherwise it is that of ctx.
 func (g *Gate) Enter(ctx context.Context, lane int) (*Turn, error) {
@@ -107,7 +128,7 @@ func (g *Gate) join(lane int, left time.Duration, bounded bool) (*Turn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, election := g.env.Age(), g.env.ElectionTimeout
-	if now-g.observed > 4*election { // an outage, or a pause of the program
+	if g.staleLocked(now) {
 		g.last = 0
 		g.setLocked(false)
 	}

@@ -56,6 +56,16 @@ func TestWhatCountsAsCongestion(t *testing.T) {
 	}
 }
 
+func TestRoundTripIsKnownOnlyAmidCongestion(t *testing.T) {
+	require.Zero(t, (*Gate)(nil).RoundTrip())
+	withGate(t, []time.Duration{trip, trip, trip}, func(t *testing.T, g *Gate) { require.Zero(t, g.RoundTrip(), "a distant cluster") })
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		require.Equal(t, trip, g.RoundTrip())
+		<-time.After(5 * time.Second)
+		require.Zero(t, g.RoundTrip(), "nothing answers any more")
+	})
+}
+
 func TestLanesTakeTurnsInOrder(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		first := <-enter(t.Context(), g, 1)

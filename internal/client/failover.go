@@ -17,6 +17,10 @@ import (
 // IllAttempts is how many attempts in a row can meet two ill replicas: one ends a round of the addresses, and both begin the next.
 const IllAttempts = 3
 
+// congestedTrips is for how many more round trips a client of a slot waits in an overloaded cluster. Each counts for at most an
+// election timeout, since the last ones may have spanned an outage.
+const congestedTrips = 4
+
 // trustLeft is how long the client can rely on its shortest session without another renewal. It is negative if that is over.
 func (u *Uplink) trustLeft() time.Duration {
 	until := time.Duration(math.MaxInt64)
@@ -52,9 +56,19 @@ func (u *Uplink) greetTimeout(tries, timeouts int) time.Duration {
 }
 
 // allowance is what a timeout needs in addition in a starved process. Half of the trust that is left is kept for another replica.
+//
+// A client of a slot that has nothing to lose keeps no trust back, and also allows for an overloaded cluster. No other link would be
+// faster then, and thousands of handshakes would keep the overload going.
 func (u *Uplink) allowance(waits int) time.Duration {
-	more := u.scheduling.Allowance(waits)
-	if more > 0 && u.Holder != nil {
+	more, hr := u.scheduling.Allowance(waits), u.Holder
+	if hr == nil {
+		return more
+	}
+	congestion := congestedTrips * min(hr.CongestedRoundTrip(), hr.ElectionTimeout)
+	if u.inSlot && more+congestion > 0 && !hr.HasStake() {
+		return more + congestion
+	}
+	if more > 0 {
 		if left := u.trustLeft(); left > 0 {
 			return min(more, left/2)
 		}

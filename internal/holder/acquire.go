@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/admission"
 	"github.com/quorumlock/quorumlock/internal/errs"
@@ -69,6 +70,9 @@ func (hr *Holder) Admit(ctx context.Context, r *Request) (*admission.Turn, error
 	hr.stats.refused(refusal)
 	return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 }
+
+// CongestedRoundTrip returns how long a client's batches take while its cluster is overloaded, and otherwise 0.
+func (hr *Holder) CongestedRoundTrip() time.Duration { return hr.gate.RoundTrip() }
 
 // Acquire takes what is asked for, for a session or, if that is nil, the node's own. It
 // also tells whether a claim waited in the queue.

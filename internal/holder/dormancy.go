@@ -92,17 +92,25 @@ func (g *Group) idleLocked() bool {
 
 // coastingLocked reports whether a client of a slot has a batch in flight, and neither a hold nor a place in a queue.
 func (g *Group) coastingLocked() bool {
-	if g.holder.cfg.mayRest == nil || len(g.proposer.sent) == 0 {
-		return false
-	}
+	return g.holder.cfg.mayRest != nil && len(g.proposer.sent) > 0 && !g.hasStakeLocked() && g.holder.cfg.mayRest()
+}
+
+// HasStake reports whether a client of a slot has a hold or a place in a queue, which it would lose with its trust.
+func (hr *Holder) HasStake() bool {
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	return hr.groups[0].hasStakeLocked()
+}
+
+func (g *Group) hasStakeLocked() bool {
 	for _, p := range g.sessions {
 		for c := range p.claims.all() {
 			if s := c.state(); s == claimGranted || s == claimReturned || s == claimQueued {
-				return false
+				return true
 			}
 		}
 	}
-	return g.holder.cfg.mayRest()
+	return false
 }
 
 // Wake ends the dormancy of a client that is about to ask a question: only renewals show that the link still works.

@@ -88,6 +88,26 @@ func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
 	})
 }
 
+// Only a client without a hold has time to wait for an overloaded cluster.
+func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
+	atEachPhase(t, func(t *testing.T, phase time.Duration) {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+			var nat natTable
+			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			client := watchClient(t, l, func(dial link.Dial) link.Dial {
+				return func(ctx context.Context) (link.Stream, error) { return nat.track(dial(ctx)) }
+			}, order[4], order[3], order[2], order[1], order[0])
+			defer client.Close()
+			h, err := client.Acquire(simtest.Soon(t), "fast/job")
+			require.NoError(t, err)
+			simtest.Elapse(phase)
+			congest(t, client.Node, client.way, quorumlock.DefaultElectionTimeout/2)
+			client.way.Is(lab.Faults{})
+			requireOutlivesFlush(t, h, &nat, 0)
+		})
+	})
+}
+
 func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		synctest.Test(t, func(t *testing.T) {

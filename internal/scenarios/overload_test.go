@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
@@ -70,6 +73,82 @@ func TestCoastingClientSendsNoRenewals(t *testing.T) {
 		client.way.Is(lab.Faults{})
 		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
 	})
+}
+
+// congest has a client see round trips that take so long from now on.
+func congest(t *testing.T, client *quorumlock.Node, way *lab.Way, trip time.Duration) {
+	way.Is(simtest.Slow(trip))
+	h, err := client.Acquire(simtest.Soon(t), "congestion")
+	require.NoError(t, err)
+	require.NoError(t, h.Release(simtest.Soon(t)))
+}
+
+// A slotStall loses one frame to a slot, and notes when the client sends the next.
+type slotStall struct {
+	link.Stream
+	armed *atomic.Bool
+	sent  chan<- time.Time
+}
+
+func (s slotStall) Send(frame []byte) error {
+	if protocol.IsStreams(frame) {
+		if s.armed.CompareAndSwap(true, false) {
+			return nil
+		}
+		select {
+		case s.sent <- time.Now():
+		default:
+		}
+	}
+	return s.Stream.Send(frame)
+}
+
+// slotTimeout returns how long a client without a hold waits for a slot to answer, while its strict calls take so long.
+func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		way, armed, sent := l.NewWay(1), new(atomic.Bool), make(chan time.Time)
+		client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+			s, err := way.Dial(ctx)
+			return slotStall{s, armed, sent}, err
+		})
+		require.NoError(t, err)
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		require.NoError(t, h.Release(simtest.Soon(t)))
+		simtest.Elapse(quorumlock.DefaultSessionTTL)
+		var strict []*quorumlock.Hold
+		for i := range 20 {
+			h, err := client.Acquire(simtest.Soon(t), fmt.Sprint("strict", i))
+			require.NoError(t, err)
+			strict = append(strict, h)
+		}
+		congest(t, client, way, trip)
+
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		callers.Go(func() {
+			for _, h := range strict {
+				assert.NoError(t, h.Release(simtest.Soon(t)))
+			}
+		})
+		armed.Store(true)
+		began := time.Now()
+		callers.Go(func() {
+			_, err := client.Acquire(t.Context(), "fast/job")
+			assert.NoError(t, err)
+		})
+		timeout = (<-sent).Sub(began)
+		way.Is(lab.Faults{})
+	})
+	return timeout
+}
+
+func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
+	const election = quorumlock.DefaultElectionTimeout
+	quiet := slotTimeout(t, 0)
+	require.InDelta(t, quiet+2*election, slotTimeout(t, election/2), float64(election/2))
+	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "a round trip counts for an election timeout at most")
 }
 
 // Clients that call independently share entries, and those in a closed loop are not held back.
