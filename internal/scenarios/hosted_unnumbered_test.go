@@ -56,12 +56,17 @@ func TestUnnumberedAcquireAsksOnce(t *testing.T) {
 			zombie, _ := s.Aside(2, id, "job", 0, time.Minute)
 			s.Pause(2, true)
 			require.NoError(s.T, h.Release(s.Ctx))
-			require.NoError(s.T, s.At(1).Release(s.Ctx, id, "job", s.Grant(id, "job", 0).Token))
+			token := s.Grant(id, "job", 0).Token
+			require.NoError(s.T, s.At(1).Release(s.Ctx, id, "job", token))
 			if bySnapshot {
 				s.CatchUp(2)
 			}
 			s.Heal()
-			require.ErrorIs(s.T, (<-zombie).Err, quorumlock.ErrHeld)
+			if late := <-zombie; late.Err == nil && !bySnapshot { // it has looked between the entries of the grant and the release
+				require.Equal(s.T, token, late.Token)
+			} else {
+				require.ErrorIs(s.T, late.Err, quorumlock.ErrHeld)
+			}
 			require.Empty(s.T, s.Claims("job"))
 		})
 	}
