@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"path/filepath"
-	"regexp"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -144,8 +143,15 @@ func costTurn(ctx context.Context, s system, o order, values map[string]float64)
 // The samples of a profile: all, and those in what is measured.
 const allSamples, ownSamples = "all_samples", "own_samples"
 
-// counters are whose methods count, or keep to quotas, and the clock that is read for it.
-var counters = regexp.MustCompile(`/quorumlock\.\(\*((stats|busiest|stopwatch|Histogram|quotas|hit)\)\.|Node\)\.(asked|age)$)`)
+const internalPackages = "github.com/quorumlock/quorumlock/internal/"
+
+// counters begin the names of the functions that count or enforce quotas, or read the clock for that.
+var counters = []string{"holder.(*stats).", "holder.(*Holder).asked", "quota.(*Set)."}
+
+func isCounter(l profile.Line) bool {
+	name, own := strings.CutPrefix(l.Function.Name, internalPackages)
+	return own && slices.ContainsFunc(counters, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
 
 func countSamples(from io.Reader, values map[string]float64) error {
 	p, err := profile.Parse(from)
@@ -156,7 +162,7 @@ func countSamples(from io.Reader, values map[string]float64) error {
 		n := float64(s.Value[0])
 		values[allSamples] += n
 		if slices.ContainsFunc(s.Location, func(l *profile.Location) bool {
-			return slices.ContainsFunc(l.Line, func(l profile.Line) bool { return counters.MatchString(l.Function.Name) })
+			return slices.ContainsFunc(l.Line, isCounter)
 		}) {
 			values[ownSamples] += n
 		}
