@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/simtest"
@@ -144,20 +143,8 @@ func (j jammed) Propose(ctx context.Context, entry []byte) error {
 // aws/karpenter#2100; kubernetes-sigs/kueue#15538
 func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := simtest.NewLog(1, 5)
 		var jam atomic.Bool
-		nodes := make(map[uint64]*quorumlock.Node)
-		for _, id := range s.IDs() {
-			o := s.Options(id)
-			lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
-				host, who := s.OpenReplica(replica, zone, level, m, ev)
-				return jammedHost{host, &jam}, who
-			}, probe.Trust(o))
-			n, err := quorumlock.Open(o)
-			require.NoError(t, err)
-			nodes[id] = n
-			defer n.Close()
-		}
+		nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return jammedHost{h, &jam} })
 		h, err := nodes[2].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		jam.Store(true)

@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -112,18 +111,7 @@ func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			var nat natTable
-			s, nodes := simtest.NewLog(1, 5), make(map[uint64]*quorumlock.Node)
-			for _, id := range s.IDs() {
-				o := s.Options(id)
-				lab.InstallEngine(&o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
-					host, who := s.OpenReplica(id, zone, level, m, ev)
-					return natHost{host, &nat}, who
-				}, probe.Trust(o))
-				n, err := quorumlock.Open(o)
-				require.NoError(t, err)
-				nodes[id] = n
-				defer n.Close()
-			}
+			nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return natHost{h, &nat} })
 			order := simtest.SlotOrder(nodes[1], lab.SlotOf("fast/job"))
 			h, err := nodes[order[4]].Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -56,6 +57,23 @@ func (s *Sim) OpenAll(t testing.TB) map[uint64]*quorumlock.Node {
 	nodes := make(map[uint64]*quorumlock.Node)
 	for _, id := range s.IDs() {
 		nodes[id] = s.Open(t, s.Options(id))
+	}
+	return nodes
+}
+
+// OpenAllWrapped is OpenAll with each replica's host passed through wrap. The nodes are closed when the test ends.
+func (s *Sim) OpenAllWrapped(t testing.TB, wrap func(raft.Host) raft.Host) map[uint64]*quorumlock.Node {
+	nodes := make(map[uint64]*quorumlock.Node)
+	for _, id := range s.IDs() {
+		o := s.Options(id)
+		lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+			host, who := s.OpenReplica(replica, zone, level, m, ev)
+			return wrap(host), who
+		}, probe.Trust(o))
+		n, err := quorumlock.Open(o)
+		require.NoError(t, err)
+		nodes[id] = n
+		t.Cleanup(func() { _ = n.Close() })
 	}
 	return nodes
 }
