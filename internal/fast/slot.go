@@ -80,7 +80,7 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 // keep returns once this replica owns the slot no more, or nobody needs it.
 func (o *ownedSlot) keep() {
 	ls := o.t.local
-	idle := ls.Clock.Ticker(FastIdle * ls.ElectionTimeout)
+	idle := ls.Clock.Ticker(limits.FastIdle * ls.ElectionTimeout)
 	defer idle.Stop()
 	for {
 		select {

@@ -22,12 +22,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-const (
-	// FastIdle is limits.FastIdle.
-	FastIdle = limits.FastIdle
-	// FastLevel is the lowest feature level that knows the tier.
-	FastLevel = 8
-)
+// FastLevel is the lowest feature level that knows the tier.
+const FastLevel = 8
 
 // A Tier is a process's way into the fast tier: it has a client for each slot that is in use. It wraps the reader of the strict tier.
 type Tier struct {
@@ -189,7 +185,7 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 		return
 	}
 	defer t.counts.ended(c)
-	for last, now := uint64(0), uint64(1); hr.Sleep(FastIdle*hr.ElectionTimeout, c.Holder.Ctx.Done()); last = now {
+	for last, now := uint64(0), uint64(1); hr.Sleep(limits.FastIdle*hr.ElectionTimeout, c.Holder.Ctx.Done()); last = now {
 		if now = c.LastAsked(); c.Holder.Err() != nil || now == last && c.Retire() {
 			t.using[slot].CompareAndSwap(c, nil)
 			break

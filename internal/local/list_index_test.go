@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -279,7 +279,7 @@ type stallsOnce struct {
 
 func (c stallsOnce) Err() error {
 	if c.left.Add(-1) == 0 {
-		simtest.Elapse(3 * fast.FastIdle * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(3 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/shard"
@@ -192,7 +192,7 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 
 func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		const rebalancing = (shard.Slots + 2) * fast.FastIdle * quorumlock.DefaultElectionTimeout
+		const rebalancing = (shard.Slots + 2) * limits.FastIdle * quorumlock.DefaultElectionTimeout
 		holds := x.holdInAllSlots()
 		before := x.owners()
 		owner := before[0]

@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
@@ -230,7 +230,7 @@ func TestSlots(t *testing.T) {
 			require.EqualValues(t, 1, got.Refusals[quorumlock.RefusalHeld])
 		}
 		check()
-		simtest.Elapse(4 * fast.FastIdle * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
+		simtest.Elapse(4 * limits.FastIdle * quorumlock.DefaultElectionTimeout) // nobody uses the slot any more, and what was counted stays
 		check()
 		slots, err = nodes[3].Slots(simtest.Soon(t))
 		require.NoError(t, err)
