@@ -17,10 +17,6 @@ import (
 // IllAttempts is how many attempts in a row can meet two ill replicas: one ends a round of the addresses, and both begin the next.
 const IllAttempts = 3
 
-// congestedTrips is for how many more round trips a client of a slot waits in an overloaded cluster. Each counts for at most an
-// election timeout, since the last ones may have spanned an outage.
-const congestedTrips = 4
-
 // trustLeft is how long the client can rely on its shortest session without another renewal. It is negative if that is over.
 func (u *Uplink) trustLeft() time.Duration {
 	until := time.Duration(math.MaxInt64)
@@ -55,25 +51,37 @@ func (u *Uplink) greetTimeout(tries, timeouts int) time.Duration {
 	return timeout
 }
 
-// allowance is what a timeout needs in addition in a starved process. Half of the trust that is left is kept for another replica.
-//
-// A client of a slot that has nothing to lose keeps no trust back, and also allows for an overloaded cluster. No other link would be
-// faster then, and thousands of handshakes would keep the overload going.
+// allowance is what a timeout needs in addition in a starved process. Half of the trust that is left is kept for another replica,
+// unless the client waits out an overload.
 func (u *Uplink) allowance(waits int) time.Duration {
-	more, hr := u.scheduling.Allowance(waits), u.Holder
-	if hr == nil {
-		return more
-	}
-	congestion := congestedTrips * min(hr.CongestedRoundTrip(), hr.ElectionTimeout)
-	if u.inSlot && more+congestion > 0 && !hr.HasStake() {
+	more := u.scheduling.Allowance(waits)
+	if congestion := u.congestionAllowance(); congestion > 0 {
 		return more + congestion
 	}
-	if more > 0 {
+	if more > 0 && u.Holder != nil {
 		if left := u.trustLeft(); left > 0 {
 			return min(more, left/2)
 		}
 	}
 	return more
+}
+
+// congestionAllowance is how much longer a client of a slot waits for an overloaded cluster, if it knows of no hold and no place in
+// a queue. No other link would be faster, and thousands of handshakes would keep the overload going.
+//
+// It is to wait four round trips in all. Its usual two election timeouts cover short ones, and waiting longer would only cost it the
+// claims that it has not heard of. Long ones count only so far, since they may have spanned an outage.
+func (u *Uplink) congestionAllowance() time.Duration {
+	const trips, usualElections, maxElections = 4, 2, 4
+	hr := u.Holder
+	if hr == nil || !u.inSlot {
+		return 0
+	}
+	more := trips*hr.CongestedRoundTrip() - usualElections*hr.ElectionTimeout
+	if more <= 0 || hr.HasStake() {
+		return 0
+	}
+	return min(more, maxElections*hr.ElectionTimeout)
 }
 
 // patience is for how much longer a client waits for a renewal to be acknowledged in a group.

@@ -95,7 +95,7 @@ func (g *Group) coastingLocked() bool {
 	return g.holder.cfg.mayRest != nil && len(g.proposer.sent) > 0 && !g.hasStakeLocked() && g.holder.cfg.mayRest()
 }
 
-// HasStake reports whether a client of a slot has a hold or a place in a queue, which it would lose with its trust.
+// HasStake reports whether a client of a slot knows of a hold or a place in a queue, which it would lose with its trust.
 func (hr *Holder) HasStake() bool {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()

@@ -90,7 +90,7 @@ func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
 // Only a client without a hold has time to wait for an overloaded cluster.
 func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
-		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
 			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
 			client := watchClient(t, l, func(dial link.Dial) link.Dial {
@@ -100,11 +100,60 @@ func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 			h, err := client.Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)
 			simtest.Elapse(phase)
-			congest(t, client.Node, client.way, quorumlock.DefaultElectionTimeout/2)
-			client.way.Is(lab.Faults{})
+			_, err = client.Acquire(simtest.Soon(t), "quick")
+			require.NoError(t, err)
+			for _, name := range []string{"first", "second"} { // only the strict tier is slow
+				s.Pause(order[4], true)
+				time.AfterFunc(quorumlock.DefaultElectionTimeout*9/10, s.Heal)
+				_, err = client.Acquire(simtest.Soon(t), name)
+				require.NoError(t, err)
+			}
 			requireOutlivesFlush(t, h, &nat, 0)
 		})
 	})
+}
+
+// A deafStream drops what arrives over a connection that its table has forgotten.
+type deafStream struct {
+	link.Stream
+	table *natTable
+	made  int32
+}
+
+func (s deafStream) Receive() ([]byte, error) {
+	for {
+		if frame, err := s.Stream.Receive(); err != nil || s.made == s.table.flushes.Load() {
+			return frame, err
+		}
+	}
+}
+
+// The acquire arrives, and its answer does not. Mild congestion must not delay the next link until the trust is over.
+func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
+	for _, trip := range []time.Duration{0, 100 * time.Millisecond, 400 * time.Millisecond} {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+			var nat natTable
+			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			client := watchClient(t, l, func(dial link.Dial) link.Dial {
+				return func(ctx context.Context) (link.Stream, error) {
+					s, err := dial(ctx)
+					return deafStream{s, &nat, nat.flushes.Load()}, err
+				}
+			}, order[4], order[3], order[2], order[1], order[0])
+			defer client.Close()
+			h, err := client.Acquire(simtest.Soon(t), "fast/job")
+			require.NoError(t, err)
+			simtest.Elapse(3 * time.Second)
+			require.NoError(t, h.Release(simtest.Soon(t)))
+			congest(t, client.Node, client.way, trip)
+			client.way.Is(lab.Faults{})
+			nat.flushes.Add(1)
+			began := time.Now()
+			_, err = client.Acquire(t.Context(), "fast/job", quorumlock.LockDelay(30*time.Second))
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), quorumlock.DefaultSessionTTL, "after round trips of %v", trip)
+		})
+	}
 }
 
 func TestFastHoldOutlivesASilentTrunk(t *testing.T) {

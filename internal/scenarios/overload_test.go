@@ -147,8 +147,9 @@ func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
 	const election = quorumlock.DefaultElectionTimeout
 	quiet := slotTimeout(t, 0)
-	require.InDelta(t, quiet+2*election, slotTimeout(t, election/2), float64(election/2))
-	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "a round trip counts for an election timeout at most")
+	require.InDelta(t, quiet, slotTimeout(t, election/2), float64(election/2))
+	require.InDelta(t, quiet+2*election, slotTimeout(t, election), float64(election/2))
+	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "the bound")
 }
 
 // Clients that call independently share entries, and those in a closed loop are not held back.
