@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261226105747-713d6a745cc3
+	github.com/quorumlock/quorumlock v0.0.0-20261226110559-7f76d0a24239
 	github.com/stretchr/testify v1.12.1
 )
 
