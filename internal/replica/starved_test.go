@@ -64,6 +64,7 @@ func TestDelaysReachAllReplicas(t *testing.T) {
 // Nobody reads anything for a while, and all timers run.
 func TestStarvedReplicasKeepTheirLeader(t *testing.T) {
 	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		time.Sleep(electionTimeout / 2) // until each has a heartbeat to repeat
 		c.delay.Store(int64(electionTimeout))
 		c.net.Isolate(c.lead)
 		for range 30 {
