@@ -211,7 +211,7 @@ func (k *checker) boundsInTime() {
 			k.replacedBetween(k.origin(a), b.Granted) || k.slotLostBetween(a, a.Asked, b.Granted) || k.forcedBy(a, b.Granted) {
 			return
 		}
-		if k.unreleased(a, b.Granted) && b.Granted < a.Until+k.Plan.atLeast(a.LockDelay) {
+		if k.startsDelay(a, b.Granted) && b.Granted < a.Until+k.Plan.atLeast(a.LockDelay) {
 			k.report("%v has a LockDelay of %v, and then %v", a, a.LockDelay, b)
 		}
 		life := k.lives[a.Life]
@@ -222,7 +222,7 @@ func (k *checker) boundsInTime() {
 	for _, look := range k.Looks { // the delay is there also if nobody wants the lock
 		for _, c := range k.byName[look.Name] {
 			if len(look.Holders) == 0 && !look.Delayed && c.relied() && c.Until < look.From && look.To < c.Until+k.Plan.atLeast(c.LockDelay) &&
-				k.unreleased(c, look.To) && !k.replacedBetween(k.origin(c), look.To) && !k.slotLostBetween(c, c.Asked, look.To) && !k.forcedBy(c, look.To) {
+				k.startsDelay(c, look.To) && !k.replacedBetween(k.origin(c), look.To) && !k.slotLostBetween(c, c.Asked, look.To) && !k.forcedBy(c, look.To) {
 				k.report("%v has a LockDelay of %v, and the lock is free at %v", c, c.LockDelay, look.To)
 			}
 		}
@@ -232,6 +232,12 @@ func (k *checker) boundsInTime() {
 			k.report("%v has a MaxHold of %v", c, c.MaxHold)
 		}
 	}
+}
+
+// startsDelay reports whether the end of a hold starts its LockDelay. At an older feature level, a set that is lost in one group is
+// released in the others.
+func (k *checker) startsDelay(c *Claim, by moment) bool {
+	return k.unreleased(c, by) && !(c.Set && k.Plan.Groups > 1 && k.Plan.has(upgrade))
 }
 
 // unreleased reports whether a hold ended without any release by some moment, so that it counts as lost.
