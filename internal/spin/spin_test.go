@@ -53,6 +53,21 @@ var models = map[string]map[string]string{
 		"name_is_pinned":        "keeps_pin",
 		"secret_is_new_abroad":  "renewed_by_grantor",
 	},
+	"bootstrap": {
+		"all_answer":            "one_cluster",
+		"all_confirm":           "one_cluster",
+		"founder_has_confirmed": "one_storage_per_id",
+		"majority_is_kept":      "one_cluster",
+		"heard_is_final":        "remembers_cluster",
+	},
+	"healing": {
+		"first_pair_counts":     "one_storage_per_id",
+		"pair_is_read_back":     "one_storage_per_id",
+		"change_is_conditional": "four_voters",
+		"five_before_removal":   "four_voters",
+		"displaced_gives_way":   "heals",
+		"ready_after_vote":      "keeps_quorum",
+	},
 	"renewal": {
 		"count_from_before_send": "holder_stops_first",
 		"trust_is_shorter":       "holder_stops_first",
