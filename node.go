@@ -21,7 +21,8 @@ func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 // Open returns an error matching ErrOptions, listing every fault, before it touches
 // anything; ErrDirectory, ErrMembers, ErrGroups, ErrWiped or ErrRemoved if Dir does not fit
 // this replica; ErrBackup, ErrFormat or the file system's error if Restore cannot be read;
-// or the network's error if Listen cannot be bound.
+// or the network's error if Listen cannot be bound. With Peers, an empty directory gets its
+// replica id after Open has returned, and Ready reports what fails from then on.
 func Open(opts Options) (*Node, error) {
 	opts, err := opts.complete()
 	if err != nil {
@@ -35,7 +36,8 @@ func Open(opts Options) (*Node, error) {
 }
 
 // Ready waits until this replica can lock: a majority answers, the locks of the process's
-// former incarnation are free, and a backup (Options.Restore) is restored. It returns an
+// former incarnation are free, and a backup (Options.Restore) is restored. With
+// Options.Peers it also waits until this replica votes. It returns an
 // error matching ctx's error if ctx ends first (see ErrNoQuorum), or the reason why this
 // node will never be ready: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat,
 // ErrBackup or ErrClosed.

@@ -68,8 +68,9 @@ const MaxTickAhead = limits.MaxTickAhead
 // FastPrefix, which is "fast/", begins the names of the fast tier.
 const FastPrefix = shard.FastPrefix
 
-// Options configure a replica. ReplicaID, Address, Dir and, at the first start of an
-// initial member, Members are required. The zero value of every other field is its default.
+// Options configure a replica. Address, Dir and Peers are required. To manage the members by
+// hand, set ReplicaID and Members or Join in place of Peers. The zero value of every other
+// field is its default.
 type Options struct {
 	// ReplicaID identifies this replica: not 0, unique in the cluster, and never used again
 	// once the replica's directory is lost. The id of a new replica must be below 2^32.
@@ -178,6 +179,15 @@ type Options struct {
 	// Tracer is called for every acquire of this process, in the goroutine of the call.
 	// Package tracing has one for OpenTelemetry. Default: none.
 	Tracer Tracer
+	// Peers are the addresses of all replicas, this one included: the same list on each, in
+	// any order. Use five: any two may then fail. It takes the place of ReplicaID, Members and
+	// Join, also in an existing cluster, by a rolling restart.
+	//
+	// If all of them start with empty directories, they bootstrap a cluster. One that starts
+	// with an empty directory beside a majority joins under a new id, and replaces the replica
+	// that had its address. Without a majority it waits, and Status says for what. With TLS,
+	// certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
+	Peers []string
 
 	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS
 
@@ -204,8 +214,11 @@ func (o Options) complete() (Options, error) {
 	fault := func(format string, args ...any) {
 		faults = append(faults, fmt.Errorf(format, args...))
 	}
-	if o.ReplicaID == 0 {
-		fault("ReplicaID is 0: it must be a positive number, unique in the cluster. To try a single replica, Open(Dev()) needs no options")
+	if len(o.Peers) > 0 {
+		o.checkPeers(fault)
+		o.ReplicaID = replica.StoredID(o.Dir)
+	} else if o.ReplicaID == 0 {
+		fault("ReplicaID is 0: it must be a positive number, unique in the cluster, unless Peers is set. To try a single replica, Open(Dev()) needs no options")
 	}
 	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
 		fault("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
@@ -354,6 +367,7 @@ func (o *Options) config() replica.Config {
 		Address:         o.Address,
 		Listen:          o.Listen,
 		Members:         o.Members,
+		Peers:           slices.SortedFunc(slices.Values(o.Peers), replica.CompareAddresses),
 		Join:            o.Join,
 		NonVoting:       o.NonVoting,
 		Contacts:        o.Contacts,
@@ -398,10 +412,11 @@ func (o *Options) nodeConfig() node.Config {
 //
 // A certificate must be signed by an authority in the CA of the other replicas, be for
 // server and client authentication, and be valid for the replica's host: that of its
-// Address in the Members of each other replica, a name or an IP. A certificate with a URI
-// quorumlock://CLUSTER/ID, with the cluster's name and a replica id, is valid for these
-// replicas only, wherever they are; its hosts are ignored. Once a replica joins, which is
-// in nobody's Members, all replicas need such URIs.
+// Address in the Peers or Members of each other replica, a name or an IP. A certificate with
+// a URI quorumlock://CLUSTER/ID, with the cluster's name and a replica id, is valid for these
+// replicas only, wherever they are; its hosts are ignored. Without Peers, all replicas need
+// such URIs once one joins, since it is in nobody's Members. With Peers, a replica that has
+// one cannot heal.
 //
 // To change the authority, let CA contain the old and the new one on all replicas, then
 // replace the certificates, then remove the old authority.

@@ -190,7 +190,12 @@ type QuotaUse = locktype.QuotaUse
 // See [locktype.Member] for its fields.
 type Member = locktype.Member
 
-// A Step is a completed step of Admin.ReplaceReplica.
+// A MemberChange is a change of the members that a replica has seen.
+//
+// See [locktype.MemberChange] for its fields.
+type MemberChange = locktype.MemberChange
+
+// A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing.
 type Step = locktype.Step
 
 // The steps of ReplaceReplica, in order.

@@ -1,5 +1,7 @@
 package locktype
 
+import "time"
+
 // A Member is a replica of the cluster, as the log records it.
 type Member struct {
 	ID        uint64
@@ -15,7 +17,7 @@ type Member struct {
 	Leader bool
 }
 
-// A Step is a completed step of Admin.ReplaceReplica.
+// A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing.
 type Step string
 
 // The steps of ReplaceReplica, in order.
@@ -35,4 +37,12 @@ type Replacement struct {
 	// OnStep, if not nil, is called once for each step, including steps that an earlier
 	// call has completed. It runs in the goroutine of the call.
 	OnStep func(Step)
+}
+
+// A MemberChange is a change of the members that a replica has seen.
+type MemberChange struct {
+	At      time.Time // when it was seen here
+	Replica uint64
+	Address string
+	Step    Step // StepAdded, StepRemoved or StepVotes
 }

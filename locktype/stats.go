@@ -21,6 +21,8 @@ type Stats struct {
 	Expiries      uint64 // sessions of any process that expired; with several groups, each counts its own
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
+	MemberChanges map[Step]uint64 // of those in Status.MemberChanges, by step
+
 	Regrants uint64 // of the Grants, those of locks that lingered: they never saw the log
 
 	// The fast tier counts for Grants, Refusals, Lost and Busiest, and for nothing else above or below.

@@ -9,7 +9,7 @@ import (
 // A Status is what one replica knows of the cluster and of its own process, without asking
 // the others.
 type Status struct {
-	ReplicaID uint64            // or the number of this client: see sessions.IsClient
+	ReplicaID uint64            // 0 while an empty directory waits for an id; or the number of this client: see sessions.IsClient
 	Epoch     uint64            // number of this incarnation of the replica's process
 	Ready     bool              // this replica can lock: see Node.Ready. It ends with HealthNoMajority
 	Health    Health            // how far the cluster is from losing its majority
@@ -37,6 +37,9 @@ type Status struct {
 	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent samples. From 10 ms
 	// on the process counts as starved, and Warnings says so if that lasts.
 	SchedulingDelay time.Duration
+	// MemberChanges are the latest 32 changes of the members, automatic or not, that this replica has seen since it started,
+	// oldest first. Only a replica with Options.Peers records them.
+	MemberChanges []MemberChange
 
 	// Deprecated: Use Groups[0].
 	Leader, Term, Applied uint64
@@ -83,7 +86,7 @@ type HealthLevel string
 // The levels of health.
 const (
 	HealthOK         HealthLevel = "ok"          // all voters are reachable
-	HealthStarting   HealthLevel = "starting"    // this replica cannot lock yet
+	HealthStarting   HealthLevel = "starting"    // this replica cannot lock yet, or with Options.Peers does not vote yet
 	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the cluster tolerates another failure
 	HealthCritical   HealthLevel = "critical"    // voters are missing, and one more failure loses quorum
 	HealthNoMajority HealthLevel = "no majority" // nothing can be locked

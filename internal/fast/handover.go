@@ -19,7 +19,7 @@ import (
 
 func (o *ownedSlot) leave(ctx context.Context) {
 	for _, id := range o.t.order(o.slot) {
-		if id == o.t.local.ReplicaID || ctx.Err() != nil {
+		if id == o.t.local.ReplicaID() || ctx.Err() != nil {
 			continue
 		}
 		err := o.handOver(ctx, id)
@@ -50,7 +50,7 @@ func (o *ownedSlot) rebalance() {
 func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 	ls := o.t.local
 	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool {
-		return CompareOwners(o.slot, id, ls.ReplicaID) >= 0 || o.t.monitor.Delays.Avoided(id)
+		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.t.monitor.Delays.Avoided(id)
 	})
 	if len(before) == 0 { // as a rule
 		return p

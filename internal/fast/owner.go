@@ -139,9 +139,9 @@ func (t *Owner) Dial(h protocol.SlotHello) link.Dial {
 		} else {
 			tries.Store(0)
 		}
-		if to == ls.ReplicaID {
+		if to == ls.ReplicaID() {
 			mine, theirs := link.Pipe()
-			if !ls.Go(func() { t.serve(ls.ReplicaID, h, theirs) }) {
+			if !ls.Go(func() { t.serve(ls.ReplicaID(), h, theirs) }) {
 				return nil, ls.Err()
 			}
 			return mine, nil
@@ -238,7 +238,7 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 }
 
 // Serve implements server.Slots.
-func (t *Owner) Serve(h protocol.SlotHello, s link.Stream) { t.serve(t.local.ReplicaID, h, s) }
+func (t *Owner) Serve(h protocol.SlotHello, s link.Stream) { t.serve(t.local.ReplicaID(), h, s) }
 
 // serve serves a client of a slot, if this replica owns it or can.
 func (t *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {

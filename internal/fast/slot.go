@@ -180,7 +180,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		return err
 	}
 	c := o.t.local.Config
-	c.Cluster, c.Log = cluster, c.Log.With("slot", o.slot)
+	c.ReplicaID, c.Cluster, c.Log = o.t.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
 	ls := local.New(proc.New(c), holder.Config{Groups: 1}, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
@@ -205,7 +205,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 
 // openLog loads the table, and begins the log of this owner at the feature level of the cluster.
 func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader, epoch uint64) error {
-	self, fsm, level := o.t.local.ReplicaID, g.Machine, o.group().Level()
+	self, fsm, level := o.t.local.ReplicaID(), g.Machine, o.group().Level()
 	if table != nil {
 		if err := fsm.Restore(0, table, o.t.local.Ctx.Done()); err != nil {
 			return err

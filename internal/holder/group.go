@@ -103,6 +103,9 @@ func (g *Group) Level() (level byte) {
 // reaches the level soon.
 func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
 	hr := g.holder
+	if err := hr.awaitStart(ctx); err != nil {
+		return err
+	}
 	for {
 		switch level := g.Level(); {
 		case level >= need:

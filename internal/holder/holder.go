@@ -39,6 +39,7 @@ type Holder struct {
 	heard    atomic.Int64                           // see Silence
 	outage   atomic.Pointer[locktype.NoQuorumError] // see SetOutage
 	work     chan *Group                            // for senders that are idle
+	started  chan struct{}                          // closed by Start
 	wanted   chan struct{}                          // has a token when renewals are to be looked at again
 
 	// Env.Mu guards all below.
@@ -88,6 +89,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 		sessions: make(map[uint64]*Session),
 		work:     make(chan *Group, limits.Window),
 		wanted:   make(chan struct{}, 1),
+		started:  make(chan struct{}),
 		resting:  limits.Window,
 	}
 	if cfg.parent != nil {
@@ -112,6 +114,7 @@ func (hr *Holder) IdentifyLocked(self sessions.ID, backup string) {
 
 // Start starts the senders and the renewals.
 func (hr *Holder) Start() {
+	close(hr.started)
 	hr.Goroutines.Go(hr.renewLoop)
 	if hr.inSlot() { // callers send there
 		return
@@ -120,6 +123,24 @@ func (hr *Holder) Start() {
 		hr.Goroutines.Go(func() { hr.sendLoop(nil) })
 	}
 }
+
+// awaitStart waits until this incarnation has an id, which a replica with an empty directory gets only after Open has returned.
+func (hr *Holder) awaitStart(ctx context.Context) error {
+	if hr.Started() {
+		return nil
+	}
+	select {
+	case <-hr.started:
+		return nil
+	case <-hr.Ctx.Done():
+		return hr.Err()
+	case <-ctx.Done():
+		return hr.NoAnswer(ctx.Err())
+	}
+}
+
+// Started reports whether Start was called.
+func (hr *Holder) Started() bool { return proc.IsClosed(hr.started) }
 
 // ID returns the replica and epoch of this incarnation.
 func (hr *Holder) ID() sessions.ID {

@@ -84,6 +84,9 @@ func (hr *Holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Sess
 
 // OpenSessionWith opens a session with options that were checked.
 func (hr *Holder) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
+	if err := hr.awaitStart(ctx); err != nil {
+		return nil, err
+	}
 	for again := true; again; {
 		s, err = hr.tryOpen(ctx, o)
 		again = err == errAnew // before it was opened, so nobody has lost anything

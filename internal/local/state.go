@@ -52,12 +52,19 @@ func (ls *State) Machines() []raft.StateMachine {
 // Attach takes the engine that drives the machines. It may have applied entries already.
 func (ls *State) Attach(host raft.Host, id raft.Identity) {
 	ls.Mu.Lock()
-	defer ls.Mu.Unlock()
 	ls.Host = host
 	for i, g := range ls.Groups {
 		g.Engine = host.Group(i)
 	}
-	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID, Epoch: id.Epoch}, id.Backup)
+	ls.Mu.Unlock()
+	ls.Identify(id)
+}
+
+// Identify says which incarnation this is, if Attach could not.
+func (ls *State) Identify(id raft.Identity) {
+	ls.Mu.Lock()
+	defer ls.Mu.Unlock()
+	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
 // Start begins this incarnation in each group, and expires leases in those that it leads. With bootstrap, it gives a

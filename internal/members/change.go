@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -39,7 +40,7 @@ func (ro *Roster) RemoveReplica(ctx context.Context, id uint64) error {
 	if err == nil {
 		err = c.remove(ctx, id)
 	}
-	if id == ro.ReplicaID && errors.Is(err, errs.ErrRemoved) {
+	if id == ro.ReplicaID() && errors.Is(err, errs.ErrRemoved) {
 		return nil // there is no better way to learn it
 	}
 	return err
@@ -77,6 +78,8 @@ type memberChange struct {
 	onStep     func(locktype.Step)      // or nil
 	told       map[uint64]locktype.Step // the last step of each
 	introduced bool                     // who is added
+	admitted   bool                     // who is added has its id from the log
+	leaving    []uint64                 // whose address it may have
 	waiting    string                   // for what
 }
 
@@ -113,7 +116,7 @@ func (c *memberChange) look(ctx context.Context, leaves uint64) (all []raft.Memb
 	for _, g := range c.roster.groups {
 		m, err := c.membership(ctx, g)
 		switch {
-		case leaves == c.roster.ReplicaID && errors.Is(err, raft.ErrLeft):
+		case leaves == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
 			m = raft.Membership{Removed: map[uint64]bool{leaves: true}}
 		case err != nil:
 			return nil, err
@@ -130,9 +133,24 @@ func (c *memberChange) addable(ctx context.Context, id uint64, address string) e
 		return err
 	}
 	for _, m := range all {
-		if err := addable(m, id, address); err != nil {
+		if err := addable(m, id, address, c.leaving...); err != nil {
 			return err
 		}
+	}
+	return c.pairable(all[0], id)
+}
+
+// pairable tells why the log cannot bind a new replica's id to its storage, if it cannot. Such a replica would never be ready.
+func (c *memberChange) pairable(first raft.Membership, id uint64) error {
+	if c.admitted || first.Member(id) != nil {
+		return nil
+	}
+	pairs := c.roster.pairs()
+	if _, paired := pairs[id]; paired {
+		return fmt.Errorf("%w: %d was given to an empty directory", errs.ErrUsedReplica, id)
+	}
+	if len(pairs) >= wire.MaxPairs {
+		return errNoIDs
 	}
 	return nil
 }
@@ -145,7 +163,8 @@ func addable(m raft.Membership, id uint64, address string, leave ...uint64) erro
 	}
 	for _, other := range m.Members {
 		if other.ID != id && replica.SameAddress(other.Address, address) && !slices.Contains(leave, other.ID) {
-			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own", errs.ErrMember, address, other.ID)
+			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: %s",
+				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
 		}
 	}
 	return nil
@@ -166,6 +185,9 @@ func (c *memberChange) replaceable(ctx context.Context, dead, id uint64, address
 			return fmt.Errorf("%w: %d is a member with a vote: the new one needs an id that was never used", errs.ErrMember, id)
 		}
 		member = member || m.Member(dead) != nil
+	}
+	if err := c.pairable(all[0], id); err != nil {
+		return err
 	}
 	if member && c.alive(ctx, all)[dead] {
 		return fmt.Errorf("%w: %d was heard within the last %v: if it has just ended, call again then; "+
@@ -282,7 +304,7 @@ func (c *memberChange) add(ctx context.Context, id uint64, address string) error
 		return err
 	}
 	err := c.each(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-		if err := addable(m, id, address); err != nil {
+		if err := addable(m, id, address, c.leaving...); err != nil {
 			return nil, false, err
 		}
 		if err := c.introduce(ctx, id, address); err != nil {
@@ -334,7 +356,7 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 	}
 	for _, g := range c.roster.groups {
 		switch err := c.run(ctx, g, out); {
-		case id == c.roster.ReplicaID && errors.Is(err, raft.ErrLeft):
+		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
 			continue // with the groups that it is still in
 		case err != nil:
 			return err

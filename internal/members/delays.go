@@ -55,7 +55,7 @@ func (w *DelayWatch) loop(onChange func(slow bool)) {
 	for pause := w.LossTimeout() / 6; w.SleepAndSample(pause); {
 		peers := w.local.Host.Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == w.ReplicaID || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
+			return id == w.ReplicaID() || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
 		})
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
 		w.local.Host.ReportDelays(report)
@@ -156,7 +156,7 @@ func (w *DelayWatch) Avoided(id uint64) bool {
 	now := w.Age()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if id == w.ReplicaID {
+	if id == w.ReplicaID() {
 		return w.own.Scheduling >= proc.StarvedAbove || now < w.restUntil
 	}
 	return w.peers[id].Scheduling >= proc.StarvedAbove || w.peers[id].Resting

@@ -77,7 +77,7 @@ func (ro *Roster) TransferAll(ctx context.Context) {
 // asks the next one only after an election timeout: so there is one try that counts.
 func (g *memberGroup) handOver(ctx context.Context) {
 	for _, id := range g.Engine.Successors() {
-		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID || ctx.Err() != nil {
+		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID() || ctx.Err() != nil {
 			return
 		}
 		if g.roster.local.Host.Departed()[id] {
@@ -110,7 +110,7 @@ func (ro *Roster) resignLoop() {
 // resign asks the other replicas in turn to lead.
 func (g *memberGroup) resign() {
 	for _, id := range g.Engine.Successors() {
-		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID {
+		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2)

@@ -42,7 +42,7 @@ func (g *memberGroup) raise() {
 
 // nextLevel returns the highest level that every replica speaks, those that do not
 // vote too, or which of them speak no more than what is in force. Of one that is not
-// connected nothing is known: it may come back as what it was.
+// connected only minLevel is known: it may come back as what it was.
 func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
 	ctx, cancel := g.roster.Clock.WithTimeout(g.roster.Ctx, g.roster.ElectionTimeout)
 	defer cancel()
@@ -52,8 +52,11 @@ func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
 	}
 	now := g.Level()
 	speak := maps.Clone(g.roster.local.Host.Levels())
-	next, speak[g.roster.ReplicaID] = g.roster.MaxLevel, g.roster.MaxLevel
+	next, speak[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {
+		if _, connected := speak[member.ID]; !connected {
+			speak[member.ID] = g.roster.minLevel
+		}
 		if speak[member.ID] <= now {
 			behind = append(behind, member.ID)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -12,32 +13,50 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A Roster manages the members of the cluster from one replica: changes, votes, leadership and the feature level.
 type Roster struct {
 	*proc.Env
-	local   *local.State
-	monitor *Monitor
-	groups  []*memberGroup
-	moved   chan struct{} // has a token when the members may have changed
-	left    chan struct{} // has a token when another replica has said goodbye
-	storage [16]byte      // of this replica's directory; set by Start
+	local    *local.State
+	monitor  *Monitor
+	groups   []*memberGroup
+	moved    chan struct{} // has a token when the members may have changed
+	left     chan struct{} // has a token when another replica has said goodbye
+	storage  [16]byte      // of this replica's directory; set by Start
+	minLevel byte          // see raft.Identity; likewise
+
+	voting       chan struct{} // closed once a replica with a list of addresses votes
+	applications applications
+	history      history
 }
 
 // NewRoster returns the roster of a replica. It does nothing before Start is called.
 func NewRoster(ls *local.State, mon *Monitor) *Roster {
 	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
+	ro.voting, ro.history.Env, ro.history.moved = make(chan struct{}), ls.Env, make(chan struct{}, 1)
 	for _, g := range ls.Groups {
 		ro.groups = append(ro.groups, &memberGroup{Group: g, roster: ro})
 	}
 	return ro
 }
 
-// Start starts the loops of a replica whose directory has this storage id. With wantsVote, it takes a vote once one is free.
-func (ro *Roster) Start(storage [16]byte, wantsVote bool) {
-	ro.storage = storage
+// Start starts the loops of a replica.
+func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
+	ro.storage, ro.minLevel = id.Storage, id.MinLevel
+	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
+	if len(cfg.Peers) > 0 {
+		h := &healer{Roster: ro, size: len(cfg.Peers), replaces: id.Replaces}
+		if id.Initial {
+			h.noteVote()
+		} else {
+			ro.monitor.wait.Store(&replica.Wait{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
+			ro.Goroutines.Go(h.run)
+		}
+		ro.Goroutines.Go(ro.historyLoop)
+	}
 	ro.Goroutines.Go(func() { ro.memberLoop(wantsVote) })
 	ro.Goroutines.Go(ro.levelLoop)
 	ro.Goroutines.Go(ro.resignLoop)
@@ -45,7 +64,10 @@ func (ro *Roster) Start(storage [16]byte, wantsVote bool) {
 }
 
 // OnMembers is called by the engine when the members may have changed.
-func (ro *Roster) OnMembers() { proc.Signal(ro.moved) }
+func (ro *Roster) OnMembers() {
+	proc.Signal(ro.moved)
+	proc.Signal(ro.history.moved)
+}
 
 // OnDeparted is called by the engine when another replica has said goodbye.
 func (ro *Roster) OnDeparted() { proc.Signal(ro.left) }

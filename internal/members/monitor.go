@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/health"
 	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -20,16 +24,21 @@ type Monitor struct {
 	*proc.Env
 	Delays *DelayWatch
 
-	local    *local.State
-	address  string // of this replica
-	onOutage func() // is called when who is missing has changed
-	quorum   quorumMonitor
-	waiting  map[uint64]bool // replicas that tellWaiting has logged
+	local        *local.State
+	address, dir string // of this replica
+	onOutage     func() // is called when who is missing has changed
+	quorum       quorumMonitor
+	waiting      map[uint64]bool // replicas that tellWaiting has logged
+
+	wait atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
 }
 
-// NewMonitor returns the monitor of a replica at an address.
-func NewMonitor(ls *local.State, address string) *Monitor {
-	mon := &Monitor{Env: ls.Env, local: ls, address: address, waiting: make(map[uint64]bool)}
+// NewMonitor returns the monitor of a replica with these options.
+func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
+	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool)}
+	if len(cfg.Peers) > 0 {
+		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
+	}
 	mon.Delays = &DelayWatch{Env: ls.Env, local: ls}
 	mon.quorum.leaderless = make(chan struct{}, 1)
 	mon.quorum.ctx, mon.quorum.lose = context.WithCancelCause(context.Background())
@@ -43,6 +52,17 @@ func (mon *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	mon.Goroutines.Go(mon.quorumLoop)
 	mon.Goroutines.Go(func() { mon.Delays.loop(onSlow) })
 	mon.Goroutines.Go(func() { health.Log(mon.Env, mon) })
+}
+
+// SetWait says why this replica does not vote yet, and logs that if it is news.
+func (mon *Monitor) SetWait(w replica.Wait) {
+	switch before := mon.wait.Swap(&w); {
+	case before != nil && *before == w:
+	case w.NoMajority:
+		mon.Log.Warn("nothing can be locked", "health", w.Reason)
+	default:
+		mon.Log.Info("not ready yet", "health", w.Reason)
+	}
 }
 
 // AddStatus fills in the health, the voters and the warnings about them.
@@ -90,18 +110,54 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
 	h := health.Assess(mon.Voters(), mon.local.Holder.IsReady(),
 		silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
-	switch err := mon.Err(); {
-	case err != nil:
+	if err := mon.Err(); err != nil {
 		h.Level, h.Summary = locktype.HealthFailed, err.Error()
+		return h
+	}
+	mon.explain(&h)
+	return h
+}
+
+// explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
+func (mon *Monitor) explain(h *locktype.Health) {
+	switch w := mon.wait.Load(); {
+	case w != nil && h.Voters == 0:
+		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoMajority {
+			h.Level = locktype.HealthNoMajority
+		}
 	case h.Voters == 0:
 		h.Summary = mon.unadded()
+	case h.Level == locktype.HealthNoMajority:
+		if slices.ContainsFunc(h.Replicas, lostItsDisk) {
+			h.Summary += ". " + replica.RecoveryAdvice(replica.BackupCommand(mon.dir)+" here")
+		}
+	case w != nil:
+		h.Level, h.Summary = locktype.HealthStarting, w.Reason+"; "+h.Summary
 	}
-	return h
+}
+
+func lostItsDisk(r locktype.ReplicaHealth) bool {
+	refusal, ok := errors.AsType[*peer.Refusal](r.Err)
+	return ok && refusal.Code == peer.CodeEmpty
+}
+
+// predecessor returns the other replica that is recorded at an address, or 0.
+func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
+	for known, at := range mon.local.Host.Places() {
+		if known != id && replica.SameAddress(at, address) {
+			other = max(other, known)
+		}
+	}
+	return other
 }
 
 // unadded says what a replica waits for that knows no member by the log.
 func (mon *Monitor) unadded() string {
-	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", mon.ReplicaID, mon.address)
+	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", mon.ReplicaID(), mon.address)
+	if dead := mon.predecessor(mon.ReplicaID(), mon.address); dead != 0 {
+		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run %s, or call ReplaceReplica on a member",
+			dead, replica.ReplaceCommand(dead, mon.ReplicaID(), mon.address))
+	}
 	down := mon.local.Host.Unreachable()
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(down[id].Error()))
@@ -113,9 +169,7 @@ func (mon *Monitor) unadded() string {
 func (mon *Monitor) NoQuorum() error {
 	now := mon.Clock.Now().Round(0)
 	h := health.Assess(mon.Voters(), true, true, now.Add(-mon.local.Holder.Silence()), now)
-	if h.Voters == 0 {
-		h.Summary = mon.unadded()
-	}
+	mon.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
 
@@ -151,8 +205,15 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 		return // the next look finds them too
 	}
 	for id := range met {
-		if told[id] = true; m.Member(id) == nil && !m.Removed[id] {
-			mon.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", mon.local.Host.Places()[id])
+		if told[id] = true; m.Member(id) != nil || m.Removed[id] {
+			continue
+		}
+		address := mon.local.Host.Places()[id]
+		if dead := membersAt([]raft.Membership{m}, address); address != "" && len(dead) > 0 {
+			mon.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
+				"command", strings.Trim(replica.ReplaceCommand(dead[0], id, address), "`"))
+		} else {
+			mon.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", address)
 		}
 	}
 }
@@ -163,5 +224,5 @@ func (mon *Monitor) WarnNoMajority(h *locktype.Health) {
 	if !mon.local.Holder.IsReady() && h.Voters > 0 {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
-	mon.Log.Warn(text, "replica", mon.ReplicaID, "health", h.String())
+	mon.Log.Warn(text, "replica", mon.ReplicaID(), "health", h.String())
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
@@ -20,6 +21,13 @@ type quorumMonitor struct {
 	ctx   context.Context // ends with the quorum, and is replaced when that is back
 	lose  context.CancelCauseFunc
 }
+
+// ended is the quorum of a replica that has never had one.
+var ended = func() context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(errs.ErrNoQuorum)
+	return ctx
+}()
 
 // OnLeaderless is called when a group has lost its leader.
 func (mon *Monitor) OnLeaderless() { proc.Signal(mon.quorum.leaderless) }
@@ -76,6 +84,9 @@ func (mon *Monitor) hearsMajority() bool {
 // QuorumContext returns a context that ends once this replica knows that it has no quorum.
 // Env.Mu is not held.
 func (mon *Monitor) QuorumContext() context.Context {
+	if !mon.local.Holder.Started() { // without an id
+		return ended
+	}
 	m := &mon.quorum
 	m.mu.Lock()
 	quorum := m.ctx

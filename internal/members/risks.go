@@ -34,7 +34,7 @@ func (mon *Monitor) electionRisk() string {
 		text += fmt.Sprintf(", %v on replica %d", others[id], id)
 	}
 	return fmt.Sprintf("ElectionTimeout is %v on replica %d%s: it must be equal on all, or elections are slow and sessions may expire",
-		own, mon.ReplicaID, text)
+		own, mon.ReplicaID(), text)
 }
 
 // addressRisk says that this replica's address, or that of another, cannot be dialled from
@@ -43,7 +43,7 @@ func (mon *Monitor) addressRisk() string {
 	own, places := mon.address, mon.local.Host.Places()
 	for _, id := range slices.Sorted(maps.Keys(places)) {
 		other := cmp.Or(places[id], own)
-		if id == mon.ReplicaID || replica.Loopback(own) == replica.Loopback(other) {
+		if id == mon.ReplicaID() || replica.Loopback(own) == replica.Loopback(other) {
 			continue
 		}
 		alone := own
@@ -51,7 +51,7 @@ func (mon *Monitor) addressRisk() string {
 			alone = other
 		}
 		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialled on its own machine only",
-			mon.ReplicaID, own, id, other, alone)
+			mon.ReplicaID(), own, id, other, alone)
 	}
 	return ""
 }

@@ -29,7 +29,7 @@ func (ro *Roster) takeVotes() (done bool, err error) {
 // own log. Two that try at once cannot both have the last vote, as each change is
 // conditional.
 func (g *memberGroup) takeVote() (done bool, err error) {
-	ro, id := g.roster, g.roster.ReplicaID
+	ro, id := g.roster, g.roster.ReplicaID()
 	try, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout)
 	defer cancel()
 	m, err := g.Engine.Membership(try)
@@ -61,13 +61,13 @@ func (g *memberGroup) takeVote() (done bool, err error) {
 // level at which it names none. Whoever counts the vote has applied that entry before.
 func (g *memberGroup) mayVote() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
-		switch storage, paired := state.Storages()[g.roster.ReplicaID]; {
+		switch storage, paired := state.Storages()[g.roster.ReplicaID()]; {
 		case state.Level() < PairLevel:
 		case !paired:
-			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID)
+			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case storage != g.roster.storage:
 			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x",
-				errs.ErrWiped, g.roster.ReplicaID, storage, g.roster.storage)
+				errs.ErrWiped, g.roster.ReplicaID(), storage, g.roster.storage)
 		}
 	})
 	return err
@@ -118,7 +118,7 @@ func (g *memberGroup) pair() {
 	}
 	missing = slices.DeleteFunc(missing, func(p wire.Paired) bool { return m.Member(p.Replica) == nil })
 	own := func(p wire.Paired) int {
-		if p.Replica == ro.ReplicaID {
+		if p.Replica == ro.ReplicaID() {
 			return 0
 		}
 		return 1

@@ -32,7 +32,13 @@ func newNode(hr *holder.Holder, tier *fast.Tier, rd protocol.Reader, tracer Trac
 }
 
 // Ready implements quorumlock.Node.Ready.
-func (n *Node) Ready(ctx context.Context) error { return n.holder.Ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error {
+	err := n.holder.Ready(ctx)
+	if r, ok := n.role.(*replicaRole); ok && err == nil {
+		return r.roster.AwaitVote(ctx)
+	}
+	return err
+}
 
 // Shutdown implements quorumlock.Node.Shutdown.
 func (n *Node) Shutdown(ctx context.Context) error {
@@ -65,7 +71,7 @@ func (n *Node) OpenSession(ctx context.Context, opts ...holder.SessionOption) (*
 func (n *Node) Status() locktype.Status {
 	var s locktype.Status
 	n.role.addStatus(&s)
-	s.Ready = n.holder.IsReady() && s.Health.Level != locktype.HealthNoMajority
+	s.Ready = n.holder.IsReady() && s.Health.Level != locktype.HealthNoMajority && s.Health.Level != locktype.HealthStarting
 	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}

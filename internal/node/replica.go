@@ -31,6 +31,9 @@ type replicaRole struct {
 
 	dir          string
 	certificates *peer.Certificates // nil without TLS
+	heals        bool               // it has a list of addresses
+	open         Opener
+	restore      *backup.Restoration // nil without a backup
 }
 
 // An Opener starts the engine for the state machines of the groups: replica.Open, or a simulated one in tests.
@@ -45,33 +48,94 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 		}
 	}
 	r := newReplica(c, &engine)
-	ls := r.local
-	n := newNode(ls.Holder, r.fast.Tier, r.fast, c.Tracer, r)
-	host, id, err := open(engine, ls.Machines(), raft.Events{
-		Leader: r.onLeader, Refused: ls.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
-		Connected: r.fast.Accept, Synced: r.onSynced,
-	})
-	if err != nil {
-		ls.Abort()
+	r.open, r.restore = open, restore
+	n := newNode(r.local.Holder, r.fast.Tier, r.fast, c.Tracer, r)
+	begin := r.openNow
+	if engine.ReplicaID == 0 {
+		begin = r.openOnceNamed
+	}
+	if err := begin(engine); err != nil {
+		r.local.Abort()
 		return nil, err
 	}
-	ls.Attach(host, id)
-	r.fast.Identify(ls.Holder.ID())
+	return n, nil
+}
 
+func (r *replicaRole) openNow(engine replica.Config) error {
+	host, id, err := r.openEngine(engine)
+	if err != nil {
+		return err
+	}
+	r.local.Attach(host, id)
+	r.start(&engine, id)
+	return nil
+}
+
+// openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
+func (r *replicaRole) openOnceNamed(engine replica.Config) error {
+	newcomer, err := replica.NewNewcomer(engine)
+	if err != nil {
+		return err
+	}
+	ls, pending := r.local, newPendingHost()
+	ls.Attach(pending, raft.Identity{})
+	join := func() error {
+		engine, err := newcomer.Run(ls.Ctx, r.monitor.SetWait)
+		if err = errors.Join(err, newcomer.Close()); err != nil {
+			return err
+		}
+		ls.SetReplicaID(engine.ReplicaID)
+		host, id, err := r.openEngine(engine)
+		if err != nil {
+			return err
+		}
+		pending.resolve(host)
+		ls.Identify(id)
+		r.start(&engine, id)
+		return nil
+	}
+	ls.Goroutines.Go(func() {
+		if err := join(); err != nil && ls.Err() == nil {
+			ls.Log.Error("this replica has failed", "err", err)
+			ls.Holder.Fail(err)
+		}
+	})
+	return nil
+}
+
+func (r *replicaRole) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
+	return r.open(engine, r.local.Machines(), raft.Events{
+		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
+		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.roster.Admit,
+	})
+}
+
+// start starts the roles on an engine that runs.
+func (r *replicaRole) start(engine *replica.Config, id raft.Identity) {
+	ls := r.local
+	r.fast.Identify(ls.Holder.ID())
 	ls.Start(id.Backup == "") // what is restored from a backup brings its own tokens
-	r.roster.Start(id.Storage, len(engine.Members) == 0 && !engine.NonVoting)
+	r.roster.Start(id, engine)
 	r.monitor.Start(r.server.BroadcastOutage, r.server.SetSlow)
 	ls.Goroutines.Go(r.server.IdentityLoop)
-	if id.Backup != "" && restore != nil {
-		ls.Goroutines.Go(func() { restore.Run(ls, id.Backup) })
+	if id.Backup != "" && r.restore != nil {
+		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup) })
 	}
-	return n, nil
+	if r.cannotHeal() {
+		ls.Log.Warn("certificate", "risk", certificateRisk)
+	}
+}
+
+const certificateRisk = "the TLS certificate names a replica id, which a lost disk would end: to heal, it must name the host of Address instead"
+
+func (r *replicaRole) cannotHeal() bool {
+	return r.heals && r.certificates != nil && r.certificates.NamesReplica()
 }
 
 // newReplica wires the roles together. Nothing runs yet.
 func newReplica(c Config, engine *replica.Config) *replicaRole {
 	e := proc.New(c.Process)
-	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates}
+	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0}
 	r.local = local.New(e, holder.Config{
 		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
@@ -80,7 +144,7 @@ func newReplica(c Config, engine *replica.Config) *replicaRole {
 		OnLevel:  func(level byte) { r.fast.NoteLevelLocked(level) },
 		OnLead:   func(group int) { r.roster.PairStorages(group) },
 	})
-	r.monitor = members.NewMonitor(r.local, engine.Address)
+	r.monitor = members.NewMonitor(r.local, engine)
 	r.roster = members.NewRoster(r.local, r.monitor)
 	r.fast = fast.NewOwner(r.local, r.monitor)
 	r.server = server.New(r.local, server.Config{Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast})
@@ -116,15 +180,20 @@ func (r *replicaRole) leader() uint64 {
 
 func (r *replicaRole) addStatus(s *locktype.Status) {
 	r.monitor.AddStatus(s)
+	r.roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	if r.certificates != nil {
 		s.Certificate = r.certificates.Until()
+	}
+	if r.cannotHeal() {
+		s.Warnings = append(s.Warnings, certificateRisk)
 	}
 }
 
 func (r *replicaRole) addStats(s *locktype.Stats) {
 	r.server.AddStats(s)
 	r.fast.AddStats(s)
+	r.roster.AddStats(s)
 }
 
 func (r *replicaRole) serve(ctx context.Context, caller *link.Caller, s link.Stream) error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"sync"
@@ -169,6 +170,14 @@ func (b *Book) Removed(replica uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.gone[replica]
+}
+
+// Unused returns an id above all that are known here, and above those given. Ids of 2^32 and more do not count.
+func (b *Book) Unused(others ...uint64) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(b.records)), maps.Keys(b.gone)), maps.Keys(b.Pairs()))
+	return 1 + slices.Max(append(slices.DeleteFunc(used, func(id uint64) bool { return id > math.MaxUint32 }), 0))
 }
 
 // Introduce notes where a replica is that was just added: above what was said of it

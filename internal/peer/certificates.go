@@ -168,6 +168,9 @@ func (c *credentials) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) er
 // Until returns when the certificate ends that is shown to others.
 func (c *Certificates) Until() time.Time { return c.now.Load().own.Leaf.NotAfter }
 
+// NamesReplica reports whether the certificate that is shown to others names a replica id, and so is of no use to its successor.
+func (c *Certificates) NamesReplica() bool { return namesReplica(c.now.Load().own.Leaf, c.who.Cluster) }
+
 // Holds tells whether cert, in PEM, is what is shown to others.
 func (c *Certificates) Holds(cert []byte) bool { return c.now.Load().from.cert == string(cert) }
 

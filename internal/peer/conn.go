@@ -319,7 +319,7 @@ func (l *Link) connect(ctx context.Context) bool {
 	l.route.Failed(l.replica, addr)
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
 	wait := l.pause
-	if refusal := (*Refusal)(nil); errors.As(err, &refusal) {
+	if refusal := (*Refusal)(nil); errors.As(err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
 		wait = min(refusedPause, l.t.cfg.Faults.MeetTime()) // shorter only in tests
 	}
 	l.next = time.Now().Add(wait)

@@ -18,6 +18,8 @@ const (
 	kindAsk    // which start runs here? see former.go
 	kindRuns   // the answer
 	kindStream // of a Stream
+	kindQuery
+	kindStanding
 
 	// KindUser is the first kind that a caller may send.
 	KindUser Kind = 16

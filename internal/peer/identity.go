@@ -17,6 +17,8 @@ const (
 	maxText    = 4096
 	maxRoster  = 256
 
+	maxFounding = 64
+
 	// MaxZone bounds the name of a zone, in bytes.
 	MaxZone = 64
 
@@ -55,6 +57,8 @@ type Identity struct {
 	Bootstrapped bool
 	// Election is after how long without a leader it elects another; 0 if it did not say.
 	Election time.Duration
+	// Founding is a digest of the initial members' storages, if the cluster was bootstrapped from a list of addresses.
+	Founding string
 }
 
 // hello is the greeting of either side: who it is, whom it wants to talk to,
@@ -122,6 +126,8 @@ const (
 	// CodeUntold: the other may be what its replica id was seen with, or an older
 	// copy of that: it was started too often since for anyone to tell, or both run.
 	CodeUntold
+	// CodeEmpty: an empty directory without a replica id is at the address.
+	CodeEmpty
 )
 
 // A Refusal is the answer of a replica that will not talk to another. It is an
@@ -134,9 +140,14 @@ type Refusal struct {
 	// Of the replica that refuses, as in its Identity; not said by older versions.
 	Members      []uint64
 	Bootstrapped bool
+	// Unused is an id for a successor of the refused replica; 0 if none was said.
+	Unused uint64
 }
 
 func (r *Refusal) Error() string {
+	if r.By == 0 { // an empty directory
+		return Printable(r.Text)
+	}
 	return fmt.Sprintf("replica %d refuses: %s", r.By, Printable(r.Text))
 }
 
@@ -183,8 +194,9 @@ func appendIDs(b []byte, ids []uint64) []byte {
 // What a greeting holds behind that is in parts, of which each says what it is and how
 // long: a version that does not know one goes on behind it.
 const (
-	partLineage = 1
-	partStarts  = 2 // the latest start of each of the roster, in its order
+	partLineage  = 1
+	partStarts   = 2 // the latest start of each of the roster, in its order
+	partFounding = 3
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -204,6 +216,9 @@ func (h *hello) appendParts(b []byte) []byte {
 	if len(starts) > 0 {
 		part(partStarts, starts)
 	}
+	if h.Founding != "" {
+		part(partFounding, appendString(nil, h.Founding))
+	}
 	return b
 }
 
@@ -221,6 +236,8 @@ func (h *hello) decodeParts(r *reader) {
 		switch kind {
 		case partLineage:
 			h.Lineage = part.lineage(h.start())
+		case partFounding:
+			h.Founding = part.string(maxFounding)
 		case partStarts:
 			for i := range h.roster {
 				h.roster[i].start = Start{part.uint64(), part.uint64()}
@@ -309,7 +326,11 @@ func (r *Refusal) encode() []byte {
 	b := []byte{byte(r.Code)}
 	b = binary.BigEndian.AppendUint64(b, r.By)
 	b = appendString(b, r.Text[:min(len(r.Text), maxText)])
-	return appendBootstrap(b, r.Bootstrapped, r.Members)
+	b = appendBootstrap(b, r.Bootstrapped, r.Members)
+	if r.Unused != 0 {
+		b = binary.BigEndian.AppendUint64(b, r.Unused)
+	}
+	return b
 }
 
 func decodeRefusal(b []byte) (*Refusal, error) {
@@ -318,6 +339,9 @@ func decodeRefusal(b []byte) (*Refusal, error) {
 	refusal := &Refusal{By: r.uint64(), Text: r.string(maxText)}
 	if len(r.b) > 0 {
 		refusal.Bootstrapped, refusal.Members = r.bootstrap()
+	}
+	if len(r.b) >= 8 {
+		refusal.Unused = r.uint64()
 	}
 	if r.bad {
 		return nil, errGreeting

@@ -32,12 +32,20 @@ var (
 // Who dialled knows from whom the certificate must be; who was dialled knows when
 // it has heard the greeting, and calls vouch.
 func (t *Transport) secure(ctx context.Context, raw net.Conn, dialled uint64) (net.Conn, error) {
+	if dialled == 0 {
+		return t.handshake(ctx, raw, nil)
+	}
+	return t.handshake(ctx, raw, func(leaf *x509.Certificate) error { return t.speaksFor(leaf, dialled) })
+}
+
+// handshake is secure for a dialler that judges the other's certificate by expected, which is nil for who was dialled.
+func (t *Transport) handshake(ctx context.Context, raw net.Conn, expected func(leaf *x509.Certificate) error) (net.Conn, error) {
 	if t.cfg.TLS == nil {
 		return raw, nil
 	}
 	now := t.cfg.TLS.now.Load()
 	use := x509.ExtKeyUsageClientAuth
-	if dialled != 0 {
+	if expected != nil {
 		use = x509.ExtKeyUsageServerAuth
 	}
 	conf := &tls.Config{
@@ -52,14 +60,14 @@ func (t *Transport) secure(ctx context.Context, raw net.Conn, dialled uint64) (n
 			if s.NegotiatedProtocol != application {
 				return fmt.Errorf("it is for %q, not %q", s.NegotiatedProtocol, application)
 			}
-			if err := now.verify(s.PeerCertificates, use); err != nil || dialled == 0 {
+			if err := now.verify(s.PeerCertificates, use); err != nil || expected == nil {
 				return err
 			}
-			return t.speaksFor(s.PeerCertificates[0], dialled)
+			return expected(s.PeerCertificates[0])
 		},
 	}
 	conn := tls.Server(raw, conf)
-	if dialled != 0 {
+	if expected != nil {
 		conn = tls.Client(raw, conf)
 	}
 	if err := conn.HandshakeContext(ctx); err != nil {
@@ -106,6 +114,10 @@ func speaksFor(leaf *x509.Certificate, cluster string, replica uint64, told []st
 		if !named && leaf.VerifyHostname(host) == nil {
 			return nil
 		}
+	}
+	if replica == 0 {
+		return fmt.Errorf("the certificate is for %s, but an empty directory has no replica id yet, and needs one for %s without a %s URI",
+			namesIn(leaf), strings.Join(hosts, ", "), uriScheme)
 	}
 	wanted := fmt.Sprintf("%s://%s/%s", uriScheme, cluster, id)
 	if len(hosts) > 0 && !named {

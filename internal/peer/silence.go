@@ -3,6 +3,8 @@ package peer
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 )
 
 // talks tells whether messages pass between this replica and a storage of another.
@@ -54,6 +56,7 @@ func (t *Transport) disowned(h *hello) error {
 	}
 	refusal := &Refusal{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
 		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.Storage, s)}
+	refusal.Unused = t.cfg.Book.Unused(slices.AppendSeq(slices.Clone(h.gone), maps.Keys(h.pairs))...)
 	t.cfg.Refused(refusal)
 	_, _ = t.cfg.Book.Pair(self.Replica, map[uint64]Storage{self.Replica: s}) // so it is known at the next start
 	return refusal

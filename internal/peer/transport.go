@@ -36,7 +36,7 @@ var ErrClosed = errors.New("peer: closed")
 
 // Config is what a Transport needs.
 type Config struct {
-	Self     Identity
+	Self     Identity // of an empty directory, only the cluster: it needs no Book, and refuses all greetings
 	Book     *Book
 	Listener net.Listener
 	// Dial, when set, is used in place of TCP.
@@ -62,6 +62,8 @@ type Config struct {
 	// Met, when set, is told of each replica that this one and another have no quarrel
 	// about: what it said of itself. It must not block.
 	Met func(Identity)
+	// Standing, when set, answers a Query. It may block for a second or two.
+	Standing func(Query) Standing
 	// Show is called before a greeting of this replica leaves, again and again: from
 	// then on others may know of this start. With an error it does not leave.
 	Show func() error
@@ -296,6 +298,8 @@ func (t *Transport) answer(conn net.Conn) (hello, error) {
 	switch kind {
 	case kindAsk:
 		return hello{}, t.runs(conn, payload)
+	case kindQuery:
+		return hello{}, t.stand(conn, payload)
 	case kindHello:
 	default:
 		return hello{}, errForeign
@@ -327,6 +331,11 @@ func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn) (hello
 		return h, err
 	case h.Cluster != self.Cluster:
 		return h, refuse(CodeCluster, "this is cluster %q, not %q", self.Cluster, h.Cluster)
+	case self.Replica == 0:
+		return h, refuse(CodeEmpty, "its directory is empty")
+	case FoundedApart(h.Founding, self.Founding):
+		return h, refuse(CodeCluster, "replicas %d and %d are of two clusters named %q, which were bootstrapped apart: "+
+			"empty the directories of the one that was given up", self.Replica, h.Replica, self.Cluster)
 	case h.to != self.Replica:
 		return h, refuse(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
 	case h.Replica == self.Replica:
@@ -422,6 +431,11 @@ func (t *Transport) refuse(conn net.Conn, err error) {
 	var r *Refusal
 	if !errors.As(err, &r) {
 		return
+	}
+	if r.Code == CodeWiped || r.Code == CodeRemoved {
+		told := *r // the callback may have kept r
+		told.Unused = t.cfg.Book.Unused(t.cfg.Self.Replica)
+		r = &told
 	}
 	if werr := writeFrame(conn, kindRefuse, r.encode(), new([]byte)); werr != nil {
 		t.cfg.Logger.Debug("refusal not sent", "err", werr)

@@ -9,7 +9,7 @@ import (
 
 // A Config is what all roles of a node know of its options. It never changes.
 type Config struct {
-	ReplicaID       uint64 // or the number that a client was given first
+	ReplicaID       uint64 // or the number that a client was given first; 0 for an empty directory: see Env.ReplicaID
 	Cluster, Owner  string
 	SessionTTL      time.Duration
 	ElectionTimeout time.Duration

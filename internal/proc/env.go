@@ -3,6 +3,7 @@ package proc
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/logqueue"
@@ -16,7 +17,8 @@ type Env struct {
 	Goroutines sync.WaitGroup  // the goroutines that Close waits for
 	Changed    Broadcast       // rings at a change of a watched lock, or of the link
 
-	start   time.Time // just before it was opened
+	replica atomic.Uint64 // see ReplicaID
+	start   time.Time     // just before it was opened
 	stop    context.CancelFunc
 	leave   context.CancelFunc
 	closing sync.Once
@@ -38,10 +40,17 @@ func New(c Config) *Env {
 		c.Scheduling = NewSchedulingMeter(nil)
 	}
 	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
+	e.replica.Store(c.ReplicaID)
 	e.Ctx, e.stop = context.WithCancel(context.Background())
 	e.UntilClose, e.leave = context.WithCancel(context.Background())
 	return e
 }
+
+// ReplicaID is Config.ReplicaID, or the id that SetReplicaID has given since.
+func (e *Env) ReplicaID() uint64 { return e.replica.Load() }
+
+// SetReplicaID names a replica that was opened without an id, before its engine starts.
+func (e *Env) SetReplicaID(id uint64) { e.replica.Store(id) }
 
 // Abort ends a node that could not be opened.
 func (e *Env) Abort() {

@@ -126,6 +126,10 @@ type Identity struct {
 	Epoch   uint64   // how often the directory was opened, this time included
 	Storage [16]byte // of the directory; another one after it was wiped
 	Backup  string   // sum of the backup from which the cluster was bootstrapped, or ""
+
+	Initial  bool     // it is an initial member, which votes from the start
+	Replaces []uint64 // the members that had its address when it was admitted
+	MinLevel byte     // a feature level that every member speaks, connected or not; 0 if none is known
 }
 
 // Events are how a Host reports what nobody asked it for. They are called from its
@@ -146,6 +150,8 @@ type Events struct {
 	// Connected is given the other end of a stream that another replica has made. It may block: the
 	// stream ends when it returns.
 	Connected func(from uint64, s Stream)
+	// Admit is asked to make an empty directory a member. It may block for a second, and call the Host.
+	Admit func(Applicant) Admission
 }
 
 // A Stream carries frames between two replicas, whole and in order, until one end closes it. One call of

@@ -109,6 +109,9 @@ func canonical(addr string) string {
 // SameAddress tells whether two spellings are of one address.
 func SameAddress(a, b string) bool { return canonical(a) == canonical(b) }
 
+// CompareAddresses orders addresses, however they are spelled.
+func CompareAddresses(a, b string) int { return strings.Compare(canonical(a), canonical(b)) }
+
 // CheckPlaces reports what is wrong with the addresses of some replicas.
 func CheckPlaces(fault func(string, ...any), field string, places map[uint64]string) {
 	seen := make(map[string]uint64, len(places))

@@ -42,6 +42,7 @@ func newBootstrap() bootstrap {
 
 // met hears from the transport of each replica that has no quarrel with this one.
 func (r *Replica) met(other peer.Identity) {
+	r.where.greeted(other.Replica)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.bootstrap.dissent, other.Replica)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"time"
@@ -17,6 +18,7 @@ type Config struct {
 	ReplicaID       uint64
 	Address, Listen string
 	Members         map[uint64]string // the initial members; empty for a replica that joins
+	Peers           []string          // in the order of CompareAddresses; ReplicaID is 0 until the directory has one
 	Join, NonVoting bool
 	Contacts        map[uint64]string
 	Zone, Host, Dir string
@@ -50,6 +52,10 @@ func (c *Config) listen() (net.Listener, error) {
 		return c.Hardware.Listen(c.Listen)
 	}
 	return net.Listen("tcp", c.Listen)
+}
+
+func listenError(cfg Config, err error) error {
+	return fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", cfg.Listen, err)
 }
 
 // dialer is nil for the machine's own.

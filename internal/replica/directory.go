@@ -33,6 +33,9 @@ type directory struct {
 	lock   *os.File
 	marker marker
 
+	discovery discovery // zero if there is none; mu guards it
+	heals     bool      // the replica has a list of addresses
+
 	mu      sync.Mutex   // what of the marker changes while the replica runs: State and Removed
 	lineage peer.Lineage // up to this start
 	showing sync.Mutex   // guards shown
@@ -55,6 +58,11 @@ func claimDirectory(cfg Config) (*directory, error) {
 	if err := checkBlank(cfg); err != nil {
 		return nil, err
 	}
+	return claim(cfg, (*directory).check)
+}
+
+// claim takes cfg.Dir for this process, if check accepts what is there.
+func claim(cfg Config, check func(*directory, Config) error) (*directory, error) {
 	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -71,9 +79,12 @@ func claimDirectory(cfg Config) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock}
-	if err := d.check(cfg); err != nil {
-		unlockFile(lock)
+	d := &directory{path: path, lock: lock, heals: len(cfg.Peers) > 0}
+	if err = d.readDiscovery(); err == nil {
+		err = check(d, cfg)
+	}
+	if err != nil {
+		d.unlock()
 		return nil, err
 	}
 	claimed.by[path] = cfg.ReplicaID
@@ -119,6 +130,10 @@ func lockDirectory(path string) (*os.File, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("%w: %s is in use by another process (pid %s)", ErrDirectory, path, strings.TrimSpace(string(pid)))
 	}
+	if !isAt(f, name) { // its last holder has removed it: see unlock
+		unlockFile(f)
+		return lockDirectory(path)
+	}
 	// The pid is for people who look; the lock is what counts.
 	_ = f.Truncate(0)
 	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
@@ -131,9 +146,31 @@ func (d *directory) release() {
 	defer claimed.Unlock()
 	if d.lock != nil {
 		delete(claimed.by, d.path)
-		unlockFile(d.lock)
-		d.lock = nil
+		d.unlock()
 	}
+}
+
+// unlock removes the lock file too if it is all that a start has left.
+func (d *directory) unlock() {
+	entries, err := os.ReadDir(d.path)
+	if err == nil && len(foreign(entries)) == 0 && d.discovery.Format == 0 {
+		_ = os.Remove(d.file(lockName)) // Windows refuses, and the file does no harm
+	}
+	unlockFile(d.lock)
+	d.lock = nil
+}
+
+// isAt reports whether an open file still has its name.
+func isAt(f *os.File, name string) bool {
+	opened, err := f.Stat()
+	if err != nil {
+		return true
+	}
+	named, err := os.Stat(name)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return os.SameFile(opened, named)
 }
 
 // foreign returns the names that a directory may not hold before its first use.
@@ -141,7 +178,7 @@ func foreign(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == lockName, name == "lost+found", strings.HasPrefix(name, peer.TempPrefix):
+		case name == lockName, name == discoveryName, name == "lost+found", strings.HasPrefix(name, peer.TempPrefix):
 		default:
 			names = append(names, name)
 		}
@@ -197,6 +234,10 @@ func (d *directory) noteRemoved() error {
 }
 
 func (d *directory) removedError() error {
+	if d.heals {
+		return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again under a new id, empty %s and restart",
+			raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
+	}
 	return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again, start a replica with an id that was "+
 		"never used, Join and an empty directory, after AddReplica on a member; %s may be deleted",
 		raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)

@@ -57,18 +57,28 @@ func Exists(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// readMarker returns an error matching fs.ErrNotExist if dir has none.
+func readMarker(dir string) (marker, error) {
+	name := filepath.Join(dir, markerName)
+	raw, err := os.ReadFile(name)
+	if err != nil {
+		return marker{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	m, err := decodeMarker(raw)
+	if err != nil {
+		return marker{}, fmt.Errorf("%w: %s: %w; restore the file from where it was lost, or give this replica up: "+
+			"empty the directory and start it under a new replica id", ErrDirectory, name, err)
+	}
+	return m, nil
+}
+
 // check reads the marker and compares it with o, or drafts one.
-func (d *directory) check(cfg Config) error {
-	raw, err := os.ReadFile(d.file(markerName))
-	if errors.Is(err, fs.ErrNotExist) {
+func (d *directory) check(cfg Config) (err error) {
+	if d.marker, err = readMarker(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.draft(cfg)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	if d.marker, err = decodeMarker(raw); err != nil {
-		return fmt.Errorf("%w: %s: %w; restore the file from where it was lost, or give this replica up: "+
-			"empty the directory and start it under a new replica id", ErrDirectory, d.file(markerName), err)
+		return err
 	}
 	if err := d.checkOwner(cfg); err != nil {
 		return err
@@ -106,8 +116,8 @@ func (d *directory) checkPath() error {
 	return nil
 }
 
-// draft makes the marker of a directory that has none.
-func (d *directory) draft(cfg Config) error {
+// checkEmpty refuses data without a marker.
+func (d *directory) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -116,8 +126,21 @@ func (d *directory) draft(cfg Config) error {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
 			"if not, use an empty directory", ErrDirectory, d.path, markerName, strings.Join(names, ", "))
 	}
+	return nil
+}
+
+// draft makes the marker of a directory that has none.
+func (d *directory) draft(cfg Config) error {
+	if err := d.checkEmpty(); err != nil {
+		return err
+	}
 	var storage peer.Storage
 	_, _ = crand.Read(storage[:]) // never fails
+	if d.heals {
+		if storage = d.discovery.Storage; d.discovery.Replica != cfg.ReplicaID {
+			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
+		}
+	}
 	d.marker = marker{
 		Format:    markerFormat,
 		State:     stateBootstrapping,
@@ -224,6 +247,8 @@ func (d *directory) checkMembers(cfg Config) error {
 func (d *directory) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.marker.Backup != "":
+		return nil
+	case d.heals && d.marker.Joined: // it has the options of the initial member that it replaced
 		return nil
 	case d.marker.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",

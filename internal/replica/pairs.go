@@ -89,14 +89,16 @@ func (r *Replica) background(f func()) {
 }
 
 // Storages are those with which this replica has met others itself, its own included, and those
-// that the log names.
+// that the log names for replicas that were not removed.
 func (r *Replica) Storages() (seen, paired map[uint64][16]byte) {
 	seen, paired = make(map[uint64][16]byte), make(map[uint64][16]byte)
 	for id, s := range r.where.book.Seen() {
 		seen[id] = s
 	}
 	for id, s := range r.where.book.Pairs() {
-		paired[id] = s
+		if !r.where.book.Removed(id) {
+			paired[id] = s
+		}
 	}
 	seen[r.id] = r.self.Storage
 	return seen, paired

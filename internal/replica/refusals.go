@@ -58,7 +58,7 @@ func (r *Replica) probeAgain() error {
 
 // misplaced reports whether another replica than the expected one has answered, and no removal explains that.
 func (r *Replica) misplaced(refusal *peer.Refusal, welcome []uint64) bool {
-	return refusal.Code == peer.CodeReplica && refusal.By != r.id && (len(welcome) == 0 || !r.initialRemoved())
+	return !r.dir.heals && refusal.Code == peer.CodeReplica && refusal.By != r.id && (len(welcome) == 0 || !r.initialRemoved())
 }
 
 // initialRemoved reports whether this replica was told that an initial member was removed. A
@@ -83,11 +83,16 @@ func (r *Replica) replacedError(refusal *peer.Refusal) error {
 }
 
 func (r *Replica) wipedError(refusal *peer.Refusal) error {
-	return fmt.Errorf("%w: %w. If another process runs as replica %d, this one was started by mistake: stop it, and start it "+
-		"with Join, an empty directory and an id of its own, after AddReplica. If none does, restore %s as replica %d last had it, "+
-		"or give that id up: call "+
-		"ReplaceReplica(ctx, Replacement{Dead: %d, ID: id, Address: address}) on a replica that works (or RemoveReplica and AddReplica), with a new id "+
-		"that was never used, and start that replica with Join and an empty directory", ErrWiped, refusal, r.id, r.dir.path, r.id, r.id)
+	if r.dir.heals {
+		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, put %s back as replica %d last had it, "+
+			"or empty it and restart: it then joins under a new id", ErrWiped, refusal, r.id, r.dir.path, r.id)
+	}
+	id := max(refusal.Unused, r.where.book.Unused(append(ids(r.dir.marker.InitialMembers), r.id)...))
+	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, give that id up: start this process with an empty directory, ReplicaID %d and Join "+
+		"(%s), and run %s with QUORUMLOCK_URL set to the dashboard of a replica that works, or call Admin.ReplaceReplica there. "+
+		"With Options.Peers this happens by itself. If the disk is not lost, restore %s as replica %[3]d last had it. If another process runs as "+
+		"replica %[3]d, this one was started by mistake: stop it, or start it with Join, an empty directory and an id of its own, after AddReplica",
+		ErrWiped, refusal, r.id, id, shellWord(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
 
 // refused hears that a peer will not talk to this replica, and reports it when
@@ -102,7 +107,7 @@ func (r *Replica) refused(refusal *peer.Refusal) {
 		r.following.Go(func() { r.expelled(refusal) })
 	}
 	r.mu.Unlock()
-	if !of || refusal.Code == peer.CodeRemoved {
+	if !of || refusal.Code == peer.CodeRemoved || refusal.Code == peer.CodeReplica && r.dir.heals { // a successor has the address
 		return
 	}
 	tell, err := r.judge(refusal)

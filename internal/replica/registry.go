@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,6 +21,7 @@ type registry struct {
 	contacts   map[uint64]string // from Options.Contacts
 	book       *peer.Book        // what they said themselves
 	initial    map[uint64]string // from the first start
+	listed     []string          // Options.Peers
 
 	moved chan struct{} // has a token when the membership may have changed
 	added chan struct{} // has a token when a member was added
@@ -28,6 +30,7 @@ type registry struct {
 	left  map[uint64]bool            // shards from which this replica knows that it was removed
 	known map[raftio.NodeInfo]string // a group's replica to the engine's name of its address
 	turn  map[uint64]int             // which of a replica's addresses is tried
+	found map[uint64]string          // at which listed address a replica answered, until it greets
 }
 
 var (
@@ -151,12 +154,42 @@ func (a *registry) Failed(replica uint64, addr string) {
 }
 
 func (a *registry) candidates(replica uint64) []string {
-	return distinct(a.contacts[replica], a.configured[replica], a.book.Address(replica), a.initial[replica])
+	if len(a.listed) == 0 {
+		return distinct(a.contacts[replica], a.configured[replica], a.book.Address(replica), a.initial[replica])
+	}
+	// A former address is probably another replica's by now, whose refusal would delay the next try.
+	recorded := cmp.Or(a.book.Address(replica), a.configured[replica], a.initial[replica])
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return distinct(a.found[replica], recorded)
+}
+
+// find notes where replicas have answered, and returns those that are not recorded there.
+func (a *registry) find(at map[uint64]string) (moved []uint64) {
+	at = maps.Clone(at)
+	maps.DeleteFunc(at, func(id uint64, address string) bool { return SameAddress(a.book.Address(id), address) })
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.found = at
+	for id := range at {
+		delete(a.turn, id)
+	}
+	return ids(at)
+}
+
+// greeted forgets where a replica was found: it has said where it is.
+func (a *registry) greeted(replica uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.found, replica)
 }
 
 // told are the addresses of replica by whose hosts its certificate is judged:
 // never what it said itself, or whoever has a certificate could be any replica.
 func (a *registry) told(replica uint64) []string {
+	if len(a.listed) > 0 { // any id may come to any of them
+		return a.listed
+	}
 	return distinct(a.contacts[replica], a.configured[replica], a.initial[replica])
 }
 

@@ -63,6 +63,7 @@ type Replica struct {
 	closeErr  error
 	goodbyes  map[uint64]uint64 // replicas that said goodbye, and in which epoch
 	bootstrap bootstrap
+	unwelcome bool // a peer has refused its start
 	wiped     bool
 	fate      error // why it is isolated by its log
 	removed   bool
@@ -85,8 +86,16 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	return r, raft.Identity{Epoch: r.self.Epoch, Storage: r.self.Storage, Backup: dir.marker.Backup}, nil
+	id := raft.Identity{Epoch: r.self.Epoch, Storage: r.self.Storage, Backup: dir.marker.Backup,
+		Initial: !dir.marker.Joined, Replaces: dir.discovered().Replaces}
+	if r.self.Founding != "" {
+		id.MinLevel = min(discoveryLevel, cfg.Level)
+	}
+	return r, id, nil
 }
+
+// discoveryLevel is the feature level of the first version that bootstraps from a list of addresses.
+const discoveryLevel = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
@@ -226,6 +235,9 @@ func (r *Replica) shutdown() error {
 	}
 	for _, s := range r.shards {
 		s.fsm.shut()
+	}
+	if r.leavesNothing() {
+		faults = append(faults, r.dir.discardRefused())
 	}
 	r.dir.release()
 	// The engine's metrics, which are global, keep the first replica of a

@@ -43,9 +43,12 @@ const defaultSnapshotEntries = 100_000
 func (r *Replica) start(cfg Config) error {
 	listener, err := cfg.listen()
 	if err != nil {
-		return fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", cfg.Listen, err)
+		return listenError(cfg, err)
 	}
 	book, err := r.dir.begin()
+	if err == nil && r.dir.marker.State == stateBootstrapping {
+		err = r.pairFounders(book)
+	}
 	if err != nil {
 		_ = listener.Close()
 		return err
@@ -57,6 +60,9 @@ func (r *Replica) start(cfg Config) error {
 	bootstrapping := r.dir.marker.State == stateBootstrapping
 	if bootstrapping {
 		if err := r.probe(cfg); err != nil {
+			r.mu.Lock()
+			r.unwelcome = true
+			r.mu.Unlock()
 			return err
 		}
 	}
@@ -78,13 +84,19 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.fate
 	}
-	waits := bootstrapping && !r.dir.marker.Joined && !r.mayBootstrap()
+	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && !r.mayBootstrap()
 	if !waits {
 		if err := r.takePart(); err != nil {
 			return err
 		}
 	}
 	r.peers.Meet(slices.Concat(ids(r.dir.marker.InitialMembers), ids(cfg.Contacts)), r.where)
+	r.startLoops(&cfg, waits)
+	return nil
+}
+
+// startLoops starts what runs until the replica is closed. waits says that it has yet to bootstrap.
+func (r *Replica) startLoops(cfg *Config, waits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
@@ -95,8 +107,10 @@ func (r *Replica) start(cfg Config) error {
 		if waits {
 			r.following.Go(r.awaitBootstrap)
 		}
+		if r.dir.heals {
+			r.following.Go(func() { r.searchPeers(cfg) })
+		}
 	}
-	return nil
 }
 
 func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
@@ -105,6 +119,9 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 	maps.Copy(configured, cfg.Members)
 	r.where = &registry{configured: configured, contacts: cfg.Contacts, book: book, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), turn: make(map[uint64]int),
 		left: make(map[uint64]bool), moved: make(chan struct{}, 1), added: make(chan struct{}, 1)}
+	if r.dir.heals {
+		r.where.listed, r.where.contacts, r.where.found = cfg.Peers, nil, maps.Clone(cfg.Contacts)
+	}
 	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
 	r.carrier.feeder.deliver = r.deliver
 	r.carrier.delays, r.carrier.observe = r.receiveDelays, r.observe
@@ -123,6 +140,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		Groups:       m.Groups,
 		Bootstrapped: m.State == stateBootstrapped,
 		Election:     cfg.ElectionTimeout,
+		Founding:     r.dir.discovered().Founding,
 	}
 	if !m.Joined {
 		r.self.Members = ids(m.InitialMembers)
@@ -145,6 +163,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		Faults:   cfg.Faults,
 
 		Allowance: cfg.Allowance,
+		Standing:  func(q peer.Query) peer.Standing { return r.standing(&cfg, q) },
 	})
 	r.carrier.peers, r.carrier.first = r.peers, r.peers.First
 }

@@ -74,7 +74,7 @@ func (g *serverGroup) describeClients() (all []locktype.ClientInfo) {
 				continue
 			}
 			l := g.srv.routes[p.Replica]
-			if self := g.srv.ReplicaID; g.srv.served[p.Replica] != nil && l.to != self {
+			if self := g.srv.ReplicaID(); g.srv.served[p.Replica] != nil && l.to != self {
 				l = linkedTo{to: self} // the others are told in a moment
 			}
 			c := locktype.ClientInfo{ID: p.Replica, TTL: p.TTL, Replica: l.to, LinkedAt: l.since}

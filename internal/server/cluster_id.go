@@ -45,7 +45,7 @@ func (srv *Server) IdentityLoop() {
 		return
 	}
 	for srv.clusterRef().ID == "" {
-		if leader, _ := srv.groups[0].Engine.Leader(); leader == srv.ReplicaID && srv.lacksID() && srv.identify(srv.Ctx) == nil {
+		if leader, _ := srv.groups[0].Engine.Leader(); leader == srv.ReplicaID() && srv.lacksID() && srv.identify(srv.Ctx) == nil {
 			break
 		}
 		if !srv.Sleep(srv.ElectionTimeout / 4) {

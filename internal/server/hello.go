@@ -34,7 +34,7 @@ func (s *served) welcome(late *clock.Timer) error {
 		return err
 	}
 	srv := s.srv
-	w := protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID, Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
+	w := protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
 	if s.hello.Mark != 0 {
 		s.readAhead()
 	}

@@ -67,7 +67,7 @@ func (s *served) serveFastTier(hello []byte) error {
 	switch slots := s.srv.cfg.Slots; {
 	case hello[0] == protocol.FrameCarrier:
 		return s.carry()
-	case s.gate == nil && s.tally.quotas == nil && slots.OwnerOf(h.Slot) == s.srv.ReplicaID: // there is nothing to decide
+	case s.gate == nil && s.tally.quotas == nil && slots.OwnerOf(h.Slot) == s.srv.ReplicaID(): // there is nothing to decide
 		slots.Serve(h, s.stream)
 		return errSlotEnded
 	}

@@ -171,6 +171,6 @@ func (s *served) vouch(h *protocol.SlotHello) error {
 	case s.isStranger(home, secret, true):
 		return errStranger
 	}
-	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID, Owners: s.srv.cfg.Slots.LikelyOwners()}
+	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID(), Owners: s.srv.cfg.Slots.LikelyOwners()}
 	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

@@ -1,0 +1,174 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/replica"
+)
+
+// A healer gets a replica that has a list of addresses its vote, and removes the members that it replaces. Only the replica
+// itself knows that it has caught up, so it makes these changes. docs/design/healing.md has the argument.
+type healer struct {
+	*Roster
+	size     int      // how many addresses are listed
+	replaces []uint64 // who had this replica's address when it was admitted
+}
+
+// AwaitVote waits until this replica votes in every group, if it has a list of addresses.
+func (ro *Roster) AwaitVote(ctx context.Context) error {
+	if ro.monitor.wait.Load() == nil {
+		return nil
+	}
+	select {
+	case <-ro.voting:
+	case <-ro.Ctx.Done():
+	case <-ctx.Done():
+		if w := ro.monitor.wait.Load(); w != nil {
+			return errs.WithContext(errors.New("quorumlock: "+w.Reason), ctx.Err())
+		}
+	}
+	return ro.Err()
+}
+
+func (h *healer) run() {
+	if h.local.Holder.Ready(h.Ctx) != nil {
+		return
+	}
+	if !h.persist(h.getVotes, func(err error) { h.monitor.SetWait(replica.Wait{Reason: "waiting for a vote: " + err.Error()}) }) {
+		return
+	}
+	h.noteVote()
+	h.persist(h.removeReplaced, func(err error) { h.Log.Debug("replaced replica not removed yet", "err", err) })
+}
+
+// noteVote makes the replica ready.
+func (h *healer) noteVote() {
+	h.monitor.wait.Store(nil)
+	close(h.voting)
+}
+
+// persist repeats a step until it succeeds, and reports false if the node ends first.
+func (h *healer) persist(step func() error, onError func(error)) bool {
+	for err := step(); err != nil; err = step() {
+		if h.Err() != nil {
+			return false
+		}
+		onError(err)
+		h.Sleep(h.ElectionTimeout / 4)
+	}
+	return true
+}
+
+// getVotes changes nothing before this replica has caught up in all groups, and could take a vote in each.
+func (h *healer) getVotes() error {
+	c := h.newChange()
+	all, err := c.look(h.Ctx, 0)
+	if err != nil {
+		return err
+	}
+	h.history.observe(all[0])
+	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return !m.Votes(h.ReplicaID()) }) {
+		return nil
+	}
+	if err := proc.Parallel(h.groups, (*memberGroup).mayVote); err != nil {
+		return err
+	}
+	if err := c.each(h.Ctx, h.nextForVote); err != nil {
+		return err
+	}
+	h.Log.Info("healed: this replica has caught up, and votes", "replica", h.ReplicaID(), "replaces", h.replaces)
+	return nil
+}
+
+// nextForVote is the plan that takes a free vote, or frees that of a lost voter.
+func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	id, voters, displaced := h.ReplicaID(), len(m.Voters()), h.displaced(m)
+	if g.Index == 0 {
+		h.history.observe(m)
+	}
+	switch {
+	case m.Member(id) == nil:
+		return nil, false, fmt.Errorf("%w: %d", errs.ErrNotMember, id)
+	case m.Votes(id):
+		return nil, true, nil
+	case voters < h.size, voters < limits.MaxVoters && len(displaced) == 0:
+		return &raft.Change{Kind: raft.PromoteMember, Replica: id}, false, nil
+	case len(displaced) == 0 || voters > limits.MaxVoters:
+		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
+	}
+	alive := h.local.Host.Alive(h.Ctx, m.IDs())
+	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] })
+	if i < 0 {
+		return nil, false, h.stillHeard(displaced[0])
+	}
+	return h.removal(m, displaced[i], alive)
+}
+
+// displaced returns the voters whose vote this replica may take: those at its own address, or else those that share an address
+// with another voter. The second kind is left when a replica has moved to a lost one's address, or when another newcomer has
+// taken the vote that this one freed.
+func (h *healer) displaced(m raft.Membership) []uint64 {
+	votersAt := func(address string) []uint64 {
+		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.Votes(id) })
+	}
+	if own := votersAt(h.monitor.address); len(own) > 0 {
+		return own
+	}
+	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
+}
+
+// removal returns the change that removes a member, or why that must wait. The change is conditional on m.
+func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
+	switch {
+	case alive[id]:
+		return nil, false, h.stillHeard(id)
+	case m.Votes(id) && len(m.Voters()) < h.size:
+		return nil, false, fmt.Errorf("only %v vote, and a voter is removed only from %d", m.Voters(), h.size)
+	}
+	if err := errors.Join(removable(m, id, alive), h.zoneGain(m, id)); err != nil {
+		return nil, false, err
+	}
+	return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
+}
+
+// zoneGain refuses to give this replica another's vote if the loss of this replica's zone would then lose quorum.
+func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
+	host, self := h.local.Host, h.ReplicaID()
+	zone, voters := host.Zone(self), m.Voters()
+	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
+		return nil
+	}
+	elsewhere := len(slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return host.Zone(id) == zone }))
+	if 2*elsewhere > len(voters) && 2*(elsewhere-1) <= len(voters) {
+		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
+			"or run `quorumlock members remove %[1]d`", lost, zone)
+	}
+	return nil
+}
+
+// removeReplaced removes the former members at this replica's address that getVotes has left: those without a vote, and a voter
+// if another vote was free. One that has turned up at another address stays.
+func (h *healer) removeReplaced() error {
+	for _, id := range h.replaces {
+		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+			if at := h.local.Host.Places()[id]; m.Removed[id] || at != "" && !replica.SameAddress(at, h.monitor.address) {
+				return nil, true, nil
+			}
+			if m.Votes(id) && len(m.Voters()) < h.size {
+				return h.removal(m, id, nil) // which refuses, so nobody need be greeted
+			}
+			return h.removal(m, id, h.local.Host.Alive(h.Ctx, append(m.IDs(), id)))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package peer
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// An empty directory has no replica id, so it cannot greet. It sends a Query instead, and answers those of others.
+
+// A Query asks what runs at an address.
+type Query struct {
+	// Applicant is set to ask a member for admission.
+	Applicant *Applicant `json:"applicant,omitempty"`
+}
+
+// An Applicant is an empty directory that wants to join.
+type Applicant struct {
+	Address string  `json:"address"`
+	Storage Storage `json:"storage"`
+}
+
+// A Standing answers a Query.
+type Standing struct {
+	Cluster string  `json:"cluster"`
+	Address string  `json:"address"`
+	Storage Storage `json:"storage"`
+	Groups  int     `json:"groups"`
+	Level   byte    `json:"level"`
+
+	// Of an empty directory.
+	Peers     []string `json:"peers,omitempty"`
+	Backup    string   `json:"backup,omitempty"`    // the sum of the one that it would restore
+	Confirmed string   `json:"confirmed,omitempty"` // the founding that it has agreed to
+	Heard     bool     `json:"heard,omitempty"`     // of a cluster, so it only joins
+
+	// Of a replica.
+	Replica   uint64     `json:"replica,omitempty"`
+	Founding  string     `json:"founding,omitempty"`
+	Waits     bool       `json:"waits,omitempty"`  // to bootstrap from Members, so there may be no cluster
+	Dir       string     `json:"dir,omitempty"`    // for the command that recovers
+	Admits    bool       `json:"admits,omitempty"` // it has a list of addresses
+	Quorum    bool       `json:"quorum,omitempty"`
+	Leads     bool       `json:"leads,omitempty"`
+	Admission *Admission `json:"admission,omitempty"`
+}
+
+// An Admission answers an Applicant.
+type Admission struct {
+	Replica  uint64   `json:"replica,omitempty"`  // its id; 0 if it must ask again
+	Replaces []uint64 `json:"replaces,omitempty"` // the silent members at its address
+	Spent    bool     `json:"spent,omitempty"`    // its storage has taken part before, and it needs another
+	Why      string   `json:"why,omitempty"`      // it must ask again
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Storage) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, s[:]), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *Storage) UnmarshalText(text []byte) error {
+	if len(text) != hex.EncodedLen(len(s)) {
+		return fmt.Errorf("storage %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(s)))
+	}
+	_, err := hex.Decode(s[:], text)
+	return err
+}
+
+// Discover sends a query to addr. With TLS, the answer needs a certificate for that host, or for a replica of the cluster.
+func (t *Transport) Discover(ctx context.Context, addr string, q Query) (s Standing, err error) {
+	ctx, cancel := context.WithTimeout(ctx, greetTimeout+t.greetAllowance())
+	defer cancel()
+	defer context.AfterFunc(t.ctx, cancel)()
+	raw, err := t.connect(ctx, addr)
+	if err != nil {
+		return s, err
+	}
+	defer func() { _ = raw.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+	payload, err := t.query(ctx, raw, addr, q)
+	if err != nil && ctx.Err() != nil {
+		return s, ctx.Err()
+	}
+	if err != nil {
+		return s, err
+	}
+	if json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxFounding {
+		return Standing{}, errForeign
+	}
+	return s, nil
+}
+
+func (t *Transport) query(ctx context.Context, raw net.Conn, addr string, q Query) ([]byte, error) {
+	tune(raw)
+	conn, err := t.handshake(ctx, raw, func(leaf *x509.Certificate) error {
+		if namesReplica(leaf, t.cfg.Self.Cluster) {
+			return nil
+		}
+		return speaksFor(leaf, t.cfg.Self.Cluster, 0, []string{addr})
+	})
+	if err != nil {
+		return nil, err
+	}
+	question, err := json.Marshal(q)
+	if err != nil {
+		return nil, err
+	}
+	var buf []byte
+	sent := writeFrame(conn, kindQuery, question, &buf)
+	kind, payload, err := readFrame(conn, maxGreeting, &buf)
+	switch {
+	case err != nil:
+		return nil, declined(err)
+	case sent != nil:
+		return nil, sent
+	case kind == kindRefuse:
+		if refusal, err := decodeRefusal(payload); err == nil {
+			return nil, refusal
+		}
+	case kind == kindStanding:
+		return payload, nil
+	}
+	return nil, errForeign
+}
+
+// errQueried is why a connection ends over which a query was answered.
+var errQueried = errors.New("peer: it asked what runs here")
+
+// stand answers a query that came over conn.
+func (t *Transport) stand(conn net.Conn, question []byte) error {
+	var q Query
+	if t.cfg.Standing == nil || json.Unmarshal(question, &q) != nil {
+		return errForeign
+	}
+	answer, err := json.Marshal(t.cfg.Standing(q))
+	if err == nil {
+		err = writeFrame(conn, kindStanding, answer, new([]byte))
+	}
+	if err != nil {
+		return err
+	}
+	return errQueried
+}
+
+// namesReplica reports whether a certificate names a replica of the cluster by its id.
+func namesReplica(leaf *x509.Certificate, cluster string) bool {
+	return slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool {
+		_, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
+		return u.Scheme == uriScheme && u.Host == cluster && err == nil
+	})
+}
+
+// FoundedApart reports whether two replicas are known to be of different bootstraps.
+func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }

@@ -1,0 +1,38 @@
+package replica
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// ReplaceCommand is the command that replaces a dead replica by a new one at an address.
+func ReplaceCommand(dead, id uint64, address string) string {
+	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellWord(address))
+}
+
+// BackupCommand is the command that makes a backup of a stopped replica's directory.
+func BackupCommand(dir string) string {
+	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellWord(dir))
+}
+
+// RecoveryAdvice says how to recover from the loss of most disks. backup is a BackupCommand, or "" if no replica is known.
+func RecoveryAdvice(backup string) string {
+	step := "take your latest backup"
+	if backup != "" {
+		step = "run " + backup
+	}
+	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
+		", and start all with empty directories, that file as Options.Restore (QUORUMLOCK_RESTORE) and a new Options.Cluster " +
+		`(QUORUMLOCK_CLUSTER): see docs/OPERATIONS.md, "restore after losing quorum"`
+}
+
+var plainWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
+
+// shellWord quotes s for a POSIX shell, if it needs that.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
+)
+
+// bootstrap takes a round in which nobody knows of a cluster. It confirms the set of storages if all have answered, and founds
+// the cluster if all had confirmed that set.
+func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
+	if obstacles := n.obstacles(answers); len(obstacles) > 0 {
+		return Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
+			len(n.cfg.Peers), strings.Join(obstacles, "; "))}, nil
+	}
+	if n.cfg.RestoreErr != nil {
+		return Wait{}, n.cfg.RestoreErr
+	}
+	f := n.dir.discovery
+	founders := []founder{{n.cfg.Address, f.Storage}}
+	for _, a := range answers {
+		founders = append(founders, founder{a.address, a.Storage})
+	}
+	slices.SortFunc(founders, func(a, b founder) int { return CompareAddresses(a.Address, b.Address) })
+	switch founding := n.founding(founders); {
+	case founding != f.Founding:
+		return Wait{}, n.confirm(founding, founders)
+	case slices.ContainsFunc(answers, func(a answer) bool { return a.Confirmed != founding }):
+		return Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}, nil
+	}
+	return Wait{}, n.found()
+}
+
+// obstacles says which addresses keep a cluster from being bootstrapped, and why.
+func (n *Newcomer) obstacles(answers []answer) (all []string) {
+	for _, a := range answers {
+		why := ""
+		switch {
+		case a.err != nil:
+			why = a.err.Error()
+		case !slices.EqualFunc(a.Peers, n.cfg.Peers, SameAddress):
+			why = fmt.Sprintf("its Peers are %q, not %q", a.Peers, n.cfg.Peers)
+		case a.Groups != n.cfg.Groups:
+			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, n.cfg.Groups)
+		case a.Backup != n.cfg.Backup && n.cfg.RestoreErr == nil:
+			why = "its Restore is another backup, or only one of the two has one"
+		default:
+			continue
+		}
+		all = append(all, a.address+": "+peer.Printable(why))
+	}
+	return all
+}
+
+// founding is a digest of all that the initial members must agree on. It tells a cluster from an earlier one of the same name.
+func (n *Newcomer) founding(founders []founder) string {
+	h := sha256.New()
+	_, _ = fmt.Fprintln(h, n.cfg.Groups, n.cfg.Backup) // a hash never fails
+	for _, f := range founders {
+		_, _ = fmt.Fprintln(h, canonical(f.Address), f.Storage)
+	}
+	return fmt.Sprintf("%x", h.Sum(nil)[:16])
+}
+
+// confirm agrees to a set of storages, unless most of one that it agreed to before are gone: those may have formed a cluster
+// that this directory never heard of.
+func (n *Newcomer) confirm(founding string, founders []founder) error {
+	f := n.dir.discovery
+	var kept []peer.Storage
+	for _, other := range founders {
+		if f.Founding == "" || slices.Contains(f.Kept, other.Storage) {
+			kept = append(kept, other.Storage)
+		}
+	}
+	if 2*len(kept) > len(f.Founders) {
+		f.Founding, f.Founders, f.Kept = founding, founders, kept
+	} else {
+		f.Heard = true
+	}
+	return n.dir.writeDiscovery(f)
+}
+
+// found takes this directory's id in the set that it has confirmed.
+func (n *Newcomer) found() error {
+	f := n.dir.discovery
+	f.Replica = uint64(1 + slices.IndexFunc(f.Founders, func(other founder) bool { return other.Storage == f.Storage }))
+	if err := n.dir.writeDiscovery(f); err != nil {
+		return err
+	}
+	n.cfg.Logger.Info("bootstrapping a new cluster: all addresses were empty", "replica", f.Replica)
+	return nil
+}

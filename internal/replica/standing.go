@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/raft"
+)
+
+// standing is the part of an answer that replicas and empty directories share.
+func (c *Config) standing(storage peer.Storage) peer.Standing {
+	return peer.Standing{Cluster: c.Cluster, Address: c.Address, Storage: storage, Groups: c.Groups, Level: c.Level}
+}
+
+// standing answers an empty directory, or a replica that looks for the others.
+func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
+	s := cfg.standing(r.self.Storage)
+	r.mu.Lock()
+	running, takesPart, admit := r.running && !r.closed, r.bootstrap.done, r.events.Admit
+	r.mu.Unlock()
+	s.Replica, s.Founding, s.Dir = r.id, r.self.Founding, r.dir.path
+	s.Waits = !takesPart && !r.self.Bootstrapped && len(cfg.Peers) == 0
+	if !running || r.carrier.isolated.Load() {
+		return s
+	}
+	leader, _ := r.shards[0].Leader()
+	s.Admits, s.Quorum, s.Leads = len(cfg.Peers) > 0 && admit != nil, r.shards[0].Hears(), leader == r.id
+	if !s.Admits || q.Applicant == nil {
+		return s
+	}
+	applicant, err := r.verify(cfg, q.Applicant)
+	if err != nil {
+		s.Admission = &peer.Admission{Why: err.Error()}
+		return s
+	}
+	granted := peer.Admission(admit(applicant))
+	s.Admission = &granted
+	return s
+}
+
+// callBackTime leaves the applicant's query time for the admission.
+const callBackTime = 1500 * time.Millisecond
+
+// verify calls an applicant back, which with TLS also proves that it has a certificate for its address.
+func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
+	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return SameAddress(listed, a.Address) })
+	if i < 0 {
+		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), callBackTime)
+	defer cancel()
+	switch there := ask(ctx, r.peers, cfg, cfg.Peers[i], peer.Query{}); {
+	case there.err != nil:
+		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", there.address, there.err)
+	case there.Storage != a.Storage || there.isReplica():
+		return raft.Applicant{}, fmt.Errorf("another process answers at %s", there.address)
+	case there.Groups != cfg.Groups:
+		return raft.Applicant{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, there.Groups)
+	default:
+		return raft.Applicant{Address: there.address, Storage: a.Storage, Level: there.Level}, nil
+	}
+}
+
+// searchPeers asks the listed addresses while this replica hears no leader: the others may have moved or been replaced, so that
+// no recorded address leads to them. It returns when the replica is closed.
+func (r *Replica) searchPeers(cfg *Config) {
+	again := time.NewTicker(r.try)
+	defer again.Stop()
+	for {
+		select {
+		case <-again.C:
+		case <-r.closing:
+			return
+		}
+		if r.shards[0].Hears() || r.carrier.isolated.Load() {
+			continue
+		}
+		found := replicasAmong(survey(context.Background(), r.peers, cfg), r.self.Founding)
+		if moved := r.where.find(found); len(moved) > 0 {
+			r.greet(context.Background(), moved)
+		}
+	}
+}
+
+// pairFounders binds the initial ids to the storages that all have confirmed, before the first greeting. So they need no log
+// for that, and one that is lost before it has greeted anybody is known by its address.
+func (r *Replica) pairFounders(book *peer.Book) error {
+	pairs := make(map[uint64]peer.Storage)
+	for i, f := range r.dir.discovered().Founders {
+		id := uint64(i + 1)
+		if pairs[id] = f.Storage; id == r.id {
+			continue
+		}
+		if err := book.Introduce(id, f.Address, time.Now()); err != nil {
+			return fmt.Errorf("%w: %w", ErrDirectory, err)
+		}
+	}
+	if _, err := book.Pair(r.id, pairs); err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	return nil
+}
