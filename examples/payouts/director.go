@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,9 +34,10 @@ type director struct {
 	lease    time.Duration // the workers' SessionTTL
 	dir      string        // holds everything; whoever made it removes it
 	story    *story
+	healing  *healing // nil unless a disk is to be wiped
 
 	ledger  *ledger
-	members map[uint64]string
+	peers   []string // the address of worker 1, of worker 2, and so on
 	crew    map[uint64]*crew.Process
 	reports chan report
 	backlog []report      // reports that nobody has awaited yet
@@ -67,7 +70,11 @@ func (d *director) run(ctx context.Context) (*audit, error) {
 		return nil, err
 	}
 
-	for _, act := range []func(context.Context) error{d.startAll, d.freezeHolder, d.killLeader, d.finish} {
+	acts := []func(context.Context) error{d.startAll, d.freezeHolder, d.killLeader, d.awaitPayments}
+	if d.healing != nil {
+		acts = []func(context.Context) error{d.startAll, d.freezeHolder, d.killLeader, d.wipeDisk, d.awaitPayments, d.countVoters}
+	}
+	for _, act := range append(acts, d.finish) {
 		if err := act(ctx); err != nil {
 			return nil, err
 		}
@@ -76,10 +83,13 @@ func (d *director) run(ctx context.Context) (*audit, error) {
 }
 
 func (d *director) startAll(ctx context.Context) error {
-	var err error
-	if d.members, err = ports.Members(workers); err != nil {
+	addresses, err := ports.Members(workers)
+	if err != nil {
 		return err
 	}
+	// A replica's first id is its place in the sorted list. So a worker's number is
+	// the id of its replica, until its disk is wiped.
+	d.peers = slices.Sorted(maps.Values(addresses))
 	var pids []string
 	for id := uint64(1); id <= workers; id++ {
 		if err := d.startWorker(id, 1); err != nil {
@@ -107,12 +117,13 @@ func (d *director) startAll(ctx context.Context) error {
 func (d *director) startWorker(id uint64, life int) error {
 	cfg := workerConfig{
 		ID:      id,
-		Members: d.members,
-		Dir:     filepath.Join(d.dir, fmt.Sprintf("replica-%d", id)),
+		Address: d.peers[id-1],
+		Peers:   d.peers,
+		Dir:     d.replicaDir(id),
 		Ledger:  d.ledger.path,
 		Fenced:  d.fenced,
 		Lease:   d.lease,
-		Bank:    bankTime(len(d.invoices)),
+		Bank:    bankTime(len(d.invoices), d.healing != nil),
 		Verbose: d.verbose,
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
@@ -136,15 +147,23 @@ func (d *director) startWorker(id uint64, life int) error {
 	return nil
 }
 
+func (d *director) replicaDir(worker uint64) string {
+	return filepath.Join(d.dir, fmt.Sprintf("replica-%d", worker))
+}
+
 // bankTime is how long a payment takes at the bank: such that the work lasts
-// beyond both faults, and a large file still ends within the minute.
-func bankTime(invoices int) time.Duration {
-	const work, most = 14 * time.Second, 400 * time.Millisecond
+// beyond all faults, and a large file still ends within the minute.
+func bankTime(invoices int, wipe bool) time.Duration {
+	const most = 400 * time.Millisecond
+	work := 14 * time.Second
+	if wipe {
+		work += 5 * time.Second
+	}
 	return min(most, work*workers/time.Duration(invoices))
 }
 
-// finish waits until everything is paid and sends the workers home.
-func (d *director) finish(ctx context.Context) error {
+// awaitPayments waits until everything is paid.
+func (d *director) awaitPayments(ctx context.Context) error {
 	for {
 		n, err := d.ledger.paidCount(ctx)
 		if err != nil {
@@ -158,6 +177,11 @@ func (d *director) finish(ctx context.Context) error {
 		}
 	}
 	d.story.tell("every invoice is paid")
+	return nil
+}
+
+// finish sends the workers home.
+func (d *director) finish(ctx context.Context) error {
 	for _, p := range d.crew {
 		p.Doomed = true
 		if err := p.Tell(order{Do: orderQuit}); err != nil {

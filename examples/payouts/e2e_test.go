@@ -156,7 +156,27 @@ func TestFencedRun(t *testing.T) {
 	}
 }
 
-// Without it that payment is the second one for its invoice, even for a file
+// A replica whose disk is wiped comes back under a new id, and takes the vote of the old one.
+func TestWipedRun(t *testing.T) {
+	r := start(t, "-csv", smallFile(t, 12), "-lease", "2.5s", "-wipe")
+	output := r.until("")
+	if status := r.wait(t, output); status != exitOK {
+		t.Errorf("status %d", status)
+	}
+	for _, want := range []string{
+		`WIPE worker`, `replica \d+ is ADDED`, `replica [1-5] is REMOVED`, `replica \d+ HAS A VOTE`, `disk wiped +its new replica had a vote`,
+		`The audit HOLDS`, `The cluster has HEALED`,
+	} {
+		if !regexp.MustCompile(want).MatchString(output) {
+			t.Errorf("no %q", want)
+		}
+	}
+	if t.Failed() {
+		t.Logf("%s%s", output, r.stderr.String())
+	}
+}
+
+// Without the fence that payment is the second one for its invoice, even for a file
 // with no other invoice in it.
 func TestUnfencedRun(t *testing.T) {
 	r := start(t, "-csv", smallFile(t, 1), "-lease", "2.5s", "-unfenced")

@@ -4,17 +4,19 @@
 //
 //	go run ./examples/payouts              every invoice is paid exactly once
 //	go run ./examples/payouts -unfenced    the same without the token check
+//	go run ./examples/payouts -wipe        a replica also loses its disk, and heals
 //	go run ./examples/payouts -csv FILE    with invoices of your own
 //
 // Each worker is a process of its own, in which the application and its replica
 // of the lock cluster live side by side. They share one ledger, a bbolt file, and
 // nothing else. The program ends with an audit of that ledger, and with status 0
 // only if every invoice was paid exactly once, to the cent, although at least one
-// worker tried to pay one that another had paid.
+// worker tried to pay one that another had paid. With -wipe, the cluster must also
+// have five voters again.
 //
 // Where to read: worker.go is what an application does with the library, ledger.go
-// how a store checks tokens. director.go and faults.go are the other side, which
-// starts the workers and makes their life hard.
+// how a store checks tokens. director.go, faults.go and wipe.go are the other side,
+// which starts the workers and makes their life hard.
 package main
 
 import (
@@ -38,7 +40,7 @@ const (
 	exitUsage       = 2
 	exitInterrupted = 130
 
-	// runLimit is what a run may take before it is given up.
+	// runLimit is what a run may take before it is given up. -wipe adds healLimit.
 	runLimit = 55 * time.Second
 
 	// The lease must not be so short that a slow machine loses it by itself, nor
@@ -47,8 +49,6 @@ const (
 	maxLease     = 10 * time.Second
 	defaultLease = 5 * time.Second
 )
-
-var errTooLong = fmt.Errorf("gave up after %s", runLimit)
 
 // electionTimeout is the longest that goes with a lease of that length.
 func electionTimeout(lease time.Duration) time.Duration { return lease / 5 }
@@ -68,6 +68,7 @@ func main() {
 type settings struct {
 	csv      string
 	unfenced bool
+	wipe     bool
 	lease    time.Duration
 	keep     bool
 	verbose  bool
@@ -79,6 +80,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.SetOutput(stderr)
 	flags.StringVar(&s.csv, "csv", "", "settle the invoices of this `file` (columns: invoice,supplier,currency,amount,due)")
 	flags.BoolVar(&s.unfenced, "unfenced", false, "do not check tokens, to see what they are for; the audit then fails")
+	flags.BoolVar(&s.wipe, "wipe", false, "also wipe the disk of one replica; the run then fails unless five voters are back")
 	flags.DurationVar(&s.lease, "lease", defaultLease, "`time` within which the locks of a worker that died or froze come free (SessionTTL)")
 	flags.BoolVar(&s.keep, "keep", false, "keep the directory with the ledger and the workers' logs, and name it")
 	flags.BoolVar(&s.verbose, "v", false, "show the log lines of the library")
@@ -116,7 +118,11 @@ func direct(s settings, invoices []invoice, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	interrupted := ctx
-	ctx, cancel := context.WithTimeoutCause(ctx, runLimit, errTooLong)
+	limit := runLimit
+	if s.wipe {
+		limit += healLimit
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("gave up after %s", limit))
 	defer cancel()
 
 	dir, err := os.MkdirTemp("", "payouts-")
@@ -133,6 +139,9 @@ func direct(s settings, invoices []invoice, stdout, stderr io.Writer) int {
 		invoices: invoices, fenced: !s.unfenced, verbose: s.verbose, lease: s.lease, dir: dir,
 		story: &story{w: stdout, began: time.Now()},
 	}
+	if s.wipe {
+		d.healing = &healing{}
+	}
 	a, err := d.run(ctx)
 	switch {
 	case interrupted.Err() != nil:
@@ -148,7 +157,7 @@ func direct(s settings, invoices []invoice, stdout, stderr io.Writer) int {
 	fmt.Fprintln(stdout, "\nAudit of the ledger against the file")
 	a.print(stdout)
 	d.printRecovery(stdout)
-	return conclude(stdout, a, d.fenced)
+	return verdict(stdout, a, d.fenced, d.healing)
 }
 
 func (d *director) printRecovery(w io.Writer) {
@@ -157,8 +166,20 @@ func (d *director) printRecovery(w io.Writer) {
 	fmt.Fprintf(w, "                  it was granted another lock %s after it woke\n", seconds(d.faults.wakeToWork))
 	fmt.Fprintf(w, "  leader killed   the next lock was granted elsewhere after %s;\n", seconds(d.faults.killToGrant))
 	fmt.Fprintf(w, "                  restarted, it was granted a lock after %s\n", seconds(d.faults.startToWork))
+	if d.healing != nil {
+		d.healing.printRecovery(w)
+	}
 	fmt.Fprintf(w, "  in all          %s; %d times a worker left an invoice alone because another held its lock\n",
 		seconds(time.Since(d.story.began)), d.turned)
+}
+
+// verdict judges the audit and, if a disk was wiped, the healing. It returns the exit status.
+func verdict(w io.Writer, a *audit, fenced bool, h *healing) int {
+	status := conclude(w, a, fenced)
+	if h != nil && !h.conclude(w) {
+		return exitFailed
+	}
+	return status
 }
 
 // conclude says in words what the audit comes to, and returns the exit status.

@@ -102,6 +102,8 @@ func (w *worker) obey(ctx context.Context, in *json.Decoder, quit func()) {
 			w.answer(ctx, o, w.status)
 		case orderDescribe:
 			w.answer(ctx, o, w.describe)
+		case orderMembers:
+			w.answer(ctx, o, w.members)
 		case orderQuit:
 			quit()
 		}
@@ -150,6 +152,16 @@ func (w *worker) probe(ctx context.Context, _ string) error {
 func (w *worker) status(context.Context, string) error {
 	g := w.node.Status().Groups[0]
 	w.tell(report{What: reportStatus, Leader: g.Leader, Term: g.Term})
+	return nil
+}
+
+// members asks the cluster: the list is linearizable, unlike Status.Voters.
+func (w *worker) members(ctx context.Context, _ string) error {
+	members, err := w.node.Admin().Members(ctx)
+	if err != nil {
+		return err
+	}
+	w.tell(report{What: reportMembers, Members: members, Changes: w.node.Status().MemberChanges})
 	return nil
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"time"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
@@ -15,10 +16,11 @@ const workerEnv = "QUORUMLOCK_PAYOUTS_WORKER"
 
 // A workerConfig is all that a worker needs to know.
 type workerConfig struct {
-	ID      uint64
-	Members map[uint64]string // replica to address
-	Dir     string            // of the replica
-	Ledger  string            // path of the file
+	ID      uint64   // the worker's number
+	Address string   // of its replica
+	Peers   []string // of all replicas
+	Dir     string   // of the replica
+	Ledger  string   // path of the file
 	Fenced  bool
 	Lease   time.Duration // SessionTTL
 	Bank    time.Duration // what a payment takes at the bank
@@ -35,6 +37,7 @@ const (
 	orderProbe    orderKind = "probe"    // take a lock, to show that locking works
 	orderStatus   orderKind = "status"   // say who leads
 	orderDescribe orderKind = "describe" // say who holds an invoice and who waits for it
+	orderMembers  orderKind = "members"  // say who the members are, and how they have changed
 	orderQuit     orderKind = "quit"
 )
 
@@ -54,7 +57,8 @@ const (
 	reportBelief  reportKind = "belief"  // what a woken holder's own library says
 	reportProbed  reportKind = "probed"  // answers probe
 	reportStatus  reportKind = "status"
-	reportSeen    reportKind = "seen"   // answers describe
+	reportSeen    reportKind = "seen" // answers describe
+	reportMembers reportKind = "members"
 	reportBroken  reportKind = "broken" // the worker gives up
 	reportExited  reportKind = "exited" // made by the director when a process has ended
 	reportBye     reportKind = "bye"    // answers quit
@@ -70,6 +74,7 @@ var awaited = map[reportKind]string{
 	reportProbed:  "a lock to be granted",
 	reportStatus:  "a worker to say who leads",
 	reportSeen:    "a worker to describe a lock",
+	reportMembers: "the cluster to list its members",
 	reportExited:  "a killed process to end",
 	reportBye:     "a worker to end",
 }
@@ -84,6 +89,9 @@ type report struct {
 	Text    string        `json:",omitempty"` // belief: Hold.Err; seen; broken
 	Cause   string        `json:",omitempty"` // belief: why the hold's context ended
 	Turned  int           `json:",omitempty"` // bye: how often another held the lock
+
+	Members []quorumlock.Member       `json:",omitempty"` // members
+	Changes []quorumlock.MemberChange `json:",omitempty"` // members: those that this worker has seen
 
 	Worker uint64 `json:"-"` // filled in by the director
 	Life   int    `json:"-"` // which process of that worker's

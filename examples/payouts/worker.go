@@ -22,7 +22,9 @@ const (
 	breather = 100 * time.Millisecond
 )
 
-// open opens the replica, and waits for a majority.
+// open opens the replica, and waits for a majority. Every worker has the same list
+// of addresses, and none has a replica id: the same options serve for the first
+// start, for a restart, and for a start after the loss of the disk.
 func (w *worker) open(ctx context.Context) (err error) {
 	level := slog.LevelWarn
 	if w.cfg.Verbose {
@@ -30,9 +32,8 @@ func (w *worker) open(ctx context.Context) (err error) {
 	}
 	w.ledger = &ledger{path: w.cfg.Ledger, fenced: w.cfg.Fenced}
 	w.node, err = quorumlock.Open(quorumlock.Options{
-		ReplicaID:       w.cfg.ID,
-		Address:         w.cfg.Members[w.cfg.ID],
-		Members:         w.cfg.Members,
+		Address:         w.cfg.Address,
+		Peers:           w.cfg.Peers,
 		Dir:             w.cfg.Dir,
 		Cluster:         "payouts",
 		Owner:           fmt.Sprintf("worker %d", w.cfg.ID),
