@@ -71,6 +71,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} changes its leader again and again"
           description: Stalled processes, slow disks and lossy networks do that. Nothing is granted during an election.
+      - alert: QuorumlockDisksLost
+        # Replacing each of five disks once stays below the threshold.
+        expr: max by (job) (increase(quorumlock_member_changes_total{step="added"}[1h])) >= 6
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} replaces replicas again and again"
+          description: A replica probably loses its directory at each restart. The dashboard's cluster page and the log line `members changed` have its address.
       - alert: QuorumlockSlowDisk
         # A quantile is interpolated within its bucket, so only a comparison with a bucket's bound is exact. To change the
         # threshold, multiply or divide it by four. The mean is exact at any value.

@@ -62,7 +62,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	out <- refusals
 	out <- lost
-	for _, d := range []*prometheus.Desc{quotaUsed, quotaMost, quotaRefusals, lastContact, certificate, build} {
+	for _, d := range []*prometheus.Desc{quotaUsed, quotaMost, quotaRefusals, lastContact, memberChanges, certificate, build} {
 		out <- d
 	}
 	out <- c.busiest()
@@ -84,6 +84,11 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	for _, r := range now.Health.Replicas {
 		if !r.LastContact.IsZero() {
 			out <- prometheus.MustNewConstMetric(lastContact, prometheus.GaugeValue, max(time.Since(r.LastContact).Seconds(), 0), strconv.FormatUint(r.ID, 10))
+		}
+	}
+	if !now.Client {
+		for step, label := range stepLabels {
+			out <- prometheus.MustNewConstMetric(memberChanges, prometheus.CounterValue, float64(now.Stats.MemberChanges[step]), label)
 		}
 	}
 	for reason, n := range now.Refusals {
@@ -178,10 +183,15 @@ var (
 	certificate = desc("certificate_expiry_timestamp_seconds", "Until when the TLS certificate of this replica is valid.")
 	build       = desc("build_info", "1, with the version of quorumlock that this process links.", "version")
 
+	memberChanges = desc("member_changes_total", "Changes of the members that this replica has seen, by step. Only counted with Options.Peers.", "step")
+
 	quotaUsed     = desc("quota_used", "How much of a quota is used; per session, by the session that uses most.", "prefix", "per_session", "bound")
 	quotaMost     = desc("quota_most", "How much of a quota there is.", "prefix", "per_session", "bound")
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")
 )
+
+// stepLabels are all exported from 0 on: increase() misses the change with which a series appears.
+var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quorumlock.StepRemoved: "removed", quorumlock.StepVotes: "has_vote"}
 
 var metrics = []metric{
 	counter("grants_total", "Acquires of this process that were granted.", func(r *reading) uint64 { return r.Grants }),
@@ -249,7 +259,7 @@ func groupMetrics(several bool) []groupMetric {
 		{desc("has_leader", "1 if this replica knows who leads.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return is(g.Leader != 0) }, false},
 		{desc("is_leader", "1 if this replica leads, as it believes.", labels...),
-			func(g *quorumlock.GroupStatus, self uint64) float64 { return is(g.Leader == self) }, true},
+			func(g *quorumlock.GroupStatus, self uint64) float64 { return is(self != 0 && g.Leader == self) }, true},
 		{desc("term", "Term of the leader that this replica knows.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Term) }, false},
 		{desc("applied_index", "Index of the last log entry applied here.", labels...),

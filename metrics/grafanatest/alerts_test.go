@@ -96,6 +96,7 @@ func TestAlertsOfOneReplica(t *testing.T) {
 		"QuorumlockSessionsLost":       {`quorumlock_holds_lost_total{cause="session_expired"}`: {0, 1}},
 		"QuorumlockElections":          {`quorumlock_leader_changes_total`: {0, 60}, `quorumlock_has_leader`: {1, 1}},
 		"QuorumlockSlowDisk":           {`quorumlock_log_sync_seconds_bucket{le="0.1"}`: {0, 10}, `quorumlock_log_sync_seconds_bucket{le="1"}`: {0, 20}, `quorumlock_log_sync_seconds_bucket{le="+Inf"}`: {0, 20}},
+		"QuorumlockDisksLost":          {`quorumlock_member_changes_total{step="added"}`: {0, 6}},
 		"QuorumlockNoSnapshots":        {`quorumlock_entries_since_snapshot`: {99_000, 600_000}},
 		"QuorumlockCertificateExpires": {`quorumlock_certificate_expiry_timestamp_seconds`: {float64(1_700_000_000 + 8*24*hour), float64(1_700_000_000 + 6*24*hour)}},
 		"QuorumlockUpgradeUnfinished":  {`quorumlock_level`: {7, 7}, `quorumlock_max_level`: {7, 8}},

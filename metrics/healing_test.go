@@ -1,0 +1,47 @@
+package metrics_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/metrics"
+)
+
+func memberChanges(each int) *strings.Reader {
+	return strings.NewReader(fmt.Sprintf(`
+# HELP quorumlock_member_changes_total Changes of the members that this replica has seen, by step. Only counted with Options.Peers.
+# TYPE quorumlock_member_changes_total counter
+quorumlock_member_changes_total{step="added"} %[1]d
+quorumlock_member_changes_total{step="has_vote"} %[1]d
+quorumlock_member_changes_total{step="removed"} %[1]d
+`, each))
+}
+
+// A collector that was made before the node had an id counts a healing.
+func TestHealingIsCounted(t *testing.T) {
+	c := testcluster.NewListed(t)
+	c.Open(0)
+	r := gather(t, metrics.New(c.Nodes[0]))
+	require.Zero(t, c.Nodes[0].Status().ReplicaID)
+	require.NoError(t, testutil.GatherAndCompare(r, memberChanges(0), "quorumlock_member_changes_total"))
+	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
+# HELP quorumlock_is_leader 1 if this replica leads, as it believes.
+# TYPE quorumlock_is_leader gauge
+quorumlock_is_leader 0
+`), "quorumlock_is_leader"), "its id and the leader's are both 0")
+
+	c.Open(1, 2, 3, 4)
+	c.AwaitHealed()
+	c.Wipe(4)
+	c.Open(4)
+	c.AwaitHealed()
+	testenv.Eventually(t, "each step is counted once", func() bool {
+		return testutil.GatherAndCompare(r, memberChanges(1), "quorumlock_member_changes_total") == nil
+	})
+}
