@@ -150,23 +150,33 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !isPage && name != "events" && !isFile(name):
 		reply.fail(&failure{http.StatusNotFound, "Page not found."})
 	case !reply.allows(http.MethodGet, http.MethodHead):
+	case !isFile(name) && !needsNoID[name] && lacksID(h.node.Status()):
+		reply.fail(&failure{http.StatusServiceUnavailable, "This replica has no id yet: " + h.node.Status().Health.Summary + "."})
 	case name == "events":
 		h.events(reply)
 	case isPage:
-		ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
-		defer cancel()
-		if reply.stale = h.node.Status().Health.Level == quorumlock.HealthNoMajority; reply.stale {
-			ctx = context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
-		}
-		data, err := p.make(h, ctx, r)
-		if err != nil {
-			reply.fail(err)
-			return
-		}
-		reply.page(http.StatusOK, p, data)
+		h.servePage(reply, p)
 	default:
 		h.file(w, r, name)
 	}
+}
+
+// needsNoID are the pages that have something to show before an empty directory has its id.
+var needsNoID = map[string]bool{"cluster": true, "busiest": true}
+
+func (h *handler) servePage(reply *reply, p page) {
+	s := h.node.Status()
+	ctx, cancel := context.WithTimeout(reply.r.Context(), readTimeout)
+	defer cancel()
+	if reply.stale = s.Health.Level == quorumlock.HealthNoMajority && !lacksID(s); reply.stale {
+		ctx = context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
+	}
+	data, err := p.make(h, ctx, reply.r)
+	if err != nil {
+		reply.fail(err)
+		return
+	}
+	reply.page(http.StatusOK, p, data)
 }
 
 type staleKey struct{}

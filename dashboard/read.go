@@ -86,7 +86,7 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	answers := h.node.Admin().CheckQuorum(ctx)
+	answers := h.checkQuorum(ctx)
 	err = noMajority(answers)
 	var (
 		live    []quorumlock.SessionInfo
@@ -110,7 +110,7 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID, Epoch: s.Epoch, Ready: s.Ready,
 		Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
-		Clients: len(clients), Client: s.Client, Link: s.Link, Slots: slots,
+		Clients: len(clients), Client: s.Client, Link: s.Link, Slots: slots, MemberChanges: viewMemberChanges(s),
 		Voters: s.Health.Voters, Reachable: s.Health.Reachable, Spare: s.Health.Spare, Since: s.Health.Since,
 	}
 	for i, g := range s.Groups {
@@ -119,6 +119,7 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 		})
 	}
 	switch {
+	case errors.Is(err, errNoID): // the summary says what it waits for
 	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // which is known here before the replica counts anyone as lost
 		v.Health, v.Detail = string(quorumlock.HealthNoMajority), err.Error()
 	case s.Health.Level == quorumlock.HealthOK:
@@ -139,6 +140,20 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 		p.Newest = max(p.Newest, m.MaxLevel)
 	}
 	return p, nil
+}
+
+// errNoID is the answer of each group while an empty directory waits for its id.
+var errNoID = errors.New("no replica id yet")
+
+// lacksID reports whether a node is an empty directory that waits for its id. It knows no lock, and its calls would wait too.
+func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && !s.Client && s.Err == nil }
+
+// checkQuorum returns the answer of each group.
+func (h *handler) checkQuorum(ctx context.Context) []error {
+	if s := h.node.Status(); lacksID(s) {
+		return slices.Repeat([]error{errNoID}, len(s.Groups))
+	}
+	return h.node.Admin().CheckQuorum(ctx)
 }
 
 // countMember fills in what a member has.

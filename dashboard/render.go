@@ -62,6 +62,9 @@ var functions = template.FuncMap{
 	"plus":   func(a, b int) int { return a + b },
 	"lost":   func(reachable *bool) bool { return reachable != nil && !*reachable },
 	"process": func(id uint64) string {
+		if id == 0 {
+			return "a process without an id"
+		}
 		if sessions.IsClient(id) {
 			return "client " + quote(id)
 		}

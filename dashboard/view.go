@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,6 +91,14 @@ func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 		}
 	}
 	return m
+}
+
+// viewMemberChanges returns the changes with the latest first.
+func viewMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
+	for _, c := range slices.Backward(s.MemberChanges) {
+		all = append(all, api.MemberChange{At: c.At, Replica: c.Replica, Address: c.Address, Step: string(c.Step)})
+	}
+	return all
 }
 
 // viewLock shows a lock and, of its wait queue, at most limit waiters from a place on.

@@ -17,7 +17,7 @@ type Cluster struct {
 	Voters    int       `json:"voters"`               // replicas with a vote
 	Reachable int       `json:"reachable"`            // of these
 	Spare     int       `json:"spare"`                // how many more of them may be lost before nothing can be locked
-	Replica   uint64    `json:"replica"`
+	Replica   uint64    `json:"replica"`              // 0 while an empty directory waits for an id
 	Epoch     uint64    `json:"epoch"`
 	Ready     bool      `json:"ready"`
 	Sessions  int       `json:"sessions"`           // of this process
@@ -32,6 +32,9 @@ type Cluster struct {
 	Clients   int       `json:"clients"`            // processes without a replica
 	Client    bool      `json:"client,omitempty"`   // this process is one: of the groups, it knows the leader and the term
 	Link      uint64    `json:"link,omitempty"`     // the replica through which this client locks
+
+	// The latest 32 that this replica has seen since it started, the latest first. Only a replica with Options.Peers records them.
+	MemberChanges []MemberChange `json:"memberChanges,omitempty"`
 
 	// Deprecated: Use Groups[0].Leader.
 	Leader uint64 `json:"leader"`
@@ -88,6 +91,14 @@ type Member struct {
 	NoVote bool `json:"noVote,omitempty"`
 	// Deprecated: Use Leads. It is true for the leader of group 0.
 	Leader bool `json:"leader"`
+}
+
+// A MemberChange is a change of the members, automatic or not.
+type MemberChange struct {
+	At      time.Time `json:"at"` // when this replica saw it
+	Replica uint64    `json:"replica"`
+	Address string    `json:"address"`
+	Step    string    `json:"step"` // added, removed, has vote
 }
 
 // Done is the answer to an action.

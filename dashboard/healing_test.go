@@ -1,0 +1,87 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+)
+
+// requireNoID requires that each page of a node without an id answers, and says what the node waits for.
+func requireNoID(t *testing.T, h http.Handler, level quorumlock.HealthLevel, text string) {
+	t.Helper()
+	testenv.Eventually(t, "cluster.json says "+text, func() bool {
+		v := decoded[api.Cluster](t, get(h, "/cluster.json"))
+		require.Zero(t, v.Replica)
+		require.Empty(t, v.Members)
+		require.False(t, v.Groups[0].Majority)
+		return v.Health == string(level) && strings.Contains(v.Detail, text)
+	})
+	for name := range pages {
+		var w *httptest.ResponseRecorder
+		testenv.Eventually(t, name+" says "+text, func() bool {
+			w = get(h, "/"+name)
+			return strings.Contains(w.Body.String(), text)
+		})
+		want := http.StatusServiceUnavailable
+		if needsNoID[name] {
+			want = http.StatusOK
+		}
+		require.Equal(t, want, w.Code, name)
+		for _, wrong := range []string{"replica 0", "last state known", "<caption>Members", "No requests are waiting"} {
+			require.NotContains(t, w.Body.String(), wrong, name)
+		}
+	}
+}
+
+// One handler follows its node from the empty directory through a healing to the loss of the quorum.
+func TestHealingIsShown(t *testing.T) {
+	c := testcluster.NewListed(t, func(o *quorumlock.Options) { o.Groups = 2 })
+	c.Open(0)
+	h := New(c.Nodes[0], Options{})
+	requireNoID(t, h, quorumlock.HealthStarting, c.Options[4].Address)
+
+	c.Open(1, 2, 3, 4)
+	c.AwaitHealed()
+	require.NotContains(t, well(t, h).Body.String(), "memberChanges")
+	page := get(h, "/cluster").Body.String()
+	require.Contains(t, page, "Served by replica 1")
+	require.NotContains(t, page, "Membership changes")
+
+	c.Wipe(4)
+	c.Open(4)
+	id, address := c.AwaitHealed()[4], c.Options[4].Address
+	var changes []api.MemberChange
+	testenv.Eventually(t, "three changes are shown", func() bool {
+		changes = decoded[api.Cluster](t, get(h, "/cluster.json")).MemberChanges
+		return len(changes) == 3
+	})
+	for i, want := range []api.MemberChange{{Replica: id, Step: "has vote"}, {Replica: 5, Step: "removed"}, {Replica: id, Step: "added"}} {
+		require.NotZero(t, changes[i].At)
+		want.At, want.Address = changes[i].At, address
+		require.Equal(t, want, changes[i])
+	}
+	require.Regexp(t, `(?s)Membership changes.*>has vote<.*>removed<.*>added<`, get(h, "/cluster").Body.String())
+
+	c.Wipe(2, 3, 4)
+	c.Open(2, 3, 4)
+	const command = "quorumlock backup -dir "
+	requireNoID(t, New(c.Nodes[4], Options{}), quorumlock.HealthNoMajority, command)
+	testenv.Eventually(t, "a survivor shows the command too", func() bool { return strings.Contains(get(h, "/cluster").Body.String(), command) })
+}
+
+func TestMemberChangesAreEscaped(t *testing.T) {
+	var p clusterPage
+	p.Groups, p.MemberChanges = []api.Group{{}}, []api.MemberChange{{Replica: 6, Address: "<b>:1", Step: "added"}}
+	w := httptest.NewRecorder()
+	(&reply{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), at: "cluster"}).
+		page(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
+	require.Contains(t, w.Body.String(), "<bdi>&lt;b&gt;:1</bdi>")
+}
