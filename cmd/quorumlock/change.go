@@ -106,8 +106,7 @@ func (t *tool) members() func(context.Context, []string) error {
 // those of a dead one do not outlive for long.
 func (t *tool) spareLiving(ctx context.Context, id string) error {
 	var c api.Cluster
-	err := firstError(t.pages.open(), func() error { return t.pages.get(ctx, "cluster.json", nil, &c) })
-	normalizeCluster(&c)
+	err := firstError(t.pages.open(), func() error { return t.readMembers(ctx, &c) })
 	at := slices.IndexFunc(c.Members, func(m api.Member) bool {
 		return strconv.FormatUint(m.Replica, 10) == id && (m.Reachable != nil && *m.Reachable || len(m.Leads) > 0 || m.Sessions != nil && *m.Sessions > 0)
 	})
@@ -186,12 +185,24 @@ func (p *pages) act(ctx context.Context, base *url.URL, action string, body []by
 	return p.decode(base, answer, into)
 }
 
-func (t *tool) showMembers(ctx context.Context) error {
-	var c api.Cluster
-	if err := t.pages.get(ctx, "cluster.json", nil, &c); err != nil {
+// readMembers reads the cluster from a replica that knows the members.
+func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
+	if err := t.pages.get(ctx, "cluster.json", nil, c); err != nil {
 		return err
 	}
-	normalizeCluster(&c)
+	if lacksID(c) {
+		t.pages.stale.Store(false) // nothing is shown
+		return fmt.Errorf("the replica that answered has no id yet, and knows no members: %s", c.Detail)
+	}
+	normalizeCluster(c)
+	return nil
+}
+
+func (t *tool) showMembers(ctx context.Context) error {
+	var c api.Cluster
+	if err := t.readMembers(ctx, &c); err != nil {
+		return err
+	}
 	if t.json {
 		return t.encode(c.Members)
 	}

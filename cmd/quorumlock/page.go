@@ -240,13 +240,14 @@ func (p *pages) get(ctx context.Context, path string, q url.Values, into any) er
 	return json.Unmarshal(known, into)
 }
 
-// outdated reports whether an answer comes from a replica without a majority.
+// outdated reports whether an answer comes from a replica without a majority, or without an id.
 func outdated(body []byte) bool {
 	var mark struct {
-		Stale  bool
-		Health string
+		Stale   bool
+		Health  string
+		Replica uint64
 	}
-	return json.Unmarshal(body, &mark) == nil && (mark.Stale || mark.Health == "no majority")
+	return json.Unmarshal(body, &mark) == nil && (mark.Stale || mark.Health == "no majority" || mark.Health == "starting" && mark.Replica == 0)
 }
 
 // self is who asks, if no flag says so: the user and the host. Not every shell sets USER;

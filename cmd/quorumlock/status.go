@@ -61,11 +61,18 @@ func health(all []seen) error {
 	return &exit{exitFailed, nil}
 }
 
+// lacksID reports whether an answer comes from an empty directory that has no id yet. Detail says why.
+func lacksID(c *api.Cluster) bool { return c.Replica == 0 && len(c.Members) == 0 && c.Detail != "" }
+
 func (t *tool) showStatus(all []seen) error {
 	var rows, groups []string
 	for _, s := range all {
 		if s.Cluster == nil {
 			rows = append(rows, row(s.URL, "", "no answer"))
+			continue
+		}
+		if lacksID(s.Cluster) {
+			rows = append(rows, row(s.URL, "no id", s.Health))
 			continue
 		}
 		rows = append(rows, row(append([]any{s.URL, s.Replica, s.Health}, only(s.Groups)...)...))
@@ -116,6 +123,12 @@ func (t *tool) remarks(all []seen) error {
 	for _, s := range all {
 		if s.Cluster == nil {
 			if err := t.warn("no answer: ", []string{s.Error}); err != nil {
+				return err
+			}
+			continue
+		}
+		if lacksID(s.Cluster) {
+			if err := t.warn(s.URL+": ", append([]string{s.Detail}, s.Warnings...)); err != nil {
 				return err
 			}
 			continue
