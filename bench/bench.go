@@ -61,6 +61,7 @@ var jobs = []job{
 	{processesJob, (*bench).processes, false},
 	{slotsJob, (*bench).slots, false},
 	{returnJob, (*bench).returns, false},
+	{healingJob, (*bench).healing, false},
 	{serviceJob, (*bench).service, false},
 	{mixJob, (*bench).mix, false},
 	{busyJob, (*bench).busy, false},

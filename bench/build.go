@@ -31,7 +31,8 @@ func (b *bench) build(ctx context.Context, dir string) {
 	if !b.has(quorumlockName) {
 		return
 	}
-	if b.wants(busyJob) || b.wants(longHoldJob) || b.wants(processesJob) || b.wants(slotsJob) || b.wants(returnJob) || b.wants(serviceJob) || b.wants(mixJob) {
+	if b.wants(busyJob) || b.wants(longHoldJob) || b.wants(processesJob) || b.wants(slotsJob) || b.wants(returnJob) ||
+		b.wants(healingJob) || b.wants(serviceJob) || b.wants(mixJob) {
 		fmt.Fprintln(b.progress, "compiling one replica")
 		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "build", "-tags=lean", library+"/bench")
 	}

@@ -26,6 +26,7 @@ type order struct {
 	ID      uint64            `json:",omitempty"`
 	Members map[uint64]string `json:",omitempty"`
 	Web     string            `json:",omitempty"` // where a replica serves clients
+	TLS     string            `json:",omitempty"` // the directory with a replica's certificate
 	Where   string            `json:",omitempty"`
 	Name    string            `json:",omitempty"`
 	Callers int               `json:",omitempty"`

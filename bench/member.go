@@ -21,6 +21,7 @@ type member struct {
 	others  int                 // goroutines that are not the replica's
 	empty   float64             // bytes resident before it was opened
 	links   atomic.Int64
+	load    *steadyLoad // if an order began one
 }
 
 // memberOrders are the orders to one replica, by name.
@@ -44,6 +45,12 @@ var memberOrders = map[string]func(m *member, ctx context.Context, o order, valu
 	"lead":      (*member).lead,
 	"compute":   (*member).compute,
 	"slow disk": (*member).slowSyncs,
+
+	"open listed": (*member).openListed,
+	"voters":      (*member).voters,
+	"begin load":  (*member).beginLoad,
+	"end load":    (*member).endLoad,
+	"count held":  (*member).countHeld,
 }
 
 // open opens the replica with default options, and returns when it is ready.

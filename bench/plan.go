@@ -47,6 +47,7 @@ type plan struct {
 	recovery     time.Duration // how long the sustained rate follows an overload
 	death        time.Duration // how long a rate is offered while a replica dies
 	busy         busyPlan
+	healing      healingPlan
 	applies      string
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
@@ -65,6 +66,7 @@ func fullPlan() plan {
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second,
 		busy:    fullBusyPlan(),
+		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 	}
 }
@@ -81,6 +83,7 @@ func shortPlan() plan {
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond,
 		busy:    shortBusyPlan(),
+		healing: shortHealingPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 	}
 }

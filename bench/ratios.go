@@ -40,6 +40,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.groupFigures()...)
 	fs = append(fs, rs.overloadFigures()...)
 	fs = append(fs, rs.returnFigures()...)
+	fs = append(fs, rs.healingFigures()...)
 	fs = append(fs, rs.serviceFigures()...)
 	fs = append(fs, rs.busyFigures()...)
 	fs = append(fs, rs.costFigures()...)
