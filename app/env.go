@@ -15,10 +15,10 @@ import (
 // FromEnv returns the options of the replica that environment variables describe. getenv is os.Getenv, as a rule. All
 // replicas have the same variables, but for their address:
 //
-//	QUORUMLOCK_MEMBERS   the initial members, never changed again: 1=app-1:7000,2=app-2:7000,3=app-3:7000,...
-//	QUORUMLOCK_ADDRESS   where the others dial this replica: app-2:7000. The lists say which id it has
+//	QUORUMLOCK_PEERS     Options.Peers, the addresses of all five replicas: app-1:7000,app-2:7000,app-3:7000,...
+//	QUORUMLOCK_ADDRESS   the one of them at which the others dial this replica: app-2:7000
 //	QUORUMLOCK_DIR       Options.Dir
-//	QUORUMLOCK_JOIN      replicas that were added later, also in the place of a lost one: 6=app-2:7000
+//	QUORUMLOCK_RESTORE   Options.Restore, the path of a backup from which to bootstrap. A replica that joins ignores it
 //	QUORUMLOCK_TLS_CERT, QUORUMLOCK_TLS_KEY, QUORUMLOCK_TLS_CA   the files of Options.TLS: all three, or none
 //	QUORUMLOCK_LISTEN, QUORUMLOCK_ZONE, QUORUMLOCK_HOST, QUORUMLOCK_CLUSTER, QUORUMLOCK_OWNER   the options of these names
 //
@@ -27,8 +27,14 @@ import (
 // quotes, and QUORUMLOCK_DIR is taken literally if a directory of that very name is not empty. Both cause a warning on
 // slog.Default, as does an unknown QUORUMLOCK_ variable in the process's environment. Warnings contain no values.
 //
-// Once all have been ready, QUORUMLOCK_JOIN may name the initial members too. Then none of them bootstraps a second cluster,
-// whatever becomes of its directory: see docs/OPERATIONS.md, "the initial members".
+// To manage the members by hand, set these in place of QUORUMLOCK_PEERS. Either overrides it, with a warning:
+//
+//	QUORUMLOCK_MEMBERS   the initial members, never changed again: 1=app-1:7000,2=app-2:7000,3=app-3:7000,...
+//	QUORUMLOCK_JOIN      replicas that were added later, also in the place of a lost one: 6=app-2:7000
+//
+// The lists then say which id QUORUMLOCK_ADDRESS has. Once all have been ready, QUORUMLOCK_JOIN may name the initial members
+// too. Then none of them bootstraps a second cluster, whatever becomes of its directory: see docs/OPERATIONS.md, "the
+// initial members".
 //
 // On a developer's machine, QUORUMLOCK_DEV=1 (or true, yes, on) in place of all these stands for [quorumlock.Dev]. If
 // nothing is set, that is an error: each process would otherwise lock for itself. Errors match quorumlock.ErrOptions.
@@ -78,16 +84,8 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		}
 	}
 	if address == "" {
-		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_MEMBERS and QUORUMLOCK_DIR, or QUORUMLOCK_DEV=1 to try " +
+		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR, or QUORUMLOCK_DEV=1 to try " +
 			"a single replica on this machine. See docs/FIRST-HOUR.md")
-	}
-	members, err := replicas(env.literal("MEMBERS"))
-	if err != nil {
-		return o, fmt.Errorf("QUORUMLOCK_MEMBERS: %w", err)
-	}
-	joined, err := replicas(env.literal("JOIN"))
-	if err != nil {
-		return o, fmt.Errorf("QUORUMLOCK_JOIN: %w", err)
 	}
 	dir, err := env.directory()
 	if err != nil {
@@ -97,9 +95,62 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		Dir: dir, Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
 		Host: env.identity("HOST"), Cluster: env.identity("CLUSTER"),
 	}
-	switch o.ReplicaID, o.Join = identify(members, joined, address, dir); {
+	if env.lists("MEMBERS") || env.lists("JOIN") {
+		err = env.setMembers(&o, address)
+	} else {
+		err = env.setPeers(&o, address)
+	}
+	if err == nil && !o.Join { // all replicas have the same variables, and Open refuses Restore with Join
+		o.Restore, err = env.path("RESTORE")
+	}
+	return o, err
+}
+
+// lists reports whether a variable has at least one entry.
+func (env environment) lists(name string) bool { return len(typed.List(env.literal(name))) > 0 }
+
+// setPeers sets Peers and Address. Open checks the form of the addresses.
+func (env environment) setPeers(o *quorumlock.Options, address string) error {
+	o.Peers = typed.List(spacedEquals.ReplaceAllString(env.literal("PEERS"), "="))
+	if len(o.Peers) == 0 {
+		return errors.New("QUORUMLOCK_PEERS is not set: set it to the addresses of all replicas, as in app-1:7000,app-2:7000,... " +
+			"To manage the members by hand, set QUORUMLOCK_MEMBERS instead")
+	}
+	for _, peer := range o.Peers {
+		if strings.Contains(peer, "=") {
+			return fmt.Errorf("QUORUMLOCK_PEERS: %q is no address, such as app-1:7000: leave out the ids, which replicas get by themselves", peer)
+		}
+		if strings.EqualFold(peer, address) {
+			o.Address = peer
+		}
+	}
+	if o.Address == "" {
+		return fmt.Errorf("QUORUMLOCK_ADDRESS %q is not in QUORUMLOCK_PEERS, %q: the list has all replicas, this one included. "+
+			"Addresses are host:port, without a scheme, separated by commas or white space", address, env.literal("PEERS"))
+	}
+	return nil
+}
+
+// setMembers sets the id and the address of a replica whose cluster is managed by hand, and how it enters that cluster.
+func (env environment) setMembers(o *quorumlock.Options, address string) error {
+	if env.lists("PEERS") { // no error: earlier releases ignored it, and their replicas must still start
+		slog.Warn("quorumlock: QUORUMLOCK_PEERS is ignored, because QUORUMLOCK_MEMBERS or QUORUMLOCK_JOIN is set: " +
+			"unset both, so that a replica with a lost disk heals by itself")
+	}
+	members, err := replicas(env.literal("MEMBERS"))
+	if err != nil {
+		if !strings.Contains(env.literal("MEMBERS"), "=") {
+			err = fmt.Errorf("%w. A list without ids belongs in QUORUMLOCK_PEERS", err)
+		}
+		return fmt.Errorf("QUORUMLOCK_MEMBERS: %w", err)
+	}
+	joined, err := replicas(env.literal("JOIN"))
+	if err != nil {
+		return fmt.Errorf("QUORUMLOCK_JOIN: %w", err)
+	}
+	switch o.ReplicaID, o.Join = identify(members, joined, address, o.Dir); {
 	case o.ReplicaID == 0:
-		return o, fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
+		return fmt.Errorf("QUORUMLOCK_ADDRESS %q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = joined[o.ReplicaID], members // whom it tells that it waits to be added
@@ -107,7 +158,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members
 	}
-	return o, nil
+	return nil
 }
 
 // directory returns Options.Dir. Earlier releases took quotes and ~ literally, so a replica may live under such a name.

@@ -99,6 +99,54 @@ func TestFromEnvAsTyped(t *testing.T) {
 	require.Equal(t, map[uint64]string{1: "app-1:7000"}, o.Contacts, "its predecessor is no contact")
 }
 
+func TestFromEnvSetsPeers(t *testing.T) {
+	log := captureLog(t)
+	want := quorumlock.Options{Peers: []string{"app-1:7000", "app-2:7000"}, Address: "app-2:7000", Dir: "/data", Listen: ":7000", Zone: "b"}
+	for _, list := range []string{
+		"app-1:7000,app-2:7000", "app-1:7000 app-2:7000", "app-1:7000,\r\n\tapp-2:7000,\r\n", `"app-1:7000, app-2:7000"`,
+		`'app-1:7000', 'app-2:7000'`, `"app-1:7000","app-2:7000"`, "\uFEFFapp-1:7000,app-2:7000",
+	} {
+		got, err := fromEnv(vars{"PEERS": list, "ADDRESS": "APP-2:7000", "MEMBERS": `""`, "JOIN": ","})
+		require.NoError(t, err, "%q", list)
+		require.Equal(t, want, got, "%q", list)
+	}
+	require.Empty(t, log.String())
+}
+
+// Earlier releases ignored QUORUMLOCK_PEERS, whatever it held.
+func TestFromEnvPrefersIDsToPeers(t *testing.T) {
+	for _, env := range []vars{{}, {"MEMBERS": "", "JOIN": "3=app-2:7000"}} {
+		log := captureLog(t)
+		want, err := fromEnv(env)
+		require.NoError(t, err)
+		require.Empty(t, log.String())
+		env["PEERS"] = "1=secret"
+		got, err := fromEnv(env)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+		require.Contains(t, log.String(), "QUORUMLOCK_PEERS is ignored")
+		require.NotContains(t, log.String(), "secret")
+	}
+}
+
+func TestFromEnvSetsRestore(t *testing.T) {
+	backup := filepath.Join(newHome(t), "ql.backup")
+	for _, c := range []struct {
+		env  vars
+		want string
+	}{
+		{vars{}, backup},
+		{vars{"MEMBERS": "", "PEERS": "app-1:7000,app-2:7000"}, backup},
+		{vars{"JOIN": "3=app-1:7000"}, backup},
+		{vars{"JOIN": "3=app-2:7000"}, ""},
+	} {
+		c.env["RESTORE"] = `"~/ql.backup"`
+		o, err := fromEnv(c.env)
+		require.NoError(t, err)
+		require.Equal(t, c.want, o.Restore, "%q", c.env)
+	}
+}
+
 func TestFromEnvSaysWhatIsWrong(t *testing.T) {
 	newHome(t)
 	for _, c := range []struct {
@@ -110,6 +158,14 @@ func TestFromEnvSaysWhatIsWrong(t *testing.T) {
 		{vars{"JOIN": "0=app-2:7000"}, `QUORUMLOCK_JOIN: "0=app-2:7000" has the id 0`},
 		{vars{"MEMBERS": "1= 2=app-2:7000"}, "no id and address"},
 		{vars{"MEMBERS": "1=app-1:7000;2=app-2:7000"}, "no id and address"},
+		{vars{"MEMBERS": "app-1:7000,app-2:7000"}, "A list without ids belongs in QUORUMLOCK_PEERS"},
+		{vars{"MEMBERS": ""}, "QUORUMLOCK_PEERS is not set"},
+		{vars{"ADDRESS": ""}, "set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR"},
+		{vars{"MEMBERS": "", "PEERS": "1=app-1:7000,2=app-2:7000"}, `QUORUMLOCK_PEERS: "1=app-1:7000" is no address, such as app-1:7000: leave out the ids`},
+		{vars{"MEMBERS": "", "PEERS": "app-2:7000, 1 = app-1:7000"}, `"1=app-1:7000" is no address`},
+		{vars{"MEMBERS": "", "PEERS": "app-1:7000,app-3:7000"}, `QUORUMLOCK_ADDRESS "app-2:7000" is not in QUORUMLOCK_PEERS`},
+		{vars{"MEMBERS": "", "PEERS": "app-1:7000;app-2:7000"}, "separated by commas or white space"},
+		{vars{"RESTORE": "$HOME/ql.backup"}, `QUORUMLOCK_RESTORE is "$HOME/ql.backup"`},
 		{vars{"DIR": `""`}, "QUORUMLOCK_DIR is not set"},
 		{vars{"DIR": `"/data`}, "stray quote"},
 		{vars{"DIR": `/data"`}, "stray quote"},
@@ -209,11 +265,11 @@ func TestFromEnvSetsTLS(t *testing.T) {
 }
 
 func TestFromEnvWarnsOfUnknownNames(t *testing.T) {
-	unknown := []string{"QUORUMLOCK_TLS_CRT", "QUORUMLOCK_MEMBER", "QUORUMLOCK_RAFT_PORT", "QUORUMLOCK_DIR ", "\uFEFFQUORUMLOCK_DIR", "QUORUMLOCK_Peers"}
+	unknown := []string{"QUORUMLOCK_TLS_CRT", "QUORUMLOCK_MEMBER", "QUORUMLOCK_RAFT_PORT", "QUORUMLOCK_DIR ", "\uFEFFQUORUMLOCK_DIR", "QUORUMLOCK_Replicas"}
 	for _, name := range unknown {
 		t.Setenv(name, "secret")
 	}
-	for _, name := range []string{"URL", "HEADER", "TOKEN", "NAME", "PAYOUTS_WORKER", "TEST_ANY", "ZONE"} {
+	for _, name := range []string{"URL", "HEADER", "TOKEN", "NAME", "PAYOUTS_WORKER", "TEST_ANY", "ZONE", "PEERS", "RESTORE"} {
 		t.Setenv("QUORUMLOCK_"+name, "secret")
 	}
 	for _, service := range []string{"QUORUMLOCK_", "QUORUMLOCK_TLS_PEERS_"} {

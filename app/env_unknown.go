@@ -12,7 +12,9 @@ import (
 )
 
 // variables are those that FromEnv reads.
-var variables = []string{"ADDRESS", "CLUSTER", "DEV", "DIR", "HOST", "JOIN", "LISTEN", "MEMBERS", "OWNER", "TLS_CA", "TLS_CERT", "TLS_KEY", "ZONE"}
+var variables = []string{
+	"ADDRESS", "CLUSTER", "DEV", "DIR", "HOST", "JOIN", "LISTEN", "MEMBERS", "OWNER", "PEERS", "RESTORE", "TLS_CA", "TLS_CERT", "TLS_KEY", "ZONE",
+}
 
 // readByOthers matches the variables that are not meant for FromEnv.
 var readByOthers = regexp.MustCompile(`^(` +

@@ -24,7 +24,8 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 }
 
 // Ready returns the handler for a readiness probe. It answers 503 while the node cannot lock: before a majority has
-// answered for the first time, and while it knows no leader.
+// answered for the first time, and while it knows no leader. With Options.Peers, a replica that started with an empty
+// directory also answers 503 until it votes, so a rolling update waits until it has replaced its predecessor.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() error {
 		s := node.Status()
