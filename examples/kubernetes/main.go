@@ -58,7 +58,7 @@ func pageOptions(token string) dashboard.Options {
 func run(ctx context.Context, getenv func(string) string) error {
 	node, job, err := join(ctx, getenv)
 	if err != nil {
-		return err // errors.Is(err, quorumlock.ErrWiped): see docs/KUBERNETES.md
+		return err
 	}
 	defer node.Close()
 	if clients := getenv("CLIENTS"); clients != "" {

@@ -73,12 +73,12 @@ metadata:
 spec:
   replicas: 5
   serviceName: app-replicas
-  podManagementPolicy: Parallel # a majority must be there before any is ready
+  podManagementPolicy: Parallel # at the first start, all five must answer before any is ready
   updateStrategy:
     type: RollingUpdate # one pod at a time, the next when this one is ready
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
-    whenScaled: Retain # a volume belongs to its replica for ever
+    whenScaled: Retain # the data survives only on a majority of the volumes
   selector:
     matchLabels: {app: app}
   template:
@@ -113,12 +113,10 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: QUORUMLOCK_ADDRESS, value: "$(POD_NAME).app-replicas:7000"} # by it, each pod knows which replica it is
-            - name: QUORUMLOCK_MEMBERS # never changed again
+            - name: QUORUMLOCK_PEERS # at most five: further pods are clients
               value: >-
-                1=app-0.app-replicas:7000, 2=app-1.app-replicas:7000, 3=app-2.app-replicas:7000,
-                4=app-3.app-replicas:7000, 5=app-4.app-replicas:7000
-            - name: QUORUMLOCK_JOIN # replicas that came later, such as one whose volume was lost
-              valueFrom: {configMapKeyRef: {name: app-replicas, key: join, optional: true}}
+                app-0.app-replicas:7000, app-1.app-replicas:7000, app-2.app-replicas:7000,
+                app-3.app-replicas:7000, app-4.app-replicas:7000
             - name: QUORUMLOCK_ZONE # from Kubernetes 1.35 on; before, the pod has no such label and this is empty
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: QUORUMLOCK_OWNER, value: "$(POD_NAME)"}

@@ -26,7 +26,7 @@ func start(ordinal int, web, port, dir string) *pod {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &pod{web: web, stop: cancel, over: make(chan error, 1)}
 	env := map[string]string{
-		"QUORUMLOCK_MEMBERS": fmt.Sprintf("1=127.0.1.0:%[1]s,2=127.0.1.1:%[1]s,3=127.0.1.2:%[1]s", port),
+		"QUORUMLOCK_PEERS":   fmt.Sprintf("127.0.1.0:%[1]s,127.0.1.1:%[1]s,127.0.1.2:%[1]s", port),
 		"QUORUMLOCK_ADDRESS": fmt.Sprintf("127.0.1.%d:%s", ordinal, port), "QUORUMLOCK_DIR": dir,
 		"HTTP": web, "CLIENTS": fmt.Sprintf("127.0.2.%d:%s", ordinal, port),
 	}

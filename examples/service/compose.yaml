@@ -2,8 +2,9 @@
 #
 #   docker compose -f examples/service/compose.yaml up --build
 #
-# Any two containers may be killed. On five machines, give each one service of this file, and change four things: publish
-# port 7000, put the machines' names into QUORUMLOCK_MEMBERS and QUORUMLOCK_ADDRESS, and use a database that all share.
+# The first start needs all five. Then any two containers may be killed, and one that restarts with an empty volume heals.
+# On five machines, give each one service of this file, and change four things: publish port 7000, put the machines' names
+# into QUORUMLOCK_PEERS and QUORUMLOCK_ADDRESS, and use a database that all share.
 name: quorumlock-service
 
 x-replica: &replica
@@ -12,9 +13,10 @@ x-replica: &replica
   stop_grace_period: 30s # app.Serve takes up to 25
 
 x-environment: &environment
-  QUORUMLOCK_MEMBERS: 1=app-1:7000,2=app-2:7000,3=app-3:7000,4=app-4:7000,5=app-5:7000 # never changed again
+  QUORUMLOCK_PEERS: app-1:7000,app-2:7000,app-3:7000,app-4:7000,app-5:7000
   QUORUMLOCK_LISTEN: ":7000"
   QUORUMLOCK_DIR: /data/quorumlock
+  OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # from your shell: it allows backups and membership changes
   HTTP: ":8080"
   LEDGER: /ledger/ledger.db
 

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -54,18 +56,34 @@ func run(ctx context.Context, getenv func(string) string) error {
 	watched, hung := election.Watchdog()
 	numbers := prometheus.NewRegistry()
 	numbers.MustRegister(metrics.New(s.node))
+	page := dashboard.New(s.node, dashboard.Options{Authorize: operator(strings.TrimSpace(getenv("OPERATOR_TOKEN"))), ChangeMembers: true})
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /invoices/{number}/pay", s.pay)
 	mux.Handle("GET /live", app.Live(s.node, hung))
 	mux.Handle("GET /ready", app.Ready(s.node))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(numbers, promhttp.HandlerOpts{}))
-	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(s.node, dashboard.Options{})))
+	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", page))
 	server := &http.Server{Addr: cmp.Or(getenv("HTTP"), "127.0.0.1:8080"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	slog.Info("serving", "address", server.Addr)
 	return app.Serve(ctx, s.node, server, s.remind, func(ctx context.Context) error {
 		return election.Run(ctx, s.node, "exporter", s.export, election.Value(server.Addr), watched)
 	})
+}
+
+// operator allows backups, membership changes and the dashboard's other actions to requests with the token, and to none if
+// it is empty. An application asks its own access control instead.
+func operator(token string) func(*http.Request, dashboard.Action) error {
+	return func(r *http.Request, a dashboard.Action) error {
+		if token == "" {
+			return errors.New("the service was started without OPERATOR_TOKEN")
+		}
+		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) != 1 {
+			return errors.New(`the token is missing or wrong: set QUORUMLOCK_HEADER="Authorization: Bearer $OPERATOR_TOKEN"`)
+		}
+		slog.Info("operator", "action", string(a.Kind), "replica", a.Replica, "name", a.Name, "by", a.By, "reason", a.Reason)
+		return nil
+	}
 }
 
 type service struct {

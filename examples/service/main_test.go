@@ -61,16 +61,12 @@ func TestFive(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer release()
-	var members []string
-	for i := range 5 {
-		members = append(members, fmt.Sprintf("%d=%s", i+1, addresses[i]))
-	}
 	dir := t.TempDir()
 	var stop [5]context.CancelFunc
 	var ended [5]chan error
 	for i := range 5 {
 		env := map[string]string{
-			"QUORUMLOCK_MEMBERS": strings.Join(members, ","), "QUORUMLOCK_ADDRESS": addresses[i], "QUORUMLOCK_DIR": filepath.Join(dir, fmt.Sprint(i)),
+			"QUORUMLOCK_PEERS": strings.Join(addresses[:5], ","), "QUORUMLOCK_ADDRESS": addresses[i], "QUORUMLOCK_DIR": filepath.Join(dir, fmt.Sprint(i)),
 			"HTTP": addresses[5+i], "LEDGER": filepath.Join(dir, "ledger.db"),
 		}
 		var ctx context.Context
@@ -153,16 +149,16 @@ func TestDeployments(t *testing.T) {
 		environments["nomad.hcl"] = append(environments["nomad.hcl"], env)
 	}
 	for file, all := range environments {
-		ids := make(map[uint64]bool)
+		addresses := make(map[string]bool)
 		for _, env := range all {
 			o, err := app.FromEnv(func(name string) string { return env[name] })
-			if err != nil || len(o.Members) != 5 || o.Members[o.ReplicaID] != o.Address || o.Dir == "" || o.Listen != ":7000" {
+			if err != nil || len(o.Peers) != 5 || o.Dir == "" || o.Listen != ":7000" {
 				t.Errorf("%s: %+v %v", file, o, err)
 			}
-			ids[o.ReplicaID] = true
+			addresses[o.Address] = true
 		}
-		if len(all) != 5 || len(ids) != 5 {
-			t.Errorf("%s: replicas %v", file, ids)
+		if len(all) != 5 || len(addresses) != 5 {
+			t.Errorf("%s: replicas %v", file, addresses)
 		}
 	}
 }

@@ -62,13 +62,24 @@ job "app" {
       }
 
       env {
-        QUORUMLOCK_MEMBERS = "1=app-0.service.consul:7000,2=app-1.service.consul:7000,3=app-2.service.consul:7000,4=app-3.service.consul:7000,5=app-4.service.consul:7000" # never changed again
+        QUORUMLOCK_PEERS   = "app-0.service.consul:7000,app-1.service.consul:7000,app-2.service.consul:7000,app-3.service.consul:7000,app-4.service.consul:7000"
         QUORUMLOCK_ADDRESS = "app-${NOMAD_ALLOC_INDEX}.service.consul:7000"
         QUORUMLOCK_LISTEN  = ":7000"
         QUORUMLOCK_DIR     = "/data/quorumlock"
         QUORUMLOCK_HOST    = "app-${NOMAD_ALLOC_INDEX}" # the directory is bound to it, and each container has another hostname
         HTTP               = ":8080"
         LEDGER             = "/data/ledger.db" # on several machines: a database that all share
+      }
+
+      # The token allows backups and membership changes: nomad var put nomad/jobs/app operator_token=...
+      template {
+        destination = "secrets/operator.env"
+        env         = true
+        data        = <<-END
+          {{ if nomadVarExists "nomad/jobs/app" }}{{ with nomadVar "nomad/jobs/app" }}
+          OPERATOR_TOKEN={{ .operator_token }}
+          {{ end }}{{ end }}
+        END
       }
 
       resources {

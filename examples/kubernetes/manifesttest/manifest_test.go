@@ -96,11 +96,11 @@ func TestManifestHoldsTogether(t *testing.T) {
 	env := environment(app)
 	require.Equal(t, fmt.Sprintf("$(POD_NAME).%s:%d", m.headless.Name, ports["raft"]), env["QUORUMLOCK_ADDRESS"])
 	require.Equal(t, fmt.Sprintf(":%d", ports["raft"]), env["QUORUMLOCK_LISTEN"])
-	var members []string
+	var peers []string
 	for i := range int(*m.set.Spec.Replicas) {
-		members = append(members, fmt.Sprintf("%d=%s-%d.%s:%d", i+1, m.set.Name, i, m.headless.Name, ports["raft"]))
+		peers = append(peers, fmt.Sprintf("%s-%d.%s:%d", m.set.Name, i, m.headless.Name, ports["raft"]))
 	}
-	require.Equal(t, strings.Join(members, ", "), env["QUORUMLOCK_MEMBERS"])
+	require.Equal(t, strings.Join(peers, ", "), env["QUORUMLOCK_PEERS"])
 	require.Equal(t, fmt.Sprintf(":%d", ports["http"]), env["HTTP"])
 	from := make(map[string]*core.EnvVarSource)
 	for _, e := range app.Env {
@@ -108,7 +108,8 @@ func TestManifestHoldsTogether(t *testing.T) {
 	}
 	require.Equal(t, "metadata.labels['"+core.LabelTopologyZone+"']", from["QUORUMLOCK_ZONE"].FieldRef.FieldPath)
 	require.True(t, *from["OPERATOR_TOKEN"].SecretKeyRef.Optional)
-	require.True(t, *from["QUORUMLOCK_JOIN"].ConfigMapKeyRef.Optional)
+	require.NotContains(t, env, "QUORUMLOCK_MEMBERS", "it would override QUORUMLOCK_PEERS")
+	require.NotContains(t, env, "QUORUMLOCK_JOIN")
 	require.True(t, strings.HasPrefix(env["QUORUMLOCK_DIR"], app.VolumeMounts[0].MountPath+"/"))
 	require.Equal(t, m.set.Spec.VolumeClaimTemplates[0].Name, app.VolumeMounts[0].Name)
 }
@@ -166,13 +167,13 @@ func TestProbesAreAnswered(t *testing.T) {
 		ready  int
 	}{
 		"a majority": {"", http.StatusOK},
-		"a minority": {",2=127.0.0.1:1", http.StatusServiceUnavailable},
+		"a minority": {",127.0.0.1:" + freePort(t), http.StatusServiceUnavailable},
 	} {
 		t.Run(what, func(t *testing.T) {
 			env := environment(app)
 			raft, web := freePort(t), freePort(t)
 			env["QUORUMLOCK_ADDRESS"], env["QUORUMLOCK_LISTEN"] = "127.0.0.1:"+raft, "127.0.0.1:"+raft
-			env["QUORUMLOCK_MEMBERS"], env["QUORUMLOCK_DIR"] = "1=127.0.0.1:"+raft+c.others, filepath.Join(t.TempDir(), "data")
+			env["QUORUMLOCK_PEERS"], env["QUORUMLOCK_DIR"] = "127.0.0.1:"+raft+c.others, filepath.Join(t.TempDir(), "data")
 			env["HTTP"], env["CLIENTS"] = "127.0.0.1:"+web, "127.0.0.1:0"
 			program := exec.Command(binary)
 			program.Stderr = io.Discard
