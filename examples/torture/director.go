@@ -40,25 +40,29 @@ type director struct {
 	rng   *rand.Rand
 	begin int64 // of the machine's clock
 
-	net     *network          // nil: all workers are on the loopback
-	homes   []string          // each worker's disk, or directory
-	disks   bool              // whether they are disks
-	members map[uint64]string // replica to address
-	web     map[uint64]string // replica to where it serves clients
-	store   *store
-	history *history
-	crew    map[uint64]*crew.Process
-	lives   int
-	faults  []fault
-	results map[string]*result
-	turn    int                // which group's leader is hit next
-	rates   map[uint64]float64 // of the workers' clocks; none: nobody has touched them
+	net      *network          // nil: all workers are on the loopback
+	homes    []string          // each worker's disk, or directory
+	disks    bool              // whether they are disks
+	members  map[uint64]string // replica to address
+	web      map[uint64]string // replica to where it serves clients
+	store    *store
+	history  *history
+	crew     map[uint64]*crew.Process
+	lives    int
+	faults   []fault
+	results  map[string]*result
+	turn     int                // which group's leader is hit next
+	rates    map[uint64]float64 // of the workers' clocks; none: nobody has touched them
+	healings []time.Duration    // for each replacement, from the start on an empty directory until readiness
 
 	mu    sync.Mutex // guards what follows
 	seen  map[uint64]sight
 	idle  map[uint64]bool
 	words map[uint64]string // why a worker gave up
 	news  chan struct{}     // has a value when there may be something new
+
+	standings map[uint64]standing // by worker
+	places    map[uint64]uint64   // each replica id that was seen, to its worker
 }
 
 // A sight is when a worker last asked for its own locks and was granted them, and who it
@@ -96,7 +100,11 @@ func (d *director) run(ctx context.Context) (err error) {
 	judging, stop := context.WithCancel(ctx)
 	var judge sync.WaitGroup
 	judge.Go(func() { d.judge(judging) })
-	err = d.hurt(ctx)
+	if d.listed() {
+		err = d.hurtListed(ctx)
+	} else {
+		err = d.hurt(ctx)
+	}
 	stop()
 	judge.Wait()
 	if err == nil && ctx.Err() == nil {
@@ -164,10 +172,14 @@ func (d *director) start(id uint64) error {
 	}
 	d.lives++
 	cfg := workerConfig{ID: id, Life: life, Members: d.members, Web: d.web,
-		Store: filepath.Join(d.dir, "store"), Seed: d.seed, Begin: d.begin, Verbose: d.verbose, Rate: d.rates[id], Groups: d.groups}
+		Store: filepath.Join(d.dir, "store"), Seed: d.seed, Begin: d.begin, Verbose: d.verbose, Rate: d.rates[id], Groups: d.groups,
+		Listed: d.listed(), ElectionTimeout: electionTimeout}
+	if d.replacements > 0 {
+		cfg.ElectionTimeout = replacingTimeout
+	}
 	start := func() error {
 		if id <= replicas {
-			cfg.Dir = filepath.Join(d.homes[id-1], "data")
+			cfg.Dir = d.dataOf(id)
 			if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 				return err
 			}
@@ -206,6 +218,8 @@ func (d *director) hear(id uint64, life int, r report) {
 	switch r.What {
 	case reportProbe:
 		d.seen[id] = sight{r.At, r.Leaders}
+	case reportStanding:
+		d.hearStanding(id, *r.Standing)
 	case reportIdle:
 		d.idle[id] = true
 	case reportBroken:
@@ -248,7 +262,11 @@ func (d *director) leader() uint64 {
 		return 0
 	}
 	d.turn++
-	return last.leaders[d.turn%len(last.leaders)]
+	leader := last.leaders[d.turn%len(last.leaders)]
+	if d.listed() {
+		return d.places[leader]
+	}
+	return leader
 }
 
 // until waits for something, and reports whether it came before the limit. Meanwhile it

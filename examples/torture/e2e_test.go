@@ -52,8 +52,9 @@ func TestTorture(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, args := range map[string][]string{
-		"all":      {"-for", "6s"},
-		"loopback": {"-for", "2s", "-loopback", "-groups", "3", "-faults", "kill,stop"},
+		"all":          {"-for", "6s"},
+		"loopback":     {"-for", "2s", "-loopback", "-groups", "3", "-faults", "kill,stop"},
+		"replacements": {"-replacements", "3", "-loopback"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			tmp := t.TempDir()
@@ -73,6 +74,9 @@ func TestTorture(t *testing.T) {
 				if number(t, out, some) <= 0 {
 					t.Errorf("nothing of %q", some)
 				}
+			}
+			if what == "replacements" && number(t, out, `replacements (\d+):`) != 3 {
+				t.Error("not 3 replacements")
 			}
 			if left, err := os.ReadDir(tmp); err != nil || len(left) > 0 {
 				t.Errorf("left in the temporary directory: %v, %v", left, err)
@@ -119,7 +123,8 @@ func TestOutputGone(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	for _, args := range [][]string{{"-x"}, {"now"}, {"-for", "0s"}, {"-faults", "rain"}, {"-groups", "0"}, {"-groups", "10"}, {"-loopback", "-faults", "loss"}} {
+	for _, args := range [][]string{{"-x"}, {"now"}, {"-for", "0s"}, {"-faults", "rain"}, {"-groups", "0"}, {"-groups", "10"}, {"-loopback", "-faults", "loss"},
+		{"-faults", "wipe"}, {"-replacements", "-1"}, {"-replacements", "1", "-wipe"}} {
 		var stdout, stderr bytes.Buffer
 		if status := run(args, &stdout, &stderr); status != exitUsage || stdout.Len() > 0 || stderr.Len() == 0 {
 			t.Errorf("%v: status %d, output %q, error %q", args, status, stdout.String(), stderr.String())

@@ -6,6 +6,11 @@
 //	go run ./examples/torture -faults stop  one kind of harm only
 //	go run ./examples/torture -seed 7       the same faults in the same order
 //	go run ./examples/torture -groups 3     the names are spread over three Raft groups
+//	go run ./examples/torture -wipe         disks are lost too, and must heal
+//	go run ./examples/torture -replacements 300
+//
+// With -wipe or -replacements the replicas have Options.Peers, so their ids change, and a worker's number is only
+// its place. -replacements loses one disk after the other, each once the last has healed, and does no other harm.
 //
 // Each worker is a process of its own. Five have a replica, and two are clients without one, over package
 // remote. Each also calls the lock service as a program in another language would. As root on
@@ -22,7 +27,7 @@
 // It ends with a table, and with status 0 only if nothing that is promised was broken.
 //
 // Where to read: client.go and service_claim.go are what is done with locks,
-// history.go and models.go how that is judged, nemesis.go, harm.go and starve.go what goes wrong,
+// history.go and models.go how that is judged, nemesis.go, harm.go, starve.go and wipe.go what goes wrong,
 // store.go what the token is for.
 package main
 
@@ -56,6 +61,9 @@ type options struct {
 	groups   int
 	isolated bool // network namespaces and disks
 	verbose  bool
+
+	wipe         bool // disks are lost too
+	replacements int  // so many disks are lost in a row, in place of the faults
 }
 
 func main() {
@@ -77,6 +85,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.IntVar(&o.groups, "groups", 1, fmt.Sprintf("of Raft, over which the names are spread: 1 to %d", maxGroups))
 	list := flags.String("faults", "", "which faults, with commas between: "+strings.Join(faultNames(), ", ")+"; default: all that can be done here")
 	loopback := flags.Bool("loopback", false, "make no network namespaces and disks, even as root on Linux")
+	flags.BoolVar(&o.wipe, "wipe", false, "run the replicas with Options.Peers, and lose disks too")
+	flags.IntVar(&o.replacements, "replacements", 0, "replace so many disks in a row and end, in place of the faults and of -for")
 	flags.BoolVar(&o.verbose, "v", false, "show the log lines of the library")
 	if status, ok := crew.ParseFlags(flags, args); !ok {
 		return status
@@ -89,8 +99,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "torture: -groups %d: must be 1 to %d\n", o.groups, maxGroups)
 		return exitUsage
 	}
+	if o.replacements < 0 || o.replacements > 0 && (o.wipe || *list != "") {
+		fmt.Fprintf(stderr, "torture: -replacements %d: must be positive, and without -wipe and -faults\n", o.replacements)
+		return exitUsage
+	}
 	o.isolated = !*loopback && runtime.GOOS == "linux" && os.Geteuid() == 0
-	faults, err := chooseFaults(*list, o.isolated)
+	faults, err := chooseFaults(*list, o.isolated, o.wipe)
 	if err != nil {
 		fmt.Fprintln(stderr, "torture:", err)
 		return exitUsage
@@ -135,10 +149,15 @@ func torture(ctx context.Context, o options, faults []fault, dir string, stdout,
 	if o.groups > 1 {
 		where += fmt.Sprintf(", %d groups", o.groups)
 	}
-	fmt.Fprintf(stdout, "torture: seed %d, %d processes, %s, for %v\n", o.seed, workers, where, o.length)
+	length := o.length.String()
+	if o.replacements > 0 {
+		length, faults = fmt.Sprintf("%d replacements", o.replacements), []fault{replacement}
+	}
+	fmt.Fprintf(stdout, "torture: seed %d, %d processes, %s, for %s\n", o.seed, workers, where, length)
 	d := &director{options: o, dir: dir, out: stdout, rng: rand.New(rand.NewPCG(o.seed, 0)), begin: machineTime(),
 		faults: faults, results: make(map[string]*result), history: newHistory(), crew: make(map[uint64]*crew.Process),
-		rates: make(map[uint64]float64), seen: make(map[uint64]sight), idle: make(map[uint64]bool), words: make(map[uint64]string), news: make(chan struct{}, 1)}
+		rates: make(map[uint64]float64), seen: make(map[uint64]sight), idle: make(map[uint64]bool), words: make(map[uint64]string), news: make(chan struct{}, 1),
+		standings: make(map[uint64]standing), places: make(map[uint64]uint64)}
 	err := d.run(ctx)
 	if d.store != nil {
 		d.table(stdout)

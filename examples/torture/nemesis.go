@@ -19,6 +19,7 @@ type fault struct {
 	name     string
 	isolated bool // needs namespaces
 	freezes  bool // needs SIGSTOP
+	wipes    bool // needs -wipe
 	cannot   bool // needs what this system has not
 	least    time.Duration
 	most     time.Duration // that it lasts
@@ -41,7 +42,15 @@ var allFaults = []fault{
 	{name: "blocked-log", least: sessionTTL, most: 3 * sessionTTL, begin: (*director).blockedLog},
 	{name: "clock-rate", cannot: !harm.CanSetClocks, least: 2 * sessionTTL, most: 4 * sessionTTL, begin: (*director).clockRate},
 	{name: "starve", least: 2 * sessionTTL, most: 3 * sessionTTL, begin: (*director).starve},
+	{name: "wipe", wipes: true, most: time.Second, begin: (*director).wipeOne},
+	{name: "wipe-two", wipes: true, most: time.Second, begin: (*director).wipeTwo},
+	{name: "wipe-kill", wipes: true, most: time.Second, begin: (*director).wipeKill},
+	{name: "wipe-cut", wipes: true, isolated: true, most: time.Second, begin: (*director).wipeCut},
+	{name: "old-disk", wipes: true, most: time.Second, begin: (*director).oldDisk},
 }
+
+// replacement is the only row of the table with -replacements: see replaceInTurn.
+var replacement = fault{name: "replacement"}
 
 func faultNames() (names []string) {
 	for _, f := range allFaults {
@@ -51,11 +60,11 @@ func faultNames() (names []string) {
 }
 
 // chooseFaults returns those named, or all that can be done here.
-func chooseFaults(list string, isolated bool) (chosen []fault, err error) {
+func chooseFaults(list string, isolated, wipe bool) (chosen []fault, err error) {
 	can := func(f fault) bool { return (isolated || !f.isolated) && (crew.CanFreeze || !f.freezes) && !f.cannot }
 	if list == "" {
 		for _, f := range allFaults {
-			if can(f) {
+			if can(f) && (wipe || !f.wipes) {
 				chosen = append(chosen, f)
 			}
 		}
@@ -66,6 +75,8 @@ func chooseFaults(list string, isolated bool) (chosen []fault, err error) {
 		switch {
 		case i < 0:
 			return nil, fmt.Errorf("no fault %q: there are %s", name, strings.Join(faultNames(), ", "))
+		case allFaults[i].wipes && !wipe:
+			return nil, fmt.Errorf("%s needs -wipe", name)
 		case !can(allFaults[i]):
 			return nil, fmt.Errorf("%s cannot be done here: it needs Linux, root and network namespaces, or SIGSTOP, or clocks that are read as on amd64", name)
 		}

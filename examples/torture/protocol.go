@@ -1,6 +1,10 @@
 package main
 
-import "github.com/quorumlock/quorumlock/fencing"
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+)
 
 // The director writes to a worker's standard input: first a workerConfig, then orders. The worker writes reports to its standard output. All are
 // JSON values, one a line. When its input ends, the director is gone, and so goes the
@@ -23,6 +27,9 @@ type workerConfig struct {
 	Verbose bool
 	Rate    float64 // of its clocks; 0 to leave them alone
 	Groups  int
+
+	Listed          bool // Members only gives the addresses: see Options.Peers
+	ElectionTimeout time.Duration
 }
 
 type order struct {
@@ -51,6 +58,8 @@ const (
 	reportBroken reportKind = "broken" // the worker gives up
 	reportLate   reportKind = "late"   // the lock service has answered a request after its retry
 	reportWrong  reportKind = "wrong"  // the lock service has given an answer that its contract rules out
+
+	reportStanding reportKind = "standing" // of a replica with Options.Peers, when it has changed
 )
 
 // An eventKind is one thing that a client saw of one acquisition.
@@ -88,4 +97,17 @@ type report struct {
 	Tokens  []fencing.Token `json:",omitempty"` // probe: of each
 	Leaders []uint64        `json:",omitempty"` // probe: who leads each group, as far as the worker knows
 	Text    string          `json:",omitempty"` // broken, wrong
+
+	Standing *standing `json:",omitempty"`
+}
+
+// A standing is what a replica with Options.Peers knows of its membership.
+type standing struct {
+	Life     int
+	Replica  uint64 // its id; 0 while it has none
+	Ready    bool   // Node.Ready has succeeded, and the node has not failed since
+	Removed  bool   // Open or Node.Ready has returned ErrRemoved
+	Voters   map[uint64]string
+	Warnings []string
+	Err      string
 }

@@ -17,7 +17,7 @@ import (
 // nothing. Then it has its own directory again.
 func (d *director) setBack() (string, func(context.Context) error, error) {
 	id := d.victims(1, replicas)[0]
-	data := filepath.Join(d.homes[id-1], "data")
+	data := d.dataOf(id)
 	backup, kept := filepath.Join(d.dir, fmt.Sprintf("backup-%d", id)), filepath.Join(d.dir, fmt.Sprintf("kept-%d", id))
 	if err := errors.Join(d.end(id), os.CopyFS(backup, os.DirFS(data)), d.start(id)); err != nil {
 		return "", nil, err

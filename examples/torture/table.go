@@ -40,6 +40,9 @@ func (d *director) table(w io.Writer) {
 		h.Asked, h.Granted, h.Refused, h.Unknown, h.Lost)
 	fmt.Fprintf(w, "of these through the lock service %d: %d granted, %d of them fast; requests delivered after their retry %d\n",
 		h.Service.Asked, h.Service.Granted, h.Service.Fast, h.Service.Late)
+	if d.listed() {
+		fmt.Fprintf(w, "replacements %d: ready after p50 %s, max %s\n", len(d.healings), quantile(d.healings, 0.5), quantile(d.healings, 1))
+	}
 	if d.net != nil {
 		fmt.Fprintf(w, "packets carried %d, dropped %d\n", d.net.passed.Load(), d.net.dropped.Load())
 	}

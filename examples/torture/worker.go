@@ -150,10 +150,10 @@ func (w *worker) run(ctx context.Context) error {
 		}
 		w.node, err = remote.Connect(ctx, o)
 	} else {
-		w.node, err = quorumlock.Open(quorumlock.Options{
-			ReplicaID: w.cfg.ID, Address: w.cfg.Members[w.cfg.ID], Members: w.cfg.Members, Dir: w.cfg.Dir,
+		err = w.open(quorumlock.Options{
+			Address: w.cfg.Members[w.cfg.ID], Dir: w.cfg.Dir,
 			Cluster: "torture", Groups: w.cfg.Groups, Owner: owner,
-			SessionTTL: sessionTTL, ElectionTimeout: electionTimeout, Logger: log,
+			SessionTTL: sessionTTL, ElectionTimeout: w.cfg.ElectionTimeout, Logger: log,
 			OnFatal: func(err error) { log.Error("fatal", "err", err) },
 		})
 		if err == nil {
