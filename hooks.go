@@ -76,11 +76,21 @@ func init() {
 	lab.SlotOf, lab.GroupOf = shard.SlotOf, shard.GroupOf
 	node.SeamsOf = func(options any) node.Seams {
 		o := options.(*Options)
-		return node.Seams{Trust: &o.trust, Faults: &o.faults, Level: &o.level, Open: &o.start, Check: func() error {
+		return node.Seams{Trust: &o.trust, Faults: &o.faults, Level: &o.level, Open: &o.start, OpenAs: o.openAs, Check: func() error {
 			_, err := o.complete()
 			return err
 		}}
 	}
+}
+
+// openAs implements node.Seams.OpenAs.
+func (o *Options) openAs(id uint64) (*node.Node, error) {
+	opts, err := o.complete()
+	if err != nil {
+		return nil, err
+	}
+	opts.ReplicaID = id
+	return node.OpenReplica(opts.nodeConfig(), opts.config(), opts.start)
 }
 
 func unwrap(n any) *node.Node { return n.(*Node).impl() }

@@ -54,6 +54,8 @@ type Seams struct {
 	Level  *byte
 	Open   *Opener
 	Check  func() error // returns what Open would refuse, without opening anything
+
+	OpenAs func(id uint64) (*Node, error) // opens a node with Peers on the engine of Open, as if its directory had this id
 }
 
 // SeamsOf returns the seams of a *quorumlock.Options. That package sets the function.

@@ -61,6 +61,12 @@ func SetFaults(o *quorumlock.Options, faults *peer.Faults) { *node.SeamsOf(o).Fa
 // SetOpener has Open start a replica's engines with open instead of Raft.
 func SetOpener(o *quorumlock.Options, open node.Opener) { *node.SeamsOf(o).Open = open }
 
+// OpenAs opens a node with Peers and an opener, as if its directory had this id.
+func OpenAs(o quorumlock.Options, id uint64) (*quorumlock.Node, error) {
+	n, err := node.SeamsOf(&o).OpenAs(id)
+	return (*quorumlock.Node)(n), err
+}
+
 // Level is the highest feature level that options ask for, or 0 for that of this version.
 func Level(o quorumlock.Options) byte { return *node.SeamsOf(&o).Level }
 

@@ -45,6 +45,7 @@ type peers struct {
 	where          map[uint64]string // addresses
 	zones          map[uint64]string // in which each says that it is
 	left           map[uint64]int    // from how many groups each was removed
+	disks          map[uint64]Disk   // those that were mounted
 }
 
 func (p *peers) note(f func(*peers)) {
@@ -90,7 +91,7 @@ func (h host) Storages() (seen, paired map[uint64][16]byte) {
 	seen = make(map[uint64][16]byte)
 	for id := range s.Replicas {
 		if id != s.Unmet {
-			seen[id] = Storage(id)
+			seen[id] = s.Peers.disk(id).Storage
 		}
 	}
 	return seen, seen

@@ -24,6 +24,7 @@ type Replica struct {
 	level    byte // that it speaks
 	applied  int  // how many entries
 	barriers uint64
+	lost     uint64            // how many of its changes of the members were lost
 	proposed uint64            // the highest of its own batches that has reached the log or was lost
 	term     uint64            // the last one that it was told it leads
 	heardBye map[uint64]uint64 // who said goodbye to it, and in which incarnation
@@ -248,7 +249,7 @@ func (r *Replica) Membership(ctx context.Context) (raft.Membership, error) {
 func (r *Replica) Change(ctx context.Context, at uint64, c raft.Change) error {
 	s := r.sim
 	s.Mu.Lock()
-	rng := s.Dice(fateChange, r.Id, at, uint64(c.Kind), c.Replica)
+	rng := s.Dice(fateChange+r.lost<<8, r.Id, at, uint64(c.Kind), c.Replica) // a retry has a fate of its own
 	s.Mu.Unlock()
 	r.pass(ctx, s.nap(rng))
 	s.Mu.Lock()
@@ -256,6 +257,8 @@ func (r *Replica) Change(ctx context.Context, at uint64, c raft.Change) error {
 	made, late := ok && at == s.moves, chance(rng, s.Faults.Late)
 	if made {
 		s.alterMembers(c)
+	} else if !ok {
+		r.lost++
 	}
 	s.Mu.Unlock()
 	switch {

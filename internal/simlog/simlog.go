@@ -106,7 +106,7 @@ func New(seed uint64, replicas int) *Sim {
 		Votes:    make(map[uint64]bool),
 		Gone:     make(map[uint64]bool),
 		Peers: &peers{InitialMembers: uint64(replicas), groups: 1, where: make(map[uint64]string), zones: make(map[uint64]string),
-			left: make(map[uint64]int)},
+			left: make(map[uint64]int), disks: make(map[uint64]Disk)},
 	}
 	for id := uint64(1); id <= uint64(replicas); id++ {
 		s.Replicas[id] = &Replica{sim: s, Id: id, down: true}
@@ -132,7 +132,8 @@ func (s *Sim) OpenReplica(id uint64, zone string, level byte, m []raft.StateMach
 		host = append(host, own.openIn(id, level, m[i], ev, func(leader, term uint64) { ev.Leader(i, leader, term) }))
 	}
 	s.Peers.note(func(p *peers) { p.zones[id] = zone })
-	return host, raft.Identity{Epoch: host[0].epoch, Storage: Storage(id)}
+	d := s.Peers.disk(id)
+	return host, raft.Identity{Epoch: host[0].epoch, Storage: d.Storage, Initial: id <= s.Peers.InitialMembers, Replaces: d.Replaces}
 }
 
 // All returns the simulations of all groups, which are so many.
@@ -164,8 +165,6 @@ func Storage(id uint64) (s [16]byte) {
 func (host) Unreachable() map[uint64]error { return nil }
 
 func (host) Elections() map[uint64]time.Duration { return nil }
-
-func (host) Places() map[uint64]string { return nil }
 
 func (s *Sim) openIn(id uint64, level byte, m raft.StateMachine, ev raft.Events, leader func(leader, term uint64)) *Replica {
 	s.Mu.Lock()
