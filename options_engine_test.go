@@ -19,7 +19,7 @@ func TestConfigIsComplete(t *testing.T) {
 		ReplicaID: 3, Address: "a", Listen: "b", Members: map[uint64]string{3: "a"}, Join: true, Contacts: map[uint64]string{4: "c"},
 		Zone: "d", NonVoting: true, Restore: "e", Dir: "f", Host: "g", Cluster: "h", Groups: 5, ElectionTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates), faults: new(peer.Faults),
-		level: 6, snapshots: 7, hardware: new(lab.Hardware),
+		Peers: []string{"a"}, level: 6, snapshots: 7, hardware: new(lab.Hardware),
 	}
 	cfg, options := reflect.ValueOf(o.config()), reflect.ValueOf(o)
 	for i := range cfg.NumField() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/testca"
 	"github.com/quorumlock/quorumlock/internal/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testenv"
@@ -166,10 +167,26 @@ func TestThreeLostDisksNeedAnOperator(t *testing.T) {
 
 // A disk of the former cluster has the name and an id of the new one, and must not get its replicas refused.
 func TestDiskOfFormerClusterIsHarmless(t *testing.T) {
-	c := testcluster.OpenListed(t)
+	t.Run("from Peers", func(t *testing.T) { testDiskOfFormerCluster(t, false) })
+	t.Run("from Members", func(t *testing.T) { testDiskOfFormerCluster(t, true) })
+}
+
+func testDiskOfFormerCluster(t *testing.T, numbered bool) {
+	c := testcluster.NewListed(t)
+	listed := slices.Clone(c.Options)
+	if numbered {
+		useMembers(c, 1, 2, 3, 4, 5)
+	}
+	c.Open(testcluster.AllPlaces...)
+	c.AwaitHealed()
+	testenv.Eventually(t, "the disk that comes back has the pairs", func() bool {
+		_, paired := probe.Host(c.Nodes[2]).Storages()
+		return len(paired) == 5
+	})
 	var token fencing.Token
 	nextToken(t, c.Nodes[0], &token)
 	former := c.Options[2].Dir
+	c.Options = listed
 	c.Wipe(testcluster.AllPlaces...)
 	c.Open(testcluster.AllPlaces...)
 	c.AwaitHealed()
@@ -229,14 +246,29 @@ func TestListedReplicasSwapAddresses(t *testing.T) {
 	require.Equal(t, []uint64{6, 2, 4, 5, 1}, c.AwaitHealed())
 }
 
+// useMembers gives the replicas ids and Members in place of Peers.
+func useMembers(c *testcluster.Listed, ids ...uint64) {
+	initial := make(map[uint64]string)
+	for i, id := range ids {
+		o := &c.Options[i]
+		o.ReplicaID, o.Peers, o.Members, initial[id] = id, nil, initial, o.Address
+	}
+}
+
+// If all but one file of a directory is lost, that file does not start its id again on an empty log.
+func TestDiscoveryFileAloneHeals(t *testing.T) {
+	c := testcluster.OpenListed(t)
+	old := c.Options[1].Dir
+	c.Wipe(1)
+	require.NoError(t, os.Rename(filepath.Join(old, "discovery.json"), filepath.Join(c.Options[1].Dir, "discovery.json")))
+	c.Open(1)
+	require.Equal(t, []uint64{1, 6, 3, 4, 5}, c.AwaitHealed())
+}
+
 func TestExistingClusterTurnsHealingOn(t *testing.T) {
 	c := testcluster.NewListed(t)
-	listed, initial := slices.Clone(c.Options), make(map[uint64]string)
-	for i := range c.Options {
-		o := &c.Options[i]
-		o.ReplicaID, o.Peers, o.Members = uint64(50-10*i), nil, initial
-		initial[o.ReplicaID] = o.Address
-	}
+	listed := slices.Clone(c.Options)
+	useMembers(c, 50, 40, 30, 20, 10)
 	c.Open(testcluster.AllPlaces...)
 	before := c.AwaitHealed()
 	c.Wipe(0)
@@ -270,18 +302,29 @@ func TestHealingGivesNoZoneAMajority(t *testing.T) {
 	require.Contains(t, s.Voters, uint64(5))
 	require.ErrorContains(t, c.Nodes[4].Ready(testenv.Shortly(t, 10*time.Millisecond)), "members remove 5")
 
-	c.Wipe(4) // and so a member without a vote is replaced too
+	c.Wipe(4)
+	c.Open(4)
+	c.AwaitSummary(4, quorumlock.HealthStarting, `losing zone "a" would lose quorum`)
+	all, err := c.Nodes[0].Admin().Members(patiently(t))
+	require.NoError(t, err)
+	require.Len(t, all, 6, "members that never got a vote pile up")
+
+	c.Wipe(4)
 	c.Options[4].Zone = "c"
 	c.Open(4)
-	require.Equal(t, []uint64{1, 2, 3, 4, 7}, c.AwaitHealed())
+	require.Equal(t, []uint64{1, 2, 3, 4, 8}, c.AwaitHealed())
 }
 
-func TestUnlistedAddressIsNotAdmitted(t *testing.T) {
+func TestAnotherListIsNotAdmitted(t *testing.T) {
 	c := testcluster.OpenListed(t)
 	c.Wipe(4)
-	o := &c.Options[4]
+	o, peers := &c.Options[4], c.Options[0].Peers
+	o.Peers = peers[1:]
+	c.Open(4)
+	c.AwaitSummary(4, quorumlock.HealthStarting, "this replica's are only 4")
+	c.Close(4)
 	o.Address = testenv.FreeAddresses(t, 1)[0]
-	o.Peers = append(slices.Clone(o.Peers[:4]), o.Address)
+	o.Peers = append(slices.Clone(peers[:4]), o.Address)
 	c.Open(4)
 	c.AwaitSummary(4, quorumlock.HealthStarting, "is not among its Peers")
 	all, err := c.Nodes[0].Admin().Members(patiently(t))

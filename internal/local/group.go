@@ -89,7 +89,7 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 // leadsLocked reports whether this replica leads the group. Env.Mu is held.
 func (g *Group) leadsLocked() bool {
 	leader, _ := g.LeaderLocked()
-	return leader == g.local.ReplicaID()
+	return leader != 0 && leader == g.local.ReplicaID()
 }
 
 // RenewedAtLocked returns when this replica applied the last renewal of a process. Env.Mu is held.

@@ -111,11 +111,26 @@ func (c *memberChange) admit(ctx context.Context, a raft.Applicant, limit *rate.
 			return raft.Admission{}, err
 		}
 	}
+	for _, former := range c.leaving { // or those that never got a vote would pile up
+		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(former) }) {
+			continue
+		}
+		if err := c.each(ctx, removeNonVoter(former)); err != nil {
+			return raft.Admission{}, err
+		}
+	}
 	if err := c.add(ctx, id, a.Address); err != nil {
 		return raft.Admission{}, err
 	}
 	ro.Log.Info("empty directory admitted", "replica", id, "address", a.Address, "replaces", c.leaving)
 	return raft.Admission{Replica: id, Replaces: c.leaving}, nil
+}
+
+// removeNonVoter is the plan that removes a member unless it has got a vote.
+func removeNonVoter(id uint64) plan {
+	return func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.Votes(id), nil
+	}
 }
 
 // admissible tells why an applicant cannot join now, if it cannot.

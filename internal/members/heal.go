@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
@@ -19,6 +20,8 @@ type healer struct {
 	*Roster
 	size     int      // how many addresses are listed
 	replaces []uint64 // who had this replica's address when it was admitted
+
+	leaving map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
 }
 
 // AwaitVote waits until this replica votes in every group, if it has a list of addresses.
@@ -66,21 +69,33 @@ func (h *healer) persist(step func() error, onError func(error)) bool {
 	return true
 }
 
+// look reads the membership of every group through this replica's own log.
+func (h *healer) look() ([]raft.Membership, error) {
+	all, err := h.newChange().look(h.Ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	h.history.observe(all[0])
+	h.leaving = make(map[uint64]bool)
+	for _, m := range all {
+		maps.Copy(h.leaving, m.Removed)
+	}
+	return all, nil
+}
+
 // getVotes changes nothing before this replica has caught up in all groups, and could take a vote in each.
 func (h *healer) getVotes() error {
-	c := h.newChange()
-	all, err := c.look(h.Ctx, 0)
+	all, err := h.look()
 	if err != nil {
 		return err
 	}
-	h.history.observe(all[0])
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return !m.Votes(h.ReplicaID()) }) {
 		return nil
 	}
 	if err := proc.Parallel(h.groups, (*memberGroup).mayVote); err != nil {
 		return err
 	}
-	if err := c.each(h.Ctx, h.nextForVote); err != nil {
+	if err := h.newChange().each(h.Ctx, h.nextForVote); err != nil {
 		return err
 	}
 	h.Log.Info("healed: this replica has caught up, and votes", "replica", h.ReplicaID(), "replaces", h.replaces)
@@ -99,20 +114,25 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 	case m.Votes(id):
 		return nil, true, nil
 	case voters < h.size, voters < limits.MaxVoters && len(displaced) == 0:
+		if len(displaced) > 0 {
+			if err := h.zoneGain(m, displaced[0]); err != nil {
+				return nil, false, err
+			}
+		}
 		return &raft.Change{Kind: raft.PromoteMember, Replica: id}, false, nil
 	case len(displaced) == 0 || voters > limits.MaxVoters:
 		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
 	}
 	alive := h.local.Host.Alive(h.Ctx, m.IDs())
-	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] })
+	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.leaving[id] })
 	if i < 0 {
 		return nil, false, h.stillHeard(displaced[0])
 	}
 	return h.removal(m, displaced[i], alive)
 }
 
-// displaced returns the voters whose vote this replica may take: those at its own address, or else those that share an address
-// with another voter. The second kind is left when a replica has moved to a lost one's address, or when another newcomer has
+// displaced returns the voters whose vote this replica may take: those at its own address, or else those whose removal is half
+// done, or else those that share an address with another voter. The last kind is left when a replica has moved to a lost one's address, or when another newcomer has
 // taken the vote that this one freed.
 func (h *healer) displaced(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
@@ -121,13 +141,16 @@ func (h *healer) displaced(m raft.Membership) []uint64 {
 	if own := votersAt(h.monitor.address); len(own) > 0 {
 		return own
 	}
+	if half := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.leaving[id] }); len(half) > 0 {
+		return half
+	}
 	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
 }
 
 // removal returns the change that removes a member, or why that must wait. The change is conditional on m.
 func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
 	switch {
-	case alive[id]:
+	case alive[id] && !h.leaving[id]:
 		return nil, false, h.stillHeard(id)
 	case m.Votes(id) && len(m.Voters()) < h.size:
 		return nil, false, fmt.Errorf("only %v vote, and a voter is removed only from %d", m.Voters(), h.size)
@@ -145,8 +168,9 @@ func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
 	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
 		return nil
 	}
-	elsewhere := len(slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return host.Zone(id) == zone }))
-	if 2*elsewhere > len(voters) && 2*(elsewhere-1) <= len(voters) {
+	all := max(len(voters), h.size)
+	elsewhere := all - len(slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone }))
+	if 2*elsewhere > all && 2*(elsewhere-1) <= all {
 		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
 			"or run `quorumlock members remove %[1]d`", lost, zone)
 	}
@@ -154,11 +178,15 @@ func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
 }
 
 // removeReplaced removes the former members at this replica's address that getVotes has left: those without a vote, and a voter
-// if another vote was free. One that has turned up at another address stays.
+// if another vote was free. One that has turned up at another address stays, unless its removal has begun.
 func (h *healer) removeReplaced() error {
+	if _, err := h.look(); err != nil {
+		return err
+	}
 	for _, id := range h.replaces {
 		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-			if at := h.local.Host.Places()[id]; m.Removed[id] || at != "" && !replica.SameAddress(at, h.monitor.address) {
+			at := h.local.Host.Places()[id]
+			if moved := at != "" && !replica.SameAddress(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
 				return nil, true, nil
 			}
 			if m.Votes(id) && len(m.Voters()) < h.size {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -73,7 +74,7 @@ func (s *Storage) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Discover sends a query to addr. With TLS, the answer needs a certificate for that host, or for a replica of the cluster.
+// Discover sends a query to addr. With TLS, the answer needs a certificate for that host, or for the replica that answers.
 func (t *Transport) Discover(ctx context.Context, addr string, q Query) (s Standing, err error) {
 	ctx, cancel := context.WithTimeout(ctx, greetTimeout+t.greetAllowance())
 	defer cancel()
@@ -84,30 +85,27 @@ func (t *Transport) Discover(ctx context.Context, addr string, q Query) (s Stand
 	}
 	defer func() { _ = raw.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	payload, err := t.query(ctx, raw, addr, q)
-	if err != nil && ctx.Err() != nil {
-		return s, ctx.Err()
+	tune(raw)
+	var leaf *x509.Certificate // which is judged once it is known who answers
+	conn, err := t.handshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
+	var payload []byte
+	if err == nil {
+		payload, err = query(conn, q)
 	}
-	if err != nil {
-		return s, err
-	}
-	if json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxFounding {
+	switch {
+	case err != nil:
+		return Standing{}, cmp.Or(ctx.Err(), err)
+	case json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxFounding:
 		return Standing{}, errForeign
+	case leaf != nil:
+		if err := speaksFor(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
+			return Standing{}, err
+		}
 	}
 	return s, nil
 }
 
-func (t *Transport) query(ctx context.Context, raw net.Conn, addr string, q Query) ([]byte, error) {
-	tune(raw)
-	conn, err := t.handshake(ctx, raw, func(leaf *x509.Certificate) error {
-		if namesReplica(leaf, t.cfg.Self.Cluster) {
-			return nil
-		}
-		return speaksFor(leaf, t.cfg.Self.Cluster, 0, []string{addr})
-	})
-	if err != nil {
-		return nil, err
-	}
+func query(conn net.Conn, q Query) ([]byte, error) {
 	question, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
@@ -159,3 +157,9 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 
 // FoundedApart reports whether two replicas are known to be of different bootstraps.
 func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }
+
+// foundedApart also recognizes a cluster that was bootstrapped from Members, and so has no digest, by its pairs.
+func (t *Transport) foundedApart(h *hello) bool {
+	_, _, parted := contradiction(t.cfg.Book.Pairs(), h.pairs)
+	return FoundedApart(h.Founding, t.cfg.Self.Founding) || parted && h.Founding != t.cfg.Self.Founding
+}

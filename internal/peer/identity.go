@@ -130,6 +130,9 @@ const (
 	CodeEmpty
 )
 
+// endsID reports whether the refused replica needs a successor.
+func (c Code) endsID() bool { return c == CodeWiped || c == CodeRemoved }
+
 // A Refusal is the answer of a replica that will not talk to another. It is an
 // error.
 type Refusal struct {
@@ -327,7 +330,7 @@ func (r *Refusal) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, r.By)
 	b = appendString(b, r.Text[:min(len(r.Text), maxText)])
 	b = appendBootstrap(b, r.Bootstrapped, r.Members)
-	if r.Unused != 0 {
+	if r.Code.endsID() {
 		b = binary.BigEndian.AppendUint64(b, r.Unused)
 	}
 	return b
@@ -340,7 +343,7 @@ func decodeRefusal(b []byte) (*Refusal, error) {
 	if len(r.b) > 0 {
 		refusal.Bootstrapped, refusal.Members = r.bootstrap()
 	}
-	if len(r.b) >= 8 {
+	if len(r.b) >= 8 && Code(code[0]).endsID() {
 		refusal.Unused = r.uint64()
 	}
 	if r.bad {

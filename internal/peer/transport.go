@@ -333,7 +333,7 @@ func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn) (hello
 		return h, refuse(CodeCluster, "this is cluster %q, not %q", self.Cluster, h.Cluster)
 	case self.Replica == 0:
 		return h, refuse(CodeEmpty, "its directory is empty")
-	case FoundedApart(h.Founding, self.Founding):
+	case t.foundedApart(&h):
 		return h, refuse(CodeCluster, "replicas %d and %d are of two clusters named %q, which were bootstrapped apart: "+
 			"empty the directories of the one that was given up", self.Replica, h.Replica, self.Cluster)
 	case h.to != self.Replica:
@@ -432,7 +432,7 @@ func (t *Transport) refuse(conn net.Conn, err error) {
 	if !errors.As(err, &r) {
 		return
 	}
-	if r.Code == CodeWiped || r.Code == CodeRemoved {
+	if r.Code.endsID() {
 		told := *r // the callback may have kept r
 		told.Unused = t.cfg.Book.Unused(t.cfg.Self.Replica)
 		r = &told

@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -40,14 +41,13 @@ func New(c Config) *Env {
 		c.Scheduling = NewSchedulingMeter(nil)
 	}
 	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
-	e.replica.Store(c.ReplicaID)
 	e.Ctx, e.stop = context.WithCancel(context.Background())
 	e.UntilClose, e.leave = context.WithCancel(context.Background())
 	return e
 }
 
-// ReplicaID is Config.ReplicaID, or the id that SetReplicaID has given since.
-func (e *Env) ReplicaID() uint64 { return e.replica.Load() }
+// ReplicaID is Config.ReplicaID or, if that is 0, the id that SetReplicaID has given since.
+func (e *Env) ReplicaID() uint64 { return cmp.Or(e.Config.ReplicaID, e.replica.Load()) }
 
 // SetReplicaID names a replica that was opened without an id, before its engine starts.
 func (e *Env) SetReplicaID(id uint64) { e.replica.Store(id) }

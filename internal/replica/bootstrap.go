@@ -188,6 +188,9 @@ func (r *Replica) takePart() error {
 	if err := r.dir.bootstrapped(); err != nil {
 		return err
 	}
+	if err := r.dir.noteUsed(); err != nil {
+		return err
+	}
 	r.mu.Lock()
 	r.bootstrap.done = true
 	r.mu.Unlock()

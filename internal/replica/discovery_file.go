@@ -31,6 +31,7 @@ type discovery struct {
 
 	Replica  uint64   `json:"replica,omitempty"`  // 0 until it is decided
 	Replaces []uint64 `json:"replaces,omitempty"` // the members that had its address
+	Used     bool     `json:"used,omitempty"`     // that replica has taken part, so this file alone does not start it again
 
 	Sum string `json:"sum"` // CRC-32C of the above
 }
@@ -110,4 +111,14 @@ func (d *directory) discovered() discovery {
 		return discovery{}
 	}
 	return d.discovery
+}
+
+// noteUsed records that the id of the discovery, if there is one, is about to take part.
+func (d *directory) noteUsed() error {
+	f := d.discovered()
+	if f.Replica == 0 || f.Used {
+		return nil
+	}
+	f.Used = true
+	return d.writeDiscovery(f)
 }

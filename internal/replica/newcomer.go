@@ -80,7 +80,7 @@ func (d *directory) beginDiscovery(cfg Config) error {
 	f := d.discovery
 	if f.Cluster != cfg.Cluster {
 		f = newDiscovery(cfg.Cluster, cfg.Address, false)
-	} else if !SameAddress(f.Address, cfg.Address) { // others know its storage by the address, and it may be a clone
+	} else if f.Used || !SameAddress(f.Address, cfg.Address) { // the rest was lost, or it may be a clone
 		f = newDiscovery(cfg.Cluster, cfg.Address, f.Heard || f.Founding != "")
 	}
 	if d.marker.Replica != 0 && d.marker.storage() != f.Storage {

@@ -57,6 +57,8 @@ func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error)
 		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", there.address, there.err)
 	case there.Storage != a.Storage || there.isReplica():
 		return raft.Applicant{}, fmt.Errorf("another process answers at %s", there.address)
+	case len(there.Peers) < len(cfg.Peers): // it would remove a voter from too few
+		return raft.Applicant{}, fmt.Errorf("its Peers are %q, and this replica's are only %d", cfg.Peers, len(there.Peers))
 	case there.Groups != cfg.Groups:
 		return raft.Applicant{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, there.Groups)
 	default:
