@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -56,7 +58,7 @@ func (w *worker) work() error {
 	}
 	var err error
 	w.node, err = quorumlock.Open(quorumlock.Options{
-		ReplicaID: w.ID, Address: w.Members[w.ID], Members: w.Members, Dir: w.Dir, Cluster: "cron",
+		Address: w.Members[w.ID], Peers: slices.Collect(maps.Values(w.Members)), Dir: w.Dir, Cluster: "cron",
 		ElectionTimeout: 400 * time.Millisecond, SessionTTL: 2 * time.Second,
 	})
 	if err != nil {

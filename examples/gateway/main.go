@@ -252,14 +252,14 @@ func open(dir string) (*cluster, error) {
 	if c.addresses, err = ports.Members(2*replicas + 1); err != nil {
 		return c, err
 	}
-	members := map[uint64]string{}
+	var peers []string
 	for id := uint64(1); id <= replicas; id++ {
-		members[id] = c.addresses[id]
+		peers = append(peers, c.addresses[id])
 		c.urls = append(c.urls, "http://"+c.addresses[id+replicas])
 	}
 	for id := uint64(1); id <= replicas; id++ {
 		r := &replica{address: c.addresses[id+replicas], options: quorumlock.Options{
-			ReplicaID: id, Address: members[id], Members: members, Dir: filepath.Join(dir, fmt.Sprint("replica-", id))}}
+			Address: c.addresses[id], Peers: peers, Dir: filepath.Join(dir, fmt.Sprint("replica-", id))}}
 		if err := r.open(); err != nil {
 			return c, err
 		}

@@ -22,8 +22,8 @@ func run() error {
 	defer cancel()
 
 	// One replica, to try it out. In production five processes on five machines call
-	// Open, each with its own ReplicaID, Address and Dir, and all with the same five
-	// Members: any two of them may then fail. docs/FIRST-HOUR.md leads there.
+	// Open, each with its own Address and Dir, and all with the same five
+	// Peers: any two of them may then fail. docs/FIRST-HOUR.md leads there.
 	node, err := quorumlock.Open(quorumlock.Dev())
 	if err != nil {
 		return err

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,7 +86,7 @@ func (w *worker) run(ctx context.Context) (err error) {
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})).With("worker", w.cfg.ID)
 	node, err := quorumlock.Open(quorumlock.Options{
-		ReplicaID: w.cfg.ID, Address: w.cfg.Members[w.cfg.ID], Members: w.cfg.Members, Dir: w.cfg.Dir,
+		Address: w.cfg.Members[w.cfg.ID], Peers: slices.Collect(maps.Values(w.cfg.Members)), Dir: w.cfg.Dir,
 		Cluster: "singleton", Owner: fmt.Sprintf("worker %d", w.cfg.ID),
 		SessionTTL: lease, ElectionTimeout: electionTimeout, Logger: log,
 	})

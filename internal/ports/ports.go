@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -49,7 +50,8 @@ var lifelong struct {
 	claims []func() // the garbage collector would close their sockets
 }
 
-// Members claims addresses on loopback for n replicas, numbered from 1, until the process ends.
+// Members claims addresses on loopback for n replicas, until the process ends. They are numbered from 1 in sorted order,
+// as a cluster numbers its Peers.
 func Members(n int) (map[uint64]string, error) {
 	addresses, release, err := Claim("127.0.0.1", n)
 	if err != nil {
@@ -58,6 +60,7 @@ func Members(n int) (map[uint64]string, error) {
 	lifelong.Lock()
 	defer lifelong.Unlock()
 	lifelong.claims = append(lifelong.claims, release)
+	slices.Sort(addresses)
 	members := make(map[uint64]string, n)
 	for i, address := range addresses {
 		members[uint64(i+1)] = address
