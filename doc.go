@@ -39,6 +39,7 @@
 //
 // # Operations
 //
+// With Options.Peers, a replica that has lost its disk replaces itself when it restarts.
 // Node.Admin returns the handle for operators. AddReplica, RemoveReplica and ReplaceReplica
 // change the members, and Members lists them. Backup writes a file from which
 // Options.Restore bootstraps a new cluster. Options.Zone, Groups, Quotas and TLS shape the
