@@ -192,6 +192,9 @@ var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which
 // pairUnused has the log give the next unused id to a storage. Another one may get it first.
 func (ro *Roster) pairUnused(ctx context.Context, all []raft.Membership, storage [16]byte, limit *rate.Limiter) (uint64, error) {
 	pairs := ro.pairs()
+	if slices.Contains(slices.Collect(maps.Values(pairs)), storage) { // since admit looked
+		return 0, errors.New("another member has just given it an id")
+	}
 	seen, _ := ro.local.Host.Storages() // such as a replica that waits for AddReplica
 	used := slices.AppendSeq(slices.Collect(maps.Keys(pairs)), maps.Keys(seen))
 	for _, m := range all {
