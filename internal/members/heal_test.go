@@ -24,6 +24,8 @@ func TestHealingAfterAMove(t *testing.T) {
 		c.start(vacated)
 		require.NoError(t, <-vacated.ready)
 		c.requireVoters(2, 3, 4, 5, 6)
+		c.crash(lost) // a silent replica that has moved stays too
+		c.requireVoters(2, 3, 4, 5, 6)
 	})
 }
 
