@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
@@ -35,6 +38,11 @@ type role struct {
 	TTL, Election time.Duration
 	Snapshots     uint64 // entries between two; 0 for the default
 	Level         byte   // that its version speaks; 0 for the newest
+
+	Peers  []string // with these, ID is only its place in the list, from 1
+	Listen string
+	Groups int
+	Trap   string // see trapWriter
 }
 
 // An order is a call that a child is to make.
@@ -61,6 +69,11 @@ type answer struct {
 	Level  int    // status: the feature level in force
 	Levels []int  // members: what each replica speaks at most, by id
 
+	Replica uint64            // status
+	Health  quorumlock.Health // status
+	Voters  []uint64          // status: of the first group, as far as it knows
+	Groups  []raft.Membership // groups
+
 	Grants int      // tally: how often a lock was had
 	Losses []string // tally: what was lost, or refused
 
@@ -86,6 +99,10 @@ func playRole(text string) int {
 	options := quorumlock.Options{
 		ReplicaID: r.ID, Address: r.Address, Dir: r.Dir, Members: r.Members, Join: r.Join, Cluster: r.Cluster,
 		SessionTTL: r.TTL, ElectionTimeout: r.Election, Logger: testenv.Logger(nil), OnFatal: c.lastWords,
+	}
+	if r.Peers != nil {
+		options.ReplicaID, options.Peers, options.Listen, options.Groups = 0, r.Peers, r.Listen, r.Groups
+		options.Logger = trapLogger(r)
 	}
 	lab.Tune(&options, r.Level, r.Snapshots)
 	n, err := quorumlock.Open(options)
@@ -180,7 +197,11 @@ func (c *child) do(ctx context.Context, o order, a *answer) error {
 	case "status":
 		s := c.n.Status()
 		a.Leader, a.Level = s.Groups[0].Leader, s.Level
+		a.Replica, a.Health, a.Voters = s.ReplicaID, s.Health, slices.Sorted(maps.Keys(s.Voters))
+		a.Health.Replicas = nil // their errors cannot be decoded
 		return nil
+	case "groups":
+		return c.groups(ctx, a)
 	case "members":
 		all, err := c.n.Admin().Members(ctx)
 		for _, m := range all {
