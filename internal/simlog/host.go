@@ -19,8 +19,10 @@ func (h host) Introduce(_ context.Context, replica uint64, address string) error
 	return nil
 }
 
-func (h host) Alive(_ context.Context, replicas []uint64) map[uint64]bool {
+// Alive takes a few delays, as greetings do, and the log goes on meanwhile.
+func (h host) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
 	s := h[0].sim
+	h[0].pass(ctx, 5*s.nap(s.Dice(fateGreeting, h[0].Id, uint64(s.Length()))))
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	alive := map[uint64]bool{h[0].Id: true}

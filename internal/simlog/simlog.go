@@ -81,6 +81,7 @@ const (
 	fateLimbo
 	fateLife
 	fateChange
+	fateGreeting
 )
 
 // fate returns the random source for one try of a proposal. s.mu is held.
