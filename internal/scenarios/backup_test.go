@@ -235,7 +235,7 @@ func TestBackupThatIsDamaged(t *testing.T) {
 			require.ErrorIs(t, err, want)
 			left, err := os.ReadDir(dir)
 			require.NoError(t, err)
-			require.Len(t, left, 1, "but for its LOCK")
+			require.Empty(t, left)
 		}
 	})
 }
