@@ -41,6 +41,7 @@ type Standing struct {
 	Peers     []string `json:"peers,omitempty"`
 	Backup    string   `json:"backup,omitempty"`    // the sum of the one that it would restore
 	Confirmed string   `json:"confirmed,omitempty"` // the founding that it has agreed to
+	Seen      string   `json:"seen,omitempty"`      // the founding that its last round would make
 	Heard     bool     `json:"heard,omitempty"`     // of a cluster, so it only joins
 
 	// Of a replica.

@@ -18,6 +18,7 @@ type Newcomer struct {
 	cfg   Config
 	dir   *directory
 	peers *peer.Transport
+	seen  string // see peer.Standing; dir.mu guards it
 }
 
 // A Wait says why a newcomer has no id yet.
@@ -102,7 +103,7 @@ func (n *Newcomer) standing(peer.Query) peer.Standing {
 	defer n.dir.mu.Unlock()
 	f := &n.dir.discovery
 	s := n.cfg.standing(f.Storage)
-	s.Peers, s.Backup = n.cfg.Peers, n.cfg.Backup
+	s.Peers, s.Backup, s.Seen = n.cfg.Peers, n.cfg.Backup, n.seen
 	if s.Heard = f.Heard; len(f.Founders) > 0 {
 		s.Confirmed = f.Founding
 	}
@@ -173,9 +174,13 @@ type answer struct {
 }
 
 func (a answer) isReplica() bool { return a.Replica != 0 }
+func (a answer) canAdmit() bool  { return a.Admits && a.Quorum }
 
-// survey asks all listed addresses but the own one at once. The answers are in the order of the list.
+// survey asks all listed addresses but the own one at once. The answers are in the order of the list. Once a member can admit,
+// a host that hangs is not waited for.
 func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var answers []answer
 	for _, address := range cfg.Peers {
 		if !SameAddress(address, cfg.Address) {
@@ -184,7 +189,11 @@ func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
 	}
 	var all sync.WaitGroup
 	for i := range answers {
-		all.Go(func() { answers[i] = ask(ctx, peers, cfg, answers[i].address, peer.Query{}) })
+		all.Go(func() {
+			if answers[i] = ask(ctx, peers, cfg, answers[i].address, peer.Query{}); answers[i].canAdmit() {
+				time.AfterFunc(probeTime, cancel)
+			}
+		})
 	}
 	all.Wait()
 	return answers

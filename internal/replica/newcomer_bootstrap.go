@@ -25,11 +25,20 @@ func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 		founders = append(founders, founder{a.address, a.Storage})
 	}
 	slices.SortFunc(founders, func(a, b founder) int { return CompareAddresses(a.Address, b.Address) })
-	switch founding := n.founding(founders); {
+	founding := n.founding(founders)
+	n.dir.mu.Lock()
+	n.seen = founding
+	n.dir.mu.Unlock()
+	unconfirmed := Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
+	switch {
 	case founding != f.Founding:
+		// Another may be about to found the former set, and would need this one for a majority.
+		if f.Founding != "" && slices.ContainsFunc(answers, func(a answer) bool { return a.Seen != founding }) {
+			return unconfirmed, nil
+		}
 		return Wait{}, n.confirm(founding, founders)
 	case slices.ContainsFunc(answers, func(a answer) bool { return a.Confirmed != founding }):
-		return Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}, nil
+		return unconfirmed, nil
 	}
 	return Wait{}, n.found()
 }

@@ -12,7 +12,7 @@ import (
 
 // apply asks a member for admission: the leader if it can, so that as a rule one member bounds the rate.
 func (n *Newcomer) apply(ctx context.Context, answers []answer) (Wait, error) {
-	admitters := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return !a.Admits || !a.Quorum })
+	admitters := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return !a.canAdmit() })
 	if len(admitters) == 0 {
 		return n.unadmitted(answers), nil
 	}

@@ -24,12 +24,13 @@ func offlineNewcomer(t *testing.T, dir string) *Newcomer {
 	return &Newcomer{cfg: cfg, dir: d}
 }
 
-// round has the two others answer as empty directories with these storages, which have confirmed a founding.
+// round has the two others answer as empty directories with these storages, which have confirmed a founding. They have
+// seen what the newcomer saw in the round before.
 func (n *Newcomer) round(t *testing.T, b, c byte, confirmed string) {
 	var answers []answer
 	for i, storage := range []byte{b, c} {
 		answers = append(answers, answer{address: threeAddresses[i+1],
-			Standing: peer.Standing{Storage: peer.Storage{storage}, Groups: 1, Peers: threeAddresses, Confirmed: confirmed}})
+			Standing: peer.Standing{Storage: peer.Storage{storage}, Groups: 1, Peers: threeAddresses, Confirmed: confirmed, Seen: n.seen}})
 	}
 	_, err := n.advance(t.Context(), answers)
 	require.NoError(t, err)
@@ -47,6 +48,8 @@ func TestNewcomerFoundsOnceAllHaveConfirmed(t *testing.T) {
 	n = offlineNewcomer(t, dir)
 	require.Equal(t, stale, n.standing(peer.Query{}).Confirmed, "a restart keeps the promise")
 	n.round(t, 1, 3, stale) // a disk was lost meanwhile
+	require.Equal(t, stale, n.standing(peer.Query{}).Confirmed, "another may still found that")
+	n.round(t, 1, 3, stale)
 	n.round(t, 1, 3, stale)
 	require.Zero(t, n.dir.discovery.Replica)
 	n.round(t, 1, 3, n.standing(peer.Query{}).Confirmed)
@@ -58,7 +61,9 @@ func TestNewcomerKeepsAMajorityOfAllItConfirmed(t *testing.T) {
 	n := offlineNewcomer(t, t.TempDir())
 	n.round(t, 1, 2, "")
 	n.round(t, 1, 3, "")
+	n.round(t, 1, 3, "")
 	confirmed := n.standing(peer.Query{}).Confirmed
+	n.round(t, 4, 3, "")
 	n.round(t, 4, 3, "")
 	s := n.standing(peer.Query{})
 	require.True(t, s.Heard)
