@@ -116,7 +116,7 @@ func (t *tool) restore() func(context.Context, []string) error {
 		}
 		_, err = fmt.Fprintf(t.out, `
 The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with an
-empty Dir, all Members, a new Cluster name, and Options.Restore set to the path of a copy of this file
+empty Dir, Peers or all Members, a new Cluster name, and Options.Restore set to the path of a copy of this file
 (the replicas compare checksums). See docs/OPERATIONS.md.
 `)
 		return err

@@ -319,7 +319,12 @@ func TestAnotherListIsNotAdmitted(t *testing.T) {
 	c := testcluster.OpenListed(t)
 	c.Wipe(4)
 	o, peers := &c.Options[4], c.Options[0].Peers
-	o.Peers = peers[1:]
+	o.Peers = peers[4:]
+	o.ElectionTimeout, o.SessionTTL = testenv.Patience, time.Hour // so that the leader greets it first
+	c.Open(4)
+	c.AwaitSummary(4, quorumlock.HealthStarting, "a running cluster has a member at this address")
+	c.Close(4)
+	o.Peers, o.ElectionTimeout = peers[1:], c.Options[0].ElectionTimeout
 	c.Open(4)
 	c.AwaitSummary(4, quorumlock.HealthStarting, "this replica's are only 4")
 	c.Close(4)

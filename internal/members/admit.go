@@ -138,7 +138,8 @@ func (c *memberChange) admissible(ctx context.Context, all []raft.Membership, a 
 	for _, g := range c.roster.groups {
 		switch level := g.Level(); {
 		case level < PairLevel:
-			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: upgrade all replicas, and remove those that are lost", level, PairLevel)
+			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
+				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, PairLevel, c.leaving)
 		case a.Level < level:
 			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, a.Level)
 		}

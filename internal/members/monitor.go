@@ -30,13 +30,15 @@ type Monitor struct {
 	quorum       quorumMonitor
 	waiting      map[uint64]bool // replicas that tellWaiting has logged
 
-	wait atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
+	wait        atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
+	waitWarning time.Duration                // at which age an unchanged wait is warned of; 0 once it was. Of SetWait alone
+	heals       bool                         // it has a list of addresses
 }
 
 // NewMonitor returns the monitor of a replica with these options.
 func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
 	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool)}
-	if len(cfg.Peers) > 0 {
+	if mon.heals = len(cfg.Peers) > 0; mon.heals {
 		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
 	}
 	mon.Delays = &DelayWatch{Env: ls.Env, local: ls}
@@ -54,13 +56,19 @@ func (mon *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	mon.Goroutines.Go(func() { health.Log(mon.Env, mon) })
 }
 
-// SetWait says why this replica does not vote yet, and logs that if it is news.
+// SetWait says why this replica does not vote yet, and logs that if it is news. One that lasts may need an operator.
 func (mon *Monitor) SetWait(w replica.Wait) {
 	switch before := mon.wait.Swap(&w); {
 	case before != nil && *before == w:
+		if mon.waitWarning != 0 && mon.Age() >= mon.waitWarning {
+			mon.waitWarning = 0
+			mon.Log.Warn("still not ready", "health", w.Reason)
+		}
 	case w.NoMajority:
+		mon.waitWarning = 0
 		mon.Log.Warn("nothing can be locked", "health", w.Reason)
 	default:
+		mon.waitWarning = mon.Age() + 3*mon.LossTimeout()
 		mon.Log.Info("not ready yet", "health", w.Reason)
 	}
 }
@@ -221,7 +229,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 // WarnNoMajority implements health.Source.
 func (mon *Monitor) WarnNoMajority(h *locktype.Health) {
 	text := "nothing can be locked"
-	if !mon.local.Holder.IsReady() && h.Voters > 0 {
+	if !mon.local.Holder.IsReady() && h.Voters > 0 && !mon.heals {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
 	mon.Log.Warn(text, "replica", mon.ReplicaID(), "health", h.String())

@@ -64,6 +64,8 @@ type Config struct {
 	Met func(Identity)
 	// Standing, when set, answers a Query. It may block for a second or two.
 	Standing func(Query) Standing
+	// Sought, when set, tells an empty directory that a replica of a running cluster expects a member here. It must not block.
+	Sought func()
 	// Show is called before a greeting of this replica leaves, again and again: from
 	// then on others may know of this start. With an error it does not leave.
 	Show func() error
@@ -332,6 +334,9 @@ func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn) (hello
 	case h.Cluster != self.Cluster:
 		return h, refuse(CodeCluster, "this is cluster %q, not %q", self.Cluster, h.Cluster)
 	case self.Replica == 0:
+		if h.Bootstrapped && t.cfg.Sought != nil {
+			t.cfg.Sought()
+		}
 		return h, refuse(CodeEmpty, "its directory is empty")
 	case t.foundedApart(&h):
 		return h, refuse(CodeCluster, "replicas %d and %d are of two clusters named %q, which were bootstrapped apart: "+

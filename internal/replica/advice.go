@@ -20,11 +20,11 @@ func BackupCommand(dir string) string {
 func RecoveryAdvice(backup string) string {
 	step := "take your latest backup"
 	if backup != "" {
-		step = "run " + backup
+		step = "run " + backup + " (or on the survivor with the newest log)"
 	}
 	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
-		", and start all with empty directories, that file as Options.Restore (QUORUMLOCK_RESTORE) and a new Options.Cluster " +
-		`(QUORUMLOCK_CLUSTER): see docs/OPERATIONS.md, "restore after losing quorum"`
+		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
+		`Options.Cluster (QUORUMLOCK_CLUSTER): see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
 var plainWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)

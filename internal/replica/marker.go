@@ -188,6 +188,9 @@ func (d *directory) checkOwner(cfg Config) error {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
 	switch {
+	case m.Cluster != cfg.Cluster && cfg.Restore != "":
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
+			ErrDirectory, d.path, m.Cluster, cfg.Cluster)
 	case m.Cluster != cfg.Cluster:
 		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: set Options.Cluster or Options.Dir right", ErrDirectory, d.path, m.Cluster, cfg.Cluster)
 	case m.Replica != cfg.ReplicaID:

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
@@ -19,6 +20,9 @@ type Newcomer struct {
 	dir   *directory
 	peers *peer.Transport
 	seen  string // see peer.Standing; dir.mu guards it
+
+	since  time.Time   // when it began to listen
+	sought atomic.Bool // by a replica of a running cluster
 }
 
 // A Wait says why a newcomer has no id yet.
@@ -55,10 +59,10 @@ func NewNewcomer(cfg Config) (*Newcomer, error) {
 		dir.release()
 		return nil, err
 	}
-	n := &Newcomer{cfg: cfg, dir: dir}
+	n := &Newcomer{cfg: cfg, dir: dir, since: time.Now()}
 	n.peers = peer.New(peer.Config{
 		Self: peer.Identity{Cluster: cfg.Cluster}, Listener: listener, Dial: cfg.dialer(), TLS: cfg.Certificates,
-		Standing: n.standing, Logger: cfg.Logger, Allowance: cfg.Allowance,
+		Standing: n.standing, Sought: func() { n.sought.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
 	})
 	return n, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
@@ -16,7 +17,12 @@ func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 		return Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(n.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
-	if n.cfg.RestoreErr != nil {
+	switch alone := len(answers) == 0; { // then it can ask nobody, but a leader keeps dialling a lost member
+	case alone && n.sought.Load():
+		return Wait{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
+	case alone && time.Since(n.since) < max(n.cfg.ElectionTimeout, time.Second):
+		return Wait{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to another"}, nil
+	case n.cfg.RestoreErr != nil:
 		return Wait{}, n.cfg.RestoreErr
 	}
 	f := n.dir.discovery
@@ -51,7 +57,7 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 		case a.err != nil:
 			why = a.err.Error()
 		case !slices.EqualFunc(a.Peers, n.cfg.Peers, SameAddress):
-			why = fmt.Sprintf("its Peers are %q, not %q", a.Peers, n.cfg.Peers)
+			why = fmt.Sprintf("its Peers have %q in place of %q", lacking(a.Peers, n.cfg.Peers), lacking(n.cfg.Peers, a.Peers))
 		case a.Groups != n.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, n.cfg.Groups)
 		case a.Backup != n.cfg.Backup && n.cfg.RestoreErr == nil:
@@ -62,6 +68,13 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 		all = append(all, a.address+": "+peer.Printable(why))
 	}
 	return all
+}
+
+// lacking returns the addresses of a list that another lacks.
+func lacking(list, other []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(a string) bool {
+		return slices.ContainsFunc(other, func(b string) bool { return SameAddress(a, b) })
+	})
 }
 
 // founding is a digest of all that the initial members must agree on. It tells a cluster from an earlier one of the same name.

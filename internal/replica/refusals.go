@@ -84,13 +84,13 @@ func (r *Replica) replacedError(refusal *peer.Refusal) error {
 
 func (r *Replica) wipedError(refusal *peer.Refusal) error {
 	if r.dir.heals {
-		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, put %s back as replica %d last had it, "+
-			"or empty it and restart: it then joins under a new id", ErrWiped, refusal, r.id, r.dir.path, r.id)
+		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
+			"it then joins under a new id", ErrWiped, refusal, r.id, r.dir.path)
 	}
 	id := max(refusal.Unused, r.where.book.Unused(append(ids(r.dir.marker.InitialMembers), r.id)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, give that id up: start this process with an empty directory, the new id %d and Join "+
-		"(%s), and run %s with QUORUMLOCK_URL set to the dashboard of a replica that works, or call Admin.ReplaceReplica there. "+
-		"With Options.Peers this happens by itself. If the disk is not lost, restore %s as replica %[3]d last had it. If another process runs as "+
+		"(%s), and run %s with QUORUMLOCK_URL set to the dashboard of a replica that works (and its token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
+		"With Options.Peers this happens by itself. If the disk is not lost, mount it at %s again, but never a snapshot of it. If another process runs as "+
 		"replica %[3]d, this one was started by mistake: stop it, or start it with Join, an empty directory and an id of its own, after AddReplica",
 		ErrWiped, refusal, r.id, id, shellWord(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
