@@ -164,3 +164,11 @@ func (t *Transport) foundedApart(h *hello) bool {
 	_, _, parted := contradiction(t.cfg.Book.Pairs(), h.pairs)
 	return FoundedApart(h.Founding, t.cfg.Self.Founding) || parted && h.Founding != t.cfg.Self.Founding
 }
+
+// refuseAsEmpty is the answer of an empty directory to a greeting.
+func (t *Transport) refuseAsEmpty(h *hello) error {
+	if h.Bootstrapped && t.cfg.Sought != nil {
+		t.cfg.Sought()
+	}
+	return &Refusal{Code: CodeEmpty, Text: "its directory is empty"}
+}

@@ -334,10 +334,7 @@ func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn) (hello
 	case h.Cluster != self.Cluster:
 		return h, refuse(CodeCluster, "this is cluster %q, not %q", self.Cluster, h.Cluster)
 	case self.Replica == 0:
-		if h.Bootstrapped && t.cfg.Sought != nil {
-			t.cfg.Sought()
-		}
-		return h, refuse(CodeEmpty, "its directory is empty")
+		return h, t.refuseAsEmpty(&h)
 	case t.foundedApart(&h):
 		return h, refuse(CodeCluster, "replicas %d and %d are of two clusters named %q, which were bootstrapped apart: "+
 			"empty the directories of the one that was given up", self.Replica, h.Replica, self.Cluster)
