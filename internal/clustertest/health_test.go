@@ -185,6 +185,7 @@ func TestStrangersAreNamed(t *testing.T) {
 			nil, []string{"connection refused", "bootstrapped with 1 groups, and replica 3 with 3"}, "bootstrapped with 1 groups"},
 		"not added": {func(o *quorumlock.Options) {
 			o.ReplicaID, o.Contacts, o.Members, o.Join = 4, map[uint64]string{1: o.Members[1], 2: o.Members[2]}, nil, true
+			o.Address = testenv.FreeAddresses(t, 1)[0] // at a member's address it would wait to replace that one
 		},
 			[]string{"waiting to be added: call AddReplica(ctx, 4"}, []string{"a replica waits to be added", "replica=4"}, "waiting to be added"},
 	} {

@@ -175,7 +175,7 @@ func TestMembersReplace(t *testing.T) {
 	defer func() { require.NoError(t, wiped.Close()) }()
 	err = wiped.Ready(ctx)
 	require.ErrorIs(t, err, quorumlock.ErrWiped)
-	require.ErrorContains(t, err, "ReplaceReplica(ctx, Replacement{Dead: 6, ID: id, Address: address})")
+	require.ErrorContains(t, err, "quorumlock members replace -reason lost-disk 6 7 "+o.Address)
 	c.AwaitDead(asked, 6)
 	addr = c.Joiner(7)
 	go replace(asked, quorumlock.Replacement{Dead: 6, ID: 7, Address: addr})

@@ -359,7 +359,13 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		require.NoError(t, n.Close())
 		return storageOf(n)
 	}
-	a, b := twin(1), twin(2)
+	c.CloseNodes(2) // a pause would spare a greeting that is under way
+	a := twin(1)
+	c.Faults.Pause(1)
+	second, err := quorumlock.Open(c.Options[2])
+	require.NoError(t, err)
+	c.Nodes[2] = second
+	b := twin(2)
 	for _, id := range c.IDs() {
 		c.Faults.Resume(id)
 	}
@@ -369,7 +375,6 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		testenv.Eventually(t, "the dispute is known", func() bool { return bookOf(c.Node(id)).Disputed(5) })
 		require.ErrorContains(t, c.Node(id).Status().Unreachable[5], "two processes run under replica id 5")
 	}
-	var err error
 	testenv.Eventually(t, "the call says what it waits for", func() bool { // and not that a majority was slow to answer
 		try, done := context.WithTimeout(ctx, 4*c.Options[1].ElectionTimeout)
 		defer done()
