@@ -1,0 +1,116 @@
+"""The block in which a lock is held."""
+
+import asyncio
+import concurrent.futures
+import threading
+from collections.abc import Callable
+from types import TracebackType
+from typing import TypeVar
+
+from ._clock import now
+from ._errors import ClosedError, HeldError, InvalidError, LostError
+from ._keeper import SessionKeeper
+from ._session import NumberedClaim
+from ._transport import CALL_TIMEOUT, Json
+
+T = TypeVar("T")
+
+GRACE = 1.0  # for the answer to a wait that has timed out
+
+
+class Hold:
+    """A granted lock. Pass token to your store with each write. slots are the permits of a counted lock, from 0."""
+
+    def __init__(self, claim: NumberedClaim, grant: Json) -> None:
+        self.name: str = claim.name
+        self.token: int = int(grant["token"])
+        self.slots: tuple[int, ...] = tuple(grant.get("slots", ()))
+        self._claim = claim
+
+    def check(self) -> None:
+        """Raises LostError once the lock is lost or released. It reads the clock, and sends nothing."""
+        if cause := self._claim.loss():
+            raise _lost(self.name, cause)
+
+    def __repr__(self) -> str:
+        return f"Hold(name={self.name!r}, token={self.token})"
+
+
+def _lost(name: str, cause: str) -> LostError:
+    return LostError(f"lock {name!r} is lost: {cause}")
+
+
+class Acquisition:
+    """The context manager that Client.lock returns, for one `with` or `async with`."""
+
+    def __init__(self, keeper: Callable[[], SessionKeeper], request: Json, timeout: float) -> None:
+        self._keeper = keeper
+        self._request = request
+        self._timeout = timeout
+        self._entered = threading.Lock()
+        self._claim: NumberedClaim | None = None
+        self._cancelled = False
+
+    def __enter__(self) -> Hold:
+        self._enter_once()
+        return self._acquire()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        # An interrupt or a cancellation must reach its handler.
+        if self._claim and (cause := self._claim.leave()) and (error is None or isinstance(error, Exception)):
+            raise _lost(self._claim.name, cause) from error
+
+    async def __aenter__(self) -> Hold:
+        self._enter_once()
+        try:
+            return await _in_thread(self._acquire)
+        except asyncio.CancelledError:
+            self._cancelled = True  # before the claim is read: _acquire sets that first, and then reads this
+            if self._claim:
+                self._claim.abandon()
+            raise
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        await _in_thread(lambda: self.__exit__(kind, error, traceback))
+
+    def _enter_once(self) -> None:
+        if not self._entered.acquire(blocking=False):
+            raise InvalidError(f"lock {self._request['name']!r} was entered twice: call Client.lock for each block", "INVALID")
+
+    def _acquire(self) -> Hold:
+        keeper, until = self._keeper(), now() + self._timeout
+        deadline = until + (GRACE if self._timeout else CALL_TIMEOUT)
+
+        def check() -> None:
+            keeper.check_open()
+            if self._cancelled:
+                raise ClosedError("the task was cancelled")
+
+        while True:
+            claim = self._claim = keeper.session(deadline, check).claim(self._request)
+            try:
+                grant = claim.acquire(until, deadline, check)
+                check()
+                return Hold(claim, grant)
+            except HeldError:
+                raise
+            except LostError:
+                claim.abandon()
+            except BaseException:
+                claim.abandon()
+                raise
+
+
+def _in_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
+    """Starts a thread of its own. In a pool, waits could take all threads and starve the release that they wait for."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="quorumlock call", daemon=True).start()
+    return asyncio.wrap_future(future)

@@ -1,0 +1,59 @@
+"""The current session of a process."""
+
+import math
+import os
+import threading
+from collections.abc import Callable
+
+from ._clock import now
+from ._errors import ClosedError, RefusedError
+from ._session import Session
+from ._transport import CALL_TIMEOUT, Json, Transport
+
+
+class SessionKeeper:
+    """Opens a session on demand, and another after its loss. A forked process needs its own: it would repeat its parent's numbers."""
+
+    def __init__(self, transport: Transport, request: Json) -> None:
+        self.transport = transport
+        self.pid = os.getpid()
+        self.closed = False
+        self._request = request
+        self._opening = threading.Lock()
+        self._session: Session | None = None
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise ClosedError("the client was closed")
+
+    def session(self, deadline: float, check: Callable[[], None]) -> Session:
+        if deadline == math.inf and self._session is None:  # a wrong address must not look like a long wait
+            deadline = now() + CALL_TIMEOUT
+        while True:
+            check()
+            if (session := self._session) and not session.lease.loss():
+                return session
+            if now() >= deadline:
+                raise self.transport.unavailable("OpenSession")
+            if self._opening.acquire(timeout=0.1):
+                try:
+                    if self._session is session:
+                        self._session = self._open(deadline, check)
+                finally:
+                    self._opening.release()
+
+    def _open(self, deadline: float, check: Callable[[], None]) -> Session:
+        def request() -> Json:
+            check()
+            return self._request
+
+        answer = self.transport.call("OpenSession", request, deadline, self.transport.patience())
+        if not answer.body.get("numbered"):
+            raise RefusedError("OpenSession: the server has no numbered sessions: the cluster needs feature level 10")
+        return Session(self.transport, answer)
+
+    def close(self) -> None:
+        already, self.closed = self.closed, True
+        if self._session and not already:
+            self._session.close()
+        self.transport.close()

@@ -1,0 +1,61 @@
+"""Leases and their renewal. docs/design/clients.md has the safety argument."""
+
+import threading
+from collections.abc import Callable
+
+from ._clock import now
+from ._errors import LostError, QuorumlockError
+from ._transport import Answer
+
+POLL = 0.5  # timeouts stop during suspend, so no wait for a moment of the clock is longer
+
+
+class Lease:
+    """For how long a session or a fast lock may be relied on. Once it is over, no renewal revives it."""
+
+    def __init__(self, answer: Answer) -> None:
+        self.expires = 0.0
+        self._cause = ""
+        self._failure = ""  # of the renewal under way
+        self._ended = threading.Event()
+        self._extend(answer)
+
+    def _extend(self, answer: Answer) -> None:
+        self.length: float = answer.body.get("lease_ms", 0) / 1000
+        self.expires = max(self.expires, answer.sent + self.length)
+        self._due = answer.sent + max(self.length / 3, 0.05)
+
+    def end(self, cause: str) -> None:
+        if not self._cause:
+            self._cause = cause
+            self._ended.set()
+
+    def loss(self) -> str:
+        """Returns why the lease is over, or an empty string."""
+        if now() >= self.expires:
+            self.end(f"the lease ran out ({self._failure or 'no renewal was answered in time, or the process was paused'})")
+        return self._cause
+
+    def check(self) -> None:
+        if cause := self.loss():
+            raise LostError(cause)
+
+    def keep(self, renew: Callable[[], Answer]) -> None:
+        """Renews in the background until the lease is over. renew raises LostError to end it."""
+
+        def run() -> None:
+            while not self.loss():
+                if now() < self._due:
+                    self._ended.wait(min(self._due - now(), POLL))
+                    continue
+                try:
+                    answer = renew()
+                    self.check()
+                    self._extend(answer)
+                    self._failure = ""
+                except LostError as error:
+                    self.end(str(error))
+                except QuorumlockError as error:
+                    self._failure, self._due = str(error), now() + 0.1
+
+        threading.Thread(target=run, name="quorumlock renewal", daemon=True).start()
