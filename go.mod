@@ -2,6 +2,9 @@ module github.com/quorumlock/quorumlock
 
 go 1.26.0
 
+// A dependency of eslint has Go files.
+ignore ./clients/node/node_modules
+
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/benbjohnson/clock v1.3.5

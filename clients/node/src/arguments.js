@@ -1,0 +1,58 @@
+// Checks of arguments. The replicas check the limits that depend on them.
+
+import { inspect } from "node:util";
+import { InvalidError } from "./errors.js";
+
+const UINT32_MAX = 2 ** 32 - 1;
+
+/** @type {(what: string, value: unknown, rule: string) => InvalidError} */
+export const invalid = (what, value, rule) => new InvalidError(`invalid ${what} ${inspect(value, { depth: -1 }).slice(0, 80)}: ${rule}`);
+
+/** @param {string} what @param {unknown} value */
+export function text(what, value) {
+  if (typeof value !== "string") throw invalid(what, value, "must be a string");
+  return value;
+}
+
+/** @param {string} what @param {unknown} value */
+export function count(what, value) {
+  if (typeof value !== "number" || !Number.isInteger(value) || value < 1 || value > UINT32_MAX) {
+    throw invalid(what, value, "must be an integer from 1 to 2**32 - 1");
+  }
+  return value;
+}
+
+/** @param {string} what @param {unknown} value */
+export function milliseconds(what, value, max = UINT32_MAX) {
+  if (typeof value !== "number" || !(value >= 0)) throw invalid(what, value, "must be a number of milliseconds, 0 or more");
+  if (value > max) throw invalid(what, value, "must be less than 49 days, in milliseconds");
+  return Math.ceil(value);
+}
+
+/**
+ * Refuses unknown options: a misspelled `timeout` would wait forever.
+ * @param {unknown} options @param {string[]} names
+ */
+export function knownOptions(options, names) {
+  if (typeof options !== "object" || options === null) throw invalid("options", options, "must be an object");
+  const unknown = Object.keys(options).find((key) => !names.includes(key));
+  if (unknown !== undefined) throw invalid("option", unknown, `must be one of ${names.join(", ")}`);
+}
+
+/** @param {unknown} token */
+export function bearer(token) {
+  if (typeof token !== "string" || !/^[!-~]+$/.test(token.trim())) {
+    throw new InvalidError("invalid bearerToken: must be a string of visible ASCII characters, or a function that returns one");
+  }
+  return `Bearer ${token.trim()}`;
+}
+
+/** @param {unknown} value */
+export function address(value) {
+  const given = text("replica", value).trim();
+  if (given.includes("@")) throw new InvalidError("invalid replica: the URL must have no user or password: use bearerToken");
+  if (!/^https?:\/\/[^\s?#,]+$/i.test(given) || !URL.canParse(given)) {
+    throw invalid("replica", value, 'must be one URL, such as "http://10.0.0.1:7100"');
+  }
+  return new URL(given).href.replace(/\/+$/, "");
+}

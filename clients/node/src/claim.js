@@ -1,0 +1,163 @@
+// One wait for a lock, and the hold that it becomes.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { now, POLL } from "./clock.js";
+import { HeldError, LostError } from "./errors.js";
+import { Lease } from "./lease.js";
+
+/** @import { Session } from "./session.js" */
+/** @import { Json } from "./transport.js" */
+
+export const SESSION_ENDED = "the cluster no longer has the session: it expired, an operator closed it, or the cluster was re-created";
+export const FORCED_OUT = "an operator released it by force";
+/** Each repeat of Acquire counts anew. */
+const MAX_WAIT = 3_600_000;
+
+export class NumberedClaim {
+  inUse = false;
+  #session;
+  #request;
+  #ended = new AbortController();
+  #cause = "";
+  /** @type {Lease | undefined} */
+  #fastLease;
+  /** @type {NodeJS.Timeout | undefined} */
+  #watchdog;
+
+  /** @param {Session} session @param {Json} request @param {number} number */
+  constructor(session, request, number) {
+    /** @type {string} */
+    this.name = request.name;
+    this.number = number;
+    this.signal = this.#ended.signal;
+    this.#session = session;
+    this.#request = { ...request, session_id: session.id, number };
+  }
+
+  /** @param {string} cause */
+  end(cause) {
+    if (this.#cause) return;
+    this.#cause = cause;
+    clearTimeout(this.#watchdog);
+    this.#fastLease?.end(cause);
+    this.#ended.abort(this.lost(cause));
+  }
+
+  /** Returns why the claim is over, or an empty string. */
+  loss() {
+    const cause = this.#cause || this.#session.lease.loss() || this.#fastLease?.loss();
+    if (cause) this.end(cause);
+    return this.#cause;
+  }
+
+  /** @param {string} cause @param {ErrorOptions} [options] */
+  lost(cause, options) {
+    return new LostError(`lock ${JSON.stringify(this.name)} is lost: ${cause}`, options);
+  }
+
+  check() {
+    if (this.loss()) throw this.signal.reason;
+  }
+
+  /** Aborts the signal when the lease runs out, whatever a renewal is doing. Its timer also keeps the process alive. */
+  #watch() {
+    if (this.loss()) return;
+    const expires = Math.min(this.#session.lease.expires, this.#fastLease?.expires ?? Infinity);
+    this.#watchdog = setTimeout(() => this.#watch(), Math.min(Math.max(expires - now(), 1), POLL));
+  }
+
+  /** @param {number} until @param {number} deadline @param {Lease} lease */
+  async #ask(until, deadline, lease) {
+    const request = () => {
+      this.check();
+      return { ...this.#request, wait_ms: Math.ceil(Math.min(Math.max(until - now(), 0), MAX_WAIT)) };
+    };
+    const { transport } = this.#session;
+    const answer = await transport.call("Acquire", request, {
+      deadline,
+      patience: transport.patience(lease.length),
+      signal: this.signal,
+      expect: ["SESSION", "CLAIM_ENDED"],
+      longestWait: this.#session.lease.length / 0.7 / 4, // a quarter of the TTL
+    });
+    if (answer.reason === "SESSION") this.#session.lease.end(SESSION_ENDED);
+    return answer;
+  }
+
+  /**
+   * Returns the grant. After LostError the caller may ask again, with a new claim.
+   * @param {number} until @param {number} deadline
+   */
+  async acquire(until, deadline) {
+    for (;;) {
+      const answer = await this.#ask(until, deadline, this.#session.lease);
+      const { waiting, granted, token, holder = "", waiters = 0, lease_ms: length } = answer.body;
+      if (waiting) continue;
+      if (!granted) {
+        this.#session.forget(this);
+        if (answer.reason || now() < until) throw new LostError("the wait has ended");
+        const state = holder ? `held by ${JSON.stringify(holder)}` : "not free";
+        throw Object.assign(new HeldError(`lock ${JSON.stringify(this.name)} is ${state}`), {
+          holder,
+          waiters,
+        });
+      }
+      this.check();
+      if (this.name.startsWith("fast/")) {
+        if (!(now() - answer.sent < length / 2)) continue; // too little is left for a renewal with failover
+        this.#keepFast(new Lease(answer, (cause) => this.end(cause)), token);
+      }
+      this.inUse = true;
+      this.#watch();
+      return answer.body;
+    }
+  }
+
+  /** @param {Lease} lease @param {string} token */
+  #keepFast(lease, token) {
+    this.#fastLease = lease;
+    lease.keep(async () => {
+      const answer = await this.#ask(0, lease.expires, lease);
+      if (!answer.body.granted || answer.body.token !== token) throw new LostError(`its fast-tier slot was lost, or ${FORCED_OUT}`);
+      return answer;
+    });
+  }
+
+  /** Ends the hold. Returns why it had been lost, or an empty string. */
+  async leave() {
+    const cause = this.loss();
+    const lease = this.#fastLease ?? this.#session.lease;
+    const expired = now() >= lease.expires;
+    this.end(expired ? "the lease ran out" : "its work has returned");
+    if (expired) {
+      // The hold expires too, so that its lock delay applies.
+      lease.end(this.#cause);
+      this.#session.mustExpire = true;
+      this.#session.forget(this);
+      return this.#cause;
+    }
+    const answer = await this.#release().catch(() => this.abandon());
+    if (cause || !answer?.reason || answer.repeated) return cause;
+    return answer.reason === "SESSION" ? SESSION_ENDED : `the cluster no longer had the hold: perhaps ${FORCED_OUT}`;
+  }
+
+  async #release() {
+    const { id, lease, transport } = this.#session;
+    const patience = transport.patience(lease.length);
+    const deadline = now() + Math.min(lease.length / 2, 3 * patience);
+    const request = () => ({ session_id: id, name: this.name, number: this.number });
+    const answer = await transport.call("Release", request, { deadline, patience, expect: ["SESSION", "NOT_HELD", "INVALID"] });
+    this.#session.forget(this);
+    return answer;
+  }
+
+  /** Releases a claim that no work uses, in the background. It would last as long as the session. */
+  abandon() {
+    this.end("it was given up");
+    this.inUse = false;
+    this.#release().catch(async () => {
+      await sleep(100, undefined, { ref: false });
+      if (!this.#session.lease.loss()) this.abandon();
+    });
+  }
+}

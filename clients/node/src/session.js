@@ -1,0 +1,71 @@
+// A numbered session.
+
+import { NumberedClaim, FORCED_OUT, SESSION_ENDED } from "./claim.js";
+import { now } from "./clock.js";
+import { LostError } from "./errors.js";
+import { Lease } from "./lease.js";
+
+/** @import { Answer, Json, Transport } from "./transport.js" */
+
+/** Renews itself until it is lost, closed, or has been idle for a lease. */
+export class Session {
+  /** Closing it would skip the lock delay of a lost hold. */
+  mustExpire = false;
+  /** @type {Map<number, NumberedClaim>} */
+  #claims = new Map();
+  #lastNumber = 0;
+  #used = now();
+
+  /** @param {Transport} transport @param {Answer} opened */
+  constructor(transport, opened) {
+    this.transport = transport;
+    /** @type {string} */
+    this.id = opened.body.session_id;
+    this.lease = new Lease(opened, (cause) => this.#claims.forEach((claim) => claim.end(cause)));
+    this.lease.keep(() => this.#renew());
+  }
+
+  /** @param {Json} request */
+  claim(request) {
+    const claim = new NumberedClaim(this, request, ++this.#lastNumber);
+    this.#claims.set(claim.number, claim);
+    return claim;
+  }
+
+  /** @param {NumberedClaim} claim */
+  forget(claim) {
+    this.#claims.delete(claim.number);
+    this.#used = now();
+  }
+
+  async #renew() {
+    const { lease, transport } = this;
+    const request = () => {
+      if (this.#claims.size === 0 && now() - this.#used > lease.length) lease.end("the session was idle");
+      lease.check();
+      return { session_id: this.id };
+    };
+    const answer = await transport.call("KeepAlive", request, {
+      deadline: lease.expires,
+      patience: transport.patience(lease.length),
+      expect: ["SESSION"],
+    });
+    if (answer.reason) throw new LostError(SESSION_ENDED);
+    for (const { name, number } of answer.body.lost ?? []) {
+      // This precedes the extension of the lease, which does not cover them.
+      const claim = this.#claims.get(Number(number));
+      if (claim) claim.end(FORCED_OUT);
+      else new NumberedClaim(this, { name }, Number(number)).abandon();
+    }
+    return answer;
+  }
+
+  /** Ends all claims. A lock whose work still runs is not freed before that returns. */
+  async close() {
+    this.lease.end("the client was closed");
+    if (this.mustExpire || [...this.#claims.values()].some((claim) => claim.inUse)) return;
+    const patience = this.transport.patience(this.lease.length);
+    const deadline = Math.min(now() + 3 * patience, this.lease.expires);
+    await this.transport.call("CloseSession", () => ({ session_id: this.id }), { deadline, patience, expect: ["SESSION"] }).catch(() => {}); // it expires instead
+  }
+}

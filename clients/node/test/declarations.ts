@@ -1,0 +1,5 @@
+// tsc fails here if the sources differ from what index.d.ts declares.
+
+import * as sources from "../src/index.js";
+
+sources satisfies typeof import("../index.js");
