@@ -38,6 +38,9 @@ var foreignNames = map[string]bool{
 	"securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
 	// the lock service's
 	"quorumlock.v1.LockService": true,
+	// the thin clients'
+	"QuorumlockError": true, "LostError": true, "UnavailableError": true, "DeniedError": true, "RefusedError": true, "ClosedError": true,
+	"retryAfter": true,
 	// attributes of spans
 	"quorumlock.mode": true, "quorumlock.names": true, "quorumlock.outcome": true, "quorumlock.queued": true,
 	"quorumlock.session": true, "quorumlock.token": true, "quorumlock.try": true,
