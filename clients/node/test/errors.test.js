@@ -1,0 +1,108 @@
+// Bad arguments, refusals and outages.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "quorumlock";
+import { HANG_UP, NO_SESSION, refusal, serve, suspend } from "./service.js";
+
+test("bad arguments send nothing", async (t) => {
+  const { client, url, calls, use } = await serve(t);
+  for (const [message, call] of [
+    [/replicas \[\]/, () => new Client([])],
+    [/'127.0.0.1:7100': must be one URL/, () => new Client(["127.0.0.1:7100"])],
+    [/must be one URL/, () => new Client(`${url},${url}`)],
+    [/must be one URL/, () => new Client("http://127.0.0.1:port")],
+    [/^(?!.*secret).*no user or password/, () => new Client("http://me:secret@127.0.0.1")],
+    [/^(?!.*secret).*visible ASCII/, () => new Client(url, { bearerToken: "secret\r\nHost: a" })],
+    [/must begin with https/, () => new Client(url, { tls: {} })],
+    [/invalid tls/, () => new Client("https://127.0.0.1:1", { tls: { cert: "client.pem" } })],
+    [/ttl Infinity/, () => new Client(url, { ttl: Infinity })],
+    [/name 4711: must be a string/, () => use(4711)],
+    [/option 'timout': must be one of timeout/, () => use("a", { timout: 5 })],
+    [/timeout -1/, () => use("a", { timeout: -1 })],
+    [/timeout NaN/, () => use("a", { timeout: NaN })],
+    [/timeout '5': must be a number of milliseconds/, () => use("a", { timeout: "5" })],
+    [/must be an AbortSignal/, () => use("a", { signal: new AbortController() })],
+    [/shared 'no'/, () => use("a", { shared: "no" })],
+    [/limit 0/, () => use("a", { limit: 0 })],
+    [/either shared or counted/, () => use("a", { shared: true, limit: 2 })],
+    [/permits 2: needs a limit/, () => use("a", { permits: 2 })],
+    [/work undefined/, () => client.lock("a", { timeout: 5 })],
+    [/precede the function/, () => client.lock("a", () => {}, { timeout: 5 })],
+    [/must be a valid Date/, () => client.claimTime("job", Date.now())],
+  ]) {
+    await assert.rejects(async () => call(), { name: "InvalidError", message });
+  }
+  assert.deepEqual(calls, []);
+});
+
+test("refusals", async (t) => {
+  const { script, url, use } = await serve(t);
+  for (const [answer, error] of [
+    [
+      { holder: "other", waiters: 2 },
+      { name: "HeldError", message: /held by "other"/, holder: "other", waiters: 2 },
+    ],
+    [refusal(400, "invalid_argument", "INVALID"), { name: "InvalidError", message: "the cause", reason: "INVALID" }],
+    [refusal(403, "permission_denied", "DENIED"), { name: "DeniedError", message: "the cause", reason: "DENIED" }],
+    [refusal(400, "failed_precondition", "MODE"), { name: "RefusedError", message: "the cause", reason: "MODE" }],
+    [refusal(429, "resource_exhausted", "QUOTA", { retryAfterMs: 1500 }), { name: "RefusedError", retryAfter: 1500 }],
+    [[401, { details: "expired" }], { name: "DeniedError", message: /HTTP 401/ }],
+    [[404, "404 page not found"], { name: "UnavailableError", message: new RegExp(`${url}: HTTP 404`) }],
+    [[200, "<html>"], { name: "UnavailableError", message: /HTTP 200: <html>/ }],
+  ]) {
+    script.Acquire = [answer];
+    await assert.rejects(use("a", { timeout: 0 }), error);
+  }
+});
+
+test("transient failures keep the number", async (t) => {
+  const { script, sent, use } = await serve(t);
+  const [busy, ended] = [refusal(429, "resource_exhausted", "BUSY"), refusal(400, "failed_precondition", "CLAIM_ENDED")];
+  script.Acquire = [HANG_UP, [502, "bad gateway"], busy, { waiting: true }, ended];
+  await use();
+  assert.deepEqual(sent("Acquire"), [1, 1, 1, 1, 1, 2]);
+});
+
+test("a claim of unknown outcome is released", async (t) => {
+  const { script, sent, called, use } = await serve(t);
+  script.Acquire = [() => suspend(102_000, refusal(503, "unavailable", "NO_QUORUM"))];
+  await assert.rejects(use("a", { timeout: 100_000 }), { name: "UnavailableError", message: /HTTP 503: the cause/ });
+  await called("Release");
+  assert.deepEqual(sent("Release"), [1]);
+});
+
+test("the first session has a deadline", async (t) => {
+  const { script, url, use } = await serve(t);
+  script.OpenSession = [() => suspend(15_000, HANG_UP)];
+  await assert.rejects(use(), { name: "UnavailableError", message: new RegExp(url) });
+});
+
+test("a session without numbers is refused", async (t) => {
+  const { script, use } = await serve(t);
+  script.OpenSession = [{ session_id: "s1", lease_ms: 7000 }];
+  await assert.rejects(use(), { name: "RefusedError", message: /feature level 10/ });
+});
+
+test("the bearer token rotates", async (t) => {
+  const tokens = ["first\n"];
+  const { client, calls } = await serve(t, { bearerToken: () => tokens.at(-1) });
+  await client.lock("a", () => tokens.push("second"));
+  assert.deepEqual(
+    calls.map((call) => call.authorization),
+    ["Bearer first", "Bearer first", "Bearer second"],
+  );
+  tokens.push(undefined);
+  await assert.rejects(client.describe("a"), { name: "DeniedError", message: /bearerToken function failed/ });
+});
+
+test("a run whose answer was lost", async (t) => {
+  const { client, script, sent } = await serve(t);
+  const planned = new Date("2026-12-21T01:00:00+01:00");
+  script.KeepAlive = Array(3).fill(NO_SESSION);
+  script.ClaimTick = [{ claimed: false }, HANG_UP, { claimed: true }, HANG_UP, { claimed: false }];
+  assert.equal(await client.claimTime("job", planned), false);
+  assert.equal(await client.claimTime("job", planned), true);
+  await assert.rejects(client.claimTime("job", planned), { name: "UnavailableError", message: /answer was lost/ });
+  assert.deepEqual(new Set(sent("ClaimTick", "planned")), new Set(["2026-12-21T00:00:00.000Z"]));
+});

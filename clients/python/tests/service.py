@@ -1,0 +1,118 @@
+"""A scripted lock service and a clock to move, for orders of events that real replicas seldom produce."""
+
+import contextlib
+import json
+import threading
+import time
+import unittest
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest import mock
+
+import quorumlock
+
+LEASE = 600  # seconds, so that it ends only when a test moves the clock
+PATIENCE = 60
+TOKEN = 2**63 + 1
+GRANT = {"granted": True, "token": str(TOKEN), "lease_ms": LEASE * 1000}
+HANG_UP = object()
+
+
+def refusal(status, code, reason, **debug):
+    details = [{"type": "quorumlock.v1.Failure", "debug": {"reason": "REASON_" + reason, **debug}}]
+    return status, {"code": code, "message": "the cause", "details": details}
+
+
+NO_SESSION = refusal(404, "not_found", "SESSION")
+NOT_HELD = refusal(400, "failed_precondition", "NOT_HELD")
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_POST(self):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        answer = self.server.answer(self.path.rpartition("/")[2], {**request, "authorization": self.headers["Authorization"]})
+        if answer is HANG_UP:
+            self.close_connection = True
+            return
+        status, body = answer if isinstance(answer, tuple) else (200, answer)
+        raw = (body if isinstance(body, str) else json.dumps(body)).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(raw)))
+        self.end_headers()
+        self.wfile.write(raw)
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def handle_error(self, *_):
+        """Clients hang up."""
+
+
+class ServiceTest(unittest.TestCase):
+    """script[method] lists the next answers, or functions that return them. After those, every call succeeds."""
+
+    def setUp(self):
+        self.script, self.calls, self.changed, self.suspended = {}, [], threading.Condition(), 0
+        server = Server(("127.0.0.1", 0), Handler)
+        server.answer = self.answer
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        self.url = f"http://127.0.0.1:{server.server_port}"
+
+        real = time.clock_gettime
+        clock = mock.patch("time.clock_gettime", lambda which: real(which) + self.suspended * (which == time.CLOCK_BOOTTIME))
+        clock.start()
+        self.addCleanup(clock.stop)
+        self.client = self.new_client()
+
+    def new_client(self, **options):
+        client = quorumlock.Client([self.url], **options)
+        self.addCleanup(client.close)
+        return client
+
+    def answer(self, method, request):
+        with self.changed:
+            self.calls.append((method, request))
+            self.changed.notify_all()
+            if self.script.get(method):
+                answer = self.script[method].pop(0)
+            else:
+                session = {"session_id": f"s{len(self.sent('OpenSession'))}", "numbered": True, "lease_ms": LEASE * 1000}
+                answer = {"OpenSession": session, "KeepAlive": {"lease_ms": LEASE * 1000}, "Acquire": GRANT}.get(method, {})
+        return answer() if callable(answer) else answer
+
+    def sent(self, method, field="number"):
+        return [request.get(field) for called, request in self.calls if called == method]
+
+    def await_calls(self, method, count=1):
+        with self.changed:
+            self.assertTrue(self.changed.wait_for(lambda: len(self.sent(method)) >= count, PATIENCE), f"{method}: {self.calls}")
+
+    @contextlib.contextmanager
+    def loses(self, cause=""):
+        """A failed assertion in the block would be the cause of the error."""
+        with self.assertRaisesRegex(quorumlock.LostError, cause) as caught:
+            yield
+        self.assertIsNone(caught.exception.__cause__)
+
+    def await_loss(self, hold, cause):
+        deadline = time.monotonic() + PATIENCE
+        with self.assertRaisesRegex(quorumlock.LostError, cause):
+            while time.monotonic() < deadline:
+                hold.check()
+                time.sleep(0.005)
+
+    def suspend(self, seconds, then=None):
+        self.suspended += seconds
+        return then
+
+    def use(self, name="a", **options):
+        with self.client.lock(name, **options) as hold:
+            return hold

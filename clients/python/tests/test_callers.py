@@ -1,0 +1,81 @@
+"""Tasks and forked processes."""
+
+import asyncio
+import os
+import threading
+import warnings
+
+from service import GRANT, LEASE, PATIENCE, ServiceTest
+
+from quorumlock import InvalidError, LostError
+
+
+class CallerTest(ServiceTest):
+    def test_forked_process_shares_neither_holds_nor_numbers(self):
+        warnings.filterwarnings("ignore", "This process .* is multi-threaded")
+        inherited = self.client.lock("a")
+        with inherited as hold:
+            if (child := os.fork()) == 0:
+                status = 1
+                try:
+                    self.assertRaisesRegex(LostError, "forked", hold.check)
+                    self.assertRaises(LostError, inherited.__exit__, None, None, None)
+                    self.use()
+                    self.client.close()
+                    status = 0
+                finally:
+                    os._exit(status)
+            self.assertEqual(os.waitpid(child, 0)[1], 0)
+            hold.check()
+        self.assertEqual(self.sent("Acquire", "session_id"), ["s1", "s2"])
+        self.assertEqual(self.sent("Release", "session_id"), ["s2", "s1"])
+        self.assertEqual(self.sent("CloseSession", "session_id"), ["s2"])
+
+    def test_waiting_tasks_block_neither_the_loop_nor_a_release(self):
+        tasks, released = 40, threading.Event()  # more than the default executor has threads
+        self.script["Acquire"] = [GRANT] + [lambda: released.wait(PATIENCE) and GRANT] * 1000
+        self.script["Release"] = [lambda: released.set() or {}]
+
+        async def wait():
+            async with self.client.lock("a", shared=True) as hold:
+                hold.check()
+
+        async def main():
+            async with self.client.lock("a"):
+                waits = [asyncio.create_task(wait()) for _ in range(tasks)]
+                await asyncio.to_thread(self.await_calls, "Acquire", tasks + 1)
+            await asyncio.gather(*waits)
+
+        asyncio.run(main())
+        self.assertEqual(set(self.sent("Release")), set(range(1, tasks + 2)))
+
+    def test_cancelled_task_releases_its_claim(self):
+        self.script["Acquire"] = [lambda: self.await_calls("Release") or GRANT]
+
+        async def wait():
+            async with self.client.lock("a"):
+                self.fail("it was cancelled")
+
+        async def main():
+            task = asyncio.create_task(wait())
+            await asyncio.to_thread(self.await_calls, "Acquire")
+            task.cancel()
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+
+        asyncio.run(main())
+        self.await_calls("Release")
+        self.assertEqual(set(self.sent("Release") + self.sent("Acquire")), {1})
+
+    def test_task_learns_of_a_loss(self):
+        async def main():
+            async with self.client.lock("a"):
+                self.suspend(LEASE)
+
+        self.assertRaises(LostError, asyncio.run, main())
+
+    def test_one_block_for_each_call(self):
+        lock = self.client.lock("a")
+        with lock as hold:
+            self.assertRaisesRegex(InvalidError, "entered twice", lock.__enter__)
+            hold.check()

@@ -1,0 +1,126 @@
+"""When a hold ends, and what is sent then."""
+
+import threading
+
+from service import GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, PATIENCE, TOKEN, ServiceTest, refusal
+
+from quorumlock import ClosedError, LostError
+
+
+class LeaseTest(ServiceTest):
+    def test_hold_ends_with_its_block(self):
+        with self.client.lock("a") as hold:
+            hold.check()
+        self.assertEqual(hold.token, TOKEN)
+        self.assertRaises(LostError, hold.check)
+        self.use()
+        self.client.close()
+        self.assertEqual(self.sent("Acquire"), [1, 2])
+        self.assertEqual(self.sent("Release"), [1, 2])
+        self.assertEqual(self.sent("CloseSession", "session_id"), ["s1"])
+
+    def test_suspend_counts(self):
+        with self.loses("lease ran out"), self.client.lock("a") as hold:
+            self.suspend(LEASE)
+            self.assertRaises(LostError, hold.check)
+        self.use()
+        self.assertEqual(self.sent("Acquire", "session_id"), ["s1", "s2"])
+        self.assertEqual(self.sent("Release", "session_id"), ["s2"])  # the first must expire, for its lock delay
+
+    def test_lease_counts_from_before_the_request(self):
+        denied = refusal(403, "permission_denied", "DENIED")
+        self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})] + [denied] * 1000
+        with self.loses(), self.client.lock("a") as hold:
+            self.suspend(LEASE * 0.5)
+            self.await_calls("KeepAlive", 2)
+            self.suspend(LEASE * 0.3)
+            hold.check()
+            self.suspend(LEASE * 0.3)
+            self.assertRaises(LostError, hold.check)
+
+    def test_fast_lock_has_its_own_lease(self):
+        self.script["Acquire"] = [GRANT, {**GRANT, "lease_ms": LEASE * 250}]
+        with self.client.lock("a") as strict:
+            with self.loses("lease ran out"), self.client.lock("fast/a"):
+                self.suspend(LEASE / 4)
+            strict.check()
+        self.client.close()
+        self.assertEqual(self.sent("Release"), [1])
+        self.assertEqual(self.sent("CloseSession"), [])  # either would skip the lock delay
+
+    def test_fast_lock_is_lost_with_its_token(self):
+        self.script["Acquire"] = [GRANT, {**GRANT, "token": str(TOKEN + 1)}]
+        with self.loses(), self.client.lock("fast/a") as hold:
+            self.suspend(LEASE / 2)
+            self.await_loss(hold, "slot was lost")
+        self.assertEqual(self.sent("Release"), [1])
+
+    def test_stale_fast_grant_is_renewed_before_its_use(self):
+        self.script["Acquire"] = [lambda: self.suspend(LEASE / 4, {**GRANT, "token": "1", "lease_ms": LEASE * 250})]
+        self.assertEqual(self.use("fast/a").token, TOKEN)
+        self.assertEqual(self.sent("Acquire"), [1, 1])
+
+    def test_session_that_the_cluster_lacks(self):
+        self.script["KeepAlive"] = [NO_SESSION]
+        with self.loses(), self.client.lock("a") as hold:
+            self.suspend(LEASE / 2)
+            self.await_loss(hold, "no longer has the session")
+        self.script["Acquire"] = [NO_SESSION]
+        self.use()
+        self.assertEqual(self.sent("Acquire", "session_id"), ["s1", "s2", "s3"])
+
+    def test_forced_release_overtakes_the_grant(self):
+        def late_grant():
+            self.suspend(LEASE / 2)
+            self.await_calls("Release")  # of the unknown claim, which is listed last
+            return {**GRANT, "token": "1"}
+
+        self.script["KeepAlive"] = [{"lease_ms": LEASE * 1000, "lost": [{"name": "a", "number": "1"}, {"name": "b", "number": "77"}]}]
+        self.script["Acquire"] = [late_grant]
+        self.assertEqual(self.use().token, TOKEN)
+        self.await_calls("Release", 3)
+        self.assertEqual(set(self.sent("Release")), {1, 2, 77})
+
+    def test_release_reports_a_loss_unless_it_was_repeated(self):
+        self.script["Release"] = [NOT_HELD, HANG_UP, NOT_HELD]
+        self.assertRaisesRegex(LostError, "no longer had the hold", self.use)
+        self.use()
+        self.assertEqual(self.sent("Release"), [1, 2, 2])
+
+    def test_release_goes_on_in_the_background(self):
+        self.script["Release"] = [lambda: self.suspend(5, HANG_UP)] * 3
+        self.use()
+        self.await_calls("Release", 4)
+        self.assertEqual(self.sent("Release"), [1] * 4)
+
+    def test_loss_has_the_error_of_the_block_as_its_cause(self):
+        with self.assertRaises(KeyError), self.client.lock("a"):
+            raise KeyError
+        self.assertEqual(self.sent("Release"), [1])
+        with self.assertRaises(LostError) as caught, self.client.lock("a"):
+            raise self.suspend(LEASE, KeyError())
+        self.assertIsInstance(caught.exception.__cause__, KeyError)
+        with self.assertRaises(KeyboardInterrupt), self.client.lock("a"):
+            raise self.suspend(LEASE, KeyboardInterrupt())
+
+    def test_close_frees_no_lock_in_use(self):
+        with self.loses(), self.client.lock("a") as hold:
+            self.client.close()
+            self.assertRaisesRegex(LostError, "closed", hold.check)
+            self.assertEqual(self.sent("Release") + self.sent("CloseSession"), [])
+        self.assertEqual(self.sent("Release"), [1])
+        self.assertRaises(ClosedError, self.use)
+        self.assertRaises(ClosedError, self.client.describe, "a")
+
+    def test_idle_session_leaves_no_thread(self):
+        before = set(threading.enumerate())
+        self.use()
+        (renewal,) = (thread for thread in set(threading.enumerate()) - before if thread.name == "quorumlock renewal")
+        # The second renewal is due at once, and shows that the first has extended the lease.
+        self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})]
+        self.suspend(LEASE * 0.4)
+        self.await_calls("KeepAlive", 2)
+        self.suspend(LEASE * 0.4)
+        renewal.join(PATIENCE)
+        self.assertFalse(renewal.is_alive())
+        self.assertEqual(len(self.sent("KeepAlive")), 2)
