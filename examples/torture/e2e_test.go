@@ -22,6 +22,13 @@ func TestMain(m *testing.M) {
 	if os.Getenv(mainEnv) != "" || os.Getenv(workerEnv) != "" {
 		main() // does not return
 	}
+	if os.Getenv(replicaEnv) != "" {
+		if err := replicaMain(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(exitFailed)
+		}
+		return
+	}
 	os.Exit(m.Run())
 }
 
