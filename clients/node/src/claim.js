@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { now, POLL } from "./clock.js";
 import { HeldError, LostError } from "./errors.js";
 import { Lease } from "./lease.js";
+import { RELEASE_TIMEOUT } from "./transport.js";
 
 /** @import { Session } from "./session.js" */
 /** @import { Json } from "./transport.js" */
@@ -144,7 +145,7 @@ export class NumberedClaim {
   async #release() {
     const { id, lease, transport } = this.#session;
     const patience = transport.patience(lease.length);
-    const deadline = now() + Math.min(lease.length / 2, 3 * patience);
+    const deadline = now() + RELEASE_TIMEOUT;
     const request = () => ({ session_id: id, name: this.name, number: this.number });
     const answer = await transport.call("Release", request, { deadline, patience, expect: ["SESSION", "NOT_HELD", "INVALID"] });
     this.#session.forget(this);

@@ -4,6 +4,7 @@ import { NumberedClaim, FORCED_OUT, SESSION_ENDED } from "./claim.js";
 import { now } from "./clock.js";
 import { LostError } from "./errors.js";
 import { Lease } from "./lease.js";
+import { RELEASE_TIMEOUT } from "./transport.js";
 
 /** @import { Answer, Json, Transport } from "./transport.js" */
 
@@ -65,7 +66,7 @@ export class Session {
     this.lease.end("the client was closed");
     if (this.mustExpire || [...this.#claims.values()].some((claim) => claim.inUse)) return;
     const patience = this.transport.patience(this.lease.length);
-    const deadline = Math.min(now() + 3 * patience, this.lease.expires);
+    const deadline = Math.min(now() + RELEASE_TIMEOUT, this.lease.expires);
     await this.transport.call("CloseSession", () => ({ session_id: this.id }), { deadline, patience, expect: ["SESSION"] }).catch(() => {}); // it expires instead
   }
 }

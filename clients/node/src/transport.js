@@ -11,6 +11,8 @@ import { DeniedError, InvalidError, RefusedError, UnavailableError } from "./err
 /** Outlasts an election and the loss of a fast-tier owner, with the default options. */
 export const CALL_TIMEOUT = 15_000;
 const DEFAULT_LEASE = 7000;
+/** For three attempts. */
+export const RELEASE_TIMEOUT = DEFAULT_LEASE / 2;
 const REFUSALS = ["failed_precondition", "not_found", "resource_exhausted"];
 
 /** @typedef {Record<string, any>} Json */

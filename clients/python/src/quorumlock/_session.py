@@ -10,7 +10,7 @@ from collections.abc import Callable
 from ._clock import now
 from ._errors import HeldError, LostError, QuorumlockError
 from ._lease import Lease
-from ._transport import Answer, Json, Transport
+from ._transport import RELEASE_TIMEOUT, Answer, Json, Transport
 
 SESSION_ENDED = "the cluster no longer has the session: it expired, an operator closed it, or the cluster was re-created"
 FORCED_OUT = "an operator released it by force"
@@ -68,7 +68,7 @@ class Session:
             if self.must_expire or any(claim.in_use for claim in self._claims.values()):
                 return
         patience = self.transport.patience(self.lease.length)
-        deadline = min(now() + 3 * patience, self.lease.expires)
+        deadline = min(now() + RELEASE_TIMEOUT, self.lease.expires)
         with contextlib.suppress(QuorumlockError):  # it expires instead
             self.transport.call("CloseSession", lambda: {"session_id": self.id}, deadline, patience, ("SESSION",))
 
@@ -171,8 +171,7 @@ class NumberedClaim:
     def _release(self) -> Answer:
         request = {"session_id": self._session.id, "name": self.name, "number": self.number}
         patience = self._transport.patience(self._session.lease.length)
-        deadline = now() + min(self._session.lease.length / 2, 3 * patience)
-        answer = self._transport.call("Release", lambda: request, deadline, patience, ("SESSION", "NOT_HELD", "INVALID"))
+        answer = self._transport.call("Release", lambda: request, now() + RELEASE_TIMEOUT, patience, ("SESSION", "NOT_HELD", "INVALID"))
         self._session.forget(self)
         return answer
 

@@ -21,6 +21,7 @@ Json = dict[str, Any]
 
 CALL_TIMEOUT = 15.0  # outlasts an election and the loss of a fast-tier owner, with the default options
 DEFAULT_LEASE = 7.0
+RELEASE_TIMEOUT = DEFAULT_LEASE / 2  # for three attempts
 MAX_IDLE_CONNECTIONS = 32
 REFUSALS = ("failed_precondition", "not_found", "resource_exhausted")
 
