@@ -1,5 +1,5 @@
 // Command devserver serves clients from one replica in a temporary directory, for trying the Python and Node clients.
-// Its locks end with it.
+// Each start is a new cluster, which knows nothing of the locks that clients still hold from the last.
 //
 //	go run ./examples/devserver
 //	go run ./examples/devserver -listen 127.0.0.1:7200

@@ -10,7 +10,7 @@ export const invalid = (what, value, rule) => new InvalidError(`invalid ${what} 
 
 /** @param {string} what @param {unknown} value */
 export function text(what, value) {
-  if (typeof value !== "string") throw invalid(what, value, "must be a string");
+  if (typeof value !== "string" || /\p{Surrogate}/u.test(value)) throw invalid(what, value, "must be a string, without lone surrogates");
   return value;
 }
 
@@ -42,7 +42,9 @@ export function knownOptions(options, names) {
 /** @param {unknown} token */
 export function bearer(token) {
   if (typeof token !== "string" || !/^[!-~]+$/.test(token.trim())) {
-    throw new InvalidError("invalid bearerToken: must be a string of visible ASCII characters, or a function that returns one");
+    throw new InvalidError(
+      "invalid bearerToken: must be visible ASCII without a 'Bearer ' prefix, as a string or from a synchronous function",
+    );
   }
   return `Bearer ${token.trim()}`;
 }

@@ -1,6 +1,5 @@
 // One wait for a lock, and the hold that it becomes.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { now, POLL } from "./clock.js";
 import { HeldError, LostError } from "./errors.js";
 import { Lease } from "./lease.js";
@@ -97,7 +96,7 @@ export class NumberedClaim {
       if (!granted) {
         this.#session.forget(this);
         if (answer.reason || now() < until) throw new LostError("the wait has ended");
-        const state = holder ? `held by ${JSON.stringify(holder)}` : "not free";
+        const state = holder ? `held by ${JSON.stringify(holder)}` : "not free: a lock delay or an earlier waiter comes first";
         throw Object.assign(new HeldError(`lock ${JSON.stringify(this.name)} is ${state}`), {
           holder,
           waiters,
@@ -137,7 +136,7 @@ export class NumberedClaim {
       this.#session.forget(this);
       return this.#cause;
     }
-    const answer = await this.#release().catch(() => this.abandon());
+    const answer = await this.#release().catch(() => void this.abandon());
     if (cause || !answer?.reason || answer.repeated) return cause;
     return answer.reason === "SESSION" ? SESSION_ENDED : `the cluster no longer had the hold: perhaps ${FORCED_OUT}`;
   }
@@ -152,13 +151,10 @@ export class NumberedClaim {
     return answer;
   }
 
-  /** Releases a claim that no work uses, in the background. It would last as long as the session. */
-  abandon() {
+  /** Releases a claim that no work uses, which would last as long as the session. It settles after the first call, and never rejects. */
+  async abandon() {
     this.end("it was given up");
     this.inUse = false;
-    this.#release().catch(async () => {
-      await sleep(100, undefined, { ref: false });
-      if (!this.#session.lease.loss()) this.abandon();
-    });
+    await this.#release().catch(() => setTimeout(() => this.#session.lease.loss() || this.abandon(), 100).unref());
   }
 }

@@ -45,7 +45,7 @@ export class Client {
       if (work !== undefined) throw invalid("options", options, "must be an object, and precede the function");
       [options, work] = [{}, options];
     }
-    if (typeof work !== "function") throw invalid("work", work, "must be the function to run under the lock");
+    if (typeof work !== "function") throw invalid("work", work ?? options, "must be the function to run under the lock");
     const { claim, grant } = await this.#acquire(name, options);
     let outcome;
     try {
@@ -134,6 +134,11 @@ function tlsOptions(tls, urls) {
   if (typeof tls !== "object" || tls === null) throw invalid("tls", tls, "must be an object");
   const plain = urls.find((url) => !url.startsWith("https:"));
   if (plain) throw invalid("replica", plain, "must begin with https:// if there are tls options");
+  for (const [option, pem] of Object.entries({ ca: tls.ca, cert: tls.cert, key: tls.key })) {
+    if ([pem].flat().some((part) => typeof part === "string" && !part.includes("-----BEGIN"))) {
+      throw new InvalidError(`invalid tls.${option}: must be the contents of a PEM file, not its path`);
+    }
+  }
   try {
     return { ...tls, secureContext: tls.secureContext ?? createSecureContext(tls) };
   } catch (cause) {

@@ -8,7 +8,7 @@ import { CALL_TIMEOUT } from "./transport.js";
 
 /** @import { Json, Transport } from "./transport.js" */
 
-/** For the answer to a wait that has timed out. */
+/** For the last call of a wait that has timed out or was given up. */
 const GRACE = 1000;
 
 /** Opens a session on demand, and another after its loss. */
@@ -45,8 +45,11 @@ export class SessionKeeper {
         return { claim, grant };
       } catch (error) {
         if (error instanceof HeldError) throw error;
-        claim.abandon();
-        if (!(error instanceof LostError)) throw error;
+        const released = claim.abandon();
+        if (error instanceof LostError && !signal.aborted) continue;
+        // The error may end the process.
+        await Promise.race([released, sleep(Math.max(Math.min(deadline - now(), GRACE), 0), undefined, { ref: false })]);
+        throw signal.aborted ? signal.reason : error;
       } finally {
         signal.removeEventListener("abort", cancel);
       }
@@ -59,7 +62,7 @@ export class SessionKeeper {
     for (;;) {
       signal.throwIfAborted();
       if (this.#session && !this.#session.lease.loss()) return this.#session;
-      if (now() >= deadline) throw this.#transport.unavailable("OpenSession");
+      if (now() >= deadline) throw this.#transport.unavailable();
       if (this.#opening)
         await Promise.race([this.#opening.catch(() => {}), sleep(100)]); // it has another call's deadline and signal
       else await (this.#opening = this.#open(deadline, signal).finally(() => (this.#opening = undefined)));
@@ -73,8 +76,7 @@ export class SessionKeeper {
       patience: this.#transport.patience(),
       signal,
     });
-    if (!answer.body.numbered)
-      throw new RefusedError("OpenSession: the server has no numbered sessions: the cluster needs feature level 10");
+    if (!answer.body.numbered) throw new RefusedError("the server has no numbered sessions: the cluster needs feature level 10");
     this.#session = new Session(this.#transport, answer);
   }
 

@@ -1,5 +1,6 @@
 // A numbered session.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { NumberedClaim, FORCED_OUT, SESSION_ENDED } from "./claim.js";
 import { now } from "./clock.js";
 import { LostError } from "./errors.js";
@@ -61,10 +62,13 @@ export class Session {
     return answer;
   }
 
-  /** Ends all claims. A lock whose work still runs is not freed before that returns. */
+  /** Ends all claims. It gives their work some time to return, and frees no lock before that. */
   async close() {
     this.lease.end("the client was closed");
-    if (this.mustExpire || [...this.#claims.values()].some((claim) => claim.inUse)) return;
+    for (const until = now() + RELEASE_TIMEOUT; [...this.#claims.values()].some((claim) => claim.inUse); await sleep(10)) {
+      if (now() >= until) return;
+    }
+    if (this.mustExpire) return;
     const patience = this.transport.patience(this.lease.length);
     const deadline = Math.min(now() + RELEASE_TIMEOUT, this.lease.expires);
     await this.transport.call("CloseSession", () => ({ session_id: this.id }), { deadline, patience, expect: ["SESSION"] }).catch(() => {}); // it expires instead

@@ -119,14 +119,14 @@ export class Transport {
     for (let repeated = false; ;) {
       signal?.throwIfAborted();
       const [fields, sent] = [request(), now()];
-      if (sent >= deadline) throw this.unavailable(method);
+      if (sent >= deadline) throw this.unavailable();
       let index = this.#current;
       while (failures.has(index)) index = (index + 1) % size;
       const replica = this.#replicas[index];
       const timeout = patience * 2 ** Math.min(timeouts[index], 2) + Math.min(fields.wait_ms ?? 0, longestWait);
       try {
         const left = Math.ceil(Math.min(timeout, deadline - sent));
-        const answer = decode(...(await replica.post(method, fields, this.#headers(method, left), left, signal)), expect);
+        const answer = decode(...(await replica.post(method, fields, this.#headers(left), left, signal)), expect);
         [this.#current, replica.failure] = [index, ""];
         return { ...answer, sent, repeated };
       } catch (failure) {
@@ -134,13 +134,13 @@ export class Transport {
         failures.set(index, failure);
         replica.failure = failure.message;
         repeated ||= failure.delivered;
-        if (now() - sent > timeout * 0.9) timeouts[index]++; // the replica's own deadline may come first
+        if (now() - sent > timeout * 0.8) timeouts[index]++; // the replica's own deadline comes first
         if (this.#current === index) this.#current = (index + 1) % size;
       } finally {
         if (this.#closed) setImmediate(() => replica.disconnect()); // once the agent has the socket back
       }
       const permanent = [...failures.values()].flatMap((failure) => failure.permanent ?? []);
-      if (permanent.length > size / 2) throw this.unavailable(method, permanent.at(-1));
+      if (permanent.length > size / 2) throw this.unavailable(permanent.at(-1));
       if (failures.size === size) {
         failures.clear();
         await sleep(50 + Math.random() * 100);
@@ -148,20 +148,20 @@ export class Transport {
     }
   }
 
-  /** @param {string} method @param {number} timeout */
-  #headers(method, timeout) {
-    const headers = { "Content-Type": "application/json", "Connect-Timeout-Ms": String(timeout) };
+  /** @param {number} timeout */
+  #headers(timeout) {
+    const early = Math.ceil(timeout - Math.min(timeout / 10, 100)); // so that the replica can still say why it failed
+    const headers = { "Content-Type": "application/json", "Connect-Timeout-Ms": String(early) };
     try {
       return this.#bearerToken ? { ...headers, Authorization: bearer(this.#bearerToken()) } : headers;
     } catch (cause) {
-      throw new DeniedError(`${method}: the bearerToken function failed: ${cause}`, { cause });
+      throw new DeniedError(`the bearerToken function failed: ${cause}`, { cause });
     }
   }
 
-  /** @param {string} method */
-  unavailable(method, Kind = UnavailableError) {
+  unavailable(Kind = UnavailableError) {
     const causes = this.#replicas.flatMap(({ url, failure }) => (failure ? `${url}: ${failure}` : [])).join("; ");
-    return new Kind(`${method}: no replica served the call: ${causes || "timed out"}`);
+    return new Kind(`no replica served the call: ${causes || "timed out"}`);
   }
 
   /** Closes the idle connections. Releases may still follow. */

@@ -15,7 +15,7 @@ test("bad arguments send nothing", async (t) => {
     [/^(?!.*secret).*no user or password/, () => new Client("http://me:secret@127.0.0.1")],
     [/^(?!.*secret).*visible ASCII/, () => new Client(url, { bearerToken: "secret\r\nHost: a" })],
     [/must begin with https/, () => new Client(url, { tls: {} })],
-    [/invalid tls/, () => new Client("https://127.0.0.1:1", { tls: { cert: "client.pem" } })],
+    [/tls.cert: .* not its path/, () => new Client("https://127.0.0.1:1", { tls: { cert: "client.pem" } })],
     [/ttl Infinity/, () => new Client(url, { ttl: Infinity })],
     [/name 4711: must be a string/, () => use(4711)],
     [/option 'timout': must be one of timeout/, () => use("a", { timout: 5 })],
@@ -27,7 +27,8 @@ test("bad arguments send nothing", async (t) => {
     [/limit 0/, () => use("a", { limit: 0 })],
     [/either shared or counted/, () => use("a", { shared: true, limit: 2 })],
     [/permits 2: needs a limit/, () => use("a", { permits: 2 })],
-    [/work undefined/, () => client.lock("a", { timeout: 5 })],
+    [/lone surrogates/, () => use("\ud800")],
+    [/work .*: must be the function/, () => client.lock("a", { timeout: 5 })],
     [/precede the function/, () => client.lock("a", () => {}, { timeout: 5 })],
     [/must be a valid Date/, () => client.claimTime("job", Date.now())],
   ]) {

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { ClosedError, LostError } from "quorumlock";
 import { GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, refusal, serve, suspend, TOKEN } from "./service.js";
 
@@ -161,7 +162,7 @@ test("a loss has the error of the work as its cause", async (t) => {
 test("close frees no lock in use", async (t) => {
   const { client, sent, use } = await serve(t);
   const work = async ({ signal }) => {
-    await client.close();
+    await suspend(5000, client.close());
     assert.ok(signal.aborted);
     assert.deepEqual([...sent("Release"), ...sent("CloseSession")], []);
   };
@@ -169,4 +170,16 @@ test("close frees no lock in use", async (t) => {
   assert.deepEqual(sent("Release"), [1]);
   await assert.rejects(use(), ClosedError);
   await assert.rejects(client.describe("a"), ClosedError);
+});
+
+test("close waits for work that stops", async (t) => {
+  const { client, calls } = await serve(t);
+  let closed;
+  const work = async ({ signal }) => {
+    closed = client.close().then(() => calls.map((call) => call.method));
+    await setImmediate();
+    signal.throwIfAborted();
+  };
+  await assert.rejects(client.lock("a", work), lost(/closed/));
+  assert.deepEqual(await closed, ["OpenSession", "Acquire", "Release", "CloseSession"]);
 });

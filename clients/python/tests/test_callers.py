@@ -5,9 +5,8 @@ import os
 import threading
 import warnings
 
-from service import GRANT, LEASE, PATIENCE, ServiceTest
-
 from quorumlock import InvalidError, LostError
+from service import GRANT, LEASE, PATIENCE, ServiceTest
 
 
 class CallerTest(ServiceTest):
@@ -79,3 +78,6 @@ class CallerTest(ServiceTest):
         with lock as hold:
             self.assertRaisesRegex(InvalidError, "entered twice", lock.__enter__)
             hold.check()
+
+    def test_lock_without_a_block_warns(self):
+        self.assertWarnsRegex(RuntimeWarning, "never acquired", lambda: bool(self.client.lock("a")))

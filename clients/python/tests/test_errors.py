@@ -5,9 +5,8 @@ import pickle
 import ssl
 from datetime import datetime, timedelta, timezone
 
-from service import HANG_UP, NO_SESSION, ServiceTest, refusal
-
 from quorumlock import Client, DeniedError, HeldError, InvalidError, RefusedError, UnavailableError
+from service import HANG_UP, NO_SESSION, ServiceTest, refusal
 
 PLANNED = datetime(2026, 12, 21, 1, tzinfo=timezone(timedelta(hours=1)))
 
@@ -25,6 +24,7 @@ class ErrorTest(ServiceTest):
             ("must begin with https", lambda: Client(url, ssl_context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))),
             ("ttl inf", lambda: Client(url, ttl=math.inf)),
             ("name 4711: must be a str", lambda: lock(4711)),
+            ("lone surrogates", lambda: lock("\udc80")),
             ("timeout -1", lambda: lock("a", timeout=-1)),
             ("timeout nan", lambda: lock("a", timeout=math.nan)),
             ("timeout .*number of seconds", lambda: lock("a", timeout=timedelta(seconds=1))),

@@ -2,9 +2,8 @@
 
 import threading
 
-from service import GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, PATIENCE, TOKEN, ServiceTest, refusal
-
 from quorumlock import ClosedError, LostError
+from service import GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, PATIENCE, TOKEN, ServiceTest, refusal
 
 
 class LeaseTest(ServiceTest):
@@ -111,6 +110,14 @@ class LeaseTest(ServiceTest):
         self.assertEqual(self.sent("Release"), [1])
         self.assertRaises(ClosedError, self.use)
         self.assertRaises(ClosedError, self.client.describe, "a")
+
+    def test_close_waits_for_a_block_that_stops(self):
+        closing = threading.Thread(target=self.client.close)
+        with self.loses("closed"), self.client.lock("a") as hold:
+            closing.start()
+            self.await_loss(hold, "closed")
+        closing.join()
+        self.assertEqual([method for method, _ in self.calls], ["OpenSession", "Acquire", "Release", "CloseSession"])
 
     def test_idle_session_leaves_no_thread(self):
         before = set(threading.enumerate())

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import threading
+import warnings
 from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar
@@ -15,7 +16,7 @@ from ._transport import CALL_TIMEOUT, Json
 
 T = TypeVar("T")
 
-GRACE = 1.0  # for the answer to a wait that has timed out
+GRACE = 1.0  # for the last call of a wait that has timed out or was given up
 
 
 class Hold:
@@ -73,6 +74,10 @@ class Acquisition:
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         await _in_thread(lambda: self.__exit__(kind, error, traceback))
 
+    def __del__(self) -> None:
+        if not self._entered.locked():
+            warnings.warn(f"lock {self._request['name']!r} was never acquired: use `with` or `async with`", RuntimeWarning, stacklevel=2)
+
     def _enter_once(self) -> None:
         if not self._entered.acquire(blocking=False):
             raise InvalidError(f"lock {self._request['name']!r} was entered twice: call Client.lock for each block", "INVALID")
@@ -97,7 +102,7 @@ class Acquisition:
             except LostError:
                 claim.abandon()
             except BaseException:
-                claim.abandon()
+                claim.abandon().join(max(min(deadline - now(), GRACE), 0))  # the error may end the process
                 raise
 
 

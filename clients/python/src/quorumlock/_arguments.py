@@ -14,8 +14,8 @@ def invalid(what: str, value: object, rule: str) -> InvalidError:
 
 
 def text(what: str, value: object) -> str:
-    if not isinstance(value, str):
-        raise invalid(what, value, "must be a str")
+    if not isinstance(value, str) or re.search("[\ud800-\udfff]", value):
+        raise invalid(what, value, "must be a str, without lone surrogates")
     return value
 
 
@@ -41,7 +41,10 @@ def milliseconds(what: str, value: object) -> int:
 
 def bearer(token: object) -> str:
     if not isinstance(token, str) or not re.fullmatch(r"[!-~]+", token.strip()):
-        raise InvalidError("invalid bearer_token: must be a str of visible ASCII characters, or a function that returns one", "INVALID")
+        raise InvalidError(
+            "invalid bearer_token: must be visible ASCII without a 'Bearer ' prefix, as a str or from a synchronous function",
+            "INVALID",
+        )
     return "Bearer " + token.strip()
 
 

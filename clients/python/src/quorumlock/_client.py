@@ -129,7 +129,7 @@ class Client:
         return keeper.transport.call(method, request, deadline, patience or keeper.transport.patience(), expect)
 
     def close(self) -> None:
-        """Ends waits and holds. A lock that a block still uses is lost at once, and freed when the block is left."""
+        """Ends waits and holds. A lock in use is lost at once, and freed when its block is left: it waits up to 3.5 s for that."""
         if self._current.pid == os.getpid():
             self._current.close()
         self._current.closed = True

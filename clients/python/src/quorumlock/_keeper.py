@@ -34,7 +34,7 @@ class SessionKeeper:
             if (session := self._session) and not session.lease.loss():
                 return session
             if now() >= deadline:
-                raise self.transport.unavailable("OpenSession")
+                raise self.transport.unavailable()
             if self._opening.acquire(timeout=0.1):
                 try:
                     if self._session is session:
@@ -49,7 +49,7 @@ class SessionKeeper:
 
         answer = self.transport.call("OpenSession", request, deadline, self.transport.patience())
         if not answer.body.get("numbered"):
-            raise RefusedError("OpenSession: the server has no numbered sessions: the cluster needs feature level 10")
+            raise RefusedError("the server has no numbered sessions: the cluster needs feature level 10")
         return Session(self.transport, answer)
 
     def close(self) -> None:

@@ -26,7 +26,7 @@ class Session:
         self.lease = Lease(opened)
         self.pid = os.getpid()
         self.must_expire = False  # closing it would skip the lock delay of a lost hold
-        self._mutex = threading.RLock()  # a signal handler may close the client
+        self._mutex = threading.Lock()
         self._claims: dict[int, NumberedClaim] = {}
         self._last_number = 0
         self._used = now()
@@ -62,11 +62,15 @@ class Session:
         return answer
 
     def close(self) -> None:
-        """Ends all claims. A lock that a block still uses is not freed before the block is left."""
-        with self._mutex:
-            self.lease.end("the client was closed")
-            if self.must_expire or any(claim.in_use for claim in self._claims.values()):
+        """Ends all claims, and gives their blocks some time to be left. No lock is freed before that."""
+        self.lease.end("the client was closed")
+        deadline = now() + RELEASE_TIMEOUT
+        while any(claim.in_use for claim in self._claims.copy().values()):
+            if now() >= deadline:
                 return
+            time.sleep(0.01)
+        if self.must_expire:
+            return
         patience = self.transport.patience(self.lease.length)
         deadline = min(now() + RELEASE_TIMEOUT, self.lease.expires)
         with contextlib.suppress(QuorumlockError):  # it expires instead
@@ -123,7 +127,7 @@ class NumberedClaim:
                 if answer.reason or now() < until:
                     raise LostError("the wait has ended")
                 holder, waiters = grant.get("holder", ""), grant.get("waiters", 0)
-                state = f"held by {holder!r}" if holder else "not free"
+                state = f"held by {holder!r}" if holder else "not free: a lock delay or an earlier waiter comes first"
                 raise HeldError(f"lock {self.name!r} is {state}", holder, waiters)
             if self.name.startswith("fast/"):
                 lease = Lease(answer)
@@ -175,7 +179,7 @@ class NumberedClaim:
         self._session.forget(self)
         return answer
 
-    def abandon(self) -> None:
+    def abandon(self) -> threading.Thread:
         """Releases a claim that no block uses, in the background. It would last as long as the session."""
 
         def run() -> None:
@@ -189,4 +193,6 @@ class NumberedClaim:
 
         self.end("it was given up")
         self.in_use = False
-        threading.Thread(target=run, name="quorumlock release", daemon=True).start()
+        thread = threading.Thread(target=run, name="quorumlock release", daemon=True)
+        thread.start()
+        return thread

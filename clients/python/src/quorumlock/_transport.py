@@ -118,7 +118,7 @@ class Transport:
         while True:
             fields, sent = request(), now()
             if sent >= deadline:
-                raise self.unavailable(method)
+                raise self.unavailable()
             index = next(i % size for i in range(self._current, self._current + size) if i % size not in failures)
             replica = self._replicas[index]
             timeout = patience * 2 ** min(timeouts[index], 2) + min(fields.get("wait_ms", 0) / 1000, longest_wait)
@@ -127,7 +127,7 @@ class Transport:
             except Failure as failure:
                 failures[index], replica.failure = failure, str(failure)
                 repeated = repeated or not (failure.permanent or isinstance(failure.__cause__, ConnectionRefusedError))
-                timeouts[index] += now() - sent > timeout * 0.9  # the replica's own deadline may come first
+                timeouts[index] += now() - sent > timeout * 0.8  # the replica's own deadline comes first
                 if self._current == index:
                     self._current = (index + 1) % size
             else:
@@ -138,18 +138,20 @@ class Transport:
                     replica.disconnect()
             permanent = [failure.permanent for failure in failures.values() if failure.permanent]
             if len(permanent) > size / 2:
-                raise self.unavailable(method, permanent[-1])
+                raise self.unavailable(permanent[-1])
             if len(failures) == size:
                 failures.clear()
                 time.sleep(random.uniform(0.05, 0.15))
 
     def _attempt(self, replica: Replica, method: str, fields: Json, deadline: float, expect: Container[str]) -> tuple[Json, str]:
-        headers = {"Content-Type": "application/json", "Connect-Timeout-Ms": str(math.ceil(_left(deadline) * 1000))}
+        left = _left(deadline) * 1000
+        early = math.ceil(left - min(left / 10, 100))  # so that the replica can still say why it failed
+        headers = {"Content-Type": "application/json", "Connect-Timeout-Ms": str(early)}
         if self._bearer_token:
             try:
                 headers["Authorization"] = _arguments.bearer(self._bearer_token())
             except Exception as error:
-                raise DeniedError(f"{method}: the bearer_token function failed: {error!r}") from error
+                raise DeniedError(f"the bearer_token function failed: {error!r}") from error
         try:
             status, raw = replica.post(method, fields, headers, deadline)
         except (OSError, http.client.HTTPException) as error:
@@ -157,9 +159,9 @@ class Transport:
             raise Failure(str(error) or type(error).__name__, UnavailableError if handshake else None) from error
         return _decode(status, raw, expect)
 
-    def unavailable(self, method: str, kind: type[QuorumlockError] = UnavailableError) -> QuorumlockError:
+    def unavailable(self, kind: type[QuorumlockError] = UnavailableError) -> QuorumlockError:
         causes = "; ".join(f"{replica.url.geturl()}: {replica.failure}" for replica in self._replicas if replica.failure)
-        return kind(f"{method}: no replica served the call: {causes or 'timed out'}")
+        return kind(f"no replica served the call: {causes or 'timed out'}")
 
     def close(self) -> None:
         """Closes the idle connections. Releases may still follow."""
