@@ -6,13 +6,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,9 +22,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/ports"
 	"github.com/quorumlock/quorumlock/remote"
 )
 
@@ -173,127 +169,4 @@ func work(ctx context.Context, name, ledger string, replicas []string) error {
 		}
 	}
 	return nil
-}
-
-// add reads the last entry of the ledger and writes the next one. Two at once would lose one.
-func add(ledger string, token fencing.Token, name string) error {
-	entries, err := read(ledger)
-	if err != nil {
-		return err
-	}
-	file, err := os.OpenFile(ledger, os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	_, err = fmt.Fprintln(file, entries[len(entries)-1].balance+1, token, name)
-	return err
-}
-
-type entry struct {
-	balance int
-	token   fencing.Token
-	name    string
-}
-
-func read(ledger string) (entries []entry, err error) {
-	file, err := os.Open(ledger)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
-		var e entry
-		if _, err := fmt.Sscan(lines.Text(), &e.balance, (*uint64)(&e.token), &e.name); err != nil {
-			return nil, err
-		}
-		entries = append(entries, e)
-	}
-	return entries, nil
-}
-
-// audit checks that no entry is missing, and that tokens have grown.
-func audit(ledger string, out io.Writer) error {
-	entries, err := read(ledger)
-	if err != nil {
-		return err
-	}
-	byName := map[string]int{}
-	for i, e := range entries {
-		if e.balance != i || i > 0 && e.token <= entries[i-1].token {
-			return fmt.Errorf("entry %d is %+v, after %+v", i, e, entries[max(i-1, 0)])
-		}
-		byName[e.name]++
-	}
-	if want := 4*rounds + 1; len(entries) != want {
-		return fmt.Errorf("%d entries, not %d: %v", len(entries), want, byName)
-	}
-	fmt.Fprintf(out, "the ledger has %d entries of four workers, and none is missing\n", len(entries)-1)
-	return nil
-}
-
-// A cluster is five replicas in this process, each with a server for clients.
-type cluster struct {
-	addresses map[uint64]string
-	urls      []string
-	all       []*replica
-}
-
-type replica struct {
-	options quorumlock.Options
-	address string // of its server
-	node    *quorumlock.Node
-	server  *http.Server
-}
-
-func open(dir string) (*cluster, error) {
-	c := new(cluster)
-	var err error
-	if c.addresses, err = ports.Members(2*replicas + 1); err != nil {
-		return c, err
-	}
-	var peers []string
-	for id := uint64(1); id <= replicas; id++ {
-		peers = append(peers, c.addresses[id])
-		c.urls = append(c.urls, "http://"+c.addresses[id+replicas])
-	}
-	for id := uint64(1); id <= replicas; id++ {
-		r := &replica{address: c.addresses[id+replicas], options: quorumlock.Options{
-			Address: c.addresses[id], Peers: peers, Dir: filepath.Join(dir, fmt.Sprint("replica-", id))}}
-		if err := r.open(); err != nil {
-			return c, err
-		}
-		c.all = append(c.all, r)
-	}
-	return c, nil
-}
-
-func (c *cluster) close() {
-	for _, r := range c.all {
-		_ = r.server.Close()
-		_ = r.node.Close()
-	}
-}
-
-func (r *replica) open() (err error) {
-	if r.node, err = quorumlock.Open(r.options); err != nil {
-		return err
-	}
-	listener, err := net.Listen("tcp", r.address)
-	if err != nil {
-		return errors.Join(err, r.node.Close())
-	}
-	r.server = &http.Server{Handler: remote.NewHandler(r.node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
-	go r.server.Serve(listener)
-	return nil
-}
-
-func (r *replica) restart(ctx context.Context) error {
-	if err := errors.Join(r.node.Shutdown(ctx), r.server.Close()); err != nil {
-		return err
-	}
-	if err := r.open(); err != nil {
-		return err
-	}
-	return r.node.Ready(ctx)
 }
