@@ -2,15 +2,29 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// add reads the last entry of the ledger and writes the next one. Two at once would lose one.
-func add(ledger string, token fencing.Token, name string) error {
+// An entry is a line of the ledger.
+type entry struct {
+	balance int
+	token   fencing.Token
+	name    string // of the worker
+	number  int    // among the entries of that worker, from 1
+}
+
+// add reads the last entry of the ledger and writes the next one, unless ctx has ended. Two at once would lose one.
+//
+// A file cannot refuse an old token, so a worker that is paused for a whole lease between its check and its write would
+// fail the audit. Package fencing closes that gap for a real store.
+func add(ctx context.Context, ledger string, token fencing.Token, name string, number int) error {
 	entries, err := read(ledger)
 	if err != nil {
 		return err
@@ -20,14 +34,11 @@ func add(ledger string, token fencing.Token, name string) error {
 		return err
 	}
 	defer file.Close()
-	_, err = fmt.Fprintln(file, entries[len(entries)-1].balance+1, token, name)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, entries[len(entries)-1].balance+1, token, name, number)
 	return err
-}
-
-type entry struct {
-	balance int
-	token   fencing.Token
-	name    string
 }
 
 func read(ledger string) (entries []entry, err error) {
@@ -36,32 +47,39 @@ func read(ledger string) (entries []entry, err error) {
 		return nil, err
 	}
 	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
+	lines := bufio.NewScanner(file)
+	for lines.Scan() {
 		var e entry
-		if _, err := fmt.Sscan(lines.Text(), &e.balance, (*uint64)(&e.token), &e.name); err != nil {
+		if _, err := fmt.Sscan(lines.Text(), &e.balance, (*uint64)(&e.token), &e.name, &e.number); err != nil {
 			return nil, err
 		}
 		entries = append(entries, e)
 	}
-	return entries, nil
+	return entries, lines.Err()
 }
 
-// audit checks that no entry is missing, and that tokens have grown.
-func audit(ledger string, out io.Writer) error {
+// audit checks that the ledger has each entry that the workers reported exactly once, and that tokens have grown.
+func audit(ledger string, reported map[string]int, out io.Writer) error {
 	entries, err := read(ledger)
 	if err != nil {
 		return err
 	}
-	byName := map[string]int{}
-	for i, e := range entries {
-		if e.balance != i || i > 0 && e.token <= entries[i-1].token {
-			return fmt.Errorf("entry %d is %+v, after %+v", i, e, entries[max(i-1, 0)])
+	written := map[string]int{}
+	for i := 1; i < len(entries); i++ { // the first is the opening balance
+		e := entries[i]
+		if e.balance != i || e.token <= entries[i-1].token {
+			return fmt.Errorf("entry %d is %+v, after %+v", i, e, entries[i-1])
 		}
-		byName[e.name]++
+		if written[e.name]++; e.number != written[e.name] {
+			return fmt.Errorf("entry %d is %+v, but should be number %d of its worker", i, e, written[e.name])
+		}
 	}
-	if want := 4*rounds + 1; len(entries) != want {
-		return fmt.Errorf("%d entries, not %d: %v", len(entries), want, byName)
+	if !maps.Equal(written, reported) {
+		return fmt.Errorf("the ledger has the entries %v, but the workers reported %v", written, reported)
 	}
-	fmt.Fprintf(out, "the ledger has %d entries of four workers, and none is missing\n", len(entries)-1)
+	fmt.Fprintf(out, "the ledger has %d entries, and none is missing or written twice\n", len(entries)-1)
+	for _, name := range slices.Sorted(maps.Keys(written)) {
+		fmt.Fprintf(out, "%6d by %s\n", written[name], name)
+	}
 	return nil
 }

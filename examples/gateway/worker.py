@@ -1,56 +1,25 @@
-"""A worker in Python, with nothing but its standard library: quorumlock.v1.LockService as JSON."""
+"""Adds to a ledger until its standard input ends: python3 worker.py LEDGER URL..."""
 
-import itertools
-import json
+import os
 import sys
-import time
-import urllib.error
-import urllib.request
+import threading
+from contextlib import suppress
 
-service, ledger, rounds = sys.argv[1], sys.argv[2], int(sys.argv[3])
+import quorumlock
 
+ledger, *replicas = sys.argv[1:]
+stdin = threading.Thread(target=os.read, args=(0, 1), daemon=True)
+stdin.start()
 
-def call(method, done=None, **request):
-    """Calls the service until it answers. The reason done says that an earlier try, whose answer was lost, took effect."""
-    while True:
-        sent = time.monotonic()  # a lease counts from here
+number = 1
+with suppress(KeyboardInterrupt), quorumlock.Client(replicas, name="worker.py") as client:
+    while stdin.is_alive():
         try:
-            body = json.dumps(request).encode()
-            headers = {"Content-Type": "application/json"}
-            with urllib.request.urlopen(urllib.request.Request(f"{service}/{method}", body, headers), timeout=30) as answer:
-                return json.load(answer), sent
-        except urllib.error.HTTPError as error:
-            if error.code < 500:
-                failure = json.load(error)
-                if done and any(detail["debug"].get("reason") == done for detail in failure.get("details", [])):
-                    return {}, sent
-                raise SystemExit(f"{method}: {failure['code']}: {failure.get('message')}")
-        except OSError:
-            pass
-        time.sleep(0.05)
-
-
-def acquire(claim, wait):
-    """Waits for the lock for so many seconds. Each repeat keeps the place in the queue, and renews the session."""
-    until = time.monotonic() + wait
-    while True:
-        left = max(0, int((until - time.monotonic()) * 1000))
-        grant, sent = call("Acquire", "REASON_CLAIM_ENDED", **claim, wait_ms=left)
-        if not grant.get("waiting"):
-            return grant, sent
-
-
-session = call("OpenSession", client="worker.py", numbered=True)[0]["session_id"]
-numbers = itertools.count(1)
-written = 0
-while written < rounds:
-    claim = {"session_id": session, "name": "ledger", "number": next(numbers)}
-    grant, sent = acquire(claim, wait=10)
-    if grant.get("granted"):  # the work is shorter than the lease, so it needs no KeepAlive
-        with open(ledger, "r+") as file:
-            balance = int(file.readlines()[-1].split()[0])
-            if time.monotonic() < sent + grant["lease_ms"] / 1000:  # or somebody else may have the lock
-                file.write(f"{balance + 1} {grant['token']} python\n")
-                written += 1
-    call("Release", "REASON_NOT_HELD", **claim)
-call("CloseSession", "REASON_SESSION", session_id=session)
+            with client.lock("ledger", timeout=5) as hold, open(ledger, "r+") as file:
+                balance = int(file.readlines()[-1].split()[0])
+                hold.check()
+                print(balance + 1, hold.token, "python", number, file=file, flush=True)
+                print(number, flush=True)
+                number += 1  # here, since leaving the block can raise LostError after the write
+        except (quorumlock.LostError, quorumlock.HeldError, quorumlock.UnavailableError) as error:
+            print(f"python: {error}", file=sys.stderr)  # an entry that was not written keeps its number for the next try
