@@ -79,7 +79,7 @@ export class Client {
    * After UnavailableError the run may be claimed with nobody to do it.
    */
   claimTime(job: string, planned: Date): Promise<boolean>;
-  /** Ends waits and holds. A lock whose `work` still runs is lost at once, and freed when that returns: it waits up to 3.5 s for that. */
+  /** Ends waits and holds, and waits up to 3.5 s for running work. Its locks are lost at once, and freed when it returns or they expire. */
   close(): Promise<void>;
 }
 

@@ -1,16 +1,21 @@
 // Checks of arguments. The replicas check the limits that depend on them.
 
+import { Buffer } from "node:buffer";
 import { inspect } from "node:util";
 import { InvalidError } from "./errors.js";
 
 const UINT32_MAX = 2 ** 32 - 1;
+/** In bytes. */
+export const [MAX_NAME, MAX_CLIENT, MAX_VALUE] = [512, 256, 1024];
 
 /** @type {(what: string, value: unknown, rule: string) => InvalidError} */
 export const invalid = (what, value, rule) => new InvalidError(`invalid ${what} ${inspect(value, { depth: -1 }).slice(0, 80)}: ${rule}`);
 
-/** @param {string} what @param {unknown} value */
-export function text(what, value) {
-  if (typeof value !== "string" || /\p{Surrogate}/u.test(value)) throw invalid(what, value, "must be a string, without lone surrogates");
+/** @param {string} what @param {unknown} value @param {number} maxBytes */
+export function text(what, value, maxBytes) {
+  if (typeof value !== "string" || /\p{Surrogate}/u.test(value) || Buffer.byteLength(value) > maxBytes) {
+    throw invalid(what, value, `must be a string of at most ${maxBytes} bytes of UTF-8, without lone surrogates`);
+  }
   return value;
 }
 
@@ -51,7 +56,7 @@ export function bearer(token) {
 
 /** @param {unknown} value */
 export function address(value) {
-  const given = text("replica", value).trim();
+  const given = typeof value === "string" ? value.trim() : "";
   if (given.includes("@")) throw new InvalidError("invalid replica: the URL must have no user or password: use bearerToken");
   if (!/^https?:\/\/[^\s?#,]+$/i.test(given) || !URL.canParse(given)) {
     throw invalid("replica", value, 'must be one URL, such as "http://10.0.0.1:7100"');

@@ -4,7 +4,7 @@ import { setMaxListeners } from "node:events";
 import os from "node:os";
 import { createSecureContext } from "node:tls";
 import { isDate } from "node:util/types";
-import { address, bearer, count, invalid, knownOptions, milliseconds, text } from "./arguments.js";
+import { address, bearer, count, invalid, knownOptions, MAX_CLIENT, MAX_NAME, MAX_VALUE, milliseconds, text } from "./arguments.js";
 import { now } from "./clock.js";
 import { ClosedError, InvalidError, UnavailableError } from "./errors.js";
 import { SessionKeeper } from "./keeper.js";
@@ -30,7 +30,7 @@ export class Client {
     const { name, ttl = 0, bearerToken, tls } = options;
     if (bearerToken !== undefined && typeof bearerToken !== "function") bearer(bearerToken);
     this.#transport = new Transport(urls, typeof bearerToken === "string" ? () => bearerToken : bearerToken, tlsOptions(tls, urls));
-    const client = text("name", name ?? "") || `${os.hostname()}/${process.pid}`;
+    const client = text("name", name ?? "", MAX_CLIENT) || `${os.hostname()}/${process.pid}`;
     this.#keeper = new SessionKeeper(this.#transport, { client, ttl_ms: milliseconds("ttl", ttl), numbered: true });
     setMaxListeners(0, this.#closed.signal);
   }
@@ -85,7 +85,7 @@ export class Client {
 
   /** @param {string} name @returns {Promise<api.Lock>} */
   async describe(name) {
-    const { lock } = (await this.#call("Describe", { name: text("name", name) })).body;
+    const { lock } = (await this.#call("Describe", { name: text("name", name, MAX_NAME) })).body;
     const [holders, waiters] = [lock.holders.map(claimOf), lock.waiters.map(claimOf)];
     return {
       name,
@@ -100,7 +100,7 @@ export class Client {
   /** @param {string} job @param {Date} planned */
   async claimTime(job, planned) {
     if (!isDate(planned) || Number.isNaN(planned.getTime())) throw invalid("planned", planned, "must be a valid Date");
-    const request = { job: text("job", job), planned: planned.toISOString() };
+    const request = { job: text("job", job, MAX_NAME), planned: planned.toISOString() };
     const deadline = now() + CALL_TIMEOUT;
     // A lost answer loses the run, so first find a replica that has a quorum: only that one says that a session is unknown.
     await this.#call("KeepAlive", { session_id: "probe of a client" }, { deadline, expect: ["SESSION"], signal: this.#closed.signal });
@@ -150,7 +150,11 @@ function tlsOptions(tls, urls) {
 function acquireRequest(name, options) {
   knownOptions(options, ["timeout", "signal", "shared", "limit", "permits", "lockDelay", "value"]);
   const { shared = false, limit, permits, lockDelay = 0, value = "" } = options;
-  const request = { name: text("name", name), lock_delay_ms: milliseconds("lockDelay", lockDelay), value: text("value", value) };
+  const request = {
+    name: text("name", name, MAX_NAME),
+    lock_delay_ms: milliseconds("lockDelay", lockDelay),
+    value: text("value", value, MAX_VALUE),
+  };
   if (typeof shared !== "boolean") throw invalid("shared", shared, "must be a boolean");
   if (limit === undefined) {
     if (permits !== undefined) throw invalid("permits", permits, "needs a limit");

@@ -4,11 +4,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { now } from "./clock.js";
 import { HeldError, LostError, RefusedError } from "./errors.js";
 import { Session } from "./session.js";
-import { CALL_TIMEOUT } from "./transport.js";
+import { CALL_TIMEOUT, FAILOVER_TIME } from "./transport.js";
 
 /** @import { Json, Transport } from "./transport.js" */
 
-/** For the last call of a wait that has timed out or was given up. */
+/** For the release of a wait that was given up. */
 const GRACE = 1000;
 
 /** Opens a session on demand, and another after its loss. */
@@ -32,7 +32,7 @@ export class SessionKeeper {
    */
   async acquire(request, timeout, signal) {
     const until = now() + timeout;
-    const deadline = until + (timeout ? GRACE : CALL_TIMEOUT);
+    const deadline = until + (timeout ? FAILOVER_TIME : CALL_TIMEOUT);
     for (;;) {
       const session = await this.#current(deadline, signal);
       signal.throwIfAborted();

@@ -3,13 +3,13 @@
 import { now, POLL } from "./clock.js";
 import { LostError } from "./errors.js";
 
-/** @import { Answer } from "./transport.js" */
+/** @import { Answer, Hedge } from "./transport.js" */
 
 /** For how long a session or a fast lock may be relied on. Once it is over, no renewal revives it. */
 export class Lease {
   expires = -Infinity;
   length = 0;
-  #due = 0;
+  #due = -Infinity;
   #cause = "";
   /** Of the renewal under way. */
   #failure = "";
@@ -27,8 +27,12 @@ export class Lease {
   #extend({ body, sent }) {
     this.length = body.lease_ms ?? 0;
     this.expires = Math.max(this.expires, sent + this.length);
-    this.#due = sent + Math.max(this.length / 3, 50);
+    this.#due = Math.max(this.#due, sent + this.length / 3);
     this.#failure = "";
+  }
+
+  renewSoon() {
+    this.#due = -Infinity;
   }
 
   /** @param {string} cause */
@@ -53,22 +57,28 @@ export class Lease {
 
   /**
    * Renews in the background until the lease is over. renew throws LostError to end it.
-   * @param {() => Promise<Answer>} renew
+   * A slow replica cannot be told from a frozen one, so a late renewal stays open while another begins elsewhere.
+   * @param {(hedge: Hedge) => Promise<Answer>} renew
    */
   keep(renew) {
-    const step = async () => {
+    /** @type {number[]} */
+    const pending = [];
+    let earliest = -Infinity;
+    const attempt = async () => {
+      earliest = now() + Math.max(this.length / 8, 20);
       try {
-        if (now() >= this.#due) {
-          const answer = await renew();
-          this.check();
-          this.#extend(answer);
-        }
+        const answer = await renew({ until: earliest, pending });
+        this.check();
+        this.#extend(answer);
       } catch (error) {
         if (error instanceof LostError) this.end(error.message);
-        else [this.#failure, this.#due] = [/** @type {Error} */ (error).message, now() + 100];
+        else this.#failure = /** @type {Error} */ (error).message;
       }
-      this.keep(renew);
     };
-    if (!this.loss()) this.#timer = setTimeout(step, Math.min(Math.max(this.#due - now(), 1), POLL)).unref();
+    const step = () => {
+      if (now() >= Math.max(this.#due, earliest)) attempt();
+      if (!this.loss()) this.#timer = setTimeout(step, Math.min(Math.max(this.#due - now(), earliest - now(), 1), POLL)).unref();
+    };
+    step();
   }
 }

@@ -5,9 +5,9 @@ import { NumberedClaim, FORCED_OUT, SESSION_ENDED } from "./claim.js";
 import { now } from "./clock.js";
 import { LostError } from "./errors.js";
 import { Lease } from "./lease.js";
-import { RELEASE_TIMEOUT } from "./transport.js";
+import { FAILOVER_TIME } from "./transport.js";
 
-/** @import { Answer, Json, Transport } from "./transport.js" */
+/** @import { Answer, Hedge, Json, Transport } from "./transport.js" */
 
 /** Renews itself until it is lost, closed, or has been idle for a lease. */
 export class Session {
@@ -24,7 +24,8 @@ export class Session {
     /** @type {string} */
     this.id = opened.body.session_id;
     this.lease = new Lease(opened, (cause) => this.#claims.forEach((claim) => claim.end(cause)));
-    this.lease.keep(() => this.#renew());
+    this.patience = transport.patience(this.lease.length);
+    this.lease.keep((hedge) => this.#renew(hedge));
   }
 
   /** @param {Json} request */
@@ -40,18 +41,15 @@ export class Session {
     this.#used = now();
   }
 
-  async #renew() {
-    const { lease, transport } = this;
+  /** @param {Hedge} hedge */
+  async #renew(hedge) {
+    const { lease, transport, patience } = this;
     const request = () => {
       if (this.#claims.size === 0 && now() - this.#used > lease.length) lease.end("the session was idle");
       lease.check();
       return { session_id: this.id };
     };
-    const answer = await transport.call("KeepAlive", request, {
-      deadline: lease.expires,
-      patience: transport.patience(lease.length),
-      expect: ["SESSION"],
-    });
+    const answer = await transport.call("KeepAlive", request, { deadline: lease.expires, patience, hedge, expect: ["SESSION"] });
     if (answer.reason) throw new LostError(SESSION_ENDED);
     for (const { name, number } of answer.body.lost ?? []) {
       // This precedes the extension of the lease, which does not cover them.
@@ -65,12 +63,11 @@ export class Session {
   /** Ends all claims. It gives their work some time to return, and frees no lock before that. */
   async close() {
     this.lease.end("the client was closed");
-    for (const until = now() + RELEASE_TIMEOUT; [...this.#claims.values()].some((claim) => claim.inUse); await sleep(10)) {
+    for (const until = now() + FAILOVER_TIME; [...this.#claims.values()].some((claim) => claim.inUse); await sleep(10)) {
       if (now() >= until) return;
     }
     if (this.mustExpire) return;
-    const patience = this.transport.patience(this.lease.length);
-    const deadline = Math.min(now() + RELEASE_TIMEOUT, this.lease.expires);
-    await this.transport.call("CloseSession", () => ({ session_id: this.id }), { deadline, patience, expect: ["SESSION"] }).catch(() => {}); // it expires instead
+    const options = { deadline: Math.min(now() + FAILOVER_TIME, this.lease.expires), patience: this.patience, expect: ["SESSION"] };
+    await this.transport.call("CloseSession", () => ({ session_id: this.id }), options).catch(() => {}); // it expires instead
   }
 }

@@ -12,7 +12,7 @@ import { DeniedError, InvalidError, RefusedError, UnavailableError } from "./err
 export const CALL_TIMEOUT = 15_000;
 const DEFAULT_LEASE = 7000;
 /** For three attempts. */
-export const RELEASE_TIMEOUT = DEFAULT_LEASE / 2;
+export const FAILOVER_TIME = DEFAULT_LEASE / 2;
 const REFUSALS = ["failed_precondition", "not_found", "resource_exhausted"];
 
 /** @typedef {Record<string, any>} Json */
@@ -30,6 +30,13 @@ const REFUSALS = ["failed_precondition", "not_found", "resource_exhausted"];
  * @property {AbortSignal} [signal]
  * @property {string[]} [expect] reasons that are answers
  * @property {number} [longestWait] for which a replica keeps a waiting call
+ * @property {Hedge} [hedge]
+ */
+/**
+ * Makes a call one of several that overlap. Its attempts have no timeout but the deadline, and do not keep the process alive.
+ * @typedef {object} Hedge
+ * @property {number} until no attempt begins later
+ * @property {number[]} pending how many of their attempts are under way, by replica
  */
 
 /** An attempt that another replica may serve. A permanent one points to a mistake in the configuration. */
@@ -55,14 +62,15 @@ class Replica {
   }
 
   /**
-   * @param {string} method @param {Json} fields @param {Record<string, string>} headers @param {number} timeout @param {AbortSignal} [signal]
+   * @param {string} method @param {Json} fields @param {Record<string, string>} headers @param {number} timeout @param {CallOptions} options
    * @returns {Promise<[number, string]>}
    */
-  async post(method, fields, headers, timeout, signal) {
+  async post(method, fields, headers, timeout, { signal, hedge }) {
     const url = `${this.url}/quorumlock.v1.LockService/${method}`;
     const request = (this.url.startsWith("https:") ? https : http).request(url, { method: "POST", headers, agent: this.#agent });
+    if (hedge) request.on("socket", (socket) => socket.unref());
     const abort = () => request.destroy(new Error("timed out"));
-    const timer = setTimeout(abort, timeout);
+    const timer = setTimeout(abort, timeout).unref();
     signal?.addEventListener("abort", abort);
     try {
       /** @type {http.IncomingMessage} */
@@ -92,7 +100,6 @@ export class Transport {
   #replicas;
   #bearerToken;
   #current;
-  #closed = false;
 
   /** @param {string[]} urls @param {(() => string) | undefined} bearerToken @param {https.AgentOptions | undefined} tls */
   constructor(urls, bearerToken, tls) {
@@ -111,22 +118,24 @@ export class Transport {
    * @param {string} method @param {() => Json} request @param {CallOptions} options
    * @returns {Promise<Answer>}
    */
-  async call(method, request, { deadline, patience, signal, expect = [], longestWait = 0 }) {
-    const size = this.#replicas.length;
-    const timeouts = this.#replicas.map(() => 0);
+  async call(method, request, options) {
+    const { deadline, patience, signal, expect = [], longestWait = 0, hedge } = options;
+    const [size, pending] = [this.#replicas.length, hedge?.pending ?? []];
     /** @type {Map<number, Failure>} in this pass over the replicas */
     const failures = new Map();
-    for (let repeated = false; ;) {
+    for (let repeated = false, timeouts = 0; ;) {
       signal?.throwIfAborted();
       const [fields, sent] = [request(), now()];
-      if (sent >= deadline) throw this.unavailable();
-      let index = this.#current;
-      while (failures.has(index)) index = (index + 1) % size;
+      if (sent >= Math.min(deadline, hedge?.until ?? Infinity)) throw this.unavailable();
+      const untried = this.#replicas.map((_, i) => (this.#current + i) % size).filter((i) => !failures.has(i));
+      const [index] = untried.sort((a, b) => (pending[a] ?? 0) - (pending[b] ?? 0));
       const replica = this.#replicas[index];
-      const timeout = patience * 2 ** Math.min(timeouts[index], 2) + Math.min(fields.wait_ms ?? 0, longestWait);
+      // Two timeouts may be two frozen replicas. More mean that all are slow.
+      const timeout = hedge ? Infinity : patience * 2 ** Math.min(timeouts >> 1, 2) + Math.min(fields.wait_ms ?? 0, longestWait);
+      pending[index] = (pending[index] ?? 0) + 1;
       try {
         const left = Math.ceil(Math.min(timeout, deadline - sent));
-        const answer = decode(...(await replica.post(method, fields, this.#headers(left), left, signal)), expect);
+        const answer = decode(...(await replica.post(method, fields, this.#headers(left), left, options)), expect);
         [this.#current, replica.failure] = [index, ""];
         return { ...answer, sent, repeated };
       } catch (failure) {
@@ -134,16 +143,16 @@ export class Transport {
         failures.set(index, failure);
         replica.failure = failure.message;
         repeated ||= failure.delivered;
-        if (now() - sent > timeout * 0.8) timeouts[index]++; // the replica's own deadline comes first
+        if (now() - sent > timeout * 0.8) timeouts++; // the replica's own deadline comes first
         if (this.#current === index) this.#current = (index + 1) % size;
       } finally {
-        if (this.#closed) setImmediate(() => replica.disconnect()); // once the agent has the socket back
+        pending[index]--;
       }
       const permanent = [...failures.values()].flatMap((failure) => failure.permanent ?? []);
       if (permanent.length > size / 2) throw this.unavailable(permanent.at(-1));
       if (failures.size === size) {
         failures.clear();
-        await sleep(50 + Math.random() * 100);
+        await sleep(50 + Math.random() * 100, undefined, { ref: !hedge });
       }
     }
   }
@@ -166,7 +175,6 @@ export class Transport {
 
   /** Closes the idle connections. Releases may still follow. */
   close() {
-    this.#closed = true;
     setImmediate(() => this.#replicas.forEach((replica) => replica.disconnect()));
   }
 }
@@ -181,9 +189,10 @@ function decode(status, raw, expect) {
   if (body && status === 200) return { body, reason: "" };
   const { code, message = "", details } = body ?? { message: raw.slice(0, 200).trim() };
   const detail = Array.isArray(details) ? details.find((d) => d?.type === "quorumlock.v1.Failure")?.debug : undefined;
-  const reason = detail?.reason?.replace("REASON_", "") ?? "";
+  // A request that cannot be decoded has no details.
+  const reason = code === "invalid_argument" ? "INVALID" : (detail?.reason?.replace("REASON_", "") ?? "");
   if (expect.includes(reason)) return { body: {}, reason };
-  if (code === "invalid_argument") throw new InvalidError(message);
+  if (reason === "INVALID") throw new InvalidError(message);
   if (reason === "DENIED") throw Object.assign(new DeniedError(message), { reason });
   if (status === 401 || status === 403) throw new Failure(`HTTP ${status}: ${message}`, DeniedError);
   if (REFUSALS.includes(code) && reason !== "BUSY")

@@ -27,6 +27,7 @@ test("bad arguments send nothing", async (t) => {
     [/limit 0/, () => use("a", { limit: 0 })],
     [/either shared or counted/, () => use("a", { shared: true, limit: 2 })],
     [/permits 2: needs a limit/, () => use("a", { permits: 2 })],
+    [/at most 512 bytes/, () => use("é".repeat(257))],
     [/lone surrogates/, () => use("\ud800")],
     [/work .*: must be the function/, () => client.lock("a", { timeout: 5 })],
     [/precede the function/, () => client.lock("a", () => {}, { timeout: 5 })],
@@ -49,7 +50,7 @@ test("refusals", async (t) => {
     [refusal(400, "failed_precondition", "MODE"), { name: "RefusedError", message: "the cause", reason: "MODE" }],
     [refusal(429, "resource_exhausted", "QUOTA", { retryAfterMs: 1500 }), { name: "RefusedError", retryAfter: 1500 }],
     [[401, { details: "expired" }], { name: "DeniedError", message: /HTTP 401/ }],
-    [[404, "404 page not found"], { name: "UnavailableError", message: new RegExp(`${url}: HTTP 404`) }],
+    [[404, "404 page not found"], { name: "UnavailableError", message: new RegExp(`${url}/0: HTTP 404`) }],
     [[200, "<html>"], { name: "UnavailableError", message: /HTTP 200: <html>/ }],
   ]) {
     script.Acquire = [answer];
@@ -67,10 +68,17 @@ test("transient failures keep the number", async (t) => {
 
 test("a claim of unknown outcome is released", async (t) => {
   const { script, sent, called, use } = await serve(t);
-  script.Acquire = [() => suspend(102_000, refusal(503, "unavailable", "NO_QUORUM"))];
+  script.Acquire = [() => suspend(104_000, refusal(503, "unavailable", "NO_QUORUM"))];
   await assert.rejects(use("a", { timeout: 100_000 }), { name: "UnavailableError", message: /HTTP 503: the cause/ });
   await called("Release");
   assert.deepEqual(sent("Release"), [1]);
+});
+
+test("a short timeout leaves time to fail over", async (t) => {
+  const { script, sent, use } = await serve(t, { replicas: 5 });
+  script.Acquire = [() => suspend(2000, HANG_UP)];
+  await use("a", { timeout: 500 });
+  assert.ok(new Set(sent("Acquire", "replica")).size > 1);
 });
 
 test("the first session has a deadline", async (t) => {

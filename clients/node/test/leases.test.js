@@ -7,6 +7,10 @@ import { setImmediate } from "node:timers/promises";
 import { ClosedError, LostError } from "quorumlock";
 import { GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, refusal, serve, suspend, TOKEN } from "./service.js";
 
+const DENIED = refusal(403, "permission_denied", "DENIED");
+/** The release of the unknown claim shows that the client has read this answer. */
+const RENEWED = { lease_ms: LEASE, lost: [{ name: "b", number: "77" }] };
+
 /** A failed assertion in the work would be the cause of the error. */
 const lost = (message) => (error) => {
   assert.ifError(error.cause);
@@ -51,9 +55,9 @@ test("the signal aborts without a check", async (t) => {
 
 test("a lease counts from before the request", async (t) => {
   const { client, script, called } = await serve(t);
-  script.KeepAlive = [() => suspend(LEASE * 0.4, { lease_ms: LEASE }), ...Array(1000).fill(refusal(403, "permission_denied", "DENIED"))];
+  script.KeepAlive = [() => suspend(LEASE * 0.4, RENEWED), ...Array(1000).fill(DENIED)];
   const work = async ({ check, signal }) => {
-    await suspend(LEASE * 0.5, called("KeepAlive", 2));
+    await suspend(LEASE * 0.5, called("Release"));
     suspend(LEASE * 0.3);
     assert.doesNotThrow(check);
     assert.ok(!signal.aborted);
@@ -61,6 +65,42 @@ test("a lease counts from before the request", async (t) => {
     assert.throws(check, LostError);
   };
   await assert.rejects(client.lock("a", work), lost(/lease ran out/));
+});
+
+test("a late renewal stays open while others begin", async (t) => {
+  const { client, script, sent, called } = await serve(t, { replicas: 5 });
+  script.KeepAlive = [() => called("KeepAlive", 4).then(() => RENEWED), ...Array(1000).fill(() => new Promise(() => {}))];
+  await client.lock("a", async ({ check }) => {
+    suspend(LEASE * 0.2);
+    for (const count of [1, 2, 3, 4]) await suspend(LEASE * 0.15, called("KeepAlive", count));
+    await called("Release");
+    suspend(LEASE * 0.3);
+    check();
+  });
+  assert.equal(new Set(sent("KeepAlive", "replica").slice(0, 4)).size, 4);
+});
+
+test("a fast lock ends with its session", async (t) => {
+  const { client, script, sent } = await serve(t);
+  script.Acquire = [{ ...GRANT, lease_ms: LEASE * 9 }];
+  await assert.rejects(
+    client.lock("fast/a", () => suspend(LEASE)),
+    lost(/lease ran out/),
+  );
+  assert.deepEqual(sent("Release"), []);
+});
+
+test("the end of a session is news for all holds, unless a slot says so", async (t) => {
+  const { client, script, called, use } = await serve(t);
+  script.Acquire = [GRANT, NO_SESSION];
+  const work = async ({ check }) => {
+    await Promise.all([use("fast/a"), called("KeepAlive")]);
+    assert.doesNotThrow(check);
+    script.Release = [NO_SESSION];
+    await assert.rejects(use("b"), LostError);
+    assert.throws(check, LostError);
+  };
+  await assert.rejects(client.lock("a", work), lost(/no longer has the session/));
 });
 
 test("a fast lock has its own lease", async (t) => {

@@ -30,12 +30,17 @@ export function suspend(milliseconds, then) {
 }
 
 /** script[method] lists the next answers, or functions that return them. After those, every call succeeds. */
-export async function serve(t, options) {
+export async function serve(t, { replicas = 1, ...options } = {}) {
   const [script, calls, events] = [{}, [], new EventEmitter()];
   const sent = (method, field = "number") => calls.filter((call) => call.method === method).map((call) => call[field]);
   const server = http.createServer(async (request, response) => {
     const method = request.url.split("/").at(-1);
-    calls.push({ method, authorization: request.headers.authorization, ...(await json(request).catch(() => {})) });
+    calls.push({
+      method,
+      replica: request.url.split("/")[1],
+      authorization: request.headers.authorization,
+      ...(await json(request).catch(() => {})),
+    });
     const session = { session_id: `s${sent("OpenSession").length}`, numbered: true, lease_ms: LEASE };
     let answer = script[method]?.shift() ?? { OpenSession: session, KeepAlive: { lease_ms: LEASE }, Acquire: GRANT }[method] ?? {};
     events.emit("call");
@@ -47,7 +52,10 @@ export async function serve(t, options) {
   server.keepAliveTimeout = 0;
   await once(server.listen(0, "127.0.0.1"), "listening");
   const url = `http://127.0.0.1:${server.address().port}`;
-  const client = new Client([url], options);
+  const client = new Client(
+    Array.from({ length: replicas }, (_, i) => `${url}/${i}`),
+    options,
+  );
   t.after(async () => {
     await client.close();
     server.close().closeAllConnections();

@@ -32,7 +32,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        answer = self.server.answer(self.path.rpartition("/")[2], {**request, "authorization": self.headers["Authorization"]})
+        answer = self.server.answer(
+            self.path.rpartition("/")[2], {**request, "replica": self.path.split("/")[1], "authorization": self.headers["Authorization"]}
+        )
         if answer is HANG_UP:
             self.close_connection = True
             return
@@ -72,8 +74,8 @@ class ServiceTest(unittest.TestCase):
         self.addCleanup(clock.stop)
         self.client = self.new_client()
 
-    def new_client(self, **options):
-        client = quorumlock.Client([self.url], **options)
+    def new_client(self, replicas=1, **options):
+        client = quorumlock.Client([f"{self.url}/{i}" for i in range(replicas)], **options)
         self.addCleanup(client.close)
         return client
 
@@ -108,6 +110,13 @@ class ServiceTest(unittest.TestCase):
             while time.monotonic() < deadline:
                 hold.check()
                 time.sleep(0.005)
+
+    def await_renewal(self):
+        """Waits until the client has read the answer to its first KeepAlive."""
+        self.await_calls("KeepAlive")
+        for thread in threading.enumerate():
+            if thread.name == "quorumlock renewal" and thread.is_alive():
+                thread.join(PATIENCE)
 
     def suspend(self, seconds, then=None):
         self.suspended += seconds

@@ -4,8 +4,9 @@ import asyncio
 import os
 import threading
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 
-from quorumlock import InvalidError, LostError
+from quorumlock import ClosedError, InvalidError, LostError
 from service import GRANT, LEASE, PATIENCE, ServiceTest
 
 
@@ -65,6 +66,25 @@ class CallerTest(ServiceTest):
         asyncio.run(main())
         self.await_calls("Release")
         self.assertEqual(set(self.sent("Release") + self.sent("Acquire")), {1})
+
+    def test_hold_that_missed_its_block_is_released(self):
+        hold = self.client.lock("a").__enter__()  # as if a signal handler had raised before __exit__ could run
+        self.suspend(LEASE * 0.4)
+        self.await_renewal()
+        hold.check()
+        del hold
+        self.suspend(LEASE * 0.4)
+        self.await_calls("Release")
+        self.assertEqual(self.sent("Release"), [1])
+
+    def test_close_ends_a_wait_beside_a_block(self):
+        self.script["Acquire"] = [GRANT, lambda: self.await_calls("Release") or {}]
+        with ThreadPoolExecutor(2) as pool, self.loses("closed"), self.client.lock("a"):
+            wait = pool.submit(self.use)
+            self.await_calls("Acquire", 2)
+            pool.submit(self.client.close)
+            self.assertRaises(ClosedError, wait.result, PATIENCE)
+            self.assertEqual(set(self.sent("Release")), {2})
 
     def test_task_learns_of_a_loss(self):
         async def main():

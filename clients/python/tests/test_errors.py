@@ -25,6 +25,7 @@ class ErrorTest(ServiceTest):
             ("ttl inf", lambda: Client(url, ttl=math.inf)),
             ("name 4711: must be a str", lambda: lock(4711)),
             ("lone surrogates", lambda: lock("\udc80")),
+            ("at most 512 bytes", lambda: lock("é" * 257)),
             ("timeout -1", lambda: lock("a", timeout=-1)),
             ("timeout nan", lambda: lock("a", timeout=math.nan)),
             ("timeout .*number of seconds", lambda: lock("a", timeout=timedelta(seconds=1))),
@@ -46,7 +47,7 @@ class ErrorTest(ServiceTest):
             (refusal(400, "failed_precondition", "MODE"), RefusedError, "the cause", {"reason": "MODE"}),
             (refusal(429, "resource_exhausted", "QUOTA", retryAfterMs=1500), RefusedError, "the cause", {"retry_after": 1.5}),
             ((401, {"details": "expired"}), DeniedError, "HTTP 401", {}),
-            ((404, "404 page not found"), UnavailableError, self.url + ": HTTP 404", {}),
+            ((404, "404 page not found"), UnavailableError, self.url + "/0: HTTP 404", {}),
             ((200, "<html>"), UnavailableError, "HTTP 200: <html>", {}),
         ]:
             with self.subTest(answer):
@@ -63,10 +64,16 @@ class ErrorTest(ServiceTest):
         self.assertEqual(self.sent("Acquire"), [1, 1, 1, 1, 1, 2])
 
     def test_claim_of_unknown_outcome_is_released(self):
-        self.script["Acquire"] = [lambda: self.suspend(102, refusal(503, "unavailable", "NO_QUORUM"))]
+        self.script["Acquire"] = [lambda: self.suspend(104, refusal(503, "unavailable", "NO_QUORUM"))]
         self.assertRaisesRegex(UnavailableError, "HTTP 503: the cause", self.use, timeout=100)
         self.await_calls("Release")
         self.assertEqual(self.sent("Release"), [1])
+
+    def test_short_timeout_leaves_time_to_fail_over(self):
+        self.script["Acquire"] = [lambda: self.suspend(2, HANG_UP)]
+        self.client = self.new_client(replicas=5)
+        self.use(timeout=0.5)
+        self.assertGreater(len(set(self.sent("Acquire", "replica"))), 1)
 
     def test_first_session_has_a_deadline(self):
         self.script["OpenSession"] = [lambda: self.suspend(15, HANG_UP)]

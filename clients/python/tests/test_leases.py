@@ -5,6 +5,8 @@ import threading
 from quorumlock import ClosedError, LostError
 from service import GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, PATIENCE, TOKEN, ServiceTest, refusal
 
+DENIED = refusal(403, "permission_denied", "DENIED")
+
 
 class LeaseTest(ServiceTest):
     def test_hold_ends_with_its_block(self):
@@ -27,14 +29,43 @@ class LeaseTest(ServiceTest):
         self.assertEqual(self.sent("Release", "session_id"), ["s2"])  # the first must expire, for its lock delay
 
     def test_lease_counts_from_before_the_request(self):
-        denied = refusal(403, "permission_denied", "DENIED")
-        self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})] + [denied] * 1000
+        self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})] + [DENIED] * 1000
         with self.loses(), self.client.lock("a") as hold:
             self.suspend(LEASE * 0.5)
-            self.await_calls("KeepAlive", 2)
+            self.await_renewal()
             self.suspend(LEASE * 0.3)
             hold.check()
             self.suspend(LEASE * 0.3)
+            self.assertRaises(LostError, hold.check)
+
+    def test_late_renewal_stays_open_while_others_begin(self):
+        self.client = self.new_client(replicas=5)
+        self.script["KeepAlive"] = [lambda: self.await_calls("KeepAlive", 4) or {"lease_ms": LEASE * 1000}]
+        self.script["KeepAlive"] += [lambda: self.await_calls("KeepAlive", 4) or DENIED] * 1000
+        with self.client.lock("a") as hold:
+            self.suspend(LEASE * 0.2)
+            for count in range(1, 5):
+                self.suspend(LEASE * 0.15)
+                self.await_calls("KeepAlive", count)
+            self.await_renewal()
+            self.suspend(LEASE * 0.3)
+            hold.check()
+        self.assertEqual(len(set(self.sent("KeepAlive", "replica")[:4])), 4)
+
+    def test_fast_lock_ends_with_its_session(self):
+        self.script["Acquire"] = [{**GRANT, "lease_ms": LEASE * 9000}]
+        with self.loses("lease ran out"), self.client.lock("fast/a"):
+            self.suspend(LEASE)
+        self.assertEqual(self.sent("Release"), [])
+
+    def test_end_of_a_session_is_news_for_all_holds_unless_a_slot_says_so(self):
+        self.script["Acquire"] = [GRANT, NO_SESSION]
+        with self.loses("no longer has the session"), self.client.lock("a") as hold:
+            self.use("fast/a")
+            self.await_renewal()
+            hold.check()
+            self.script["Release"] = [NO_SESSION]
+            self.assertRaises(LostError, self.use, "b")
             self.assertRaises(LostError, hold.check)
 
     def test_fast_lock_has_its_own_lease(self):
@@ -122,12 +153,10 @@ class LeaseTest(ServiceTest):
     def test_idle_session_leaves_no_thread(self):
         before = set(threading.enumerate())
         self.use()
-        (renewal,) = (thread for thread in set(threading.enumerate()) - before if thread.name == "quorumlock renewal")
-        # The second renewal is due at once, and shows that the first has extended the lease.
-        self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})]
-        self.suspend(LEASE * 0.4)
-        self.await_calls("KeepAlive", 2)
-        self.suspend(LEASE * 0.4)
-        renewal.join(PATIENCE)
-        self.assertFalse(renewal.is_alive())
-        self.assertEqual(len(self.sent("KeepAlive")), 2)
+        (renewing,) = (thread for thread in set(threading.enumerate()) - before if thread.name == "quorumlock lease")
+        self.suspend(LEASE * 0.5)
+        self.await_renewal()
+        self.suspend(LEASE * 0.6)
+        renewing.join(PATIENCE)
+        self.assertFalse(renewing.is_alive())
+        self.assertEqual(len(self.sent("KeepAlive")), 1)

@@ -8,25 +8,26 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar
 
+from ._claim import NumberedClaim
 from ._clock import now
 from ._errors import ClosedError, HeldError, InvalidError, LostError
 from ._keeper import SessionKeeper
-from ._session import NumberedClaim
-from ._transport import CALL_TIMEOUT, Json
+from ._transport import CALL_TIMEOUT, FAILOVER_TIME, Json
 
 T = TypeVar("T")
 
-GRACE = 1.0  # for the last call of a wait that has timed out or was given up
+GRACE = 1.0  # for the release of a wait that was given up
 
 
 class Hold:
     """A granted lock. Pass token to your store with each write. slots are the permits of a counted lock, from 0."""
 
-    def __init__(self, claim: NumberedClaim, grant: Json) -> None:
+    def __init__(self, claim: NumberedClaim, grant: Json, acquisition: "Acquisition") -> None:
         self.name: str = claim.name
         self.token: int = int(grant["token"])
         self.slots: tuple[int, ...] = tuple(grant.get("slots", ()))
         self._claim = claim
+        self._acquisition = acquisition  # whose finalizer would give the lock up
 
     def check(self) -> None:
         """Raises LostError once the lock is lost or released. It reads the clock, and sends nothing."""
@@ -65,7 +66,7 @@ class Acquisition:
         self._enter_once()
         try:
             return await _in_thread(self._acquire)
-        except asyncio.CancelledError:
+        except (asyncio.CancelledError, GeneratorExit):
             self._cancelled = True  # before the claim is read: _acquire sets that first, and then reads this
             if self._claim:
                 self._claim.abandon()
@@ -75,6 +76,9 @@ class Acquisition:
         await _in_thread(lambda: self.__exit__(kind, error, traceback))
 
     def __del__(self) -> None:
+        # An exception from a signal handler can strike just outside the block, where no handler of ours would see it.
+        if self._claim and self._claim.in_use:
+            self._claim.orphaned = True
         if not self._entered.locked():
             warnings.warn(f"lock {self._request['name']!r} was never acquired: use `with` or `async with`", RuntimeWarning, stacklevel=2)
 
@@ -84,7 +88,7 @@ class Acquisition:
 
     def _acquire(self) -> Hold:
         keeper, until = self._keeper(), now() + self._timeout
-        deadline = until + (GRACE if self._timeout else CALL_TIMEOUT)
+        deadline = until + (FAILOVER_TIME if self._timeout else CALL_TIMEOUT)
 
         def check() -> None:
             keeper.check_open()
@@ -96,7 +100,7 @@ class Acquisition:
             try:
                 grant = claim.acquire(until, deadline, check)
                 check()
-                return Hold(claim, grant)
+                return Hold(claim, grant, self)
             except HeldError:
                 raise
             except LostError:

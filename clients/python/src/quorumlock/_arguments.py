@@ -7,15 +7,16 @@ from urllib.parse import SplitResult, urlsplit
 from ._errors import InvalidError
 
 UINT32_MAX = 2**32 - 1
+MAX_NAME, MAX_CLIENT, MAX_VALUE = 512, 256, 1024  # bytes
 
 
 def invalid(what: str, value: object, rule: str) -> InvalidError:
     return InvalidError(f"invalid {what} {value!r:.80}: {rule}", "INVALID")
 
 
-def text(what: str, value: object) -> str:
-    if not isinstance(value, str) or re.search("[\ud800-\udfff]", value):
-        raise invalid(what, value, "must be a str, without lone surrogates")
+def text(what: str, value: object, max_bytes: int) -> str:
+    if not isinstance(value, str) or re.search("[\ud800-\udfff]", value) or len(value.encode()) > max_bytes:
+        raise invalid(what, value, f"must be a str of at most {max_bytes} bytes of UTF-8, without lone surrogates")
     return value
 
 
@@ -49,7 +50,7 @@ def bearer(token: object) -> str:
 
 
 def address(value: object) -> SplitResult:
-    given = text("replica", value).strip()
+    given = value.strip() if isinstance(value, str) else ""
     if "@" in given:  # so the error must not quote it
         raise InvalidError("invalid replica: the URL must have no user or password: use bearer_token", "INVALID")
     try:

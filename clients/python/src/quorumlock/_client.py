@@ -9,7 +9,7 @@ from datetime import datetime, timezone
 
 from . import _arguments
 from ._acquisition import Acquisition
-from ._arguments import invalid
+from ._arguments import MAX_CLIENT, MAX_NAME, MAX_VALUE, invalid
 from ._clock import now
 from ._description import Lock, lock_of
 from ._errors import UnavailableError
@@ -46,7 +46,7 @@ class Client:
             ssl_context = ssl.create_default_context()  # once, since it reads all the system's certificates
         if bearer_token is not None and not callable(bearer_token):
             _arguments.bearer(bearer_token)
-        self._name = _arguments.text("name", name)
+        self._name = _arguments.text("name", name, MAX_CLIENT)
         self._ttl_ms = 0 if ttl is None else _arguments.milliseconds("ttl", ttl)
         self._bearer_token = (lambda: bearer_token) if isinstance(bearer_token, str) else bearer_token
         self._ssl_context = ssl_context
@@ -82,9 +82,9 @@ class Client:
         After a loss, nobody is granted the lock for lock_delay. value is a text that describe shows.
         """
         request: Json = {
-            "name": _arguments.text("name", name),
+            "name": _arguments.text("name", name, MAX_NAME),
             "lock_delay_ms": _arguments.milliseconds("lock_delay", lock_delay),
-            "value": _arguments.text("value", value),
+            "value": _arguments.text("value", value, MAX_VALUE),
             "mode": "MODE_SHARED" if shared else "MODE_EXCLUSIVE",
         }
         if not isinstance(shared, bool):
@@ -100,7 +100,7 @@ class Client:
 
     def describe(self, name: str) -> Lock:
         """Returns who holds a lock and who waits for it."""
-        return lock_of(self._call("Describe", {"name": _arguments.text("name", name)}, now() + CALL_TIMEOUT).body["lock"])
+        return lock_of(self._call("Describe", {"name": _arguments.text("name", name, MAX_NAME)}, now() + CALL_TIMEOUT).body["lock"])
 
     def claim_time(self, job: str, planned: datetime) -> bool:
         """Returns True to one caller in the cluster for each run of a job. Pass the scheduled time, never the current one.
@@ -109,7 +109,7 @@ class Client:
         """
         if not isinstance(planned, datetime) or planned.utcoffset() is None:
             raise invalid("planned", planned, "must be a datetime with a time zone")
-        request = {"job": _arguments.text("job", job), "planned": planned.astimezone(timezone.utc).isoformat()}
+        request = {"job": _arguments.text("job", job, MAX_NAME), "planned": planned.astimezone(timezone.utc).isoformat()}
         deadline = now() + CALL_TIMEOUT
         # A lost answer loses the run, so first find a replica that has a quorum: only that one says that a session is unknown.
         self._call("KeepAlive", {"session_id": "probe of a client"}, deadline, expect=("SESSION",))
@@ -129,7 +129,10 @@ class Client:
         return keeper.transport.call(method, request, deadline, patience or keeper.transport.patience(), expect)
 
     def close(self) -> None:
-        """Ends waits and holds. A lock in use is lost at once, and freed when its block is left: it waits up to 3.5 s for that."""
+        """Ends waits and holds, and waits up to 3.5 s for running blocks.
+
+        Their locks are lost at once, and freed when they are left or expire.
+        """
         if self._current.pid == os.getpid():
             self._current.close()
         self._current.closed = True

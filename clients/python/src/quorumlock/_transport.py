@@ -7,7 +7,7 @@ import math
 import random
 import ssl
 import time
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -21,7 +21,7 @@ Json = dict[str, Any]
 
 CALL_TIMEOUT = 15.0  # outlasts an election and the loss of a fast-tier owner, with the default options
 DEFAULT_LEASE = 7.0
-RELEASE_TIMEOUT = DEFAULT_LEASE / 2  # for three attempts
+FAILOVER_TIME = DEFAULT_LEASE / 2  # for three attempts
 MAX_IDLE_CONNECTIONS = 32
 REFUSALS = ("failed_precondition", "not_found", "resource_exhausted")
 
@@ -32,6 +32,14 @@ class Answer:
     reason: str  # of a refusal that the caller expected
     sent: float  # before the attempt that was answered
     repeated: bool  # an earlier attempt may have taken effect
+
+
+@dataclass(frozen=True)
+class Hedge:
+    """Makes a call one of several that overlap. Its attempts have no timeout but the deadline, and none begins after until."""
+
+    until: float
+    pending: list[int]  # the replicas at which their attempts are under way
 
 
 class Replica:
@@ -109,31 +117,35 @@ class Transport:
         patience: float,
         expect: Container[str] = (),
         longest_wait: float = 0,
+        hedge: Hedge | None = None,
     ) -> Answer:
         """Repeats a call until a replica answers or refuses it. request runs before each attempt, and may raise to give up."""
-        repeated = False
-        timeouts: Counter[int] = Counter()
+        repeated, timeouts, size = False, 0, len(self._replicas)
         failures: dict[int, Failure] = {}  # in this pass over the replicas
-        size = len(self._replicas)
+        pending = hedge.pending if hedge else []
         while True:
             fields, sent = request(), now()
-            if sent >= deadline:
+            if sent >= deadline or (hedge and sent >= hedge.until):
                 raise self.unavailable()
-            index = next(i % size for i in range(self._current, self._current + size) if i % size not in failures)
+            first = self._current
+            index = min((i % size for i in range(first, first + size) if i % size not in failures), key=pending.count)
             replica = self._replicas[index]
-            timeout = patience * 2 ** min(timeouts[index], 2) + min(fields.get("wait_ms", 0) / 1000, longest_wait)
+            # Two timeouts may be two frozen replicas. More mean that all are slow.
+            timeout = patience * 2 ** min(timeouts // 2, 2) + min(fields.get("wait_ms", 0) / 1000, longest_wait)
+            pending.append(index)
             try:
-                body, reason = self._attempt(replica, method, fields, min(sent + timeout, deadline), expect)
+                body, reason = self._attempt(replica, method, fields, deadline if hedge else min(sent + timeout, deadline), expect)
             except Failure as failure:
                 failures[index], replica.failure = failure, str(failure)
                 repeated = repeated or not (failure.permanent or isinstance(failure.__cause__, ConnectionRefusedError))
-                timeouts[index] += now() - sent > timeout * 0.8  # the replica's own deadline comes first
+                timeouts += now() - sent > timeout * 0.8  # the replica's own deadline comes first
                 if self._current == index:
                     self._current = (index + 1) % size
             else:
                 self._current, replica.failure = index, ""
                 return Answer(body, reason, sent, repeated)
             finally:
+                pending.remove(index)
                 if self._closed:
                     replica.disconnect()
             permanent = [failure.permanent for failure in failures.values() if failure.permanent]
@@ -184,10 +196,12 @@ def _decode(status: int, raw: bytes, expect: Container[str]) -> tuple[Json, str]
     with contextlib.suppress(LookupError, TypeError):  # a gateway's errors have another form
         detail = {d["type"]: d for d in body["details"]}["quorumlock.v1.Failure"]["debug"]
     reason, code, message = detail.get("reason", "").removeprefix("REASON_"), body.get("code"), body.get("message", "")
+    if code == "invalid_argument":
+        reason = "INVALID"  # a request that cannot be decoded has no details
     if reason in expect:
         return {}, reason
-    if code == "invalid_argument":
-        raise InvalidError(message, "INVALID")
+    if reason == "INVALID":
+        raise InvalidError(message, reason)
     if reason == "DENIED":
         raise DeniedError(message, reason)
     if status in (401, 403):

@@ -1,0 +1,151 @@
+"""One wait for a lock, and the hold that it becomes."""
+
+import contextlib
+import math
+import os
+import threading
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ._clock import now
+from ._errors import HeldError, LostError, QuorumlockError
+from ._lease import Lease
+from ._transport import CALL_TIMEOUT, FAILOVER_TIME, Answer, Hedge, Json
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+SESSION_ENDED = "the cluster no longer has the session: it expired, an operator closed it, or the cluster was re-created"
+FORCED_OUT = "an operator released it by force"
+PAUSE = 0.02  # before asking again after an answer that was of no use
+MAX_WAIT = 3600.0  # each repeat of Acquire counts anew
+
+
+class NumberedClaim:
+    def __init__(self, session: "Session", request: Json, number: int) -> None:
+        self.name: str = request["name"]
+        self.number = number
+        self.in_use = False
+        self.orphaned = False  # no block can release it any more
+        self._fast = self.name.startswith("fast/")
+        self._session = session
+        self._transport = session.transport
+        self._request = {**request, "session_id": session.id, "number": number}
+        self._fast_lease: Lease | None = None
+        self._cause = ""
+
+    def end(self, cause: str) -> None:
+        self._cause = self._cause or cause
+        if self._fast_lease:
+            self._fast_lease.end(cause)
+
+    def loss(self) -> str:
+        """Returns why the claim is over, or an empty string."""
+        if os.getpid() != self._session.pid:
+            return "it belongs to the process that forked this one"
+        return self._cause or self._session.lease.loss() or (self._fast_lease.loss() if self._fast_lease else "")
+
+    def _ask(self, until: float, deadline: float, check: Callable[[], None], hedge: Hedge | None = None) -> Answer:
+        def request() -> Json:
+            check()
+            if cause := self.loss():
+                raise LostError(cause)
+            return {**self._request, "wait_ms": math.ceil(min(max(until - now(), 0), MAX_WAIT) * 1000)}
+
+        longest_wait = self._session.lease.length / 0.7 / 4  # a quarter of the TTL
+        answer = self._transport.call("Acquire", request, deadline, self._session.patience, ("SESSION", "CLAIM_ENDED"), longest_wait, hedge)
+        self._notice(answer)
+        return answer
+
+    def _notice(self, answer: Answer) -> None:
+        if answer.reason == "SESSION" and self._fast:  # perhaps only the session in the slot has ended
+            self._session.lease.renew_soon()
+        elif answer.reason == "SESSION":
+            self._session.lease.end(SESSION_ENDED)
+
+    def acquire(self, until: float, deadline: float, check: Callable[[], None]) -> Json:
+        """Returns the grant. After LostError the caller may ask again, with a new claim."""
+        while True:
+            answer = self._ask(until, deadline, check)
+            grant = answer.body
+            if grant.get("waiting"):
+                continue
+            if not grant.get("granted"):
+                self._session.forget(self)
+                if answer.reason or now() < until:
+                    time.sleep(PAUSE)
+                    raise LostError("the wait has ended")
+                holder, waiters = grant.get("holder", ""), grant.get("waiters", 0)
+                state = f"held by {holder!r}" if holder else "not free: a lock delay or an earlier waiter comes first"
+                raise HeldError(f"lock {self.name!r} is {state}", holder, waiters)
+            if self._fast:
+                lease = Lease(answer)
+                if lease.expires - now() <= lease.length / 2:
+                    time.sleep(PAUSE)
+                    continue  # too little is left for a renewal with failover
+                self._fast_lease = lease
+                self._keep_fast(lease, grant["token"])
+            self.in_use = True  # before the check: Session.close ends the lease first, and then reads this
+            if cause := self.loss():
+                raise LostError(cause)
+            return grant
+
+    def _keep_fast(self, lease: Lease, token: str) -> None:
+        def renew(hedge: Hedge) -> Answer:
+            answer = self._ask(0, lease.expires, lease.check, hedge)
+            if not answer.body.get("granted") or answer.body["token"] != token:
+                raise LostError(self.loss() or f"its fast-tier slot was lost, or {FORCED_OUT}")
+            return answer
+
+        lease.keep(renew)
+
+    def leave(self) -> str:
+        """Ends the hold. Returns why it had been lost, or an empty string."""
+        cause = self.loss()
+        if os.getpid() != self._session.pid:
+            return cause
+        self.end("its block was left")
+        lease = min(self._session.lease, self._fast_lease or self._session.lease, key=lambda lease: lease.expires)
+        if now() >= lease.expires:  # the hold expires too, so that its lock delay applies
+            lease.end("the lease ran out")
+            self._session.must_expire = True
+            self._session.forget(self)
+            return cause or "the lease ran out"
+        try:
+            answer = self._release(FAILOVER_TIME)
+        except BaseException as error:
+            self.abandon()
+            if not isinstance(error, QuorumlockError):
+                raise
+            return cause
+        if answer.reason and not answer.repeated:
+            return cause or (SESSION_ENDED if answer.reason == "SESSION" else f"the cluster no longer had the hold: perhaps {FORCED_OUT}")
+        return cause
+
+    def _release(self, timeout: float) -> Answer:
+        request = {"session_id": self._session.id, "name": self.name, "number": self.number}
+        answer = self._transport.call(
+            "Release", lambda: request, now() + timeout, self._session.patience, ("SESSION", "NOT_HELD", "INVALID")
+        )
+        self._notice(answer)
+        self._session.forget(self)
+        return answer
+
+    def abandon(self) -> threading.Thread:
+        """Releases a claim that no block uses, in the background. It would last as long as the session."""
+
+        def run() -> None:
+            while True:
+                with contextlib.suppress(QuorumlockError):
+                    self._release(CALL_TIMEOUT)
+                    return
+                if self._session.lease.loss():
+                    return
+                time.sleep(0.1)
+
+        self.end("it was given up")
+        self.in_use = self.orphaned = False
+        thread = threading.Thread(target=run, name="quorumlock release", daemon=True)
+        thread.start()
+        return thread
