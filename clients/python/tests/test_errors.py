@@ -33,7 +33,7 @@ class ErrorTest(ServiceTest):
             ("limit 0", lambda: lock("a", limit=0)),
             ("either shared or counted", lambda: lock("a", shared=True, limit=2)),
             ("permits 2: needs a limit", lambda: lock("a", permits=2)),
-            ("time zone", lambda: self.client.claim_time("job", datetime(2026, 12, 21))),
+            ("time zone", lambda: self.client.claim_time("job", PLANNED.replace(tzinfo=None))),
         ]:
             with self.subTest(message):
                 self.assertRaisesRegex(InvalidError, message, call)

@@ -118,7 +118,7 @@ def _in_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
     def run() -> None:
         try:
             future.set_result(work())
-        except BaseException as error:
+        except BaseException as error:  # noqa: BLE001 (the task raises it)
             future.set_exception(error)
 
     threading.Thread(target=run, name="quorumlock call", daemon=True).start()

@@ -137,7 +137,7 @@ class Client:
             self._current.close()
         self._current.closed = True
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> "Client":  # noqa: PYI034 (Self needs Python 3.11)
         return self
 
     def __exit__(self, *_: object) -> None:
