@@ -165,9 +165,12 @@ export class NumberedClaim {
 
   /** @param {number} timeout */
   async #release(timeout) {
-    const { id, transport, patience } = this.#session;
-    const deadline = now() + timeout;
-    const request = () => ({ session_id: id, name: this.name, number: this.number });
+    const { id, lease, transport, patience } = this.#session;
+    const [begun, deadline] = [now(), now() + timeout];
+    const request = () => {
+      if (now() - begun > FAILOVER_TIME) lease.check(); // the claim expires with its session
+      return { session_id: id, name: this.name, number: this.number };
+    };
     const answer = await transport.call("Release", request, { deadline, patience, expect: ["SESSION", "NOT_HELD", "INVALID"] });
     this.#notice(answer);
     this.#session.forget(this);

@@ -15,6 +15,7 @@ export class Session {
   mustExpire = false;
   /** @type {Map<number, NumberedClaim>} */
   #claims = new Map();
+  #ended = new AbortController();
   #lastNumber = 0;
   #used = now();
 
@@ -23,7 +24,10 @@ export class Session {
     this.transport = transport;
     /** @type {string} */
     this.id = opened.body.session_id;
-    this.lease = new Lease(opened, (cause) => this.#claims.forEach((claim) => claim.end(cause)));
+    this.lease = new Lease(opened, (cause) => {
+      this.#claims.forEach((claim) => claim.end(cause));
+      this.#ended.abort(new LostError(cause)); // a renewal that is still connecting would keep the process alive
+    });
     this.patience = transport.patience(this.lease.length);
     this.lease.keep((hedge) => this.#renew(hedge));
   }
@@ -49,7 +53,13 @@ export class Session {
       lease.check();
       return { session_id: this.id };
     };
-    const answer = await transport.call("KeepAlive", request, { deadline: lease.expires, patience, hedge, expect: ["SESSION"] });
+    const answer = await transport.call("KeepAlive", request, {
+      deadline: lease.expires,
+      patience,
+      hedge,
+      signal: this.#ended.signal,
+      expect: ["SESSION"],
+    });
     if (answer.reason) throw new LostError(SESSION_ENDED);
     for (const { name, number } of answer.body.lost ?? []) {
       // This precedes the extension of the lease, which does not cover them.

@@ -33,7 +33,7 @@ const REFUSALS = ["failed_precondition", "not_found", "resource_exhausted"];
  * @property {Hedge} [hedge]
  */
 /**
- * Makes a call one of several that overlap. Its attempts have no timeout but the deadline, and do not keep the process alive.
+ * Makes a call one of several that overlap. Its attempts have no timeout but the deadline, and once connected they do not keep the process alive.
  * @typedef {object} Hedge
  * @property {number} until no attempt begins later
  * @property {number[]} pending how many of their attempts are under way, by replica
@@ -136,7 +136,8 @@ export class Transport {
       try {
         const left = Math.ceil(Math.min(timeout, deadline - sent));
         const answer = decode(...(await replica.post(method, fields, this.#headers(left), left, options)), expect);
-        [this.#current, replica.failure] = [index, ""];
+        replica.failure = "";
+        if (!hedge || now() < hedge.until) this.#current = index; // else a quicker one may have answered
         return { ...answer, sent, repeated };
       } catch (failure) {
         if (!(failure instanceof Failure)) throw failure;

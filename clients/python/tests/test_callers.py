@@ -1,10 +1,12 @@
 """Tasks and forked processes."""
 
 import asyncio
+import gc
 import os
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from quorumlock import ClosedError, InvalidError, LostError
 from service import GRANT, LEASE, PATIENCE, ServiceTest
@@ -76,6 +78,41 @@ class CallerTest(ServiceTest):
         self.suspend(LEASE * 0.4)
         self.await_calls("Release")
         self.assertEqual(self.sent("Release"), [1])
+
+    def test_collected_task_keeps_its_lock_until_its_block_is_left(self):
+        async def items():
+            async with self.client.lock("a") as hold:
+                try:
+                    yield
+                finally:
+                    self.suspend(LEASE / 2)
+                    await asyncio.to_thread(self.await_renewal)
+                    checks.append(hold.check())
+
+        async def main():
+            cycle = [items()]
+            cycle.append(cycle)
+            await anext(cycle[0])
+            del cycle
+            gc.collect()
+            await asyncio.to_thread(self.await_calls, "Release")
+            await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+
+        checks = []
+        asyncio.run(main())
+        self.assertEqual(checks, [None])
+
+    def test_renewal_needs_no_further_thread(self):
+        start = threading.Thread.start
+
+        def limited(thread):
+            if thread.name == "quorumlock renewal":
+                raise RuntimeError("can't start new thread")
+            start(thread)
+
+        with mock.patch("threading.Thread.start", limited), self.client.lock("a"):
+            self.suspend(LEASE / 2)
+            self.await_calls("KeepAlive")
 
     def test_close_ends_a_wait_beside_a_block(self):
         self.script["Acquire"] = [GRANT, lambda: self.await_calls("Release") or {}]

@@ -52,6 +52,7 @@ class Acquisition:
         self._entered = threading.Lock()
         self._claim: NumberedClaim | None = None
         self._cancelled = False
+        self._in_task = False
 
     def __enter__(self) -> Hold:
         self._enter_once()
@@ -65,19 +66,22 @@ class Acquisition:
     async def __aenter__(self) -> Hold:
         self._enter_once()
         try:
-            return await _in_thread(self._acquire)
+            hold = await _in_thread(self._acquire)
         except (asyncio.CancelledError, GeneratorExit):
             self._cancelled = True  # before the claim is read: _acquire sets that first, and then reads this
             if self._claim:
                 self._claim.abandon()
             raise
+        self._in_task = True  # asyncio resumes an unreachable generator, whose block then runs after the finalizer
+        return hold
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        self._in_task = False
         await _in_thread(lambda: self.__exit__(kind, error, traceback))
 
     def __del__(self) -> None:
         # An exception from a signal handler can strike just outside the block, where no handler of ours would see it.
-        if self._claim and self._claim.in_use:
+        if self._claim and self._claim.in_use and not self._in_task:
             self._claim.orphaned = True
         if not self._entered.locked():
             warnings.warn(f"lock {self._request['name']!r} was never acquired: use `with` or `async with`", RuntimeWarning, stacklevel=2)

@@ -124,10 +124,14 @@ class NumberedClaim:
         return cause
 
     def _release(self, timeout: float) -> Answer:
-        request = {"session_id": self._session.id, "name": self.name, "number": self.number}
-        answer = self._transport.call(
-            "Release", lambda: request, now() + timeout, self._session.patience, ("SESSION", "NOT_HELD", "INVALID")
-        )
+        begun = now()
+
+        def request() -> Json:
+            if now() - begun > FAILOVER_TIME:  # the claim expires with its session
+                self._session.lease.check()
+            return {"session_id": self._session.id, "name": self.name, "number": self.number}
+
+        answer = self._transport.call("Release", request, begun + timeout, self._session.patience, ("SESSION", "NOT_HELD", "INVALID"))
         self._notice(answer)
         self._session.forget(self)
         return answer

@@ -53,7 +53,8 @@ class SessionKeeper:
         return Session(self.transport, answer)
 
     def close(self) -> None:
-        already, self.closed = self.closed, True
-        if self._session and not already:
-            self._session.close()
+        self.closed = True
+        if session := self._session:
+            session.close()
+            self._session = None  # only now, so that a concurrent call waits too
         self.transport.close()

@@ -72,6 +72,9 @@ class Lease:
                     continue
                 interval = max(self.length / 8, 0.02)
                 earliest = now() + interval
-                threading.Thread(target=attempt, args=(interval,), name="quorumlock renewal", daemon=True).start()
+                try:
+                    threading.Thread(target=attempt, args=(interval,), name="quorumlock renewal", daemon=True).start()
+                except RuntimeError:  # the process is at its limit of threads
+                    attempt(interval)
 
         threading.Thread(target=run, name="quorumlock lease", daemon=True).start()

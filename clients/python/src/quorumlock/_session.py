@@ -64,7 +64,7 @@ class Session:
         """Ends all claims, and gives their blocks some time to be left. No lock is freed before that."""
         self.lease.end("the client was closed")
         for claim in self._claims.copy().values():
-            if not claim.in_use:
+            if claim.orphaned or not claim.in_use:
                 claim.abandon()  # which wakes the thread that waits
         deadline = now() + FAILOVER_TIME
         while any(claim.in_use for claim in self._claims.copy().values()):

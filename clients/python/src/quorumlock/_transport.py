@@ -142,7 +142,9 @@ class Transport:
                 if self._current == index:
                     self._current = (index + 1) % size
             else:
-                self._current, replica.failure = index, ""
+                replica.failure = ""
+                if not hedge or now() < hedge.until:  # else a quicker one may have answered
+                    self._current = index
                 return Answer(body, reason, sent, repeated)
             finally:
                 pending.remove(index)
