@@ -231,9 +231,10 @@ func TestThinClientsInRecreatedCluster(t *testing.T) {
 	runScenario(t, setting{elections: slowElections, losesSessions: true}, func(r *rig) {
 		var holds []*thinCall
 		for _, d := range r.subjects {
-			for _, tier := range tiers {
-				holds = append(holds, d.hold(driverOrder{Name: d.own(tier, "forgotten")}))
-			}
+			// Each tier has a client of its own, or the renewal of one would tell the other that the session is gone.
+			fast := r.startDriver(d.language, driverConfig{Name: "-fast"})
+			holds = append(holds, d.hold(driverOrder{Name: d.own("", "forgotten")}),
+				fast.hold(driverOrder{Name: fast.own(fastTier, "forgotten")}))
 		}
 		// The new cluster does not wait for the leases of the old one, so nobody may ask it for a name that is held.
 		r.stopLoad()
@@ -249,12 +250,12 @@ func TestThinClientsInRecreatedCluster(t *testing.T) {
 			hold.leave(lostError)
 		}
 		// The new cluster may grant the names at once, so a client must not keep its holds for the rest of the lease.
-		for _, d := range r.subjects {
-			refusals := slices.DeleteFunc(r.proxy.seen(d.name, "KeepAlive", ""), func(x exchange) bool {
+		for _, hold := range holds {
+			refusals := slices.DeleteFunc(r.proxy.seen(hold.d.name, "KeepAlive", ""), func(x exchange) bool {
 				return !x.delivered || x.status != http.StatusNotFound
 			})
-			if len(refusals) > 2 { // one may have come just after the client's timeout
-				t.Errorf("%s was told %d times that its session is gone", d.name, len(refusals))
+			if len(refusals) > 2 { // one may have crossed the client's timeout
+				t.Errorf("%s was told %d times that its session is gone", hold.d.name, len(refusals))
 			}
 		}
 		r.startLoad()
