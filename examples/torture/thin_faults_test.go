@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"syscall"
@@ -251,11 +252,16 @@ func TestThinClientsInRecreatedCluster(t *testing.T) {
 		}
 		// The new cluster may grant the names at once, so a client must not keep its holds for the rest of the lease.
 		for _, hold := range holds {
-			refusals := slices.DeleteFunc(r.proxy.seen(hold.d.name, "KeepAlive", ""), func(x exchange) bool {
-				return !x.delivered || x.status != http.StatusNotFound
-			})
-			if len(refusals) > 2 { // one may have crossed the client's timeout
-				t.Errorf("%s was told %d times that its session is gone", hold.d.name, len(refusals))
+			told, since := int64(math.MaxInt64), 0
+			for _, x := range r.proxy.seen(hold.d.name, "KeepAlive", "") {
+				if x.arrived > told {
+					since++
+				} else if x.delivered && x.status == http.StatusNotFound {
+					told = min(told, x.answered)
+				}
+			}
+			if since > 2 { // the answer may have crossed a timeout, or another attempt
+				t.Errorf("%s renewed its session %d times after it was told that it is gone", hold.d.name, since)
 			}
 		}
 		r.startLoad()

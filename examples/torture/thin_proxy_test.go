@@ -30,6 +30,7 @@ type exchange struct {
 
 	status    int // of the replica's answer; 0 without one
 	answer    answer
+	answered  int64
 	delivered bool // the answer went to a client that still waited for it
 }
 
@@ -120,7 +121,7 @@ func (p *proxy) serve(replica uint64, w http.ResponseWriter, r *http.Request) {
 	pause(r.Context(), f.delay)
 	deliver := !f.dropAnswer && r.Context().Err() == nil
 	p.mu.Lock()
-	x.status, x.delivered = resp.StatusCode, deliver
+	x.status, x.answered, x.delivered = resp.StatusCode, p.now(), deliver
 	_ = json.Unmarshal(body, &x.answer) // a failure has none of its fields
 	p.mu.Unlock()
 	if !deliver {
