@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // Answers are slow, and then there are none. No check() passes later than a lease after the arrival of the last request
@@ -79,19 +81,21 @@ func (f firsts) first(x exchange) bool {
 func aboutClaim(x exchange) bool { return x.method == "Acquire" || x.method == "Release" }
 
 // unreliable is the fate of the load's requests: many are duplicated, and some answers are lost.
-func unreliable(x exchange) (f fate) {
-	if x.method != "OpenSession" && rand.IntN(2) == 0 {
-		f.copyTo, f.copyAfter = 1+rand.Uint64N(replicas), rand.N([]time.Duration{time.Millisecond, time.Second}[rand.IntN(2)])
+func unreliable(rng *rand.Rand, x exchange) (f fate) {
+	if x.method != "OpenSession" && rng.IntN(2) == 0 {
+		latest := []time.Duration{time.Millisecond, time.Second}[rng.IntN(2)]
+		f.copyTo, f.copyAfter = 1+rng.Uint64N(replicas), time.Duration(rng.Int64N(int64(latest)))
 	}
-	f.dropAnswer = rand.IntN(8) == 0
+	f.dropAnswer = rng.IntN(8) == 0
 	return f
 }
 
 // disturb applies a rule to the subjects, and makes the way of the load unreliable.
 func (r *rig) disturb(rule func(exchange) fate) {
+	rng := testenv.Rand(r.t, 0)
 	r.proxy.apply(func(x exchange) fate {
 		if strings.HasSuffix(x.client, loadSuffix) {
-			return unreliable(x)
+			return unreliable(rng, x)
 		}
 		return rule(x)
 	})
