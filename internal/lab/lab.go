@@ -6,6 +6,7 @@ package lab
 import (
 	"context"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/lni/vfs"
@@ -17,7 +18,8 @@ import (
 // Hardware is what a replica touches of the world outside its process.
 type Hardware struct {
 	Listen func(address string) (net.Listener, error)
-	Dial   func(ctx context.Context, address string) (net.Conn, error)
+	Dial   func(ctx context.Context, address string) (net.Conn, error) // see peer.Network
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 	Faults *peer.Faults // what becomes of messages; nil for nothing
 
 	Disk vfs.FS // where the log is kept

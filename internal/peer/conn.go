@@ -123,14 +123,6 @@ func (c *Conn) heed() {
 	c.Close()
 }
 
-func (t *Transport) connect(ctx context.Context, addr string) (net.Conn, error) {
-	if t.cfg.Dial != nil {
-		return t.cfg.Dial(ctx, addr)
-	}
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
-}
-
 // introduce does the dialler's half of the handshake.
 func (c *Conn) introduce(ctx context.Context) error {
 	t := c.t

@@ -87,7 +87,7 @@ func (s setup) start(t testing.TB) *node {
 		Refused: func(r *Refusal) { n.refused <- r },
 		Logger:  s.logger,
 		Faults:  s.faults,
-		Dial:    s.dial,
+		Network: Network{Dial: s.dial},
 		Show:    s.show,
 	})
 	if !s.gated {

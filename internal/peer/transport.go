@@ -39,8 +39,7 @@ type Config struct {
 	Self     Identity // of an empty directory, only the cluster: it needs no Book, and refuses all greetings
 	Book     *Book
 	Listener net.Listener
-	// Dial, when set, is used in place of TCP.
-	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	Network  Network
 
 	// Receive takes a message. It runs once at a time for each connection, and
 	// an error closes that connection. It does not keep payload.

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -58,10 +57,9 @@ func listenError(cfg Config, err error) error {
 	return fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", cfg.Listen, err)
 }
 
-// dialer is nil for the machine's own.
-func (c *Config) dialer() func(context.Context, string) (net.Conn, error) {
+func (c *Config) network() peer.Network {
 	if c.Hardware != nil {
-		return c.Hardware.Dial
+		return peer.Network{Dial: c.Hardware.Dial, Lookup: c.Hardware.Lookup}
 	}
-	return nil
+	return peer.Network{}
 }

@@ -175,7 +175,7 @@ func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.
 	if receive == nil {
 		receive = func(uint64, peer.Kind, []byte) error { return nil }
 	}
-	out := peer.New(peer.Config{Self: self, Book: book, Listener: l, Dial: dial, Receive: receive, Refused: func(*peer.Refusal) {},
+	out := peer.New(peer.Config{Self: self, Book: book, Listener: l, Network: peer.Network{Dial: dial}, Receive: receive, Refused: func(*peer.Refusal) {},
 		Logger: slog.New(slog.DiscardHandler)})
 	out.Open()
 	c.t.Cleanup(func() { require.NoError(c.t, out.Close()) })

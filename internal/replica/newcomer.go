@@ -61,7 +61,7 @@ func NewNewcomer(cfg Config) (*Newcomer, error) {
 	}
 	n := &Newcomer{cfg: cfg, dir: dir, since: time.Now()}
 	n.peers = peer.New(peer.Config{
-		Self: peer.Identity{Cluster: cfg.Cluster}, Listener: listener, Dial: cfg.dialer(), TLS: cfg.Certificates,
+		Self: peer.Identity{Cluster: cfg.Cluster}, Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
 		Standing: n.standing, Sought: func() { n.sought.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
 	})
 	return n, nil

@@ -149,7 +149,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		Self:     r.self,
 		Book:     book,
 		Listener: listener,
-		Dial:     cfg.dialer(),
+		Network:  cfg.network(),
 		TLS:      cfg.Certificates,
 		Told:     r.where.told,
 		Receive:  r.carrier.receive,
