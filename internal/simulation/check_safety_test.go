@@ -237,7 +237,7 @@ func (k *checker) boundsInTime() {
 // startsDelay reports whether the end of a hold starts its LockDelay. At an older feature level, a set that is lost in one group is
 // released in the others.
 func (k *checker) startsDelay(c *Claim, by moment) bool {
-	return k.unreleased(c, by) && !(c.Set && k.Plan.Groups > 1 && k.Plan.has(upgrade))
+	return k.unreleased(c, by) && !(c.Set && k.Plan.Groups > 1 && k.Plan.beginsBelow(10))
 }
 
 // unreleased reports whether a hold ended without any release by some moment, so that it counts as lost.

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/server"
 )
 
 // A client is what the life of a Go client has beside its node.
@@ -46,7 +48,7 @@ func (w *world) startClient(p *process, d dice) {
 		w.abandonConnect(p, d)
 	}
 	var err error
-	for end := w.Span + time.Minute; w.now() < end; {
+	for end := w.Span + time.Minute; err == nil || w.now() < end; { // at least once: a refused client may have delayed this start
 		l := w.newClient(p)
 		if err = w.connect(l, 3*w.TTL+2*time.Second); err == nil {
 			w.note(func() { l.Ready, p.life = w.now(), l })
@@ -59,7 +61,16 @@ func (w *world) startClient(p *process, d dice) {
 		}
 		pause(w.ctx, d.upTo(w.Election))
 	}
-	w.surprise("%s cannot connect: %v", p.name, err)
+	if !w.refusedForLevel(err) {
+		w.surprise("%s cannot connect: %v", p.name, err)
+	}
+}
+
+// refusedForLevel reports whether err is the refusal that clients must get while a replica is too old for them.
+func (w *world) refusedForLevel(err error) bool {
+	tooOld := func(l *life) bool { return l.node.Status().MaxLevel < server.ClientLevel }
+	return errors.Is(err, quorumlock.ErrNoQuorum) && strings.Contains(err.Error(), "upgrade all replicas") &&
+		slices.ContainsFunc(w.living(kindReplica), tooOld)
 }
 
 func (w *world) newClient(p *process) *life {

@@ -34,9 +34,6 @@ type replica struct {
 	handler http.Handler
 }
 
-// olderLevel is the last feature level at which entries of clients are not bundled.
-const olderLevel = 7
-
 // alienAddress leads to a cluster that is not the callers'.
 const alienAddress = 1 << 20
 
@@ -109,7 +106,7 @@ func (w *world) startReplica(p *process) {
 		o.ElectionTimeout /= 2
 	}
 	if w.has(upgrade) && p.lives == 1 && !o.Join {
-		lab.Tune(&o, olderLevel, 0)
+		lab.Tune(&o, w.FirstLevel, 0)
 	}
 	var err error
 	if l.node, err = quorumlock.Open(o); err != nil {

@@ -41,7 +41,7 @@ const (
 	electionTimeouts feature = "unequal election timeouts"
 	coldStart        feature = "cold start"
 	slowAuthorize    feature = "slow Authorize"
-	upgrade          feature = "upgrade" // replicas begin with an older feature level, and have the latest after a restart
+	upgrade          feature = "upgrade" // replicas begin with the feature level of a release, and have the latest after a restart
 	storm            feature = "storm"   // three times as many events
 )
 
@@ -105,6 +105,7 @@ type Plan struct {
 	Features      []feature
 	Replicas      int
 	Groups        int
+	FirstLevel    byte          // with upgrade, the feature level that the replicas support until they restart
 	Election, TTL time.Duration // the longest election timeout, and the default TTL
 	WarmUp        time.Duration // callers and faults begin after it: the cluster has its feature level then
 	Span          time.Duration // callers and faults begin nothing after it
@@ -119,6 +120,9 @@ type Event struct {
 	Seed    uint64
 }
 
+// releasedLevels are the feature levels of the releases a7f6501, cee3eef and 0652077.
+var releasedLevels = []byte{3, 8, 10}
+
 // quotaHolds is the bound of every quota.
 const quotaHolds = 2
 
@@ -131,8 +135,15 @@ func newPlan(seed uint64) *Plan {
 			p.Features = append(p.Features, o.feature)
 		}
 	}
-	if p.has(upgrade) { // the older level has no fast tier, identities, numbers or cluster id
-		p.without(fastTier, identities, numbered, unnumbered, strayAddress, recreate, restore, stopReplica, clients)
+	if p.has(upgrade) {
+		p.FirstLevel = pick(newDice(seed, "upgrade"), releasedLevels...)
+		if p.beginsBelow(8) { // only replicas can lock until the upgrade
+			p.without(identities).needOne(d, replicaCallers)
+		}
+		if p.beginsBelow(10) { // no numbers or cluster id, and a restart does not free fast locks at once
+			p.without(fastTier, numbered, unnumbered, strayAddress, recreate, restore)
+		}
+		p.without(stopReplica, clients)
 		p.Features = append(p.Features, stopReplica, clients)
 		p.needOne(d, strictTier)
 	}
@@ -206,6 +217,9 @@ func (p *Plan) joinerID(e Event) uint64 {
 func isPool(name string) bool { return strings.HasSuffix(name, "pool") }
 
 func (p *Plan) has(f feature) bool { return slices.Contains(p.Features, f) }
+
+// beginsBelow reports whether the cluster lacks a feature level until it is upgraded.
+func (p *Plan) beginsBelow(level byte) bool { return p.has(upgrade) && p.FirstLevel < level }
 
 func (p *Plan) needOne(d dice, of ...feature) {
 	if !slices.ContainsFunc(of, p.has) {
