@@ -13,14 +13,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
-// atLevel9 runs a test while replica 5 keeps the cluster at the level before numbered sessions.
-func atLevel9(t *testing.T, test func(s *simtest.Service, upgrade func())) {
+// atLevel8 runs a test while replica 5 keeps the cluster at the level of release cee3eef, which has no numbered sessions.
+func atLevel8(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		if o.ReplicaID == 5 {
-			lab.Tune(o, 9, 0)
+			lab.Tune(o, 8, 0)
 		}
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, 9)
+		simtest.AwaitFeatureLevel(t, nodes, 8)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		test(&simtest.Service{Sim: s, T: t, Ctx: ctx, Nodes: nodes}, func() {
@@ -32,7 +32,7 @@ func atLevel9(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 }
 
 func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
-	atLevel9(t, func(s *simtest.Service, upgrade func()) {
+	atLevel8(t, func(s *simtest.Service, upgrade func()) {
 		holder, _ := s.HoldFast("fast/job")
 		upgrade()
 		simtest.Elapse(time.Minute)
@@ -46,7 +46,7 @@ func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
 }
 
 func TestHostedWaitOutlastsALateCancelBeforeAnUpgrade(t *testing.T) {
-	atLevel9(t, func(s *simtest.Service, _ func()) {
+	atLevel8(t, func(s *simtest.Service, _ func()) {
 		id := s.Session("worker", false)
 		s.Hold("job")
 		_, hangUp := s.Aside(2, id, "job", 0, time.Minute)
@@ -59,7 +59,7 @@ func TestHostedWaitOutlastsALateCancelBeforeAnUpgrade(t *testing.T) {
 
 func TestHostedWaitsOutlastAnUpgrade(t *testing.T) {
 	for _, name := range []string{"job", "fast/job"} {
-		atLevel9(t, func(s *simtest.Service, upgrade func()) {
+		atLevel8(t, func(s *simtest.Service, upgrade func()) {
 			h, id := s.Hold(name), s.Session("worker", false)
 			answer, _ := s.Aside(2, id, name, 0, time.Minute)
 			upgrade()
@@ -78,7 +78,7 @@ func TestHostedWaitsOutlastAnUpgrade(t *testing.T) {
 }
 
 func TestNumberedSessionsNeedTheUpgrade(t *testing.T) {
-	atLevel9(t, func(s *simtest.Service, upgrade func()) {
+	atLevel8(t, func(s *simtest.Service, upgrade func()) {
 		s.Hold("fast/other") // its slot begins at the former level
 		_, _, err := s.At(1).OpenNumbered(s.Ctx, "worker", simtest.ServiceTTL)
 		require.ErrorIs(s.T, err, quorumlock.ErrFormat)
