@@ -48,6 +48,7 @@ var mayImport = map[string][]string{
 	"internal/boottime":            {},
 	"internal/typed":               {},
 	"internal/topk":                {},
+	"internal/minversions":         {},
 	"internal/lint":                {},
 	"internal/apicheck":            {},
 	"internal/harm":                {},                                                  // for tests and examples/torture only
