@@ -21,6 +21,7 @@ import (
 var releases = []string{
 	"a7f6501",
 	"cee3eef",
+	"0652077",
 }
 
 const (
