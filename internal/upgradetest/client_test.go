@@ -19,12 +19,21 @@ func connect(t *testing.T, version *release, c cluster, identityFile string) (p 
 	return p, ask[[]protocol.Hold](p, "Connect", protocol.Client{Replicas: c.urls(), IdentityFile: identityFile})
 }
 
-func TestOldClient(t *testing.T) {
+// forClientReleases runs a subtest for each release that has a client.
+func forClientReleases(t *testing.T, test func(t *testing.T, old *release)) {
 	testenv.Exclusive(t)
+	for _, old := range clientReleases {
+		t.Run(old.name, func(t *testing.T) { test(t, old) })
+	}
+}
+
+func TestOldClient(t *testing.T) { forClientReleases(t, testOldClient) }
+
+func testOldClient(t *testing.T, old *release) {
 	c := newCluster(t, protocol.Replica{Groups: 4}, 1, 2, 3)
 	c.start(t, current)
 	c.awaitMaxLevel()
-	client, _ := connect(t, cee3eef, c, "")
+	client, _ := connect(t, old, c, "")
 	both := []string{"strict", "fast/x"}
 	for _, name := range both {
 		c[0].requireSees(client.acquire(name + "/of the client"))
@@ -41,20 +50,21 @@ func TestOldClient(t *testing.T) {
 }
 
 // A client keeps its lock while the replicas are upgraded, and then across its own restart, upgrade and downgrade.
-func TestOldClientWithIdentity(t *testing.T) {
-	testenv.Exclusive(t)
+func TestOldClientWithIdentity(t *testing.T) { forClientReleases(t, testOldClientWithIdentity) }
+
+func testOldClientWithIdentity(t *testing.T, old *release) {
 	c := newCluster(t, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries}, 1, 2, 3)
-	c.start(t, cee3eef)
+	c.start(t, old)
 	c.awaitMaxLevel()
 	identity := filepath.Join(t.TempDir(), "identity")
-	client, _ := connect(t, cee3eef, c, identity)
+	client, _ := connect(t, old, c, identity)
 	hold := client.acquire("held")
 	c.compact(t)
 	for _, r := range c {
 		r.restart(t, current)
 		client.must("Validate", hold)
 	}
-	for _, version := range []*release{cee3eef, current, cee3eef} {
+	for _, version := range []*release{old, current, old} {
 		client.must("Detach", none)
 		client.kill()
 		var resumed []protocol.Hold

@@ -31,10 +31,15 @@ var (
 		packageDir + "testdata/driver/api.go": "testdata/a7f6501/api.go",
 		"tuning.go":                           "testdata/a7f6501/tuning.go",
 	}}
-	cee3eef = &release{name: "cee3eef", env: []string{"GOWORK=auto"}} // its workspace supplies package remote
+	cee3eef  = &release{name: "cee3eef", env: []string{"GOWORK=auto"}} // its workspace supplies package remote
+	r0652077 = &release{name: "0652077", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/peers.go": "testdata/driver/peers.go",
+	}}
 	current = &release{name: "current"}
 
-	releases = []*release{a7f6501, cee3eef}
+	releases = []*release{a7f6501, cee3eef, r0652077}
+	// clientReleases are those that have package remote.
+	clientReleases = releases[1:]
 )
 
 func TestMain(m *testing.M) {

@@ -123,7 +123,7 @@ func TestBackups(t *testing.T) {
 		old    *release
 		groups int
 		id     uint64
-	}{{a7f6501, 1, 1}, {a7f6501, 4, largeID}, {cee3eef, 1, 1}, {cee3eef, 4, 1}} {
+	}{{a7f6501, 1, 1}, {a7f6501, 4, largeID}, {cee3eef, 1, 1}, {cee3eef, 4, 1}, {r0652077, 4, 1}} {
 		t.Run(fmt.Sprintf("%s/groups=%d/id=%d", test.old.name, test.groups, test.id), func(t *testing.T) {
 			c := newCluster(t, protocol.Replica{Groups: test.groups, TTL: backupTTL}, test.id)
 			c.start(t, test.old)

@@ -9,6 +9,7 @@ type Replica struct {
 	ID              uint64
 	Address, Listen string
 	Members         map[uint64]string // none: it joins
+	Peers           []string          // since 0652077; if set, ID and Members are ignored
 	Dir, Restore    string
 	Groups          int
 	TTL             time.Duration

@@ -36,12 +36,19 @@ type Driver struct {
 	holds sync.Map // protocol.Hold to *quorumlock.Hold
 }
 
+// usePeers is set by peers.go, which is left out for releases without Options.Peers.
+var usePeers func(*quorumlock.Options, []string)
+
 func (d *Driver) Open(r protocol.Replica, _ *protocol.None) (err error) {
-	d.node, err = open(r, quorumlock.Options{
+	options := quorumlock.Options{
 		ReplicaID: r.ID, Address: r.Address, Listen: r.Listen, Members: r.Members, Join: len(r.Members) == 0,
 		Dir: r.Dir, Restore: r.Restore, Groups: r.Groups,
 		SessionTTL: r.TTL, ElectionTimeout: 400 * time.Millisecond, Logger: slog.Default(),
-	})
+	}
+	if len(r.Peers) > 0 {
+		usePeers(&options, r.Peers)
+	}
+	d.node, err = open(r, options)
 	return err
 }
 
