@@ -23,6 +23,8 @@ type SchedulingMeter struct {
 
 	mu      sync.Mutex // nothing is taken with it held
 	filter  DelayFilter
+	peaks   DelayFilter // the highest timer lateness in each sample
+	samples int         // how many were begun
 	starved Hysteresis
 	sampler *Env          // that sleeps or yields for a sample; nil if none does
 	due     time.Duration // when it is to wake, as its Age counts
@@ -33,20 +35,14 @@ func NewSchedulingMeter(injected func() time.Duration) *SchedulingMeter {
 	return &SchedulingMeter{injected: injected}
 }
 
-// SleepAndSample is Sleep, and then takes one sample of the scheduling delay: how late the timer was, which shows a throttled
-// or stopped process, and how long a yield takes. The timer alone says too little, since the goroutine that it wakes runs next,
-// whereas one that the network or a system call wakes waits in the global run queue.
+// SleepAndSample sleeps for about d, and then takes one sample of the scheduling delay: how late timers were, which shows a
+// throttled or stopped process, and how long a yield takes. A timer alone says too little, since the goroutine that it wakes runs
+// next, whereas one that the network or a system call wakes waits in the global run queue.
 func (e *Env) SleepAndSample(d time.Duration) bool {
-	m, due := e.Scheduling, e.Age()+d
-	m.mu.Lock()
-	m.sampler, m.due = e, due
-	m.mu.Unlock()
-	if !e.Sleep(d) {
+	m := e.Scheduling
+	late, ok := e.timerLateness(d)
+	if !ok {
 		return false
-	}
-	late := max(e.Age()-due, 0)
-	if m.injected != nil {
-		late = 0
 	}
 	switch delay, changed := m.record(late, m.yield(), d, e.SustainTime()); {
 	case changed && m.Starved() > 0:
@@ -120,9 +116,9 @@ func (m *SchedulingMeter) Starved() time.Duration {
 // Worst returns the longest recent wait. It includes that of a sample which is overdue, since the sampler is starved too.
 func (m *SchedulingMeter) Worst() time.Duration {
 	m.mu.Lock()
-	worst, sampler, due := m.filter.Max(), m.sampler, m.due
+	worst, sampler, due := max(m.filter.Max(), m.peaks.Max()), m.sampler, m.due
 	m.mu.Unlock()
-	if sampler != nil && m.injected == nil {
+	if sampler != nil {
 		worst = max(worst, sampler.Age()-due)
 	}
 	return worst
