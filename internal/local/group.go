@@ -43,12 +43,16 @@ func newLocalGroup(ls *State, own *holder.Group) *Group {
 // lost is repeated: reads can get lost without a word.
 func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
 	ls, begun := g.local, g.local.Age()
+	timeout := ls.ElectionTimeout / 4 // it grows, since a follower's read takes two round trips
 	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
 		if err := ls.Err(); err != nil {
 			return err
 		}
-		try, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/4+ls.Scheduling.Allowance(raft.ReadWaits))
+		try, cancel := ls.Clock.WithTimeout(ctx, timeout+ls.Scheduling.Allowance(raft.ReadWaits))
 		err := question(try)
+		if try.Err() != nil {
+			timeout = min(2*timeout, ls.ElectionTimeout)
+		}
 		cancel()
 		if err == nil {
 			return nil

@@ -22,8 +22,9 @@ import (
 const (
 	// Each admission uses up an id. So an address gets AdmissionBurst at once, and then one in AdmissionPause election timeouts.
 	AdmissionBurst, AdmissionPause = 3, 30
-	// admissionWait is how long an applicant's query is kept waiting. The admission goes on, and a later query gets its result.
-	admissionWait = time.Second
+	// maxAdmissionWait bounds how long an applicant's query is kept waiting, since earlier releases give it three seconds in all.
+	// The admission goes on, and a later query gets its result.
+	maxAdmissionWait = time.Second
 )
 
 // applications are the admissions at this replica, by listed address.
@@ -46,7 +47,7 @@ func (ro *Roster) Admit(a raft.Applicant) raft.Admission {
 		return raft.Admission{Why: "it is not ready itself"}
 	}
 	app := ro.application(a)
-	ro.Sleep(admissionWait, app.done)
+	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), app.done)
 	select {
 	case <-app.done:
 	default:
@@ -81,10 +82,12 @@ func (ro *Roster) application(a raft.Applicant) *application {
 	all.current[a.Address] = app
 	ro.Go(func() {
 		defer close(app.done)
-		ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, time.Duration(2+len(ro.groups))*ro.LossTimeout())
-		defer cancel()
-		var err error
-		if app.result, err = ro.newChange().admit(ctx, a, limit); err != nil {
+		steps := 2 + len(ro.groups)
+		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.LossTimeout(), steps*promotionWaits, func(ctx context.Context) (err error) {
+			app.result, err = ro.newChange().admit(ctx, a, limit)
+			return err
+		})
+		if err != nil {
 			app.result = raft.Admission{Why: err.Error()}
 		}
 	})

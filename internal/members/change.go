@@ -265,10 +265,7 @@ func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 			return err
 		}
 		if next != nil {
-			try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout)
-			err = g.Engine.Change(try, m.Last, *next)
-			cancel()
-			if err == nil {
+			if err = g.tryChange(ctx, m.Last, *next); err == nil {
 				backoff = limits.MinBackoff
 				continue
 			}

@@ -30,7 +30,7 @@ func (ro *Roster) TransferLeadership(ctx context.Context, to uint64, numbers []i
 	}); err != nil {
 		return err
 	}
-	try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout)
+	try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits))
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.Engine.Transfer(try, to) })
 	switch {
@@ -53,7 +53,7 @@ func (g *memberGroup) offer(ctx context.Context, to uint64) error {
 	if err := g.Barrier(ctx); err != nil {
 		return err
 	}
-	try, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout)
+	try, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Allowance(transferWaits))
 	defer cancel()
 	if err := g.Engine.Transfer(try, to); err != nil {
 		g.roster.Log.Info("could not hand over leadership", "to", to, "err", err)
@@ -113,7 +113,7 @@ func (g *memberGroup) resign() {
 		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID() {
 			return
 		}
-		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2)
+		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2+g.roster.Scheduling.Allowance(transferWaits))
 		_ = g.Engine.Transfer(ctx, id) // or the next one
 		cancel()
 	}

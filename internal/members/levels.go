@@ -44,9 +44,7 @@ func (g *memberGroup) raise() {
 // vote too, or which of them speak no more than what is in force. Of one that is not
 // connected only minLevel is known: it may come back as what it was.
 func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
-	ctx, cancel := g.roster.Clock.WithTimeout(g.roster.Ctx, g.roster.ElectionTimeout)
-	defer cancel()
-	m, err := g.Engine.Membership(ctx)
+	m, err := g.tryMembership(g.roster.Ctx)
 	if err != nil {
 		return 0, nil, err
 	}

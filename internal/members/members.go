@@ -31,6 +31,7 @@ type Roster struct {
 	voting       chan struct{} // closed once a replica with a list of addresses votes
 	applications applications
 	history      history
+	timeouts     timeouts
 }
 
 // NewRoster returns the roster of a replica. It does nothing before Start is called.

@@ -206,7 +206,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 	if len(met) == 0 {
 		return
 	}
-	ctx, cancel := mon.Clock.WithTimeout(mon.Ctx, mon.ElectionTimeout)
+	ctx, cancel := mon.Clock.WithTimeout(mon.Ctx, mon.ElectionTimeout+mon.Scheduling.Allowance(raft.ReadWaits))
 	defer cancel()
 	m, err := mon.local.Groups[0].Engine.Membership(ctx)
 	if err != nil {

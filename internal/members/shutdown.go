@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
 // AwaitQuorumGone returns true once nobody is left who could end some sessions, and false
@@ -31,7 +33,10 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool 
 		if 2*(len(voters)-len(gone)) <= len(voters) {
 			return true
 		}
-		alive := ro.local.Host.Alive(ctx, voters)
+		// The host's own timeout grows while no majority answers, and would delay the checks above.
+		round, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Allowance(raft.GreetWaits))
+		alive := ro.local.Host.Alive(round, voters)
+		cancel()
 		there := 0
 		for _, id := range voters {
 			if alive[id] || departed[id] {

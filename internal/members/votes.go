@@ -30,9 +30,7 @@ func (ro *Roster) takeVotes() (done bool, err error) {
 // conditional.
 func (g *memberGroup) takeVote() (done bool, err error) {
 	ro, id := g.roster, g.roster.ReplicaID()
-	try, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout)
-	defer cancel()
-	m, err := g.Engine.Membership(try)
+	m, err := g.tryMembership(ro.Ctx)
 	if err != nil {
 		return false, err
 	}
@@ -48,7 +46,7 @@ func (g *memberGroup) takeVote() (done bool, err error) {
 	if err := g.mayVote(); err != nil {
 		return false, err
 	}
-	if err := g.Engine.Change(try, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
+	if err := g.tryChange(ro.Ctx, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
 		return false, err
 	}
 	if g.Index == 0 {
@@ -109,9 +107,7 @@ func (g *memberGroup) pair() {
 	if len(missing) == 0 {
 		return
 	}
-	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout)
-	defer cancel()
-	m, err := g.Engine.Membership(ctx)
+	m, err := g.tryMembership(ro.Ctx)
 	if err != nil {
 		ro.Log.Debug("members unknown", "err", err)
 		return

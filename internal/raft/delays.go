@@ -31,3 +31,6 @@ type DelayReport struct {
 
 // ReadWaits is how often a replica waits for a processor during one Barrier, at most.
 const ReadWaits = 6
+
+// GreetWaits is how often a replica waits for a processor while it connects to another and greets it.
+const GreetWaits = 8

@@ -150,7 +150,7 @@ type Events struct {
 	// Connected is given the other end of a stream that another replica has made. It may block: the
 	// stream ends when it returns.
 	Connected func(from uint64, s Stream)
-	// Admit is asked to make an empty directory a member. It may block for a second, and call the Host.
+	// Admit is asked to make an empty directory a member. It may block for up to a second, and call the Host.
 	Admit func(Applicant) Admission
 }
 

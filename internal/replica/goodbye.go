@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
-// goodbyeTime is how long a goodbye may take to a replica that could be reached before: a busy
-// machine takes a while to greet.
-const goodbyeTime = 3 * time.Second
+// goodbyeFactor is how many times longer a goodbye may take to a replica that could be reached before: it is sent only once, and a
+// busy machine takes a while to greet.
+const goodbyeFactor = 6
 
 // Goodbye tells all others that this incarnation ends. If a majority is down, a replica that does
 // not hear it cannot tell this one's end from a cut of the network, and waits for the TTL when
@@ -35,12 +36,12 @@ func (r *Replica) Goodbye() {
 		if r.where.book.Removed(id) {
 			continue
 		}
-		patience := goodbyeTime
-		if trouble[id] != nil {
-			patience = probeTime
+		timeout := max(r.try*3/4, minGreetTimeout)
+		if trouble[id] == nil {
+			timeout = goodbyeFactor * max(r.try/2, minGreetTimeout)
 		}
 		all.Go(func() {
-			if err := r.sendOnce(id, kindGoodbye, epoch, patience); err != nil {
+			if err := r.sendOnce(id, kindGoodbye, epoch, timeout+r.allowance(raft.GreetWaits)); err != nil {
 				r.logger.Debug("goodbye not sent", "to", id, "err", err)
 			}
 		})

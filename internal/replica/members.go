@@ -24,7 +24,8 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	if r.where.hasLeft(s.id) {
 		return raft.Membership{}, raft.ErrLeft
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.try) // the engine insists on a deadline
+	limit, begun := r.timeouts.membership.Next(r.try)+r.allowance(raft.ReadWaits), time.Now()
+	ctx, cancel := context.WithTimeout(ctx, limit) // the engine insists on a deadline
 	defer cancel()
 	answered := make(chan struct{})
 	defer close(answered)
@@ -36,6 +37,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		}
 	}()
 	all, err := r.host.SyncGetShardMembership(ctx, s.id)
+	r.timeouts.membership.Observe(limit, time.Since(begun), err == nil)
 	if err != nil {
 		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrUnknown, err))
 	}
@@ -101,32 +103,13 @@ func (r *Replica) known(ctx context.Context, replica uint64, voters map[uint64]s
 	return nil
 }
 
-// greet greets replicas, this one left out, and waits for probeTime at most.
-func (r *Replica) greet(ctx context.Context, replicas []uint64) (welcome []uint64, refused []*peer.Refusal) {
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
-	defer cancel()
-	at := make(map[uint64]string, len(replicas))
-	for _, id := range replicas {
-		if id != r.id {
-			at[id] = r.where.Address(id)
-		}
-	}
-	welcome, refused = r.peers.Probe(ctx, at)
-	for _, id := range welcome {
-		delete(at, id)
-	}
-	for id, addr := range at {
-		r.where.Failed(id, addr)
-	}
-	return welcome, refused
-}
-
 func (r *Replica) Introduce(ctx context.Context, replica uint64, address string) error {
 	if !r.enter() {
 		return raft.ErrClosed
 	}
 	defer r.leave()
 	members, _ := r.where.located()
+	begun := time.Now()
 	answer, _ := r.greet(ctx, append(members, replica)) // to hear what they know of it
 	at, heard := r.where.book.Address(replica), r.where.book.Heard(replica)
 	if replica == r.id {
@@ -134,7 +117,7 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	}
 	note := r.where.book.Introduce
 	if heard && !SameAddress(at, address) {
-		if replica == r.id || slices.Contains(answer, replica) || r.lately(replica) {
+		if replica == r.id || slices.Contains(answer, replica) || r.lately(replica, begun) {
 			return fmt.Errorf("%w: replica %d reports the address %q, not %q: to move it, restart it with another Address",
 				ErrMember, replica, at, address)
 		}
@@ -162,23 +145,24 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 		return alive
 	}
 	defer r.leave()
+	begun := time.Now()
 	welcome, _ := r.greet(ctx, replicas)
 	for _, id := range welcome {
 		alive[id] = true
 	}
 	for _, id := range replicas {
-		if r.lately(id) {
+		if r.lately(id, begun) {
 			alive[id] = true
 		}
 	}
 	return alive
 }
 
-// lately tells whether this replica, or one that it has greeted, heard another within the
-// last two election timeouts.
-func (r *Replica) lately(replica uint64) bool {
+// lately tells whether this replica, or one that it has greeted, heard another within the two election timeouts
+// before a round of greetings began, or since. The round itself may have taken longer than that.
+func (r *Replica) lately(replica uint64, begun time.Time) bool {
 	ago := r.peers.Heard(replica)
-	return ago >= 0 && ago < 2*r.try
+	return ago >= 0 && ago < 2*r.try+time.Since(begun)
 }
 
 func (r *Replica) Zone(replica uint64) string {

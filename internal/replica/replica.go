@@ -31,6 +31,8 @@ type Replica struct {
 	tick     time.Duration
 	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
+	timeouts struct{ greet, membership, callBack raft.Timeout }
+
 	forwarder *forwarder
 	delays    delayBook
 	repeater  heartbeatRepeater

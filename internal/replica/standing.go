@@ -41,18 +41,18 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 	return s
 }
 
-// callBackTime leaves the applicant's query time for the admission.
-const callBackTime = 1500 * time.Millisecond
-
 // verify calls an applicant back, which with TLS also proves that it has a certificate for its address.
 func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
 	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return SameAddress(listed, a.Address) })
 	if i < 0 {
 		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), callBackTime)
+	limit, begun := r.timeouts.callBack.Next(r.greetBase()*3/2)+r.allowance(raft.GreetWaits), time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	switch there := ask(ctx, r.peers, cfg, cfg.Peers[i], peer.Query{}); {
+	there := ask(ctx, r.peers, cfg, cfg.Peers[i], peer.Query{})
+	r.timeouts.callBack.Observe(limit, time.Since(begun), there.err == nil)
+	switch {
 	case there.err != nil:
 		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", there.address, there.err)
 	case there.Storage != a.Storage || there.isReplica():

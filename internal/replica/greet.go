@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/raft"
+)
+
+// minGreetTimeout leaves both ends time to sync their records of each other, however short the election timeout is.
+const minGreetTimeout = 500 * time.Millisecond
+
+// greetBase is the first timeout for a new connection, which takes up to three round trips.
+func (r *Replica) greetBase() time.Duration { return max(r.try, minGreetTimeout) }
+
+// greet greets replicas, this one left out, and returns when all have answered or its timeout has expired. That grows only if it
+// expires before a majority has answered: a dead host lets any timeout expire, and must not slow every later round.
+func (r *Replica) greet(ctx context.Context, replicas []uint64) (welcome []uint64, refused []*peer.Refusal) {
+	replicas = slices.Compact(slices.Sorted(slices.Values(replicas)))
+	needed := len(replicas)/2 + 1
+	if slices.Contains(replicas, r.id) {
+		needed--
+	}
+	limit, begun := r.timeouts.greet.Next(r.greetBase())+r.allowance(raft.GreetWaits), time.Now()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var (
+		mu  sync.Mutex
+		all sync.WaitGroup
+	)
+	for _, id := range slices.DeleteFunc(replicas, func(id uint64) bool { return id == r.id }) {
+		all.Go(func() {
+			addr := r.where.Address(id)
+			answered, refusals := r.peers.Probe(ctx, map[uint64]string{id: addr})
+			if len(answered) == 0 {
+				r.where.Failed(id, addr)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			welcome, refused = append(welcome, answered...), append(refused, refusals...)
+			if len(answered) > 0 && len(welcome) == needed {
+				r.timeouts.greet.Observe(limit, time.Since(begun), true)
+			}
+		})
+	}
+	all.Wait()
+	if len(welcome) < needed {
+		r.timeouts.greet.Observe(limit, time.Since(begun), false)
+	}
+	return welcome, refused
+}
