@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -59,34 +58,6 @@ func (g *memberGroup) offer(ctx context.Context, to uint64) error {
 		g.roster.Log.Info("could not hand over leadership", "to", to, "err", err)
 	}
 	return nil
-}
-
-// TransferAll has others lead what this one leads, for at most an election timeout: a cluster whose
-// leader just goes elects a new one in that time.
-func (ro *Roster) TransferAll(ctx context.Context) {
-	ctx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for _, g := range ro.groups {
-		all.Go(func() { g.handOver(ctx) })
-	}
-	all.Wait()
-}
-
-// handOver asks first whom the log needs least to catch up. The engine takes no entries while it waits for one to take over, and
-// asks the next one only after an election timeout: so there is one try that counts.
-func (g *memberGroup) handOver(ctx context.Context) {
-	for _, id := range g.Engine.Successors() {
-		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID() || ctx.Err() != nil {
-			return
-		}
-		if g.roster.local.Host.Departed()[id] {
-			continue
-		}
-		if err := g.offer(ctx, id); err != nil {
-			return
-		}
-	}
 }
 
 // resignLoop sees to it that this replica does not lead once it has stopped at a level

@@ -23,10 +23,11 @@ type Roster struct {
 	local    *local.State
 	monitor  *Monitor
 	groups   []*memberGroup
-	moved    chan struct{} // has a token when the members may have changed
-	left     chan struct{} // has a token when another replica has said goodbye
-	storage  [16]byte      // of this replica's directory; set by Start
-	minLevel byte          // see raft.Identity; likewise
+	moved    chan struct{}  // has a token when the members may have changed
+	left     chan struct{}  // has a token when another replica has said goodbye
+	changed  proc.Broadcast // rings at a goodbye, and when the leader of a group has changed
+	storage  [16]byte       // of this replica's directory; set by Start
+	minLevel byte           // see raft.Identity; likewise
 
 	voting       chan struct{} // closed once a replica with a list of addresses votes
 	applications applications
@@ -71,7 +72,13 @@ func (ro *Roster) OnMembers() {
 }
 
 // OnDeparted is called by the engine when another replica has said goodbye.
-func (ro *Roster) OnDeparted() { proc.Signal(ro.left) }
+func (ro *Roster) OnDeparted() {
+	proc.Signal(ro.left)
+	ro.changed.Notify()
+}
+
+// OnLeader is called when the leader of a group has changed.
+func (ro *Roster) OnLeader() { ro.changed.Notify() }
 
 // leading returns the groups that this replica leads.
 func (ro *Roster) leading() (groups []*memberGroup) {

@@ -36,6 +36,8 @@ func (h *pendingHost) Goodbye()                            { h.now().Goodbye() }
 func (h *pendingHost) Departed() map[uint64]bool           { return h.now().Departed() }
 func (h *pendingHost) Close() error                        { return h.now().Close() }
 
+func (h *pendingHost) DeclineLeadership(ctx context.Context) { h.now().DeclineLeadership(ctx) }
+
 func (h *pendingHost) Storages() (seen, paired map[uint64][16]byte) { return h.now().Storages() }
 
 func (h *pendingHost) Introduce(ctx context.Context, id uint64, address string) error {

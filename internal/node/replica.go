@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/backup"
@@ -152,6 +153,7 @@ func newReplica(c Config, engine *replica.Config) *replicaRole {
 }
 
 func (r *replicaRole) onLeader(group int, leader, term uint64) {
+	r.roster.OnLeader()
 	switch changed := r.local.Groups[group].OnLeader(leader, term); {
 	case changed && leader == 0:
 		r.monitor.OnLeaderless()
@@ -212,10 +214,13 @@ func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.
 func (r *replicaRole) shutdown(ctx context.Context) error {
 	r.fast.Leave(ctx)
 	deserted, err := r.local.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone)
+	r.roster.DeclineLeadership(ctx)
+	var goodbye sync.WaitGroup
+	goodbye.Go(r.local.Host.Goodbye) // now, so that a leader that has chosen this replica turns to the next
 	if err == nil && !deserted {
 		r.roster.TransferAll(ctx)
 	}
-	r.local.Host.Goodbye() // also when ctx has ended: it is short, and spares the others a wait
+	goodbye.Wait()
 	return errors.Join(err, r.local.Holder.Close())
 }
 

@@ -102,6 +102,10 @@ type Host interface {
 	// Delays returns the latest report of each replica. Those of an older version make none.
 	Delays() map[uint64]DelayReport
 
+	// DeclineLeadership makes this replica refuse leadership transfers from now on. It returns once those that it has already
+	// accepted have succeeded or failed, or ctx has ended.
+	DeclineLeadership(ctx context.Context)
+
 	// Goodbye tells the others that this replica ends now, as far as they can be told in
 	// a moment.
 	Goodbye()

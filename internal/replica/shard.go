@@ -21,7 +21,8 @@ type shard struct {
 	fsm     *fsm
 	session *client.Session
 
-	gatherer gatherer
+	gatherer  gatherer
+	transfers transfers
 
 	leads   atomic.Pointer[leadership]
 	changed chan struct{} // closed and replaced at each change of leads, with r.mu held
@@ -182,6 +183,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	}
 	s.heir.Store(to)
 	defer s.heir.CompareAndSwap(to, 0)
+	s.redirect(ctx, to)
 	again := time.NewTicker(r.try)
 	defer again.Stop()
 	for {

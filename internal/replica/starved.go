@@ -35,7 +35,7 @@ func (s *shard) addressee() uint64 {
 	return leader
 }
 
-// observe sees what the engine is about to hear.
+// observe sees what the engine is about to hear, and cancels the requests to take over that this replica declines.
 func (r *Replica) observe(batch raftpb.MessageBatch) {
 	r.repeater.heard(batch)
 	r.repeatTimeoutNow(batch)
@@ -49,6 +49,10 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {
 			continue
 		}
+		if m := &batch.Requests[i]; !r.shard(m.ShardID).transfers.accept(m) {
+			m.Type = raftpb.NoOP
+			continue
+		}
 		m, envelope, heard := batch.Requests[i], batch, time.Now()
 		for _, after := range []time.Duration{r.try / 200, r.try / 40, r.try / 8} {
 			time.AfterFunc(after, func() { r.deliverTimeoutNow(envelope, m, heard) })
@@ -56,10 +60,13 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	}
 }
 
+// timeoutNowWindow is for how long after its arrival a request to take over may be delivered again.
+func (r *Replica) timeoutNowWindow() time.Duration { return r.try / 3 }
+
 // deliverTimeoutNow delivers m in the envelope of batch, unless the transfer is over. A timer may be late, and a leader that has
 // given the transfer up would be deposed by a replica that lacks its newest entries.
 func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, heard time.Time) {
-	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(heard) < r.try/3 {
+	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(heard) < r.timeoutNowWindow() {
 		batch.Requests = []raftpb.Message{m}
 		r.deliver(batch)
 	}

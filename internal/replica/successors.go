@@ -41,6 +41,13 @@ func (e *echo) heard(batch raftpb.MessageBatch) {
 	}
 }
 
+// position returns the last entry of a group's log that a follower has confirmed.
+func (e *echo) position(shard, follower uint64) uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.confirmed[raftio.GetNodeInfo(shard, follower)]
+}
+
 // offer notes that a follower is being sent the snapshot with this index.
 func (e *echo) offer(shard, follower, index uint64) {
 	e.mu.Lock()

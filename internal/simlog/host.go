@@ -62,6 +62,9 @@ func (p *peers) Removed(id uint64) (yes bool) {
 	return yes
 }
 
+// DeclineLeadership has nothing to wait for: a transfer takes no time.
+func (h host) DeclineLeadership(context.Context) {}
+
 func (h host) Goodbye() {
 	s := h[0].sim
 	s.Mu.Lock()
