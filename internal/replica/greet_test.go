@@ -1,0 +1,62 @@
+package replica
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// slowDials returns three replicas, and a function that delays the first one's new connections to another.
+func slowDials(t *testing.T) (first *Replica, delay func(to uint64, by time.Duration)) {
+	c := newSimulatedReplicas(t, 3)
+	delays := make(map[string]*atomic.Int64)
+	for _, o := range c.options {
+		delays[o.Address] = new(atomic.Int64)
+	}
+	c.change(1, func(o *Config) {
+		hardware := *o.Hardware
+		hardware.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			select {
+			case <-time.After(time.Duration(delays[address].Load())):
+				return c.network.Dial(ctx, address)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		o.Hardware = &hardware
+	})
+	c.openAll()
+	c.propose(1, "met by all")
+	c.settle()
+	return c.running[1].host.(*Replica), func(to uint64, by time.Duration) { delays[c.options[to].Address].Store(int64(by)) }
+}
+
+func TestGreetTimeoutGrowsUntilAMajorityAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, delay := slowDials(t)
+		delay(2, r.greetBase()*3/2)
+		delay(3, r.greetBase()*3/2)
+		welcome, _ := r.greet(t.Context(), []uint64{1, 2, 3})
+		require.Empty(t, welcome)
+		welcome, _ = r.greet(t.Context(), []uint64{1, 2, 3})
+		require.ElementsMatch(t, []uint64{2, 3}, welcome)
+	})
+}
+
+func TestDeadHostDoesNotGrowTheGreetTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, delay := slowDials(t)
+		delay(3, time.Hour)
+		for range 3 {
+			begun := time.Now()
+			welcome, _ := r.greet(t.Context(), []uint64{1, 2, 3})
+			require.Equal(t, []uint64{2}, welcome)
+			require.Equal(t, r.greetBase(), time.Since(begun))
+		}
+	})
+}
