@@ -185,11 +185,18 @@ func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
 // replicas are down or have shut down for a majority, or when no majority was heard for the
 // TTL, after which the locks are free anyway. So all replicas can be stopped at the same
 // time. Their locks are free once they run again, at the latest after the TTL.
+//
+// A disk that hangs does not keep Shutdown from returning when ctx ends. The error then
+// matches ctx's error, and the replica is still stopping in the background: its holds are
+// lost, its calls return ErrClosed and its port is closed, but its directory stays locked.
+// Call Close to wait for the end. After ctx has ended, Shutdown waits for a stop that is
+// not known to hang for at most a second.
 func (n *Node) Shutdown(ctx context.Context) error { return n.impl().Shutdown(ctx) }
 
 // Close stops the node at once. Its holds are lost, its calls return ErrClosed, and no
 // goroutine of it is left when Close returns. The cluster is not told: the locks are free
 // within the TTL, or when this replica starts again. Shutdown frees them at once. Close is
 // idempotent, and every call waits for the end. The node's callbacks may call it. It does
-// not wait for them, except for the Logger's handler, for at most a second.
+// not wait for them, except for the Logger's handler, for at most a second. It does wait
+// for a write to the disk, however long that hangs.
 func (n *Node) Close() error { return n.impl().Close() }

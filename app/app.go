@@ -31,7 +31,8 @@ const (
 //
 //  1. The server accepts no more requests, and the contexts of the jobs end. Requests and jobs under way finish, with their
 //     locks. They have 10 s for that. Then connections are closed.
-//  2. The node shuts down: it gives back its locks and hands over leadership, within 15 s.
+//  2. The node shuts down: it gives back its locks and hands over leadership, within 15 s. If its disk hangs, Serve returns
+//     an error then, and a later Node.Close waits for the disk.
 //
 // So the program needs 25 s between SIGTERM and SIGKILL at most. Serve returns nil after that. The same happens when the
 // server or a job fails, or the node can never become ready, and Serve returns that error. A job that returns nil has

@@ -26,6 +26,7 @@ const (
 type DelayWatch struct {
 	*proc.Env
 	local *local.State
+	dir   string
 	// Outpaced rings after each sample while Slow holds.
 	Outpaced proc.Broadcast
 
@@ -52,12 +53,17 @@ func (w *DelayWatch) Synced(took time.Duration) {
 
 // loop samples seldom while all is well, since an idle replica wakes for each sample. onChange is called when Slow has changed.
 func (w *DelayWatch) loop(onChange func(slow bool)) {
+	var stall time.Duration
 	for pause := w.LossTimeout() / 6; w.SleepAndSample(pause); {
+		before := stall
+		stall = w.stall()
+		w.logStall(before, stall)
 		peers := w.local.Host.Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
 			return id == w.ReplicaID() || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
 		})
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
+		report.Stall = stall
 		w.local.Host.ReportDelays(report)
 		if changed {
 			onChange(w.Slow())

@@ -30,6 +30,9 @@ type Monitor struct {
 	quorum       quorumMonitor
 	waiting      map[uint64]bool // replicas that tellWaiting has logged
 
+	lastHealth  atomic.Pointer[locktype.Health]
+	blockedView atomic.Pointer[chan struct{}] // closed when the read that Status last gave up on has ended
+
 	wait        atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
 	waitWarning time.Duration                // at which age an unchanged wait is warned of; 0 once it was. Of SetWait alone
 	heals       bool                         // it has a list of addresses
@@ -41,7 +44,7 @@ func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
 	if mon.heals = len(cfg.Peers) > 0; mon.heals {
 		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
 	}
-	mon.Delays = &DelayWatch{Env: ls.Env, local: ls}
+	mon.Delays = &DelayWatch{Env: ls.Env, local: ls, dir: cfg.Dir}
 	mon.quorum.leaderless = make(chan struct{}, 1)
 	mon.quorum.ctx, mon.quorum.lose = context.WithCancelCause(context.Background())
 	return mon
@@ -73,17 +76,6 @@ func (mon *Monitor) SetWait(w replica.Wait) {
 	}
 }
 
-// AddStatus fills in the health, the voters and the warnings about them.
-func (mon *Monitor) AddStatus(s *locktype.Status) {
-	s.Health, s.Voters, s.Unreachable = mon.health(), maps.Clone(mon.local.Groups[0].Engine.Members()), mon.local.Host.Unreachable()
-	for _, risk := range mon.risks(s.Voters) {
-		s.Warnings = append(s.Warnings, risk.what)
-	}
-	if own := mon.Delays.Own(); mon.Delays.Slow() && own.Scheduling < proc.StarvedAbove && own.Sync >= proc.StarvedAbove {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))
-	}
-}
-
 // Poll implements health.Source.
 func (mon *Monitor) Poll() locktype.Health {
 	mon.noteOutage()
@@ -108,6 +100,9 @@ func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 		} else { // it may be slower to start
 			r.Reachable = c.Err == nil || mon.local.Holder.IsReady() && mon.Age() < mon.LossTimeout()
 		}
+		if err := mon.Delays.peerStall(id); err != nil { // its reports are heard, but it takes no part
+			r.Reachable, r.Err = false, err
+		}
 		all = append(all, r)
 	}
 	return all
@@ -118,17 +113,28 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
 	h := health.Assess(mon.Voters(), mon.local.Holder.IsReady(),
 		silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
-	if err := mon.Err(); err != nil {
-		h.Level, h.Summary = locktype.HealthFailed, err.Error()
-		return h
+	if !mon.markFailed(&h) {
+		mon.explain(&h)
 	}
-	mon.explain(&h)
+	last := h
+	last.Replicas = slices.Clone(h.Replicas) // the caller may change its own
+	mon.lastHealth.Store(&last)
 	return h
+}
+
+// markFailed replaces the verdict if the node has ended, and reports whether it has.
+func (mon *Monitor) markFailed(h *locktype.Health) bool {
+	err := mon.Err()
+	if err != nil {
+		h.Level, h.Summary = locktype.HealthFailed, err.Error()
+	}
+	return err != nil
 }
 
 // explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
 func (mon *Monitor) explain(h *locktype.Health) {
 	switch w := mon.wait.Load(); {
+	case mon.blameDisk(h):
 	case w != nil && h.Voters == 0:
 		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoMajority {
 			h.Level = locktype.HealthNoMajority
@@ -229,7 +235,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 // WarnNoMajority implements health.Source.
 func (mon *Monitor) WarnNoMajority(h *locktype.Health) {
 	text := "nothing can be locked"
-	if !mon.local.Holder.IsReady() && h.Voters > 0 && !mon.heals {
+	if !mon.local.Holder.IsReady() && h.Voters > 0 && !mon.heals && mon.Delays.stall() == 0 {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
 	mon.Log.Warn(text, "replica", mon.ReplicaID(), "health", h.String())

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/backup"
@@ -34,6 +33,7 @@ type replicaRole struct {
 	certificates *peer.Certificates // nil without TLS
 	heals        bool               // it has a list of addresses
 	open         Opener
+	listener     listenerSlot
 	restore      *backup.Restoration // nil without a backup
 }
 
@@ -49,7 +49,7 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 		}
 	}
 	r := newReplica(c, &engine)
-	r.open, r.restore = open, restore
+	r.open, r.restore, engine.OnListen = open, restore, r.listener.set
 	n := newNode(r.local.Holder, r.fast.Tier, r.fast, c.Tracer, r)
 	begin := r.openNow
 	if engine.ReplicaID == 0 {
@@ -208,20 +208,6 @@ func (r *replicaRole) hosting(caller *link.Caller) link.NumberedHosting {
 
 func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
 	return r.monitor.WithQuorum(ctx)
-}
-
-// shutdown gives up, in this order, the slots, the sessions and the leadership: each needs what comes after it.
-func (r *replicaRole) shutdown(ctx context.Context) error {
-	r.fast.Leave(ctx)
-	deserted, err := r.local.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone)
-	r.roster.DeclineLeadership(ctx)
-	var goodbye sync.WaitGroup
-	goodbye.Go(r.local.Host.Goodbye) // now, so that a leader that has chosen this replica turns to the next
-	if err == nil && !deserted {
-		r.roster.TransferAll(ctx)
-	}
-	goodbye.Wait()
-	return errors.Join(err, r.local.Holder.Close())
 }
 
 func (r *replicaRole) detach(context.Context) error { return errNotResumable }

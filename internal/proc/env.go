@@ -22,7 +22,7 @@ type Env struct {
 	start   time.Time     // just before it was opened
 	stop    context.CancelFunc
 	leave   context.CancelFunc
-	closing sync.Once
+	closing atomic.Bool   // not a sync.Once, whose waiters would stop the clock of a synctest bubble
 	closed  chan struct{} // closed when Close has done all it does
 
 	// Every call reads the fields above without Mu, whose cache line comes from another processor each time.
@@ -69,15 +69,16 @@ func (e *Env) StopLocked(err error) bool {
 }
 
 // Finish waits for the goroutines of a node that has stopped, and then calls release, once. Every call waits for that.
-func (e *Env) Finish(release func() error) (err error) {
-	e.closing.Do(func() {
-		defer close(e.closed)
-		e.leave()
-		e.Goroutines.Wait()
-		err = release()
-		logqueue.Flush(e.Log, flushTime)
-	})
-	<-e.closed
+func (e *Env) Finish(release func() error) error {
+	if e.closing.Swap(true) {
+		<-e.closed
+		return nil
+	}
+	defer close(e.closed)
+	e.leave()
+	e.Goroutines.Wait()
+	err := release()
+	logqueue.Flush(e.Log, flushTime)
 	return err
 }
 

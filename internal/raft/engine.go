@@ -102,6 +102,10 @@ type Host interface {
 	// Delays returns the latest report of each replica. Those of an older version make none.
 	Delays() map[uint64]DelayReport
 
+	// PendingWrite returns for how long a write that is under way has waited for the disk, or 0. It never blocks, and also works
+	// during Close. Writes other than the log's count from the first call that finds them.
+	PendingWrite() time.Duration
+
 	// DeclineLeadership makes this replica refuse leadership transfers from now on. It returns once those that it has already
 	// accepted have succeeded or failed, or ctx has ended.
 	DeclineLeadership(ctx context.Context)

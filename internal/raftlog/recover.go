@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/lni/vfs"
 )
@@ -15,6 +16,7 @@ import (
 // nothing that was ever acknowledged is left out in silence.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
 	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, nodes: make(index), sequence: 1}
+	s.writing.epoch = time.Now()
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
@@ -30,6 +32,7 @@ func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
 // stopped process has left. A Store that is open to read takes no writes.
 func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
 	s := &Store{fs: fs, dir: dir, nodes: make(index), sequence: 1, toRead: true}
+	s.writing.epoch = time.Now()
 	if err := s.open(); err != nil {
 		_ = s.release()
 		return nil, fmt.Errorf("raftlog: %s: %w", dir, err)

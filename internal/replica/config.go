@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"time"
@@ -31,6 +32,9 @@ type Config struct {
 	// Allowance returns what a timeout needs in addition if what it bounds waits so many times for a processor. It may be nil.
 	Allowance func(waits int) time.Duration
 
+	// OnListen is given each listener, so that it can be closed while its owner waits for the disk. It may be nil.
+	OnListen func(io.Closer)
+
 	// Paced reports whether an entry is of a proposer that pauses between its proposals under load. It may be nil.
 	Paced func(entry []byte) bool
 
@@ -46,7 +50,12 @@ type Config struct {
 	Hardware *lab.Hardware // of package locktest; nil for the machine's own
 }
 
-func (c *Config) listen() (net.Listener, error) {
+func (c *Config) listen() (l net.Listener, err error) {
+	defer func() {
+		if err == nil && c.OnListen != nil {
+			c.OnListen(l)
+		}
+	}()
 	if c.Hardware != nil {
 		return c.Hardware.Listen(c.Listen)
 	}

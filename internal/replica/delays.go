@@ -37,7 +37,7 @@ type datedDelays struct {
 // isNews reports whether others are to hear of a change at once: they might hand something to a replica that has become slow.
 func isNews(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+newsworthy || now.Sync >= 2*before.Sync+newsworthy ||
-		now.Resting != before.Resting || now.RelievedOf != before.RelievedOf
+		(now.Stall > 0) != (before.Stall > 0) || now.Resting != before.Resting || now.RelievedOf != before.RelievedOf
 }
 
 // note keeps a report unless a later one is known.
@@ -74,14 +74,15 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	r.delays.note(r.id, raft.DelayReport{Delays: d})
 	leader, _ := r.shards[0].Leader()
 	every := r.try * 9 / 10
-	if d.Total() < newsworthy { // an idle leader wakes for each report
+	if d.Total() < newsworthy && d.Stall == 0 { // an idle leader wakes for each report
 		every *= 3
 	}
 	if r.carrier.isolated.Load() || !r.delays.due(leader, d, every) {
 		return
 	}
 	receivers := []uint64{leader}
-	if r.allowance(1) > r.try/10 { // any of them may lead next, and by then it is late for the several waits of a handshake
+	// For a starved replica it is late for a handshake once another one leads. One whose disk is stalled never learns of that.
+	if r.allowance(1) > r.try/10 || d.Stall > 0 {
 		receivers = ids(r.shards[0].Members())
 	}
 	text, _ := json.Marshal(d)

@@ -33,9 +33,10 @@ type Replica struct {
 
 	timeouts struct{ greet, membership, callBack raft.Timeout }
 
-	forwarder *forwarder
-	delays    delayBook
-	repeater  heartbeatRepeater
+	forwarder   *forwarder
+	delays      delayBook
+	recordProbe lockProbe
+	repeater    heartbeatRepeater
 
 	schedulingAllowance func(waits int) time.Duration // Config.Allowance
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -61,6 +62,8 @@ func (p *peers) Removed(id uint64) (yes bool) {
 	p.note(func(p *peers) { yes = p.left[id] == p.groups })
 	return yes
 }
+
+func (h host) PendingWrite() time.Duration { return 0 }
 
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}
