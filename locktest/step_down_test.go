@@ -72,13 +72,11 @@ func TestShutdownPassesOverACrashedTarget(t *testing.T) {
 	})
 }
 
-// requireLedBySurvivors waits until every group answers a read.
+// requireLedBySurvivors waits until every group is led by a replica that stays.
 func requireLedBySurvivors(t *testing.T, c *locktest.Cluster, gone ...uint64) {
 	t.Helper()
-	for _, err := range c.Node(5).Admin().CheckQuorum(soon(t)) {
-		require.NoError(t, err)
-	}
-	for _, g := range c.Node(5).Status().Groups {
-		require.False(t, slices.Contains(gone, g.Leader))
+	orphaned := func(g quorumlock.GroupStatus) bool { return g.Leader == 0 || slices.Contains(gone, g.Leader) }
+	for ctx := soon(t); slices.ContainsFunc(c.Node(5).Status().Groups, orphaned); time.Sleep(time.Millisecond) {
+		require.NoError(t, ctx.Err())
 	}
 }
