@@ -25,18 +25,22 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		return raft.Membership{}, raft.ErrLeft
 	}
 	limit, begun := r.timeouts.membership.Next(r.try)+r.allowance(raft.ReadWaits), time.Now()
-	ctx, cancel := context.WithTimeout(ctx, limit) // the engine insists on a deadline
+	ctx, stop := context.WithTimeout(ctx, limit)
+	defer stop()
+	if err := ctx.Err(); err != nil {
+		return raft.Membership{}, fmt.Errorf("%w: %w", raft.ErrUnknown, err)
+	}
+	// The engine rounds a deadline down to ticks. It gets a later one, so that a caller can tell from its ctx that time ran out.
+	read, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.patience(ctx))
 	defer cancel()
-	answered := make(chan struct{})
-	defer close(answered)
 	go func() { // the engine is closed only when nobody calls it any more
 		select {
 		case <-r.closing:
-			cancel()
-		case <-answered:
+		case <-ctx.Done():
 		}
+		cancel()
 	}()
-	all, err := r.host.SyncGetShardMembership(ctx, s.id)
+	all, err := r.host.SyncGetShardMembership(read, s.id)
 	r.timeouts.membership.Observe(limit, time.Since(begun), err == nil)
 	if err != nil {
 		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrUnknown, err))
