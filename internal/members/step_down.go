@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -42,9 +43,11 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	if g.Barrier(read) != nil {
 		return
 	}
+	timeout := g.roster.ElectionTimeout / 2
 	for to := g.nextTarget(tried); to != 0 && g.leads() && ctx.Err() == nil; to = g.nextTarget(tried) {
 		tried[to] = true
-		g.transferTo(ctx, to)
+		g.transferTo(ctx, to, timeout)
+		timeout = g.roster.ElectionTimeout // a later target needs a new connection, and passing it over too early splits the vote
 	}
 }
 
@@ -66,7 +69,7 @@ func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
 
 // transferTo returns once another replica leads, or the target has said goodbye or has not campaigned in time. While a campaign is
 // under way it waits, since this replica's vote may be needed.
-func (g *memberGroup) transferTo(ctx context.Context, to uint64) {
+func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Duration) {
 	ro := g.roster
 	var request sync.WaitGroup
 	defer request.Wait()
@@ -76,8 +79,8 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64) {
 		defer cancel()
 		_ = g.Engine.Transfer(ctx, to) // the loop below sees the outcome
 	})
-	timeout := ro.Clock.Timer(ro.ElectionTimeout/2 + ro.Scheduling.Allowance(transferWaits))
-	defer timeout.Stop()
+	timer := ro.Clock.Timer(timeout + ro.Scheduling.Allowance(transferWaits))
+	defer timer.Stop()
 	for expired := false; ; {
 		changed := ro.changed.Wait()
 		switch leader, _ := g.Engine.Leader(); {
@@ -91,7 +94,7 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64) {
 		}
 		select {
 		case <-changed:
-		case <-timeout.C:
+		case <-timer.C:
 			expired = true
 		case <-ctx.Done():
 		}
