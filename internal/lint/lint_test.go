@@ -54,6 +54,7 @@ var mayImport = map[string][]string{
 	"internal/harm":                {},                                                  // for tests and examples/torture only
 	"internal/redistest":           {},                                                  // for tests only
 	"internal/testca":              {},                                                  // for tests only
+	"internal/simnet":              {},                                                  // for tests only
 	"internal/soak":                {},                                                  // runs the test binary, and imports nothing of it
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
 	"internal/link":                {"internal/raft", "fencing"},
@@ -401,7 +402,7 @@ func noSleep(f *file) (wrong []string) {
 const historyJudge = "examples/torture"
 
 // forTests are packages that only tests import.
-var forTests = []string{"locktest", "internal/testcluster", "internal/redistest", "internal/testenv", "internal/simlog", "internal/simtest", "internal/lockfsm/lockfsmtest"}
+var forTests = []string{"locktest", "internal/testcluster", "internal/redistest", "internal/testenv", "internal/simlog", "internal/simnet", "internal/simtest", "internal/lockfsm/lockfsmtest"}
 
 // noTestLibraries: what only tests need must not reach the binaries of users.
 func noTestLibraries(f *file) (wrong []string) {
