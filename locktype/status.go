@@ -18,7 +18,7 @@ type Status struct {
 	Sessions  int               // of this process
 	Holds     int               // of this process, until the cluster has freed them; a hold on names in several groups counts in each
 	Waits     int               // acquires of this process that the cluster has not answered yet, likewise
-	Warnings  []string          // conditions that need attention: voters are missing, the loss of one zone would take the majority, ElectionTimeout differs between replicas, a job cannot be claimed because a clock was ahead, this process is starved of CPU, its disk is slow
+	Warnings  []string          // conditions that need attention: voters are missing, the loss of one zone would take the majority, ElectionTimeout differs between replicas, a job cannot be claimed because a clock was ahead, this process is starved of CPU, its disk is slow, a process of another cluster was refused, a snapshot transfer takes long
 	Level     int               // the feature level in force, as seen here: a replica that does not support it stops
 	MaxLevel  int               // the highest feature level that this version supports
 	Err       error             // why this node has failed or ended, or nil

@@ -65,6 +65,7 @@ func (h *Host) Zone(uint64) string                            { return "" }
 func (h *Host) Elections() map[uint64]time.Duration           { return nil }
 func (h *Host) Places() map[uint64]string                     { return nil }
 func (h *Host) Storages() (seen, paired map[uint64][16]byte)  { return nil, nil }
+func (h *Host) Warnings() []string                            { return nil }
 func (h *Host) Unreachable() map[uint64]error                 { return nil }
 func (h *Host) LastContacts([]uint64) map[uint64]raft.Contact { return nil }
 func (h *Host) Levels() map[uint64]byte                       { return nil }

@@ -40,7 +40,7 @@ var mayImport = map[string][]string{
 	"internal/ports":               {},                                                                                                                                                                                    // for tests and examples only
 	"internal/testenv":             {"internal/raft", "internal/ports"},                                                                                                                                                   // for tests only
 	"internal/testcluster":         {".", "internal/lab", "internal/peer", "internal/probe", "internal/raft", "internal/replica", "internal/simlog", "internal/simtest", "internal/testenv", "internal/wire", "locktest"}, // for tests only
-	"internal/peer":                {"internal/typed"},
+	"internal/peer":                {"internal/raft", "internal/typed"},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
 	"internal/replica":             {"internal/errs", "internal/lab", "internal/logqueue", "internal/peer", "internal/raft", "internal/raftlog"},
@@ -51,9 +51,10 @@ var mayImport = map[string][]string{
 	"internal/minversions":         {},
 	"internal/lint":                {},
 	"internal/apicheck":            {},
-	"internal/harm":                {},                                                  // for tests and examples/torture only
-	"internal/redistest":           {},                                                  // for tests only
-	"internal/testca":              {},                                                  // for tests only
+	"internal/harm":                {}, // for tests and examples/torture only
+	"internal/redistest":           {}, // for tests only
+	"internal/testca":              {}, // for tests only
+	"internal/nettest":             {},
 	"internal/simnet":              {},                                                  // for tests only
 	"internal/soak":                {},                                                  // runs the test binary, and imports nothing of it
 	"internal/lab":                 {"internal/peer", "internal/raft", "internal/link"}, // the hardware and the engines of tests
@@ -154,6 +155,7 @@ var maySleep = map[string]string{
 	"internal/simlog/trouble.go":       "it runs in bubbles of testing/synctest",
 	"internal/lab/slow_disk.go":        "the delay is the fault",
 	"internal/simtest/simtest.go":      "it runs in bubbles of testing/synctest",
+	"internal/nettest/cluster_test.go": "it runs in bubbles of testing/synctest",
 	"internal/proctest/child_test.go":  "a process that works in small steps until it is stopped; nothing waits for it",
 	"internal/testenv/testenv.go":      "load that leaves the processors to what it is a load on; nothing waits for it",
 	"internal/replica/replica_test.go": "a caller that pauses before it tries again, as real ones do",

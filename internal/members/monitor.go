@@ -100,6 +100,9 @@ func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 		} else { // it may be slower to start
 			r.Reachable = c.Err == nil || mon.local.Holder.IsReady() && mon.Age() < mon.LossTimeout()
 		}
+		if r.Reachable && c.CatchingUp != "" {
+			r.Reachable, r.Err = false, errors.New(c.CatchingUp)
+		}
 		if err := mon.Delays.peerStall(id); err != nil { // its reports are heard, but it takes no part
 			r.Reachable, r.Err = false, err
 		}

@@ -31,6 +31,7 @@ func (mon *Monitor) AddStatus(s *locktype.Status) {
 	for _, risk := range v.risks {
 		s.Warnings = append(s.Warnings, risk.what)
 	}
+	s.Warnings = append(s.Warnings, mon.local.Host.Warnings()...)
 	switch own, stall := mon.Delays.Own(), mon.Delays.stall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // whose summary is a warning already
 		s.Warnings = append(s.Warnings, mon.stallText(stall))

@@ -28,6 +28,7 @@ func (h *pendingHost) Group(i int) raft.Engine             { return pendingEngin
 func (h *pendingHost) Zone(id uint64) string               { return h.now().Zone(id) }
 func (h *pendingHost) Elections() map[uint64]time.Duration { return h.now().Elections() }
 func (h *pendingHost) Places() map[uint64]string           { return h.now().Places() }
+func (h *pendingHost) Warnings() []string                  { return h.now().Warnings() }
 func (h *pendingHost) Unreachable() map[uint64]error       { return h.now().Unreachable() }
 func (h *pendingHost) Levels() map[uint64]byte             { return h.now().Levels() }
 func (h *pendingHost) ReportDelays(d raft.Delays)          { h.now().ReportDelays(d) }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -146,6 +147,13 @@ func (b *Book) WantsVote(replica uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.records[replica].noVote
+}
+
+// storage returns the storage that is known for replica, or zero.
+func (b *Book) storage(replica uint64) Storage {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return cmp.Or(b.Pairs()[replica], b.records[replica].storage)
 }
 
 // Heard tells whether replica has ever spoken for itself, to this one or to another.

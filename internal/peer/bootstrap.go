@@ -18,7 +18,11 @@ func (t *Transport) differs(h *hello) error {
 	default:
 		return nil
 	}
-	t.cfg.Refused(&Refusal{Code: code, By: h.Replica, Text: why(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped})
+	theirs := &Refusal{Code: code, By: h.Replica, Text: why(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
+	if !h.credible {
+		theirs = t.doubted(theirs)
+	}
+	t.cfg.Refused(theirs)
 	return &Refusal{Code: code, By: self.Replica, Text: why(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
 }
 

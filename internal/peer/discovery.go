@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -75,33 +74,41 @@ func (s *Storage) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Discover sends a query to addr. With TLS, the answer needs a certificate for that host, or for the replica that answers.
-func (t *Transport) Discover(ctx context.Context, addr string, q Query) (s Standing, err error) {
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout+t.greetAllowance())
-	defer cancel()
-	defer context.AfterFunc(t.ctx, cancel)()
-	raw, err := t.connect(ctx, addr)
+// Discover sends a query to addr. Only a process that has this cluster name and advertises addr may answer. With TLS it
+// needs a certificate for that host, or for the replica that answers.
+func (t *Transport) Discover(ctx context.Context, addr string, q Query) (Standing, error) {
+	r := race[Standing]{handshake: func(ctx context.Context, raw net.Conn) (Standing, error) {
+		defer func() { _ = raw.Close() }()
+		return t.discover(ctx, raw, addr, q)
+	}}
+	if q.Applicant != nil { // the member has just answered, and now calls back and asks the log
+		r.timeout = t.base(maxHandshake)
+	}
+	return r.run(ctx, t, addr)
+}
+
+func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (s Standing, err error) {
+	var leaf *x509.Certificate // which is judged once it is known who answers
+	conn, err := t.handshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
 	if err != nil {
 		return s, err
 	}
-	defer func() { _ = raw.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	tune(raw)
-	var leaf *x509.Certificate // which is judged once it is known who answers
-	conn, err := t.handshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
-	var payload []byte
-	if err == nil {
-		payload, err = query(conn, q)
-	}
+	payload, err := query(conn, q)
 	switch {
 	case err != nil:
-		return Standing{}, cmp.Or(ctx.Err(), err)
+		return s, err
 	case json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxFounding:
 		return Standing{}, errForeign
 	case leaf != nil:
 		if err := speaksFor(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
 			return Standing{}, err
 		}
+	}
+	switch {
+	case s.Cluster != t.cfg.Self.Cluster:
+		return Standing{}, fmt.Errorf("it is of cluster %q", s.Cluster)
+	case !sameAddress(s.Address, addr):
+		return Standing{}, fmt.Errorf("the process there has the address %q", s.Address)
 	}
 	return s, nil
 }
@@ -154,15 +161,6 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 		_, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 		return u.Scheme == uriScheme && u.Host == cluster && err == nil
 	})
-}
-
-// FoundedApart reports whether two replicas are known to be of different bootstraps.
-func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }
-
-// foundedApart also recognizes a cluster that was bootstrapped from Members, and so has no digest, by its pairs.
-func (t *Transport) foundedApart(h *hello) bool {
-	_, _, parted := contradiction(t.cfg.Book.Pairs(), h.pairs)
-	return FoundedApart(h.Founding, t.cfg.Self.Founding) || parted && h.Founding != t.cfg.Self.Founding
 }
 
 // refuseAsEmpty is the answer of an empty directory to a greeting.

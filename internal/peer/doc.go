@@ -7,6 +7,8 @@
 // storage: such a replica has forgotten its votes and what it acknowledged, and
 // could help to decide the same thing twice.
 //
+// A replica of another cluster is refused before any of that: in cluster.go.
+//
 // With Config.TLS both sides also show a certificate, which must be for the replica
 // that they say they are: in secure.go.
 //

@@ -40,7 +40,7 @@ func NewFaults(seed uint64) *Faults {
 	}
 }
 
-// SetMeetTime replaces the constant MeetTime for replicas that are opened from now on. It also caps the pause
+// SetMeetTime replaces MeetTime for replicas that are opened from now on. It also caps the pause
 // before a replica that has refused a connection is dialed again.
 func (f *Faults) SetMeetTime(d time.Duration) {
 	f.mu.Lock()
@@ -48,14 +48,14 @@ func (f *Faults) SetMeetTime(d time.Duration) {
 	f.meetTime = d
 }
 
-// MeetTime returns the constant MeetTime, unless a test has replaced it.
-func (f *Faults) MeetTime() time.Duration {
+// MeetTime returns the function's result, unless a test has replaced it.
+func (f *Faults) MeetTime(election time.Duration) time.Duration {
 	if f == nil {
-		return MeetTime
+		return MeetTime(election)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return cmp.Or(f.meetTime, MeetTime)
+	return cmp.Or(f.meetTime, MeetTime(election))
 }
 
 // Cut loses everything between a and b, in both directions.

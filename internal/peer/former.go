@@ -1,16 +1,13 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
-	"time"
 )
-
-// maxFindTime is within the patience of whoever dials, who is kept waiting.
-const maxFindTime = 400 * time.Millisecond
 
 // errAsked is why a connection ends over which another asked which start runs here.
 var errAsked = errors.New("peer: it asked which start runs here")
@@ -23,7 +20,7 @@ var errAsked = errors.New("peer: it asked which start runs here")
 // copy: that refuses, and isolates nobody.
 //
 // After a restart nobody is there, or the one that greets. Where not even a kernel answers,
-// this takes findTime, and half of greetTimeout where a process listens that is busy or frozen.
+// this takes the connect timeout of ask, and its whole timeout where a process is busy or frozen.
 // Versions before this one end the connection, or do not tell their former starts.
 func (t *Transport) undisturbed(h *hello) error {
 	addr := t.cfg.Book.former(h)
@@ -31,9 +28,9 @@ func (t *Transport) undisturbed(h *hello) error {
 		return nil
 	}
 	self := t.cfg.Self.Replica
-	runs, err := t.ask(h.Replica, addr)
+	runs, err := t.ask(h.Replica, h.Storage, addr)
 	switch {
-	case err != nil || runs.Storage != h.Storage || runs.start() == h.start():
+	case err != nil || runs.start() == h.start():
 		return nil
 	case h.lineage().from(runs.start()) == descends:
 		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
@@ -46,13 +43,6 @@ func (t *Transport) undisturbed(h *hello) error {
 			h.Replica, h.Storage, h.Epoch, addr, runs.Epoch, self)}
 	}
 	return nil
-}
-
-func (t *Transport) findTime() time.Duration {
-	if e := t.cfg.Self.Election; e > 0 {
-		return min(e/2, maxFindTime)
-	}
-	return maxFindTime
 }
 
 // former returns where a start of the greeter before the present one may run, or "". Those
@@ -77,19 +67,27 @@ func (b *Book) former(h *hello) string {
 	return r.address
 }
 
-// ask returns who runs as replica at addr: its storage and its starts.
-func (t *Transport) ask(replica uint64, addr string) (runs Identity, err error) {
-	find, cancel := context.WithTimeout(t.ctx, t.findTime())
-	raw, err := t.connect(find, addr)
-	cancel()
-	if err != nil {
-		return runs, err
-	}
-	ctx, cancel := context.WithTimeout(t.ctx, greetTimeout/2)
+// ask returns the starts of the process that runs at addr as replica, with this storage. A dialler is kept waiting
+// meanwhile, so the timeouts fit into its shortest one.
+func (t *Transport) ask(replica uint64, storage Storage, addr string) (Identity, error) {
+	timeout := t.base(3) / 2
+	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.allowance())
 	defer cancel()
-	defer func() { _ = raw.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	tune(raw)
+	return race[Identity]{
+		connectTimeout: cmp.Or(t.cfg.Self.Election, t.base(1)) * 2 / 5, // two of the longest round trips
+		timeout:        timeout,
+		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
+			defer func() { _ = raw.Close() }()
+			runs, err := t.askOver(ctx, raw, replica)
+			if err == nil && runs.Storage != storage {
+				err = fmt.Errorf("peer: storage %s runs there", runs.Storage)
+			}
+			return runs, err
+		},
+	}.run(ctx, t, addr)
+}
+
+func (t *Transport) askOver(ctx context.Context, raw net.Conn, replica uint64) (runs Identity, err error) {
 	conn, err := t.secure(ctx, raw, replica)
 	if err != nil {
 		return runs, err

@@ -20,6 +20,8 @@ const (
 	kindStream // of a Stream
 	kindQuery
 	kindStanding
+	kindKeepalive
+	kindAck // a request from the dialler, and the answer to it
 
 	// KindUser is the first kind that a caller may send.
 	KindUser Kind = 16

@@ -71,6 +71,13 @@ type hello struct {
 	news   []news
 	gone   []uint64 // replicas that were removed for good
 	pairs  map[uint64]Storage
+
+	dialled   string // the address at which the dialler looked for the receiver
+	keepalive bool   // the sender speaks kindKeepalive and kindAck
+
+	// Set by the receiver: see Transport.relate.
+	relation relation
+	credible bool
 }
 
 // sighting is the storage that a replica was seen with, and its latest start.
@@ -130,6 +137,11 @@ const (
 	CodeEmpty
 )
 
+// stops reports whether the refused replica may stop over it.
+func (c Code) stops() bool {
+	return c.endsID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
+}
+
 // endsID reports whether the refused replica needs a successor.
 func (c Code) endsID() bool { return c == CodeWiped || c == CodeRemoved }
 
@@ -145,6 +157,10 @@ type Refusal struct {
 	Bootstrapped bool
 	// Unused is an id for a successor of the refused replica; 0 if none was said.
 	Unused uint64
+	// Doubted marks a CodeCluster that stands for a graver refusal by a replica that may be of another cluster.
+	Doubted bool
+
+	relation relation // of the refused replica, as the refusing one saw it
 }
 
 func (r *Refusal) Error() string {
@@ -197,9 +213,11 @@ func appendIDs(b []byte, ids []uint64) []byte {
 // What a greeting holds behind that is in parts, of which each says what it is and how
 // long: a version that does not know one goes on behind it.
 const (
-	partLineage  = 1
-	partStarts   = 2 // the latest start of each of the roster, in its order
-	partFounding = 3
+	partLineage   = 1
+	partStarts    = 2 // the latest start of each of the roster, in its order
+	partFounding  = 3
+	partDialled   = 4
+	partKeepalive = 5 // empty
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -222,6 +240,12 @@ func (h *hello) appendParts(b []byte) []byte {
 	if h.Founding != "" {
 		part(partFounding, appendString(nil, h.Founding))
 	}
+	if h.dialled != "" {
+		part(partDialled, appendString(nil, h.dialled))
+	}
+	if h.keepalive {
+		part(partKeepalive, nil)
+	}
 	return b
 }
 
@@ -241,6 +265,10 @@ func (h *hello) decodeParts(r *reader) {
 			h.Lineage = part.lineage(h.start())
 		case partFounding:
 			h.Founding = part.string(maxFounding)
+		case partDialled:
+			h.dialled = part.string(maxAddress)
+		case partKeepalive:
+			h.keepalive = true
 		case partStarts:
 			for i := range h.roster {
 				h.roster[i].start = Start{part.uint64(), part.uint64()}
@@ -333,7 +361,7 @@ func (r *Refusal) encode() []byte {
 	if r.Code.endsID() {
 		b = binary.BigEndian.AppendUint64(b, r.Unused)
 	}
-	return b
+	return append(b, byte(r.relation))
 }
 
 func decodeRefusal(b []byte) (*Refusal, error) {
@@ -345,6 +373,9 @@ func decodeRefusal(b []byte) (*Refusal, error) {
 	}
 	if len(r.b) >= 8 && Code(code[0]).endsID() {
 		refusal.Unused = r.uint64()
+	}
+	if len(r.b) > 0 {
+		refusal.relation = relation(r.bytes(1)[0])
 	}
 	if r.bad {
 		return nil, errGreeting

@@ -13,10 +13,15 @@ const (
 	maxMeetPause = 2 * time.Second
 )
 
+// meetTimeout bounds one round of Meet, in multiples of BaseTimeout.
+const meetTimeout = 3
+
 // MeetTime is how long a replica must have listened until every other one that runs, has it
 // among those to meet, and can reach it has greeted it: the longest try, the longest pause,
 // and the try after that.
-const MeetTime = 2*greetTimeout + maxMeetPause
+func MeetTime(election time.Duration) time.Duration {
+	return 2*meetTimeout*BaseTimeout(election) + maxMeetPause
+}
 
 // Probe greets all of addresses at once and returns, when all have answered or
 // ctx ended, who welcomed this replica and who refused; of a replica that was found
@@ -93,7 +98,9 @@ func (t *Transport) meet(missing []uint64, route Route) {
 	for _, id := range missing {
 		addrs[id] = route.Address(id)
 	}
-	t.Probe(t.ctx, addrs)
+	ctx, cancel := context.WithTimeout(t.ctx, t.base(meetTimeout)+t.allowance())
+	defer cancel()
+	t.Probe(ctx, addrs)
 	for _, id := range t.unmet(missing) {
 		route.Failed(id, addrs[id])
 	}

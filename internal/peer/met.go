@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"maps"
 	"time"
 )
@@ -10,6 +11,41 @@ type met struct {
 	epoch    uint64
 	level    byte
 	election time.Duration
+}
+
+// An incarnation is a context that ends when another start of a replica greets.
+type incarnation struct {
+	ctx context.Context
+	end context.CancelFunc
+}
+
+// incarnation returns a context that ends when replica is met for the first time, or after a restart.
+func (t *Transport) incarnation(replica uint64) context.Context {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i, ok := t.incarnations[replica]
+	if !ok {
+		i.ctx, i.end = context.WithCancel(context.Background())
+		t.incarnations[replica] = i
+	}
+	return i.ctx
+}
+
+// meetLocked records a greeting that was admitted. dialled says that this replica has dialled. t.mu is held.
+func (t *Transport) meetLocked(h *hello, dialled bool) {
+	last, known := t.met[h.Replica]
+	if h.Epoch < last.epoch { // two starts of it may greet at a time
+		return
+	}
+	t.met[h.Replica] = met{h.Epoch, h.Level, h.Election}
+	if dialled || known && h.Epoch == last.epoch {
+		return
+	}
+	t.trouble.dialled(h.Replica, nil) // what failed was the dial of an earlier start
+	if i, ok := t.incarnations[h.Replica]; ok {
+		i.end()
+		delete(t.incarnations, h.Replica)
+	}
 }
 
 // Levels returns which feature level each replica that is connected to this one

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"strings"
 )
 
 // A Network resolves names and opens connections. The zero value is the machine's own.
@@ -13,20 +14,41 @@ type Network struct {
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
-func (t *Transport) connect(ctx context.Context, addr string) (conn net.Conn, err error) {
-	n := t.cfg.Network
-	if n.Dial == nil {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+func (n Network) orDefault() Network {
+	if n.Dial != nil {
+		return n
 	}
-	host, port, _ := net.SplitHostPort(addr)
-	if _, err := netip.ParseAddr(host); err == nil || n.Lookup == nil {
-		return n.Dial(ctx, addr)
-	}
-	ips, err := n.Lookup(ctx, host)
-	for _, ip := range ips {
-		if conn, err = n.Dial(ctx, net.JoinHostPort(ip.String(), port)); err == nil {
-			break
+	return Network{Lookup: lookup, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}}
+}
+
+// lookup avoids LookupNetIP, which drops the zones of link-local addresses.
+func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
+	found, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	var ips []netip.Addr
+	for _, a := range found {
+		if ip, ok := netip.AddrFromSlice(a.IP); ok {
+			ips = append(ips, ip.Unmap().WithZone(a.Zone))
 		}
 	}
-	return conn, err
+	return ips, err
 }
+
+// CanonicalAddress returns the same string for all spellings of an address.
+func CanonicalAddress(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return addr
+	}
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	if host == "localhost" {
+		host = "127.0.0.1"
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		host = ip.Unmap().String()
+	}
+	return net.JoinHostPort(host, port)
+}
+
+func sameAddress(a, b string) bool { return CanonicalAddress(a) == CanonicalAddress(b) }

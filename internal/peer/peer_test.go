@@ -224,6 +224,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	require.EqualValues(t, 1, r.By)
 	require.ErrorContains(t, err, "replica 3 answered in place of 2")
 	require.Empty(t, a.book.among(nil))
+	r.relation = undecided // which is added as it is sent
 	require.Equal(t, r, receive(t, said))
 	require.Empty(t, a.refused, "it is not this one that is refused")
 }
@@ -400,7 +401,7 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 	}()
 	// The first ones had to make way at once, without a greeting's deadline.
-	require.NoError(t, silent[0].SetReadDeadline(begun.Add(greetTimeout)))
+	require.NoError(t, silent[0].SetReadDeadline(begun.Add(BaseTimeout(0)*maxHandshake/2)))
 	_, err := silent[0].Read(make([]byte, 1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
@@ -795,7 +796,7 @@ func TestGreetingWithoutALevel(t *testing.T) {
 
 	r := &Refusal{Code: CodeMembers, By: 1, Text: "why"}
 	b = r.encode()
-	for _, b := range [][]byte{b, b[:len(b)-3], append(b, "of a newer version"...)} {
+	for _, b := range [][]byte{b, b[:len(b)-1], b[:len(b)-4], append(b, "of a newer version"...)} {
 		got, err := decodeRefusal(b)
 		require.NoError(t, err)
 		require.Equal(t, r, got)

@@ -308,7 +308,7 @@ func TestTLSHandshakesAreConcurrent(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { _ = conn.Close() }()
 	}
-	// One after the other they would take a greetTimeout each.
+	// One after the other they would take a handshake timeout each.
 	_, err := a.dial(t, 2, b)
 	require.NoError(t, err)
 }

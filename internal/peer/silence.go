@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,9 +15,7 @@ func (t *Transport) talks(replica uint64, storage Storage) bool {
 // and tells them.
 func (t *Transport) Dismiss(addresses map[uint64]string) {
 	t.Cut(addresses)
-	ctx, cancel := context.WithTimeout(t.ctx, greetTimeout)
-	defer cancel()
-	t.Probe(ctx, addresses) // they welcome this one, and are refused
+	t.Probe(t.ctx, addresses) // they welcome this one, and are refused
 }
 
 // Cut ends the connections with replicas.
@@ -64,10 +61,8 @@ func (t *Transport) disowned(h *hello) error {
 
 // overrule ends all talk with other storages than those that a greeting named by the log.
 func (t *Transport) overrule(others map[uint64]string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(others) > 0 && !t.closed {
-		t.workers.Go(func() { t.Dismiss(others) })
+	if len(others) > 0 {
+		t.spawn(func() { t.Dismiss(others) })
 	}
 }
 

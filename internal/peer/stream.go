@@ -3,7 +3,6 @@ package peer
 import (
 	"bufio"
 	"context"
-	"net"
 	"slices"
 )
 
@@ -17,12 +16,11 @@ type Stream struct {
 
 // Stream connects to replica at addr, whose Config.Stream is given the other end.
 func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*Stream, error) {
-	c, err := t.dial(ctx, replica, addr, false)
-	t.trouble.note(replica, err)
+	c, err := t.dial(ctx, replica, addr)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{c: c, in: bufio.NewReaderSize(c.conn, readBuffer)}
+	s := &Stream{c: c, in: bufio.NewReaderSize(c.reader(), readBuffer)}
 	if err := s.Send(nil); err != nil { // which says what the connection is for
 		c.Close()
 		return nil, err
@@ -31,14 +29,12 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 }
 
 // follow serves the other end of a stream, over a connection that is no longer one for messages.
-func (t *Transport) follow(from uint64, storage Storage, raw, conn net.Conn, in *bufio.Reader) error {
-	c := &Conn{t: t, raw: raw, conn: conn, replica: from, storage: storage}
+func (t *Transport) follow(c *Conn, in *bufio.Reader) error {
 	if !t.adopt(c) {
 		return ErrClosed
 	}
-	defer c.Close()
-	t.discharge(from, raw)
-	t.cfg.Stream(from, &Stream{c: c, in: in})
+	t.discharge(c.replica, c.raw)
+	t.cfg.Stream(c.replica, &Stream{c: c, in: in})
 	return nil
 }
 
@@ -47,12 +43,10 @@ func (s *Stream) Send(frame []byte) error { return s.c.SendAll(kindStream, frame
 
 // Receive returns the next frame, which belongs to the caller.
 func (s *Stream) Receive() ([]byte, error) {
-	kind, payload, err := readFrame(s.in, MaxPayload, &s.buf)
+	kind, payload, err := s.c.receive(s.in, &s.buf)
 	switch {
 	case err != nil:
 		return nil, err
-	case kind == kindRefuse:
-		return nil, s.c.t.refused(s.c.replica, payload)
 	case kind != kindStream:
 		return nil, errForeign
 	case !s.c.t.talks(s.c.replica, s.c.storage):

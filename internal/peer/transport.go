@@ -4,23 +4,22 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
 const (
-	greetTimeout = 3 * time.Second
-	writeTimeout = 5 * time.Second
-
 	// maxStrangers bounds the connections that have not said who they are, and
 	// maxInbound those of one replica. The oldest makes way.
 	maxStrangers = 64
-	maxInbound   = 16
+	maxInbound   = 16 + 64 // releases up to 0652077 send that many snapshots at once
 
 	minAcceptPause = 5 * time.Millisecond
 	maxAcceptPause = time.Second
@@ -36,7 +35,7 @@ var ErrClosed = errors.New("peer: closed")
 
 // Config is what a Transport needs.
 type Config struct {
-	Self     Identity // of an empty directory, only the cluster: it needs no Book, and refuses all greetings
+	Self     Identity // of an empty directory, only Cluster, Address and Election: it needs no Book, and refuses all greetings
 	Book     *Book
 	Listener net.Listener
 	Network  Network
@@ -104,6 +103,10 @@ type Transport struct {
 	heard     map[uint64]*atomic.Int64 // when a replica was last heard, here or by another
 	start     time.Time                // an hour before New, since others heard them before that
 	levels    map[uint64]byte          // in the last greeting of each replica with an inbound connection
+
+	endpoints    map[string]*endpoint // by address
+	silence      map[uint64]*raft.Timeout
+	incarnations map[uint64]incarnation
 }
 
 // New starts to answer at the listener, which it owns from now on.
@@ -121,7 +124,12 @@ func New(cfg Config) *Transport {
 		start:    time.Now().Add(-time.Hour),
 		levels:   make(map[uint64]byte),
 		trouble:  newTroubles(),
+
+		endpoints:    make(map[string]*endpoint),
+		silence:      make(map[uint64]*raft.Timeout),
+		incarnations: make(map[uint64]incarnation),
 	}
+	t.cfg.Network = cfg.Network.orDefault()
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.workers.Go(t.accept)
 	if cfg.TLS != nil {
@@ -144,6 +152,7 @@ func (t *Transport) Open() {
 // idempotent.
 func (t *Transport) Close() error {
 	t.mu.Lock()
+	outbound := slices.Collect(maps.Keys(t.outbound))
 	if !t.closed {
 		t.closed = true
 		t.cancel()
@@ -157,13 +166,23 @@ func (t *Transport) Close() error {
 				_ = c.Close()
 			}
 		}
-		for c := range t.outbound {
-			_ = c.raw.Close()
-		}
 	}
 	t.mu.Unlock()
+	for _, c := range outbound {
+		c.Close()
+	}
 	t.workers.Wait()
 	return nil
+}
+
+// spawn runs f in a goroutine for which Close waits, and reports false if it is too late for that.
+func (t *Transport) spawn(f func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.workers.Go(f)
+	}
+	return !t.closed
 }
 
 // passing waits for Open and tells whether it came before Close.
@@ -239,7 +258,12 @@ func (t *Transport) serve(raw net.Conn) {
 	if t.cfg.Book.again(t.cfg.Self.Replica, &h) != nil {
 		return // something was learned since it was greeted; see cutLocked
 	}
-	if err := t.deliver(from, h.Storage, raw, conn); err != nil {
+	c := t.newConn(raw, from)
+	defer c.Close()
+	c.conn = conn
+	c.greeted(&h)
+	c.watch()
+	if err := t.deliver(c); err != nil {
 		t.cfg.Logger.Debug("connection ended", "replica", from, "err", err)
 	}
 }
@@ -256,149 +280,6 @@ func (t *Transport) turnedAway(remote net.Addr, err error) {
 		return
 	}
 	t.cfg.Logger.Debug("connection refused", "remote", remote.String(), "err", err)
-}
-
-// greetAllowance is how much longer a handshake takes while this process is starved. Without it such a process could not connect
-// to a new leader.
-func (t *Transport) greetAllowance() time.Duration {
-	const waits = 8 // for the name, the connection, TLS and the greeting
-	if t.cfg.Allowance == nil {
-		return 0
-	}
-	return t.cfg.Allowance(waits)
-}
-
-func (t *Transport) greet(raw net.Conn) (hello, net.Conn, error) {
-	timeout := greetTimeout + t.greetAllowance()
-	ctx, cancel := context.WithTimeout(t.ctx, timeout)
-	defer cancel()
-	_ = raw.SetDeadline(time.Now().Add(timeout))
-	tune(raw)
-	conn, err := t.secure(ctx, raw, 0)
-	if err != nil {
-		if errors.Is(err, errNoTLS) {
-			t.refuse(raw, &Refusal{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
-		}
-		return hello{}, nil, err
-	}
-	h, err := t.answer(conn)
-	if err != nil {
-		return hello{}, nil, err
-	}
-	_ = raw.SetDeadline(time.Time{})
-	return h, conn, nil
-}
-
-// answer reads the greeting and says welcome, or refuses.
-func (t *Transport) answer(conn net.Conn) (hello, error) {
-	var buf []byte
-	kind, payload, err := readFrame(conn, maxGreeting, &buf)
-	if err != nil {
-		return hello{}, err
-	}
-	switch kind {
-	case kindAsk:
-		return hello{}, t.runs(conn, payload)
-	case kindQuery:
-		return hello{}, t.stand(conn, payload)
-	case kindHello:
-	default:
-		return hello{}, errForeign
-	}
-	h, err := t.examine(conn, payload, nil)
-	if err != nil {
-		t.refuse(conn, err)
-		return hello{}, err
-	}
-	welcome, err := t.hello(h.Replica)
-	if err != nil {
-		return hello{}, err
-	}
-	return h, writeFrame(conn, kindWelcome, welcome, &buf)
-}
-
-// examine decides about a greeting that came over conn. dialled is what was dialled, nil
-// when it is the other that dialled.
-func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn) (hello, error) {
-	self := t.cfg.Self
-	refuse := func(code Code, format string, args ...any) error {
-		return &Refusal{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
-	}
-	h, version, err := decodeHello(payload)
-	switch {
-	case version != protocol:
-		return h, refuse(CodeProtocol, "protocol version %d, not %d", version, protocol)
-	case err != nil:
-		return h, err
-	case h.Cluster != self.Cluster:
-		return h, refuse(CodeCluster, "this is cluster %q, not %q", self.Cluster, h.Cluster)
-	case self.Replica == 0:
-		return h, t.refuseAsEmpty(&h)
-	case t.foundedApart(&h):
-		return h, refuse(CodeCluster, "replicas %d and %d are of two clusters named %q, which were bootstrapped apart: "+
-			"empty the directories of the one that was given up", self.Replica, h.Replica, self.Cluster)
-	case h.to != self.Replica:
-		return h, refuse(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
-	case h.Replica == self.Replica:
-		return h, refuse(CodeReplica, "replica %d is here", self.Replica)
-	case dialled != nil && h.Replica != dialled.replica:
-		return h, refuse(CodeReplica, "replica %d answered in place of %d", h.Replica, dialled.replica)
-	}
-	// Before anything is noted under the id that the other claims.
-	if err := t.vouch(conn, h.Replica); err != nil {
-		return h, refuse(CodeCertificate, "%v", err)
-	}
-	if err := t.differs(&h); err != nil {
-		return h, err
-	}
-	if refusal := t.disowned(&h); refusal != nil {
-		return h, refusal
-	}
-	if refusal := t.undisturbed(&h); refusal != nil {
-		return h, refusal
-	}
-	ended, overruled, disputes, err := t.cfg.Book.admit(self.Replica, &h)
-	t.overrule(overruled)
-	if err != nil {
-		// This replica's disk, and nothing that the other could mend.
-		if !errors.As(err, new(*Refusal)) && t.trouble.first(fmt.Sprint("record of ", h.Replica)) {
-			t.cfg.Logger.Warn("connection refused: the record of the peer cannot be written", "peer", h.Replica, "err", err)
-		}
-		return h, err
-	}
-	t.trouble.note(h.Replica, nil)
-	t.tellDisputes(disputes)
-	if t.cfg.Met != nil {
-		t.cfg.Met(h.Identity)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, id := range ended { // they are told why when they dial again
-		t.cutLocked(id, dialled)
-	}
-	if h.Epoch >= t.met[h.Replica].epoch { // two lives of it may greet at a time
-		t.met[h.Replica] = met{h.Epoch, h.Level, h.Election}
-	}
-	t.hearLocked(h.Replica, 0)
-	for _, n := range h.news {
-		if n.heard >= 0 && n.replica != self.Replica {
-			t.hearLocked(n.replica, n.heard)
-		}
-	}
-	return h, nil
-}
-
-// hello is this replica's greeting to another.
-func (t *Transport) hello(to uint64) ([]byte, error) {
-	if t.cfg.Show != nil {
-		if err := t.cfg.Show(); err != nil {
-			return nil, err
-		}
-	}
-	h := hello{Identity: t.cfg.Self, to: to}
-	h.Bootstrapped = t.bootstrapped()
-	t.cfg.Book.tell(&h, t.Heard)
-	return h.encode(), nil
 }
 
 // hearLocked notes that a replica was heard some time ago and returns where to note
@@ -427,67 +308,35 @@ func (t *Transport) Heard(replica uint64) time.Duration {
 	return time.Since(t.start) - time.Duration(last.Load())
 }
 
-// refuse tells the other side why, if the error is a refusal.
-func (t *Transport) refuse(conn net.Conn, err error) {
-	var r *Refusal
-	if !errors.As(err, &r) {
-		return
-	}
-	if r.Code.endsID() {
-		told := *r // the callback may have kept r
-		told.Unused = t.cfg.Book.Unused(t.cfg.Self.Replica)
-		r = &told
-	}
-	if werr := writeFrame(conn, kindRefuse, r.encode(), new([]byte)); werr != nil {
-		t.cfg.Logger.Debug("refusal not sent", "err", werr)
-	}
-}
-
 // deliver hands over what arrives, until the connection ends.
-func (t *Transport) deliver(from uint64, storage Storage, raw, conn net.Conn) error {
+func (t *Transport) deliver(c *Conn) error {
 	t.mu.Lock()
-	heard := t.hearLocked(from, 0)
+	heard := t.hearLocked(c.replica, 0)
 	t.mu.Unlock()
-	r := bufio.NewReaderSize(conn, readBuffer)
+	in := bufio.NewReaderSize(c.reader(), readBuffer)
 	var buf []byte
 	for {
-		kind, payload, err := readFrame(r, MaxPayload, &buf)
+		kind, payload, err := c.receive(in, &buf)
 		if err != nil {
 			return err
 		}
-		heard.Store(int64(time.Since(t.start)))
-		if kind == kindRefuse {
-			return t.refused(from, payload)
-		}
+		heard.Store(int64(time.Since(t.start))) // not for keepalives, which a replica with a stuck engine sends too
 		if kind < KindUser && (kind != kindStream || t.cfg.Stream == nil) {
 			return errForeign
 		}
 		if !t.passing() {
 			return ErrClosed
 		}
-		if !t.talks(from, storage) {
+		if !t.talks(c.replica, c.storage) {
 			return errSilenced // it greets again, and may have something new to say
 		}
 		if kind == kindStream {
-			return t.follow(from, storage, raw, conn, r)
+			return t.follow(c, in)
 		}
-		if err := t.cfg.Receive(from, kind, payload); err != nil {
+		if err := t.cfg.Receive(c.replica, kind, payload); err != nil {
 			return err
 		}
 	}
-}
-
-// refused reports that replica by will not talk to this one. What another says
-// in its place, such as who it is itself, is only an error.
-func (t *Transport) refused(by uint64, payload []byte) error {
-	r, err := decodeRefusal(payload)
-	if err != nil {
-		return err
-	}
-	if r.By == by || r.Code == CodeReplica || r.Code == CodeCluster || r.Code == CodeProtocol {
-		t.cfg.Refused(r)
-	}
-	return r
 }
 
 // forget takes conn off the strangers.

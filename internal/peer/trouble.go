@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -17,47 +18,75 @@ const (
 	// different ones are in that time.
 	sayPause = time.Minute
 	maxSaid  = 64
+
+	// maxForeign bounds how many processes of other clusters are named at once.
+	maxForeign = 8
 )
 
-// trouble is why a replica could not be reached, and when that was.
+// trouble is why a replica could not be reached.
 type trouble struct {
-	err error
-	at  time.Time
+	err       error
+	since, at time.Time // the first and the last of the dials that have failed in a row
+	greeted   bool      // the replica has greeted this one since the last
 }
 
 // troubles are kept for those who look for the cause when a replica is missing.
 type troubles struct {
-	mu   sync.Mutex
-	with map[uint64]trouble
-	said map[string]time.Time
+	mu      sync.Mutex
+	with    map[uint64]trouble
+	said    map[string]time.Time
+	foreign map[string]time.Time // when each process of another cluster was last refused
 }
 
 func newTroubles() *troubles {
-	return &troubles{with: make(map[uint64]trouble), said: make(map[string]time.Time)}
+	return &troubles{with: make(map[uint64]trouble), said: make(map[string]time.Time), foreign: make(map[string]time.Time)}
 }
 
-// note remembers how the last try to reach a replica ended.
-func (t *troubles) note(replica uint64, err error) {
+// dialled records how the last dial of a replica ended.
+func (t *troubles) dialled(replica uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err == nil {
+	switch last, now := t.with[replica], time.Now(); {
+	case err == nil:
 		delete(t.with, replica)
-	} else if !errors.Is(err, context.Canceled) {
-		t.with[replica] = trouble{err, time.Now()}
+	case errors.Is(err, context.Canceled):
+	case now.Sub(last.at) < troubleTime:
+		t.with[replica] = trouble{err: err, since: last.since, at: now}
+	default:
+		t.with[replica] = trouble{err: err, since: now, at: now}
 	}
 }
 
-// recent returns what was noted of late.
+// greeted records that a replica has greeted this one, which does not prove that the other direction works.
+func (t *troubles) greeted(replica uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last, ok := t.with[replica]; ok {
+		last.greeted = true
+		t.with[replica] = last
+	}
+}
+
+// recent returns the dials that have failed of late.
 func (t *troubles) recent() map[uint64]trouble {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make(map[uint64]trouble)
-	for replica, trouble := range t.with {
-		if time.Since(trouble.at) < troubleTime {
-			all[replica] = trouble
-		}
+	maps.DeleteFunc(t.with, func(_ uint64, last trouble) bool { return time.Since(last.at) >= troubleTime })
+	return maps.Clone(t.with)
+}
+
+// noteForeign records that a process of another cluster was refused.
+func (t *troubles) noteForeign(description string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireForeignLocked()
+	if _, ok := t.foreign[description]; ok || len(t.foreign) < maxForeign {
+		t.foreign[description] = time.Now()
 	}
-	return all
+}
+
+func (t *troubles) expireForeignLocked() {
+	maps.DeleteFunc(t.foreign, func(_ string, at time.Time) bool { return time.Since(at) >= troubleTime })
 }
 
 // first tells whether a complaint is to be logged. Strangers can cause them, so
@@ -71,4 +100,55 @@ func (t *troubles) first(complaint string) bool {
 	}
 	t.said[complaint] = time.Now()
 	return true
+}
+
+// Foreign describes the processes of other clusters that were refused of late.
+func (t *Transport) Foreign() []string {
+	t.trouble.mu.Lock()
+	defer t.trouble.mu.Unlock()
+	t.trouble.expireForeignLocked()
+	return slices.Sorted(maps.Keys(t.trouble.foreign))
+}
+
+// Unreachable returns why replicas could not be reached of late: those to whom a
+// connection failed and who have not recovered since, and those of whom two storages
+// are known.
+func (t *Transport) Unreachable() map[uint64]error {
+	all := make(map[uint64]error)
+	for replica, trouble := range t.trouble.recent() {
+		if !trouble.greeted && !t.recovered(replica, trouble) {
+			all[replica] = trouble.err
+		}
+	}
+	maps.Copy(all, t.cfg.Book.Disputes())
+	return all
+}
+
+// Undialable returns for how long every dial of a replica has failed, and why, while no connection to it is open. Such a
+// replica may be heard all the same, since the network can work one way only. The error is nil if nobody keeps dialling it.
+func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
+	failed, ok := t.trouble.recent()[replica]
+	if !ok || time.Since(failed.at) > t.base(maxHandshake)+refusedPause || t.connected(replica) {
+		return 0, nil
+	}
+	return failed.at.Sub(failed.since), failed.err
+}
+
+// recovered reports whether replica was heard after a dial timed out, and a connection to it is established. To be heard is not
+// enough, since the network may work one way only. Other failures, such as an expired certificate, spare old connections and persist.
+func (t *Transport) recovered(replica uint64, failed trouble) bool {
+	ago := t.Heard(replica)
+	return isTimeout(failed.err) && ago >= 0 && ago < time.Since(failed.at) && t.connected(replica)
+}
+
+// connected reports whether a connection that this replica has dialled to another is open.
+func (t *Transport) connected(replica uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.outbound {
+		if c.replica == replica && c.welcomed {
+			return true
+		}
+	}
+	return false
 }

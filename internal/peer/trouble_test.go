@@ -31,7 +31,7 @@ func TestMessageClearsADialThatTimedOut(t *testing.T) {
 				require.NoError(t, err)
 			} else {
 				raw, _ := net.Pipe()
-				require.True(t, a.adopt(&Conn{t: a.Transport, raw: raw, conn: raw, replica: 2}))
+				require.True(t, a.adopt(a.newConn(raw, 2)))
 			}
 
 			expired, cancel := context.WithDeadline(t.Context(), time.Unix(1, 0))

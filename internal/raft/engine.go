@@ -88,6 +88,9 @@ type Host interface {
 	// Unreachable returns to which replicas a connection failed of late, and why.
 	Unreachable() map[uint64]error
 
+	// Warnings names the processes of other clusters that were refused of late, and the long snapshot transfers.
+	Warnings() []string
+
 	// LastContacts returns when some replicas were last heard. While there is a leader, that is the leader's word.
 	LastContacts(replicas []uint64) map[uint64]Contact
 
@@ -127,6 +130,8 @@ type Host interface {
 type Contact struct {
 	Ago time.Duration // negative for never, or if nobody has said
 	Err error         // why connections to it fail; nil if none did
+	// CatchingUp describes a long snapshot transfer to it, during which it confirms no entry; "" without one.
+	CatchingUp string
 }
 
 // An Identity tells this incarnation of a replica from all others.

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
 // maxHost is the longest name that the DNS can have.
@@ -90,27 +92,13 @@ func odd(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// canonical is one spelling for all of an address, to compare it with others.
-func canonical(addr string) string {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr
-	}
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	if host == "localhost" {
-		host = "127.0.0.1"
-	}
-	if ip, err := netip.ParseAddr(host); err == nil {
-		host = ip.Unmap().String()
-	}
-	return net.JoinHostPort(host, port)
-}
-
 // SameAddress tells whether two spellings are of one address.
-func SameAddress(a, b string) bool { return canonical(a) == canonical(b) }
+func SameAddress(a, b string) bool { return peer.CanonicalAddress(a) == peer.CanonicalAddress(b) }
 
 // CompareAddresses orders addresses, however they are spelled.
-func CompareAddresses(a, b string) int { return strings.Compare(canonical(a), canonical(b)) }
+func CompareAddresses(a, b string) int {
+	return strings.Compare(peer.CanonicalAddress(a), peer.CanonicalAddress(b))
+}
 
 // CheckPlaces reports what is wrong with the addresses of some replicas.
 func CheckPlaces(fault func(string, ...any), field string, places map[uint64]string) {
@@ -121,7 +109,7 @@ func CheckPlaces(fault func(string, ...any), field string, places map[uint64]str
 			fault("%s has replica id 0: ids must be positive", field)
 		}
 		CheckAddress(fault, fmt.Sprintf("%s[%d]", field, id), addr)
-		if other, dup := seen[canonical(addr)]; dup {
+		if other, dup := seen[peer.CanonicalAddress(addr)]; dup {
 			how := fmt.Sprintf("the same address %q", addr)
 			if places[other] != addr {
 				how = fmt.Sprintf("the same address in two spellings, %q and %q", places[other], addr)
@@ -129,13 +117,13 @@ func CheckPlaces(fault func(string, ...any), field string, places map[uint64]str
 			fault("%s[%d] and %s[%d] have %s: each replica needs its own", field, other, field, id, how)
 			continue
 		}
-		seen[canonical(addr)] = id
+		seen[peer.CanonicalAddress(addr)] = id
 	}
 }
 
 // Loopback tells whether addr can be dialled on its own machine only.
 func Loopback(addr string) bool {
-	host, _, err := net.SplitHostPort(canonical(addr))
+	host, _, err := net.SplitHostPort(peer.CanonicalAddress(addr))
 	if err != nil {
 		return false
 	}

@@ -22,6 +22,7 @@ type bootstrap struct {
 	done    bool               // this replica takes part
 	agree   map[uint64]bool    // initial members with the same Members; whether they take part
 	dissent map[uint64]dissent // replicas with others
+	doubted time.Time          // the last refusal that was ignored, since it may have come from another cluster
 	told    bool               // that this replica is stopped by them
 	changed chan struct{}      // has a token when something of this changed
 }
@@ -120,9 +121,16 @@ func agreeing(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
 	return by
 }
 
+// doubted reports whether a refusal was ignored of late. It may have come from this cluster after all.
+func (r *Replica) doubted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.bootstrap.doubted) < max(dissentTime, r.meetTime)
+}
+
 // mayBootstrap tells whether this initial member may take part.
 func (r *Replica) mayBootstrap() bool {
-	others := r.otherInitial()
+	others, doubted := r.otherInitial(), r.doubted()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	agree := 1
@@ -138,7 +146,7 @@ func (r *Replica) mayBootstrap() bool {
 	dissent := r.differLocked()
 	bootstrapped := slices.ContainsFunc(dissent, func(refusal *peer.Refusal) bool { return refusal.Bootstrapped })
 	complete := agree == 1+len(others)
-	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime
+	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime && !doubted
 	return !bootstrapped && !r.bootstrap.told && 2*agree > 1+len(others) && agree > len(dissent) && (complete || heardAll)
 }
 
@@ -154,7 +162,7 @@ func (r *Replica) awaitBootstrap() {
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
 		"at_most", r.meetTime, "members", ids(r.dir.marker.InitialMembers))
 	var err error
-	for pause := probeTime; err == nil; {
+	for pause := probeTimeout(r.try); err == nil; {
 		if r.mayBootstrap() { // the last answers may be seconds old
 			if err = r.probeAgain(); err == nil && r.mayBootstrap() {
 				err = r.takePart()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,6 +32,8 @@ type contact struct {
 	Ago time.Duration `json:"ago"`
 	Err string        `json:"err,omitempty"`
 
+	CatchingUp string `json:"catching_up,omitempty"`
+
 	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if it has reported none
 }
 
@@ -57,7 +60,7 @@ func (r *Replica) keepAccount() {
 		r.carrier.echo.expect(ids(s.Members()))
 		all, reports := make(map[uint64]contact), r.Delays()
 		for id, c := range r.LastContacts(ids(s.Members())) {
-			told := contact{Ago: c.Ago}
+			told := contact{Ago: c.Ago, CatchingUp: c.CatchingUp}
 			if c.Err != nil {
 				told.Err = c.Err.Error()
 			}
@@ -126,8 +129,16 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			if leader == r.id && own.Ago >= 0 {
 				own.Ago = max(own.Ago, r.carrier.echo.silent(id))
 			}
+			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.try) { // it is heard, but cannot be answered
+				own.Ago, own.Err = failing, cmp.Or(own.Err, reason(err))
+			}
 			all[id] = own
 		}
+		c := all[id]
+		if c.CatchingUp = r.carrier.snapshots.progress(id, r.try); c.CatchingUp == "" && follows && current {
+			c.CatchingUp = said.CatchingUp
+		}
+		all[id] = c
 	}
 	return all
 }
@@ -153,7 +164,7 @@ func (a *account) contact(id uint64) raft.Contact {
 	if !ok {
 		return raft.Contact{Ago: -1}
 	}
-	c := raft.Contact{Ago: said.Ago}
+	c := raft.Contact{Ago: said.Ago, CatchingUp: peer.Printable(said.CatchingUp)}
 	if c.Ago >= 0 {
 		c.Ago += time.Since(a.at)
 	}

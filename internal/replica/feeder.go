@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,18 +9,14 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/raftlog"
 )
 
-const (
-	// portionPause is how long a leader does other things between two portions of its log that
-	// it reads for followers that are behind, whichever and in whichever groups.
-	portionPause = 5 * time.Millisecond
-	// portionPatience is how long a portion may be under way until it is sent again.
-	portionPatience = time.Second
-	// snapshotRate is how many bytes of a snapshot a follower is sent in a second.
-	snapshotRate = 64 << 20
-)
+// portionPause is how long a leader does other things between two portions of its log that
+// it reads for followers that are behind, whichever and in whichever groups.
+const portionPause = 5 * time.Millisecond
 
 // A feeder paces what a leader sends to followers that are far behind. The engine has no
 // flow control: once a follower has answered, the leader reads and sends it the next portion of
@@ -35,12 +30,14 @@ const (
 // A portion is a message whose last entry is older than the commit index that comes with it.
 // An answer to one confirms what is committed already, so that nobody waits for it.
 type feeder struct {
-	passes  raftlog.Passes
-	deliver func(raftpb.MessageBatch) // to the engine; must not be called with mu held
+	election time.Duration
+	passes   raftlog.Passes
+	deliver  func(raftpb.MessageBatch) // to the engine; must not be called with mu held
 
 	any      atomic.Bool // spares all other messages the lock
 	mu       sync.Mutex
 	portions map[raftio.NodeInfo]*portion // by follower and group
+	timeouts map[uint64]*raft.Timeout     // by follower: copies of a portion would only slow a slow path further
 	next     time.Time                    // when the next answer may be delivered
 }
 
@@ -48,10 +45,11 @@ type feeder struct {
 type portion struct {
 	term, before, last uint64 // the entry before it, and its last one
 	sent               time.Time
-	heard              bool // it is confirmed; the engine will hear of it
+	timeout            time.Duration // after which it is sent again
+	heard              bool          // it is confirmed; the engine will hear of it
 }
 
-func (p *portion) underWay() bool { return p.heard || time.Since(p.sent) < portionPatience }
+func (p *portion) underWay() bool { return p.heard || time.Since(p.sent) < p.timeout }
 
 // isPortion tells whether m carries a portion.
 func isPortion(m raftpb.Message) bool {
@@ -76,13 +74,20 @@ func (f *feeder) repeated(m raftpb.Message) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := raftio.GetNodeInfo(m.ShardID, m.To)
-	if p := f.portions[key]; p != nil && p.term == m.Term && p.before == m.LogIndex && p.last == last && p.underWay() {
-		return true
-	}
 	if f.portions == nil {
-		f.portions = make(map[raftio.NodeInfo]*portion)
+		f.portions, f.timeouts = make(map[raftio.NodeInfo]*portion), make(map[uint64]*raft.Timeout)
 	}
-	f.portions[key] = &portion{term: m.Term, before: m.LogIndex, last: last, sent: time.Now()}
+	if f.timeouts[m.To] == nil {
+		f.timeouts[m.To] = new(raft.Timeout)
+	}
+	if p := f.portions[key]; p != nil && p.term == m.Term && p.before == m.LogIndex && p.last == last {
+		if p.underWay() {
+			return true
+		}
+		f.timeouts[m.To].Observe(p.timeout, p.timeout, false)
+	}
+	timeout := f.timeouts[m.To].Next(peer.BaseTimeout(f.election))
+	f.portions[key] = &portion{term: m.Term, before: m.LogIndex, last: last, sent: time.Now(), timeout: timeout}
 	f.any.Store(true)
 	return false
 }
@@ -104,6 +109,7 @@ func (f *feeder) received(batch raftpb.MessageBatch) raftpb.MessageBatch {
 		case refuses: // what was sent before the portion, when the engine took the follower for up to date
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.last && !p.heard:
 			p.heard = true
+			f.timeouts[m.From].Observe(p.timeout, time.Since(p.sent), true)
 			batch := batch
 			batch.Requests = []raftpb.Message{m}
 			f.laterLocked(p, batch)
@@ -133,6 +139,7 @@ func (f *feeder) forgetLocked(m raftpb.Message) {
 func (f *feeder) drop(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	delete(f.timeouts, replica)
 	for key := range f.portions {
 		if key.ReplicaID == replica {
 			delete(f.portions, key)
@@ -168,23 +175,6 @@ func (f *feeder) answer(p *portion, batch raftpb.MessageBatch) {
 	ready := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
 	batch.Requests = append(batch.Requests, doubt, ready)
 	f.deliver(batch)
-}
-
-// A pace keeps what is sent of a snapshot to snapshotRate, so that it leaves room on the
-// network, the disk and the processors for what others wait for.
-type pace struct{ next time.Time }
-
-// wait returns when n bytes may be sent, or with the error of ctx.
-func (p *pace) wait(ctx context.Context, n int) error {
-	pause := time.NewTimer(time.Until(p.next))
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	p.next = time.Now().Add(time.Duration(n) * time.Second / snapshotRate)
-	return nil
 }
 
 // deliver hands to the engine what came from others earlier.

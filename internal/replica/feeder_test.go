@@ -278,7 +278,7 @@ func TestFeeder(t *testing.T) {
 		require.Equal(t, []raftpb.Message{alive, alive}, e.hears(beats(1, 2, 0), confirms(1, 2, 10)))
 		reads := beats(1, 2, 7)
 		require.Equal(t, []raftpb.Message{reads}, e.hears(reads), "who reads waits for it")
-		time.Sleep(portionPatience)
+		time.Sleep(peer.BaseTimeout(0))
 		require.Equal(t, []raftpb.Message{beats(1, 2, 0)}, e.hears(beats(1, 2, 0)), "it may be lost")
 		require.Equal(t, 1, e.sends(m))
 	})

@@ -36,7 +36,7 @@ func (r *Replica) Goodbye() {
 		if r.where.book.Removed(id) {
 			continue
 		}
-		timeout := max(r.try*3/4, minGreetTimeout)
+		timeout := probeTimeout(r.try)
 		if trouble[id] == nil {
 			timeout = goodbyeFactor * max(r.try/2, minGreetTimeout)
 		}

@@ -61,7 +61,8 @@ func NewNewcomer(cfg Config) (*Newcomer, error) {
 	}
 	n := &Newcomer{cfg: cfg, dir: dir, since: time.Now()}
 	n.peers = peer.New(peer.Config{
-		Self: peer.Identity{Cluster: cfg.Cluster}, Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
+		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, Election: cfg.ElectionTimeout},
+		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
 		Standing: n.standing, Sought: func() { n.sought.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
 	})
 	return n, nil
@@ -194,8 +195,8 @@ func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
 	var all sync.WaitGroup
 	for i := range answers {
 		all.Go(func() {
-			if answers[i] = ask(ctx, peers, cfg, answers[i].address, peer.Query{}); answers[i].canAdmit() {
-				time.AfterFunc(probeTime, cancel)
+			if answers[i] = ask(ctx, peers, answers[i].address, peer.Query{}); answers[i].canAdmit() {
+				time.AfterFunc(probeTimeout(cfg.ElectionTimeout), cancel)
 			}
 		})
 	}
@@ -203,16 +204,12 @@ func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
 	return answers
 }
 
-// ask takes only an answer from this cluster, and from the process that has the address.
-func ask(ctx context.Context, peers *peer.Transport, cfg *Config, address string, q peer.Query) answer {
+// ask takes no answer from a replica that may never be part of a cluster.
+func ask(ctx context.Context, peers *peer.Transport, address string, q peer.Query) answer {
 	s, err := peers.Discover(ctx, address, q)
 	switch {
 	case err != nil:
 		err = reason(err)
-	case s.Cluster != cfg.Cluster:
-		err = fmt.Errorf("it is of cluster %q", s.Cluster)
-	case !SameAddress(s.Address, address):
-		err = fmt.Errorf("the process there has the address %q", s.Address)
 	case s.Waits:
 		err = errors.New("it waits to bootstrap from Options.Members")
 	default:

@@ -82,7 +82,7 @@ func (n *Newcomer) founding(founders []founder) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, n.cfg.Groups, n.cfg.Backup) // a hash never fails
 	for _, f := range founders {
-		_, _ = fmt.Fprintln(h, canonical(f.Address), f.Storage)
+		_, _ = fmt.Fprintln(h, peer.CanonicalAddress(f.Address), f.Storage)
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }

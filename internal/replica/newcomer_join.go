@@ -18,7 +18,7 @@ func (n *Newcomer) apply(ctx context.Context, answers []answer) (Wait, error) {
 	}
 	f := n.dir.discovery
 	address := admitters[max(slices.IndexFunc(admitters, func(a answer) bool { return a.Leads }), 0)].address
-	a := ask(ctx, n.peers, &n.cfg, address, peer.Query{Applicant: &peer.Applicant{Address: n.cfg.Address, Storage: f.Storage}})
+	a := ask(ctx, n.peers, address, peer.Query{Applicant: &peer.Applicant{Address: n.cfg.Address, Storage: f.Storage}})
 	why := "it has not answered that"
 	switch {
 	case a.err != nil:

@@ -4,9 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
+
+// probeTimeout bounds the wait for peers that may be down. It has room for the three round trips of a handshake with TLS.
+func probeTimeout(election time.Duration) time.Duration {
+	return max(election*3/4, minGreetTimeout)
+}
 
 // probe asks the other initial members, before this one first takes part, whether they
 // know better. Who does not answer is not waited for.
@@ -16,7 +22,7 @@ func (r *Replica) probe(cfg Config) error {
 		refusals, misplaced []*peer.Refusal
 	)
 	for _, places := range []map[uint64]string{cfg.Members, cfg.Contacts} {
-		ctx, cancel := context.WithTimeout(context.Background(), probeTime)
+		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout(r.try))
 		some, more := r.peers.Probe(ctx, places)
 		cancel()
 		welcome, refusals = append(welcome, some...), append(refusals, more...)
@@ -102,6 +108,9 @@ func (r *Replica) refused(refusal *peer.Refusal) {
 	of := r.running && !r.closed
 	if refusal.Code == peer.CodeMembers || refusal.Code == peer.CodeGroups {
 		r.differsLocked(refusal)
+	}
+	if refusal.Doubted {
+		r.bootstrap.doubted = time.Now()
 	}
 	if of && refusal.Code == peer.CodeRemoved {
 		r.following.Go(func() { r.expelled(refusal) })

@@ -31,7 +31,7 @@ type Replica struct {
 	tick     time.Duration
 	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
-	timeouts struct{ greet, membership, callBack raft.Timeout }
+	timeouts struct{ greet, membership raft.Timeout }
 
 	forwarder   *forwarder
 	delays      delayBook
@@ -108,7 +108,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		events:    ev,
 		try:       cfg.ElectionTimeout,
 		tick:      tickOf(cfg.ElectionTimeout),
-		meetTime:  cfg.Faults.MeetTime(),
+		meetTime:  cfg.Faults.MeetTime(cfg.ElectionTimeout),
 		dir:       dir,
 		closing:   make(chan struct{}),
 		grown:     make(chan struct{}, 1),
@@ -199,6 +199,11 @@ func (r *Replica) synced(took time.Duration) {
 }
 
 func (r *Replica) Unreachable() map[uint64]error { return r.peers.Unreachable() }
+
+// Warnings implements raft.Host.
+func (r *Replica) Warnings() []string {
+	return append(r.peers.Foreign(), r.carrier.snapshots.describe(r.id, r.try)...)
+}
 
 func (r *Replica) Levels() map[uint64]byte { return r.peers.Levels() }
 

@@ -47,12 +47,7 @@ func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error)
 	if i < 0 {
 		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
 	}
-	limit, begun := r.timeouts.callBack.Next(r.greetBase()*3/2)+r.allowance(raft.GreetWaits), time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	there := ask(ctx, r.peers, cfg, cfg.Peers[i], peer.Query{})
-	r.timeouts.callBack.Observe(limit, time.Since(begun), there.err == nil)
-	switch {
+	switch there := ask(context.Background(), r.peers, cfg.Peers[i], peer.Query{}); {
 	case there.err != nil:
 		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", there.address, there.err)
 	case there.Storage != a.Storage || there.isReplica():
@@ -88,9 +83,13 @@ func (r *Replica) searchPeers(cfg *Config) {
 }
 
 // pairFounders binds the initial ids to the storages that all have confirmed, before the first greeting. So they need no log
-// for that, and one that is lost before it has greeted anybody is known by its address.
+// for that, and one that is lost before it has greeted anybody is known by its address. A replica that was admitted
+// records the pair that the log has for it, so that no other cluster can claim it.
 func (r *Replica) pairFounders(book *peer.Book) error {
 	pairs := make(map[uint64]peer.Storage)
+	if r.dir.discovered().Replica == r.id {
+		pairs[r.id] = r.dir.marker.storage()
+	}
 	for i, f := range r.dir.discovered().Founders {
 		id := uint64(i + 1)
 		if pairs[id] = f.Storage; id == r.id {

@@ -30,8 +30,6 @@ const (
 	// maxEntry bounds one proposal, so that the messages of the engine stay
 	// within what a peer.Transport carries.
 	maxEntry = 16 << 20
-
-	probeTime = 500 * time.Millisecond
 )
 
 // defaultSnapshotEntries lie between two snapshots, unless one is due by bytes earlier. A fifth of
@@ -84,7 +82,7 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.fate
 	}
-	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && !r.mayBootstrap()
+	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && (r.doubted() || !r.mayBootstrap())
 	if !waits {
 		if err := r.takePart(); err != nil {
 			return err
@@ -123,7 +121,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		r.where.listed, r.where.contacts, r.where.found = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
-	r.carrier.feeder.deliver = r.deliver
+	r.carrier.feeder.deliver, r.carrier.feeder.election = r.deliver, r.try
 	r.carrier.delays, r.carrier.observe = r.receiveDelays, r.observe
 	r.self = peer.Identity{
 		Cluster:      m.Cluster,

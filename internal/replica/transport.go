@@ -49,6 +49,8 @@ type carrier struct {
 	feeder feeder
 	echo   echo
 
+	snapshots snapshotTransfers
+
 	deployment uint64 // how the engine knows its cluster
 
 	// isolated is set once a peer has refused this replica as wiped. Others may
@@ -152,6 +154,7 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 			if !w.chunk(chunk) {
 				return errors.New("the engine declined a part of a snapshot")
 			}
+			w.snapshots.received(&chunk)
 			return nil
 		})
 	}
@@ -262,45 +265,6 @@ func (l *batchLink) SendMessageBatch(batch raftpb.MessageBatch) error {
 		l.link.Send(l.ctx, kindAccount, *account)
 	}
 	return nil
-}
-
-func (w *carrier) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
-	id, err := parseTarget(target)
-	if err != nil {
-		return nil, err
-	}
-	addr := w.dir.Address(id)
-	conn, err := w.peers.Dial(ctx, id, addr)
-	if err != nil {
-		w.dir.Failed(id, addr)
-		return nil, err
-	}
-	return &chunkLink{carrier: w, ctx: ctx, conn: conn}, nil
-}
-
-type chunkLink struct {
-	carrier *carrier
-	ctx     context.Context
-	conn    *peer.Conn
-	buf     []byte
-	pace    pace
-}
-
-func (l *chunkLink) Close() { l.conn.Close() }
-
-func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
-	if l.carrier.isolated.Load() {
-		return errIsolated
-	}
-	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	payload, err := marshal(&l.buf, chunk.Size(), chunk.MarshalTo)
-	if err != nil {
-		return err
-	}
-	if err := l.pace.wait(l.ctx, len(payload)); err != nil {
-		return err
-	}
-	return l.conn.SendAll(kindChunk, payload)
 }
 
 // keptBuffer is the largest buffer kept between messages.

@@ -1,0 +1,127 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"time"
+)
+
+// The delays of Happy Eyeballs (RFC 8305), as divisors of BaseTimeout.
+const (
+	resolutionDelay = 20 // before cached records are dialled without waiting for the lookup
+	attemptDelay    = 4  // before the next record is dialled beside the last
+)
+
+// A race connects to one of the records of an address. An attempt includes the handshake, since a proxy accepts
+// connections for a dead host, and a stranger may have a record's IP address.
+type race[T any] struct {
+	// handshake returns when its connection fails. The connection is closed if it returns an error.
+	handshake func(ctx context.Context, raw net.Conn) (T, error)
+	// discard, when set, releases the result of an attempt that succeeded too late.
+	discard func(T)
+	// connectTimeout and timeout, when set, replace the adaptive timeouts of the connection and of the whole attempt.
+	connectTimeout, timeout time.Duration
+}
+
+type attempt[T any] struct {
+	result T
+	err    error
+}
+
+// run returns the result of the first attempt that succeeds. If all fail, a refusal is the most telling error.
+func (r race[T]) run(ctx context.Context, t *Transport, addr string) (result T, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(t.ctx, cancel)()
+	e := t.endpoint(addr)
+	resolved, finished := t.resolve(e), make(chan attempt[T])
+	delay := time.NewTimer(t.base(1) / resolutionDelay)
+	defer delay.Stop()
+	var tried []string
+	for pending := 0; ctx.Err() == nil; {
+		select {
+		case <-resolved:
+			resolved = nil
+		case <-delay.C:
+		case a := <-finished:
+			if a.err == nil {
+				return a.result, nil
+			}
+			if pending--; err == nil || errors.As(a.err, new(*Refusal)) {
+				err = a.err
+			}
+		case <-ctx.Done():
+			continue
+		}
+		switch target, lookupErr := e.next(tried); {
+		case target != "":
+			if !t.spawn(func() { r.report(ctx, r.try(ctx, t, e, target), finished) }) {
+				return result, ErrClosed
+			}
+			tried, pending = append(tried, target), pending+1
+			delay.Reset(t.base(1) / attemptDelay)
+		case pending == 0 && (len(tried) > 0 || resolved == nil):
+			return result, cmp.Or(err, lookupErr, ErrClosed)
+		}
+	}
+	return result, cmp.Or(err, ctx.Err())
+}
+
+func (r race[T]) report(ctx context.Context, a attempt[T], finished chan<- attempt[T]) {
+	if ctx.Err() == nil { // otherwise the error would only say that the attempt was interrupted
+		select {
+		case finished <- a:
+			return
+		case <-ctx.Done():
+		}
+	}
+	if a.err == nil && r.discard != nil {
+		r.discard(a.result)
+	}
+}
+
+func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
+	timeout := cmp.Or(r.timeout, min(e.handshake.Next(t.base(minHandshake)), t.base(maxHandshake)))
+	begun, allowance := time.Now(), t.allowance()
+	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.base(maxConnect))+allowance)
+	bounded, cancel := context.WithTimeout(ctx, timeout+allowance)
+	defer cancel()
+	connecting, connected := context.WithTimeout(bounded, connectTimeout)
+	raw, err := t.cfg.Network.Dial(connecting, target)
+	connected()
+	if a.err = err; err == nil {
+		a = r.shake(bounded, raw)
+	}
+	took := time.Since(begun)
+	if a.err == nil {
+		e.succeeded(target)
+	} else if isTimeout(a.err) {
+		took = timeout // also if only the connect timeout has expired, which grows with it
+	}
+	if r.timeout == 0 && ctx.Err() == nil {
+		e.handshake.Observe(timeout, took, a.err == nil)
+	}
+	return a
+}
+
+// shake runs the handshake until ctx ends.
+func (r race[T]) shake(ctx context.Context, raw net.Conn) (a attempt[T]) {
+	tune(raw)
+	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
+	a.result, a.err = r.handshake(ctx, raw)
+	if !stop() && a.err == nil && r.discard != nil { // the deadline has ruined a connection that was to be kept
+		r.discard(a.result)
+		a.err = ctx.Err()
+	}
+	if a.err != nil {
+		_ = raw.Close()
+	}
+	return a
+}
+
+func isTimeout(err error) bool {
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout()
+}

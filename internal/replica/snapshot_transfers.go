@@ -1,0 +1,140 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+// maxSnapshotsAtOnce bounds the transfers to one follower. The engine starts one for each group at once. They would
+// crowd out heartbeats on a slow path, and a follower of an earlier release closes its oldest connection beyond 16.
+const maxSnapshotsAtOnce = 4
+
+// snapshotTransfers limits the snapshots that this replica sends, and tracks those that it sends and receives for Status.
+type snapshotTransfers struct {
+	mu        sync.Mutex // nothing is called with it held
+	followers map[uint64]*snapshotQueue
+	incoming  map[uint64]incomingSnapshot // by shard
+}
+
+// A snapshotQueue has the transfers to one follower. It exists while there is any.
+type snapshotQueue struct {
+	turns       chan struct{} // has a token for each transfer that runs
+	transfers   int           // that run or wait
+	since       time.Time
+	done, total uint64 // bytes of the transfers that have begun
+}
+
+type outgoingSnapshot struct {
+	all      *snapshotTransfers
+	follower uint64
+	queue    *snapshotQueue
+}
+
+type incomingSnapshot struct {
+	from        uint64
+	at          time.Time // of the last chunk
+	done, total uint64
+}
+
+// begin waits for a turn to send a snapshot to a follower. If it succeeds, end must follow.
+func (s *snapshotTransfers) begin(ctx context.Context, follower uint64) (*outgoingSnapshot, error) {
+	s.mu.Lock()
+	if s.followers == nil {
+		s.followers = make(map[uint64]*snapshotQueue)
+	}
+	if s.followers[follower] == nil {
+		s.followers[follower] = &snapshotQueue{turns: make(chan struct{}, maxSnapshotsAtOnce), since: time.Now()}
+	}
+	o := &outgoingSnapshot{s, follower, s.followers[follower]}
+	o.queue.transfers++
+	s.mu.Unlock()
+	select {
+	case o.queue.turns <- struct{}{}:
+		return o, nil
+	case <-ctx.Done():
+		o.leave()
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (o *outgoingSnapshot) add(done, total uint64) {
+	o.all.mu.Lock()
+	defer o.all.mu.Unlock()
+	o.queue.done, o.queue.total = o.queue.done+done, o.queue.total+total
+}
+
+func (o *outgoingSnapshot) end() {
+	<-o.queue.turns
+	o.leave()
+}
+
+func (o *outgoingSnapshot) leave() {
+	o.all.mu.Lock()
+	defer o.all.mu.Unlock()
+	if o.queue.transfers--; o.queue.transfers == 0 {
+		delete(o.all.followers, o.follower)
+	}
+}
+
+// received records a chunk that the engine has stored.
+func (s *snapshotTransfers) received(c *raftpb.Chunk) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.IsLastChunk() {
+		delete(s.incoming, c.ShardID)
+		return
+	}
+	if s.incoming == nil {
+		s.incoming = make(map[uint64]incomingSnapshot)
+	}
+	s.incoming[c.ShardID] = incomingSnapshot{c.From, time.Now(), (c.ChunkId + 1) * c.ChunkSize, c.FileSize}
+}
+
+// progress describes the transfers to a follower if they have lasted for an election timeout, and is "" otherwise.
+func (s *snapshotTransfers) progress(follower uint64, election time.Duration) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.followers[follower].describe(election)
+}
+
+func (q *snapshotQueue) describe(election time.Duration) string {
+	switch {
+	case q == nil || q.total == 0 || time.Since(q.since) < election:
+		return ""
+	case q.transfers == 1:
+		return fmt.Sprintf("receiving a snapshot (%s)", megabytes(q.done, q.total))
+	}
+	return fmt.Sprintf("receiving the snapshots of %d groups (%.1f MB so far)", q.transfers, float64(q.done)/1e6)
+}
+
+// incomingExpiry is after how many election timeouts without a chunk a transfer is no longer shown. The receiver is not
+// told when a sender gives up.
+const incomingExpiry = 10
+
+// describe returns a line for each follower that is being sent snapshots, and for each snapshot that arrives.
+func (s *snapshotTransfers) describe(self uint64, election time.Duration) (lines []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(s.followers)) {
+		if text := s.followers[id].describe(election); text != "" {
+			lines = append(lines, fmt.Sprintf("replica %d is %s from replica %d", id, text, self))
+		}
+	}
+	for _, shard := range slices.Sorted(maps.Keys(s.incoming)) {
+		if in := s.incoming[shard]; time.Since(in.at) < incomingExpiry*election {
+			lines = append(lines, fmt.Sprintf("replica %d is receiving a snapshot (%s) of group %d from replica %d",
+				self, megabytes(in.done, in.total), shard-shardOf(0), in.from))
+		}
+	}
+	return lines
+}
+
+func megabytes(done, total uint64) string {
+	return fmt.Sprintf("%.1f of %.1f MB", float64(done)/1e6, float64(total)/1e6)
+}
