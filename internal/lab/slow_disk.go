@@ -8,6 +8,9 @@ import (
 	"github.com/lni/vfs"
 )
 
+// MachineDisk is the machine's own file system.
+var MachineDisk = vfs.Default
+
 // A SlowDisk is the machine's own file system, with syncs that can be made to take longer.
 type SlowDisk struct {
 	vfs.FS

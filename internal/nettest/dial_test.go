@@ -1,0 +1,94 @@
+package nettest
+
+import (
+	"errors"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/simnet"
+)
+
+// Each condition lasts for the whole life of a cluster, which must bootstrap, fail over, take a replica back, and heal.
+func TestLastingConditions(t *testing.T) {
+	deadFirst := func(dead func(*cluster) netip.Addr) func(*cluster, *replica) {
+		return func(c *cluster, r *replica) { c.net.SetName(r.name, dead(c), dead(c), r.host.IP()) }
+	}
+	for name, impose := range map[string]func(*cluster, *replica){
+		"lookups of 3 s":                func(_ *cluster, r *replica) { r.host.SetResolver(simnet.Resolver{Delay: 3 * time.Second}) },
+		"round trips of a fifth of 1 s": func(_ *cluster, r *replica) { r.host.SetRoundTrip(election / 5) },
+		"round trips of a fifth of 4 s": func(_ *cluster, r *replica) {
+			r.options.ElectionTimeout, r.options.SessionTTL = 4*time.Second, 40*time.Second
+			r.host.SetRoundTrip(800 * time.Millisecond)
+		},
+		"silent records":   deadFirst(func(c *cluster) netip.Addr { return c.net.BlackHole() }),
+		"refusing records": deadFirst(func(c *cluster) netip.Addr { return c.net.Refusing() }),
+		"records of proxies without a host": deadFirst(func(c *cluster) netip.Addr {
+			h := c.net.NewHost("")
+			h.SetProxy(&simnet.Proxy{Buffer: 1 << 20})
+			return h.IP()
+		}),
+		"proxies that drop idle connections": func(_ *cluster, r *replica) {
+			r.host.SetProxy(&simnet.Proxy{Buffer: 1 << 20, IdleTimeout: 2 * election})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, newNetwork(), "production", 3)
+				c.each(func(r *replica) { impose(c, r) })
+				leader, followers := c.up().roles()
+				timeout := leader.electionTimeout()
+
+				leader.stop()
+				followers[0].requireLocks(10 * timeout)
+				leader.start()
+				c.awaitHealthy(15 * timeout)
+
+				followers[0].wipe()
+				followers[0].start()
+				c.awaitHealthy(40 * timeout)
+				followers[0].requireLocks(5 * timeout)
+			})
+		})
+	}
+}
+
+func TestLeaderDiesWhileLookupsFail(t *testing.T) {
+	for name, resolver := range map[string]simnet.Resolver{"error": {Failing: true}, "no answer": {Delay: time.Hour}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, newNetwork(), "production", 3).up()
+				time.Sleep(2 * time.Minute) // the engine closes the connections between followers
+				leader, followers := c.roles()
+				hold := followers[0].hold("job")
+				c.each(func(r *replica) { r.host.SetResolver(resolver) })
+				leader.host.Crash()
+				leader.stop()
+				followers[0].requireLocks(5 * election)
+				time.Sleep(20 * election)
+				require.NoError(t, hold.Err())
+			})
+		})
+	}
+}
+
+// The others hear a replica whose name no longer leads to it, and cannot answer.
+func TestUndialableReplicaIsNotReachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 2).byMembers().up()
+		observer, hidden := c.replicas[0], c.replicas[1]
+		hidden.stop()
+		c.net.SetName(hidden.name, c.net.BlackHole())
+		hidden.start()
+		time.Sleep(5 * election)
+		await(t, 5*election, func() error {
+			if h := observer.Status().Health; h.Reachable != 1 {
+				return errors.New(h.Summary)
+			}
+			return nil
+		})
+	})
+}

@@ -1,0 +1,111 @@
+package nettest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/simnet"
+)
+
+func newProxiedCluster(t *testing.T) *cluster {
+	c := newCluster(t, newNetwork(), "production", 3)
+	c.each(func(r *replica) { r.host.SetProxy(&simnet.Proxy{Buffer: 16 << 20}) })
+	return c
+}
+
+func TestProxySwallowsOpenConnections(t *testing.T) {
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newProxiedCluster(t).up()
+				for range 3 { // the timeout that has grown must shrink again
+					leader, followers := c.roles()
+					victim := map[string]*replica{"leader": leader, "follower": followers[0]}[role]
+					require.Positive(t, victim.host.Swallow(nil))
+					followers[0].requireLocks(6 * election)
+					c.awaitHealthy(3 * election)
+					time.Sleep(20 * election)
+				}
+			})
+		})
+	}
+}
+
+// The proxy accepts while the replica is down, so the timeouts of the others grow.
+func TestReturnBehindAProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, followers := newProxiedCluster(t).up().roles()
+		for i := range time.Duration(3) {
+			followers[0].stop()
+			time.Sleep((30 + 3*i) * election)
+			followers[0].start()
+			followers[0].requireLocks(2 * election)
+		}
+	})
+}
+
+func TestSnapshotsOverASlowPath(t *testing.T) {
+	const state, bandwidth = 4 << 20, 400 << 10
+	for _, groups := range []int{1, 32} {
+		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newProxiedCluster(t)
+				c.each(func(r *replica) {
+					r.options.Groups = groups
+					lab.Tune(&r.options, 0, 20)
+				})
+				leader, followers := c.up().roles()
+				laggard := followers[0]
+				laggard.stop()
+				time.Sleep(11 * election) // until then the leader keeps the log for it
+				leader.fill(state)
+				filled := leader.Status().Groups
+				await(t, 10*time.Minute, func() error { // renewals fill the log
+					for i, g := range leader.Status().Groups {
+						if g.Snapshot < filled[i].Applied {
+							return errors.New("no snapshot yet")
+						}
+					}
+					return nil
+				})
+
+				laggard.host.SetBandwidth(bandwidth)
+				before := laggard.host.Stats().Received
+				laggard.start()
+				time.Sleep(5 * election)
+				require.True(t, slices.ContainsFunc(c.replicas, func(r *replica) bool {
+					return r.Status().Health.Level != quorumlock.HealthOK && r != laggard
+				}))
+				require.Contains(t, leader.warnings()+followers[1].warnings(), fmt.Sprintf("replica %d is receiving", laggard.Status().ReplicaID))
+
+				c.awaitHealthy(2 * state / bandwidth * time.Second)
+				require.Less(t, laggard.host.Stats().Received-before, 2*state, "a snapshot was sent twice")
+				laggard.requireLocks(5 * election)
+			})
+		})
+	}
+}
+
+// While ElectionTimeout is changed, one end expects keepalives more often than the other.
+func TestHealthyConnectionsStayOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newProxiedCluster(t)
+		c.replicas[0].options.ElectionTimeout, c.replicas[0].options.SessionTTL = 5*election, 50*election
+		dials := func() (n int) {
+			c.each(func(r *replica) { n += r.host.Stats().Dialled })
+			return n
+		}
+		c.up()
+		before := dials()
+		time.Sleep(time.Minute)
+		require.Equal(t, before, dials())
+	})
+}
