@@ -1,7 +1,6 @@
 package nettest
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -65,17 +64,13 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 				leader, followers := c.up().roles()
 				laggard := followers[0]
 				laggard.stop()
-				time.Sleep(11 * election) // until then the leader keeps the log for it
 				leader.fill(state)
-				filled := leader.Status().Groups
-				await(t, 10*time.Minute, func() error { // renewals fill the log
-					for i, g := range leader.Status().Groups {
-						if g.Snapshot < filled[i].Applied {
-							return errors.New("no snapshot yet")
-						}
-					}
-					return nil
-				})
+				// A restart drops the log behind the snapshots. With the default interval no newer one replaces them.
+				c.each((*replica).stop)
+				c.each(func(r *replica) { lab.Tune(&r.options, 0, 0) })
+				leader.start()
+				followers[1].start()
+				leader.requireLocks(10 * election)
 
 				laggard.host.SetBandwidth(bandwidth)
 				before := laggard.host.Stats().Received
@@ -87,7 +82,7 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 				require.Contains(t, leader.warnings()+followers[1].warnings(), fmt.Sprintf("replica %d is receiving", laggard.Status().ReplicaID))
 
 				c.awaitHealthy(2 * state / bandwidth * time.Second)
-				require.Less(t, laggard.host.Stats().Received-before, 2*state, "a snapshot was sent twice")
+				require.Less(t, laggard.host.Stats().Received-before, state*3/2, "a snapshot was sent twice")
 				laggard.requireLocks(5 * election)
 			})
 		})

@@ -41,6 +41,7 @@ type chunkLink struct {
 	transfer *outgoingSnapshot
 	buf      []byte
 	pace     pace
+	needed   bool     // the follower lacks the snapshot. Otherwise the chunks are dropped
 	unacked  []uint64 // the sizes of the chunks that the follower has yet to confirm
 }
 
@@ -57,7 +58,13 @@ func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
 	}
 	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
 	if chunk.ChunkId == 0 {
-		l.transfer.add(0, chunk.FileSize)
+		var err error
+		if l.needed, err = l.transfer.claim(l.ctx, &chunk); err != nil {
+			return err
+		}
+	}
+	if !l.needed {
+		return nil
 	}
 	payload, err := marshal(&l.buf, chunk.Size(), chunk.MarshalTo)
 	if err != nil {
@@ -79,6 +86,9 @@ func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
 		}
 		l.transfer.add(l.unacked[0], 0)
 		l.unacked = l.unacked[1:]
+	}
+	if chunk.IsLastChunk() {
+		l.transfer.confirm(chunk.Index)
 	}
 	return nil
 }

@@ -27,13 +27,21 @@ type snapshotQueue struct {
 	turns       chan struct{} // has a token for each transfer that runs
 	transfers   int           // that run or wait
 	since       time.Time
-	done, total uint64 // bytes of the transfers that have begun
+	done, total uint64                     // bytes of the transfers that have begun
+	groups      map[uint64]*groupTransfers // by shard
+}
+
+// groupTransfers are the transfers of one group to one follower.
+type groupTransfers struct {
+	running   chan struct{} // has a token while one runs, which guards confirmed
+	confirmed uint64        // the index of the last snapshot that the follower has
 }
 
 type outgoingSnapshot struct {
 	all      *snapshotTransfers
 	follower uint64
 	queue    *snapshotQueue
+	group    *groupTransfers // nil until its turn in the group
 }
 
 type incomingSnapshot struct {
@@ -49,9 +57,10 @@ func (s *snapshotTransfers) begin(ctx context.Context, follower uint64) (*outgoi
 		s.followers = make(map[uint64]*snapshotQueue)
 	}
 	if s.followers[follower] == nil {
-		s.followers[follower] = &snapshotQueue{turns: make(chan struct{}, maxSnapshotsAtOnce), since: time.Now()}
+		s.followers[follower] = &snapshotQueue{turns: make(chan struct{}, maxSnapshotsAtOnce), since: time.Now(),
+			groups: make(map[uint64]*groupTransfers)}
 	}
-	o := &outgoingSnapshot{s, follower, s.followers[follower]}
+	o := &outgoingSnapshot{all: s, follower: follower, queue: s.followers[follower]}
 	o.queue.transfers++
 	s.mu.Unlock()
 	select {
@@ -63,6 +72,30 @@ func (s *snapshotTransfers) begin(ctx context.Context, follower uint64) (*outgoi
 	}
 }
 
+// claim waits for the group's running transfer, and reports whether the snapshot is still needed after it. The engine
+// starts a second one when the delayed status of an earlier transfer arrives, and the two would discard each other.
+func (o *outgoingSnapshot) claim(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
+	o.all.mu.Lock()
+	if o.queue.groups[first.ShardID] == nil {
+		o.queue.groups[first.ShardID] = &groupTransfers{running: make(chan struct{}, 1)}
+	}
+	group := o.queue.groups[first.ShardID]
+	o.all.mu.Unlock()
+	select {
+	case group.running <- struct{}{}:
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+	if o.group = group; group.confirmed >= first.Index {
+		return false, nil
+	}
+	o.add(0, first.FileSize)
+	return true, nil
+}
+
+// confirm records that the follower has the whole snapshot.
+func (o *outgoingSnapshot) confirm(index uint64) { o.group.confirmed = index }
+
 func (o *outgoingSnapshot) add(done, total uint64) {
 	o.all.mu.Lock()
 	defer o.all.mu.Unlock()
@@ -70,6 +103,9 @@ func (o *outgoingSnapshot) add(done, total uint64) {
 }
 
 func (o *outgoingSnapshot) end() {
+	if o.group != nil {
+		<-o.group.running
+	}
 	<-o.queue.turns
 	o.leave()
 }
@@ -107,10 +143,10 @@ func (q *snapshotQueue) describe(election time.Duration) string {
 	switch {
 	case q == nil || q.total == 0 || time.Since(q.since) < election:
 		return ""
-	case q.transfers == 1:
+	case len(q.groups) == 1:
 		return fmt.Sprintf("receiving a snapshot (%s)", megabytes(q.done, q.total))
 	}
-	return fmt.Sprintf("receiving the snapshots of %d groups (%.1f MB so far)", q.transfers, float64(q.done)/1e6)
+	return fmt.Sprintf("receiving the snapshots of several groups (%.1f MB so far)", float64(q.done)/1e6)
 }
 
 // incomingExpiry is after how many election timeouts without a chunk a transfer is no longer shown. The receiver is not

@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/require"
+)
+
+func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
+	for name, tt := range map[string]struct {
+		index             uint64
+		confirmed, needed bool
+	}{
+		"a duplicate":      {index: 7, confirmed: true},
+		"a newer snapshot": {index: 8, confirmed: true, needed: true},
+		"after a failure":  {index: 7, needed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var all snapshotTransfers
+				start := func(shard, index uint64) (*outgoingSnapshot, chan bool) {
+					o, err := all.begin(t.Context(), 2)
+					require.NoError(t, err)
+					result := make(chan bool, 1)
+					go func() {
+						if needed, err := o.claim(t.Context(), &raftpb.Chunk{ShardID: shard, Index: index}); err == nil {
+							result <- needed
+						}
+					}()
+					synctest.Wait()
+					return o, result
+				}
+				first, _ := start(1, 7)
+				second, needed := start(1, tt.index)
+				other, otherNeeded := start(2, 7)
+				require.Empty(t, needed)
+				require.True(t, <-otherNeeded)
+
+				if tt.confirmed {
+					first.confirm(7)
+				}
+				first.end()
+				require.Equal(t, tt.needed, <-needed)
+				second.end()
+				other.end()
+				require.Empty(t, all.followers)
+			})
+		})
+	}
+}
