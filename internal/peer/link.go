@@ -21,9 +21,23 @@ type Link struct {
 	replica uint64
 	route   Route
 	conn    *Conn
+	dial    *linkDial // whose result was not collected yet
 	pause   time.Duration
 	next    time.Time
 	failed  context.Context // ends when the replica is known to have restarted since the last dial failed; nil if that succeeded
+}
+
+// A linkDial runs in the background, so that it can take longer than messages wait for it.
+type linkDial struct {
+	addr        string
+	incarnation context.Context // of the replica when it began
+	deadline    time.Time       // of the messages that wait for it
+	cancel      context.CancelFunc
+	done        chan struct{}
+
+	conn  *Conn
+	err   error
+	ended time.Time
 }
 
 // A Route knows where replicas may be dialled.
@@ -55,38 +69,85 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	return false
 }
 
+// connect waits only briefly for a dial. The sender's queue would fill meanwhile, and a replica that returns over a slow
+// path would have to read all those stale messages first.
 func (l *Link) connect(ctx context.Context) bool {
-	if time.Now().Before(l.next) && (l.failed == nil || l.failed.Err() == nil) {
-		return false
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	incarnation := l.t.incarnation(l.replica)
-	if l.failed != nil && l.failed.Err() == nil { // the timeout may have grown long while the replica was down
-		defer context.AfterFunc(incarnation, cancel)()
-	}
-	addr := l.route.Address(l.replica)
-	conn, err := l.t.Dial(ctx, l.replica, addr)
-	if err == nil {
-		l.conn, l.pause, l.failed = conn, 0, nil
-		l.next = time.Now().Add(minLinkPause) // it may end at once, again and again
+	if l.dial != nil && l.collect() {
 		return true
 	}
-	if l.failed = incarnation; !errors.Is(err, context.Canceled) {
-		l.route.Failed(l.replica, addr)
+	if l.dial == nil {
+		if time.Now().Before(l.next) && !l.restarted() {
+			return false
+		}
+		l.startDial()
+	}
+	wait := time.NewTimer(time.Until(l.dial.deadline))
+	defer wait.Stop()
+	select {
+	case <-l.dial.done:
+	case <-wait.C:
+	case <-ctx.Done():
+	}
+	return l.collect()
+}
+
+// restarted reports whether another start of the replica has greeted since the last dial failed.
+func (l *Link) restarted() bool { return l.failed != nil && l.failed.Err() != nil }
+
+func (l *Link) startDial() {
+	t, failing := l.t, l.failed != nil && !l.restarted()
+	ctx, cancel := context.WithCancel(t.ctx)
+	d := &linkDial{addr: l.route.Address(l.replica), incarnation: t.incarnation(l.replica), cancel: cancel, done: make(chan struct{}),
+		deadline: time.Now().Add(t.base(3)/4 + t.allowance())} // three of the longest round trips
+	l.dial = d
+	dial := func() {
+		defer close(d.done)
+		defer cancel()
+		if failing { // the timeout may have grown long while the replica was down
+			defer context.AfterFunc(d.incarnation, cancel)()
+		}
+		d.conn, d.err = t.Dial(ctx, l.replica, d.addr)
+		d.ended = time.Now()
+	}
+	if !t.spawn(dial) {
+		dial() // which fails at once
+	}
+}
+
+// collect takes the result of the dial if it has ended, and reports whether there is a connection now.
+func (l *Link) collect() bool {
+	d := l.dial
+	select {
+	case <-d.done:
+		l.dial = nil
+	default:
+		return false
+	}
+	if d.err == nil {
+		l.conn, l.pause, l.failed = d.conn, 0, nil
+		l.next = d.ended.Add(minLinkPause) // it may end at once, again and again
+		return true
+	}
+	if l.failed = d.incarnation; !errors.Is(d.err, context.Canceled) {
+		l.route.Failed(l.replica, d.addr)
 	}
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
 	wait := l.pause
-	if refusal := (*Refusal)(nil); errors.As(err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
+	if refusal := (*Refusal)(nil); errors.As(d.err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
 		wait = min(refusedPause, l.t.cfg.Faults.MeetTime(l.t.cfg.Self.Election)) // shorter only in tests
 	}
-	l.next = time.Now().Add(wait)
-	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", err, "pause", wait)
+	l.next = d.ended.Add(wait)
+	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", d.err, "pause", wait)
 	return false
 }
 
 // Close ends the present connection; the next Send makes another.
 func (l *Link) Close() {
+	if l.dial != nil {
+		l.dial.cancel()
+		<-l.dial.done
+		l.collect()
+	}
 	if l.conn != nil {
 		l.conn.Close()
 		l.conn = nil

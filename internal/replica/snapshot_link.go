@@ -57,7 +57,7 @@ func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
 		return errIsolated
 	}
 	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	if chunk.ChunkId == 0 {
+	if l.transfer.group == nil { // only the first chunk says which group it is
 		var err error
 		if l.needed, err = l.transfer.claim(l.ctx, &chunk); err != nil {
 			return err
