@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/lockfsm/lockfsmtest"
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/queue"
@@ -38,6 +39,11 @@ type auditor struct {
 	at      int    // its index
 	slots   [len(slotNames)]slotState
 	leads   map[uint64]moment
+
+	// What the real engine must keep, and the simulated log does by construction.
+	entries map[uint64]uint64 // hashes, by the engine's index
+	last    uint64            // the highest of these
+	leaders map[uint64]uint64 // by term
 }
 
 type shownAt struct {
@@ -48,13 +54,13 @@ type shownAt struct {
 // snapshotEvery is how often, in entries, snapshots are compared.
 const snapshotEvery = 48
 
-func (w *world) audit(log *simlog.Sim, restored bool) *auditor {
+func (w *world) newAuditor(restored bool) *auditor {
 	a := &auditor{w: w, fsm: lockfsm.New(wire.Version), witness: lockfsmtest.NewWitness(objector{}), hash: maphash.MakeSeed(),
-		holds: map[string]map[lockfsmtest.ClaimKey]*LogHold{}, shown: map[string][]shownAt{}, sums: map[int]uint64{}, leads: map[uint64]moment{}}
+		holds: map[string]map[lockfsmtest.ClaimKey]*LogHold{}, shown: map[string][]shownAt{}, sums: map[int]uint64{}, leads: map[uint64]moment{},
+		entries: map[uint64]uint64{}, leaders: map[uint64]uint64{}}
 	if restored { // it knows only lock delays that it has seen begin
 		a.witness = nil
 	}
-	log.Committed, log.Led, log.Asked, log.Reached, log.Donor = a.commit, a.led, a.asked, a.reached, a.donor
 	return a
 }
 
@@ -90,9 +96,26 @@ func (a *auditor) judge(check func()) {
 	}
 }
 
+// applying commits an entry of the real engine when the first replica applies it, and checks that all others apply the same.
+func (a *auditor) applying(e raft.Entry) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch sum := maphash.Bytes(a.hash, e.Cmd); {
+	case e.Index > a.last:
+		a.last, a.entries[e.Index] = e.Index, sum
+		a.commitLocked(bytes.Clone(e.Cmd))
+	case a.entries[e.Index] != sum:
+		a.w.surprise("replicas apply different entries at index %d", e.Index)
+	}
+}
+
 func (a *auditor) commit(bundle []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.commitLocked(bundle)
+}
+
+func (a *auditor) commitLocked(bundle []byte) {
 	a.index++
 	for _, entry := range wire.Unbundle(nil, bundle) {
 		var e wire.Entry
@@ -220,15 +243,30 @@ func (w *world) expectShown(l *life, name string) func(quorumlock.LockInfo) {
 	}
 }
 
-func (a *auditor) led(r *simlog.Replica) {
+func (a *auditor) led(replica uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leads[r.Id] = a.w.now()
-	a.w.finish(a.w.begin(newLeader, "", fmt.Sprint(kindReplica, r.Id)), 0)
+	a.leads[replica] = a.w.now()
+	a.w.finish(a.w.begin(newLeader, "", fmt.Sprint(kindReplica, replica)), 0)
+}
+
+// ledIn is led for the real engine, and checks that a term has one leader.
+func (a *auditor) ledIn(replica, term uint64) {
+	a.mu.Lock()
+	first := a.leaders[term]
+	a.leaders[term] = replica
+	a.mu.Unlock()
+	switch first {
+	case 0:
+		a.led(replica)
+	case replica:
+	default:
+		a.w.surprise("replicas %d and %d lead in term %d", first, replica, term)
+	}
 }
 
 // asked checks that no leader ends a session before it has led for a whole lease: nobody could renew it while nobody led.
-func (a *auditor) asked(r *simlog.Replica, entry []byte) {
+func (a *auditor) asked(replica uint64, entry []byte) {
 	var e wire.Entry
 	if wire.DecodeEntry(entry, &e) != nil {
 		return
@@ -236,9 +274,9 @@ func (a *auditor) asked(r *simlog.Replica, entry []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, c := range e.Commands {
-		ttl, led := time.Duration(c.TTL)*time.Millisecond, a.w.now()-a.leads[r.Id]
+		ttl, led := time.Duration(c.TTL)*time.Millisecond, a.w.now()-a.leads[replica]
 		if c.Op == wire.Expire && led < a.w.atLeast(sessions.Lease(ttl)) {
-			a.w.surprise("replica %d ends sessions with a TTL of %v after it has led for %v", r.Id, ttl, led)
+			a.w.surprise("replica %d ends sessions with a TTL of %v after it has led for %v", replica, ttl, led)
 		}
 	}
 }

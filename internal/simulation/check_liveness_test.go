@@ -140,14 +140,15 @@ func (k *checker) noRefusalWithoutHolder() {
 	}
 }
 
-// noLossWithoutFault: a hold is lost, or arrives with its lease over, only after a fault. A new leader and a broken connection are
-// none, nor is the end of another replica for a replica's strict holds, nor are one or two ill replicas for those of anybody else.
+// noLossWithoutFault: a hold is lost, or arrives with its lease over, only after a fault. A new leader, a broken connection and
+// a failing name server are none, nor is the end of another replica for a replica's strict holds, nor are one or two ill replicas
+// for those of anybody else.
 func (k *checker) noLossWithoutFault() {
 	for _, c := range k.Claims {
 		if c.Outcome != lost && c.Outcome != lapsed || k.forcedBy(c, c.Until) || k.hitByLateRelease(c) {
 			continue
 		}
-		harmless := []feature{newLeader, breakLink, slotMoved, moveSlots, wallJump}
+		harmless := []feature{newLeader, breakLink, slotMoved, moveSlots, wallJump, badNames}
 		if k.kind(c) == kindReplica && !c.fast() {
 			harmless = append(harmless, stopReplica)
 		} else if !c.fast() {
@@ -174,7 +175,7 @@ func (k *checker) cutOffReplicaSaysSo() {
 			if f.Kind != illReplicas || f.Note != r.Replica+": "+string(cut) {
 				continue
 			}
-			if due := max(r.Delivered, f.From+2*k.Plan.Election); r.Done > due && due < f.To-2*k.Plan.Election {
+			if due := max(r.Delivered, f.From+2*k.Plan.Election); r.Done > due && due < f.To-k.Plan.aftermath() {
 				k.report("%s, cut off at %v, had %s of %s from %v until %v", r.Replica, f.From, r.Method, r.Life, r.Delivered, r.Done)
 			}
 		}

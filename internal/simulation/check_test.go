@@ -32,6 +32,9 @@ var checks = []struct {
 	{"no loss without a fault", (*checker).noLossWithoutFault},
 	{"a replica without a quorum says so", (*checker).cutOffReplicaSaysSo},
 	{"progress", (*checker).progress},
+	{"strangers do no harm", (*checker).strangersDoNoHarm},
+	{"recovery", (*checker).recovery},
+	{"truthful status", (*checker).truthfulStatus},
 	{"surprise", (*checker).noSurprises},
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simlog"
 	"github.com/quorumlock/quorumlock/remote"
 )
@@ -20,7 +20,6 @@ import (
 type cluster struct {
 	number   int
 	name     string
-	log      *simlog.Sim
 	backup   string // the path of the file that it was restored from
 	sum      string // of that backup
 	auditors []*auditor
@@ -51,32 +50,19 @@ func (w *world) bootstrap(name, backup string) {
 		}
 		c.sum = info.Sum
 	}
-	c.log = simlog.New(w.Seed+uint64(c.number)<<32, w.Replicas)
-	for _, group := range c.log.All(w.Groups) {
-		c.auditors = append(c.auditors, w.audit(group, backup != ""))
+	for range w.Groups {
+		c.auditors = append(c.auditors, w.newAuditor(backup != ""))
 	}
+	w.platform.deploy(c)
 	w.note(func() { w.cluster = c })
 	for _, p := range w.ofKind(kindReplica) {
 		w.startReplica(p)
 	}
 }
 
-func (w *world) replicaOptions(c *cluster, id uint64) quorumlock.Options {
-	o := quorumlock.Options{ReplicaID: id, Address: simlog.Address(id), Dir: w.dir, Cluster: c.name, Groups: w.Groups,
-		ElectionTimeout: w.Election, SessionTTL: w.TTL, Restore: c.backup, Join: id > uint64(w.Replicas)}
-	if !o.Join {
-		o.Members = make(map[uint64]string)
-		for member := range uint64(w.Replicas) {
-			o.Members[member+1] = simlog.Address(member + 1)
-		}
-	}
-	start := time.Now()
-	lab.InstallEngine(&o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
-		host, identity := c.log.OpenReplica(id, zone, level, m, ev)
-		identity.Backup = c.sum
-		return host, identity
-	}, func() time.Duration { return time.Hour + time.Since(start) })
-	return o
+// replicaOptions returns those that are the same on every platform.
+func (w *world) replicaOptions(c *cluster) quorumlock.Options {
+	return quorumlock.Options{Cluster: c.name, Groups: w.Groups, ElectionTimeout: w.Election, SessionTTL: w.TTL, Restore: c.backup}
 }
 
 // equip sets the options that replicas and clients have in common.
@@ -98,18 +84,21 @@ func (l *life) owner() string {
 	return l.Name
 }
 
+// replicaID is 0 while an empty directory waits for an id.
+func (l *life) replicaID() uint64 { return probe.Self(l.node).Replica }
+
 func (w *world) startReplica(p *process) {
 	c, l := read(w, &w.cluster), w.newLife(p)
-	o := w.replicaOptions(c, p.id)
+	o := w.replicaOptions(c)
 	w.equip(&o, l)
 	if w.has(electionTimeouts) && l.dice.chance(.5) { // as while all are changed in turn
 		o.ElectionTimeout /= 2
 	}
-	if w.has(upgrade) && p.lives == 1 && !o.Join {
+	if w.has(upgrade) && p.lives == 1 && p.id <= uint64(w.Replicas) {
 		lab.Tune(&o, w.FirstLevel, 0)
 	}
 	var err error
-	if l.node, err = quorumlock.Open(o); err != nil {
+	if l.node, err = w.platform.open(l, o); err != nil {
 		w.surprise("%s: Open: %v", l.Name, err)
 		return
 	}
@@ -144,14 +133,12 @@ func (w *world) stopReplica(p *process, how exit) {
 }
 
 func (w *world) endReplica(l *life, how exit) {
-	p, log := l.process, l.replica.cluster.log
 	w.endLife(l, how)
 	if how == byCrash {
 		w.links.Hold(l.replica.address, true)
-		log.Cut(p.id)
+		defer w.platform.crash(l.process)()
 	}
 	w.closeNode(l, how)
-	log.AlterAll(func(s *simlog.Sim) { s.Replicas[p.id].Cut = false })
 }
 
 // closeNode ends the node of a replica or a client.
@@ -182,7 +169,7 @@ func (w *world) countReplicas() {
 		f = w.begin(outage, "", "")
 		w.note(func() { w.outage = f })
 	case !without && f != nil:
-		w.finish(f, 2*w.Election)
+		w.finish(f, w.aftermath())
 		w.note(func() { w.outage = nil })
 	}
 }
@@ -191,7 +178,7 @@ func (w *world) countReplicas() {
 func (w *world) replaceCluster(e Event, d dice) {
 	backup := ""
 	if e.Kind == restore {
-		if backup = w.takeBackup(d); backup == "" {
+		if backup = w.takeBackup(d, "backup"); backup == "" {
 			return
 		}
 		pause(w.ctx, e.For) // the backup is not the latest state
@@ -216,7 +203,7 @@ func (w *world) replaceCluster(e Event, d dice) {
 	w.bootstrap(pick(d, name, name+"-2"), backup)
 	first := d.fork()
 	w.busy.Go(func() { w.sampleToken(first, "sample", 4*w.TTL) })
-	w.finish(f, 2*w.longestTTL()+2*time.Second) // a restore waits for a TTL, and so do clients before they follow
+	w.finish(f, 2*w.longestTTL()+2*time.Second+w.Reconnect) // a restore waits for a TTL, and so do clients before they follow
 }
 
 // sampleToken takes a lock for its token. The last one of a cluster and the first of the next are closest.
@@ -226,7 +213,7 @@ func (w *world) sampleToken(d dice, name string, wait time.Duration) {
 	}
 }
 
-func (w *world) takeBackup(d dice) (path string) {
+func (w *world) takeBackup(d dice, file string) (path string) {
 	l := w.anyLiving(d, kindReplica)
 	if l == nil {
 		return ""
@@ -237,7 +224,7 @@ func (w *world) takeBackup(d dice) (path string) {
 	if l.node.Ready(ctx) != nil || l.node.Admin().Backup(ctx, &b) != nil {
 		return ""
 	}
-	path = filepath.Join(w.dir, "backup")
+	path = filepath.Join(w.dir, file)
 	if err := os.WriteFile(path, b.Bytes(), 0o600); err != nil {
 		w.surprise("backup: %v", err)
 		return ""
@@ -246,9 +233,10 @@ func (w *world) takeBackup(d dice) (path string) {
 }
 
 func (w *world) startAlien() {
-	c := &cluster{name: pick(newDice(w.Seed, "alien"), "quorumlock", "staging"), log: simlog.New(w.Seed, w.Replicas)}
-	for _, id := range c.log.IDs() {
-		o := w.replicaOptions(c, id)
+	c, log := &cluster{name: pick(newDice(w.Seed, "alien"), "quorumlock", "staging")}, simlog.New(w.Seed, w.Replicas)
+	for _, id := range log.IDs() {
+		o := w.replicaOptions(c)
+		w.useLog(&o, log, id, "")
 		o.Owner = fmt.Sprint("alien", id)
 		lab.Seed(&o, id)
 		n, err := quorumlock.Open(o)

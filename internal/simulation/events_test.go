@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/simlog"
 )
 
 // begin records that a fault begins. It disturbs one process, or with "" the whole cluster.
@@ -26,16 +25,12 @@ func (w *world) finish(f *Fault, aftermath time.Duration) {
 func (w *world) happen(e Event) {
 	d := newDice(e.Seed, "event")
 	switch e.Kind {
-	case moveLeader:
-		pick(d, read(w, &w.cluster).log.All(1)...).MoveLeader()
-	case cut, mute, lag, apart, badLog:
-		w.withOne(d, func(p *process) { w.disturbLog(e, d, p) }, kindReplica)
-	case lagThenCut:
-		w.withOne(d, func(p *process) { w.lagThenCut(d, p) }, kindReplica)
 	case freeze, suspend, wallJump:
 		w.withOne(d, func(p *process) { w.disturbMachine(e, d, p) }, kindReplica, kindClient, kindIdentity)
 	case starve:
 		w.withOne(d, func(p *process) { w.starve(e, d, p) }, pick(d, []kind{kindReplica}, []kind{kindReplica, kindClient, kindIdentity})...)
+	case throttle:
+		w.withOne(d, func(p *process) { w.throttle(e, p) }, kindReplica)
 	case stopReplica:
 		w.withOne(d, func(p *process) {
 			w.awaitHold(p, d)
@@ -55,11 +50,9 @@ func (w *world) happen(e Event) {
 			ctx, cancel := context.WithTimeout(w.ctx, d.upTo(w.Election))
 			defer cancel()
 			f := w.begin(moveSlots, "", from.Name+" to "+to.Name)
-			lab.MoveSlots(ctx, from.node, to.process.id)
+			lab.MoveSlots(ctx, from.node, to.replicaID())
 			w.finish(f, 0)
 		}
-	case changeMembers:
-		w.changeMembers(e, d)
 	case recreate, restore:
 		w.replaceCluster(e, d)
 	case stopClient:
@@ -98,6 +91,8 @@ func (w *world) happen(e Event) {
 			loop := d.fork()
 			w.busy.Go(func() { w.hotLoop(loop, i) })
 		}
+	default:
+		w.platform.happen(e, d)
 	}
 }
 
@@ -132,60 +127,6 @@ func (w *world) awaitHold(p *process, d dice) {
 	}
 }
 
-// strayTime bounds how late a proposal is committed without a change of the leader.
-const strayTime = time.Second
-
-func (w *world) disturbLog(e Event, d dice, p *process) {
-	log, f := read(w, &w.cluster).log, w.begin(e.Kind, "", p.name)
-	weather := simlog.Faults{Drop: pick(d, 0, .05), Duplicate: pick(d, 0, .2), Late: pick(d, 0, .1), Snapshot: pick(d, 0, .3),
-		Delay: pick(d, 0, 5*time.Millisecond, 30*time.Millisecond), Stray: strayTime}
-	set := func(on bool) {
-		log.AlterAll(func(s *simlog.Sim) {
-			switch r := s.Replicas[p.id]; {
-			case e.Kind == cut:
-				r.Cut = on
-			case e.Kind == mute:
-				r.Mute = on
-			case e.Kind == apart:
-				r.Apart = on
-			case e.Kind == lag:
-				r.Paused = on
-			case on:
-				s.Faults = weather
-			default:
-				s.Faults = simlog.Faults{}
-			}
-		})
-	}
-	set(true)
-	if e.Kind != badLog {
-		pause(w.ctx, e.For)
-		set(false)
-		w.finish(f, 2*w.Election)
-		return
-	}
-	p.give() // other faults of the replica may come meanwhile
-	pause(w.ctx, 3*e.For)
-	set(false)
-	w.finish(f, strayTime+2*w.Election)
-	log.Each(func(s *simlog.Sim) { s.Strays.Wait() })
-	p.take()
-}
-
-// lagThenCut has a replica learn late that its last renewal was applied, and then hear nothing of its expiry.
-func (w *world) lagThenCut(d dice, p *process) {
-	w.awaitHold(p, d)
-	log, f := read(w, &w.cluster).log, w.begin(lagThenCut, "", p.name)
-	for _, step := range []struct {
-		paused, mute, cut bool
-		most              time.Duration
-	}{{true, false, false, w.TTL / 2}, {true, true, false, w.TTL / 2}, {false, true, false, w.Election / 8}, {false, false, true, 2 * w.TTL}, {most: 1}} {
-		log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[p.id]; r.Paused, r.Mute, r.Cut = step.paused, step.mute, step.cut })
-		pause(w.ctx, d.upTo(step.most))
-	}
-	w.finish(f, 2*w.Election)
-}
-
 func (w *world) disturbMachine(e Event, d dice, p *process) {
 	l, c := read(w, &p.life), p.clock
 	if l == nil {
@@ -210,7 +151,7 @@ func (w *world) disturbMachine(e Event, d dice, p *process) {
 		pause(w.ctx, d.upTo(5*time.Millisecond)) // it acts before it hears what became of the others
 		w.holdBack(l, false)
 	}
-	w.finish(f, 2*w.Election)
+	w.finish(f, w.aftermath())
 }
 
 // holdBack stops or resumes all traffic of a replica or a client.
@@ -220,29 +161,7 @@ func (w *world) holdBack(l *life, yes bool) {
 		return
 	}
 	w.links.Hold(l.replica.address, yes)
-	l.replica.cluster.log.AlterAll(func(s *simlog.Sim) { r := s.Replicas[l.process.id]; r.Cut, r.Paused = yes, yes })
-}
-
-// changeMembers adds a replica, and then removes one.
-func (w *world) changeMembers(e Event, d dice) {
-	f := w.begin(changeMembers, "", "")
-	defer w.finish(f, 2*w.Election)
-	id := w.joinerID(e)
-	joiner := w.addProcess(kindReplica, id)
-	joiner.take()
-	w.startReplica(joiner)
-	joiner.give()
-	w.administer(d, nil, func(ctx context.Context, l *life) error {
-		return l.node.Admin().AddReplica(ctx, id, simlog.Address(id))
-	})
-	pause(w.ctx, e.For)
-	w.withOne(d, func(p *process) {
-		w.administer(d, p, func(ctx context.Context, l *life) error { return l.node.Admin().RemoveReplica(ctx, p.id) })
-		w.stopReplica(p, byClose)
-		w.note(func() {
-			w.processes = slices.DeleteFunc(slices.Clone(w.processes), func(other *process) bool { return other == p })
-		})
-	}, kindReplica)
+	w.platform.freeze(l.process, yes)
 }
 
 // administer repeats a change of the members until it succeeds, through any replica but one.

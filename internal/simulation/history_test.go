@@ -30,6 +30,8 @@ type History struct {
 	Looks     []*Look
 	LogHolds  []*LogHold
 	Ticks     []Tick
+	Runs      []*Run   `json:",omitempty"`
+	Log       []string `json:",omitempty"` // of the real replicas, for whoever reads a saved history
 	Surprises []string // errors that no fault explains, and what the auditor of a log objects to
 }
 
@@ -161,6 +163,9 @@ const (
 	outage    feature = "no majority"
 	slotLost  feature = "slot lost"
 	slotMoved feature = "slot moved"
+
+	healing    feature = "healing"    // a new cluster or an empty directory is not ready yet
+	unresolved feature = "unresolved" // a replica has started while name servers were bad
 )
 
 // A Force is an operator's ForceRelease of a token, or ForceClose of an owner's session.
@@ -198,13 +203,36 @@ type Tick struct {
 	Tick    int64
 }
 
+// A Run is one run of a real replica, of any cluster, as a monitoring system sees it.
+type Run struct {
+	Name       string // of its life, if it has callers
+	Machine    string
+	Cluster    int  // the number of the callers' cluster that its disk belongs to; negative for another one
+	Replaced   bool `json:",omitempty"` // its own cluster has replaced its disk
+	Begun, End moment
+	Reports    []*Report
+	Reads      []moment // when linearizable reads succeeded
+}
+
+// A Report is what Status said at each poll from From to To.
+type Report struct {
+	From, To  moment
+	Replica   uint64
+	Level     quorumlock.HealthLevel
+	Voters    []uint64
+	Reachable []uint64
+	Summary   string // at From
+	Harm      string `json:",omitempty"` // why it has stopped, or what it has recorded of another cluster
+}
+
 // save writes the history to a file that outlasts the test, one record on a line, and returns its path.
 func (h *History) save(dir string) (string, error) {
 	text, err := json.Marshal(h)
 	if err != nil {
 		return "", err
 	}
-	lines := strings.NewReplacer(`{"ID"`, "\n"+`{"ID"`, `{"Name"`, "\n"+`{"Name"`, `{"Life"`, "\n"+`{"Life"`, `{"Kind"`, "\n"+`{"Kind"`)
+	lines := strings.NewReplacer(`{"ID"`, "\n"+`{"ID"`, `{"Name"`, "\n"+`{"Name"`, `{"Life"`, "\n"+`{"Life"`, `{"Kind"`, "\n"+`{"Kind"`,
+		`{"From"`, "\n"+`{"From"`, `"at `, "\n"+`"at `)
 	path := filepath.Join(dir, fmt.Sprintf("quorumlock-history-%d.json", h.Plan.Seed))
 	return path, os.WriteFile(path, []byte(lines.Replace(string(text))), 0o644)
 }

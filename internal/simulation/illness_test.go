@@ -4,8 +4,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/simlog"
 )
 
 // addIllness gives some plans five replicas, of which one or two are ill again and again, and the TTL of the defaults: ten
@@ -18,7 +16,8 @@ func (p *Plan) addIllness(d dice) {
 	p.needOne(d, clients, identities)
 	p.needOne(d, strictTier)
 	if d.chance(.8) {
-		p.without(cut, mute, lag, apart, lagThenCut, freeze, suspend, badLog, stopReplica, changeMembers, recreate, restore)
+		p.without(cut, mute, lag, apart, lagThenCut, freeze, suspend, badLog, stopReplica, changeMembers, recreate, restore,
+			swallow, reuseAddress, stuckDisk, loseDisk, oldDisk, throttle)
 	}
 }
 
@@ -31,7 +30,7 @@ func (w *world) makeIll(d dice) {
 		status := l.node.Status()
 		next := w.nextReplica(l)
 		for i, id := range []uint64{status.Link, pick(d, 0, status.Groups[0].Leader, next, next)} {
-			if at := slices.IndexFunc(all, func(p *process) bool { return p.id == id }); at >= 0 {
+			if at := slices.IndexFunc(all, func(p *process) bool { l := read(w, &p.life); return l != nil && l.replicaID() == id }); at >= 0 {
 				ill[i] = all[at]
 			}
 		}
@@ -55,22 +54,21 @@ func (w *world) makeIll(d dice) {
 }
 
 // nextReplica returns the replica that a client tries next, or 0.
-func (w *world) nextReplica(l *life) (id uint64) {
+func (w *world) nextReplica(l *life) uint64 {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	address := w.nextAddress(l, 0)
-	w.note(func() {
-		if r := w.addresses[address]; r != nil {
-			id = r.process.id
-		}
-	})
-	return id
+	var next *life
+	if w.note(func() { next = w.addresses[address] }); next == nil {
+		return 0
+	}
+	return next.replicaID()
 }
 
 // beIll has a replica dead, frozen, or cut off from the other replicas but not from callers.
 func (w *world) beIll(l *life, how feature, lasts time.Duration) {
 	p, f := l.process, w.begin(illReplicas, "", l.Name+": "+string(how))
-	defer w.finish(f, 2*w.Election)
+	defer w.finish(f, w.aftermath())
 	if how != stopReplica {
 		w.isolate(1)
 		defer w.isolate(-1)
@@ -89,9 +87,9 @@ func (w *world) beIll(l *life, how feature, lasts time.Duration) {
 		p.clock.Thaw()
 		w.holdBack(l, false)
 	case cut:
-		l.replica.cluster.log.Cut(p.id)
+		heal := w.platform.cut(p)
 		pause(w.ctx, lasts)
-		l.replica.cluster.log.AlterAll(func(s *simlog.Sim) { s.Replicas[p.id].Cut = false })
+		heal()
 	}
 }
 

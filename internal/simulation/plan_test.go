@@ -108,6 +108,8 @@ type Plan struct {
 	FirstLevel    byte          // with upgrade, the feature level that the replicas support until they restart
 	Election, TTL time.Duration // the longest election timeout, and the default TTL
 	WarmUp        time.Duration // callers and faults begin after it: the cluster has its feature level then
+	Prelude       time.Duration // before the run, for what earlier deployments leave behind
+	Reconnect     time.Duration // how long replicas may take to connect once a fault has ended
 	Span          time.Duration // callers and faults begin nothing after it
 	Names         []string
 	Events        []Event
@@ -130,13 +132,22 @@ func newPlan(seed uint64) *Plan {
 	d := newDice(seed, "plan")
 	p := &Plan{Seed: seed, Replicas: pick(d, 3, 3, 5), Groups: 1, Election: pick(d, 200*time.Millisecond, 300*time.Millisecond)}
 	p.TTL = p.Election * pick[time.Duration](d, 5, 7, 10)
+	p.drawFeatures(d, odds)
+	if !p.has(coldStart) {
+		p.WarmUp = time.Second
+	}
+	p.drawEvents(d, odds)
+	return p
+}
+
+func (p *Plan) drawFeatures(d dice, odds []featureOdds) {
 	for _, o := range odds {
 		if o.chance > 0 && d.chance(o.chance) {
 			p.Features = append(p.Features, o.feature)
 		}
 	}
 	if p.has(upgrade) {
-		p.FirstLevel = pick(newDice(seed, "upgrade"), releasedLevels...)
+		p.FirstLevel = pick(newDice(p.Seed, "upgrade"), releasedLevels...)
 		if p.beginsBelow(8) { // only replicas can lock until the upgrade
 			p.without(identities).needOne(d, replicaCallers)
 		}
@@ -149,14 +160,14 @@ func newPlan(seed uint64) *Plan {
 	}
 	p.needOne(d, replicaCallers, clients, identities, numbered, unnumbered)
 	p.needOne(d, strictTier, fastTier)
-	p.addIllness(newDice(seed, "illness"))
+	p.addIllness(newDice(p.Seed, "illness"))
 	if p.has(recreate) || p.has(restore) {
 		// A new cluster takes its first token from the wall clock. Nor can it know which of two running processes had an identity last.
 		p.without(wallJump, changeMembers, takeOver)
 	}
-	if !p.has(coldStart) {
-		p.WarmUp = time.Second
-	}
+}
+
+func (p *Plan) drawEvents(d dice, odds []featureOdds) {
 	p.Span = p.WarmUp + 7*p.TTL
 	if p.has(illReplicas) {
 		p.Events = append(p.Events, Event{illReplicas, p.WarmUp + p.TTL/2, p.Span - p.WarmUp, d.Uint64()})
@@ -182,11 +193,10 @@ func newPlan(seed uint64) *Plan {
 			p.Events[i].At = other.At + d.upTo(pick(d, other.For/8+1, other.For))
 		}
 	}
-	p.addStarvation(newDice(seed, "starvation"))
-	if p.has(clients) && p.has(fastTier) && newDice(seed, "naps").chance(.4) {
+	p.addStarvation(newDice(p.Seed, "starvation"))
+	if p.has(clients) && p.has(fastTier) && newDice(p.Seed, "naps").chance(.4) {
 		p.Features = append(p.Features, naps)
 	}
-	return p
 }
 
 // without turns features off, and leaves the rest of the plan as it is.

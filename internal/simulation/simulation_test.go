@@ -11,13 +11,21 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
-// historyVar names a saved history, which TestSimulation then checks in place of playing seeds.
+// historyVar names a saved history, which a test then checks in place of playing seeds.
 const historyVar = "QUORUMLOCK_HISTORY"
 
 // withoutVar lists features, with commas, that are off in every seed: to learn which of them a failure needs.
 const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
+	simulate(t, testenv.Sized(40, 10), newLogPlatform, newPlan)
+}
+
+func TestRealReplicas(t *testing.T) {
+	simulate(t, testenv.Sized(12, 3), newRealPlatform, newRealPlan)
+}
+
+func simulate(t *testing.T, seeds int, newPlatform func(*world) platform, newPlan func(seed uint64) *Plan) {
 	if path := os.Getenv(historyVar); path != "" {
 		h, err := loadHistory(path)
 		if err != nil {
@@ -30,13 +38,13 @@ func TestSimulation(t *testing.T) {
 	}
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
-		if !slices.ContainsFunc(odds, func(o featureOdds) bool { return o.feature == feature(name) }) {
-			t.Fatalf("%s has %q: must be a feature of plan_test.go", withoutVar, name)
+		if !slices.ContainsFunc(slices.Concat(odds, realOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
+			t.Fatalf("%s has %q: must be a feature of plan_test.go or real_plan_test.go", withoutVar, name)
 		}
 		off = append(off, feature(name))
 	}
-	simlog.PlaySeeds(t, testenv.Sized(40, 10), 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
-		h := play(t, newPlan(seed).without(off...))
+	simlog.PlaySeeds(t, seeds, 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
+		h := playOn(t, newPlatform, newPlan(seed).without(off...))
 		found := check(h)
 		for _, v := range found {
 			t.Error(v)

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/quorumlock/quorumlock/internal/simlog"
 )
 
 const (
@@ -46,7 +44,7 @@ func (w *world) starve(e Event, d dice, p *process) {
 		}
 	}
 	f := w.begin(kind, only, fmt.Sprint(p.name, " waits ", delay))
-	leads := func() bool { return l.node.Status().Groups[0].Leader == p.id }
+	leads := func() bool { return l.node.Status().Groups[0].Leader == l.replicaID() }
 	led, owned := l.replica != nil && leads(), l.node.Stats().SlotsOwned
 	p.delay.Store(int64(delay))
 	for end := w.now() + e.For; w.now() < end && w.ctx.Err() == nil; pause(w.ctx, d.upTo(time.Millisecond)) {
@@ -66,6 +64,23 @@ func (w *world) starve(e Event, d dice, p *process) {
 	w.finish(f, starveAftermath)
 }
 
+// throttle stops a replica for 75 ms of every 100, as a CPU quota does. It measures the delay that such a process would.
+func (w *world) throttle(e Event, p *process) {
+	l := read(w, &p.life)
+	if l == nil {
+		return
+	}
+	f := w.begin(throttle, "", p.name)
+	p.delay.Store(int64(30 * time.Millisecond))
+	for end := w.now() + e.For; w.now() < end; pause(w.ctx, 25*time.Millisecond) {
+		w.stall(l, true)
+		pause(w.ctx, 75*time.Millisecond)
+		w.stall(l, false)
+	}
+	p.delay.Store(0)
+	w.finish(f, starveAftermath)
+}
+
 // stall holds back the timers of a process, what it is to apply, and its links. Unlike a frozen replica, it stays in the quorum.
 func (w *world) stall(l *life, yes bool) {
 	if yes {
@@ -78,7 +93,7 @@ func (w *world) stall(l *life, yes bool) {
 		return
 	}
 	w.links.Hold(l.replica.address, yes)
-	l.replica.cluster.log.AlterAll(func(s *simlog.Sim) { s.Replicas[l.process.id].Paused = yes })
+	w.platform.stall(l.process, yes)
 }
 
 // With no other fault, whoever gives up a duty does so because it is starved.

@@ -22,6 +22,8 @@ type world struct {
 	start time.Time
 	links *lab.Links
 
+	platform platform
+
 	busy       sync.WaitGroup // events, and callers that begin new claims
 	background sync.WaitGroup // all other goroutines: they end with ctx, or with the nodes
 	ctx        context.Context
@@ -38,11 +40,34 @@ type world struct {
 	counting sync.Mutex // held by countReplicas, so that an outage begins once
 }
 
+// A platform is what the replicas run on: a simulated log, or the real engine over a simulated network.
+type platform interface {
+	// deploy prepares empty directories for a new cluster, whose auditors are to see its log.
+	deploy(c *cluster)
+	// open completes the options of a replica, and opens it.
+	open(l *life, o quorumlock.Options) (*quorumlock.Node, error)
+
+	// crash silences a replica that is about to be closed. closed is called when it has been.
+	crash(p *process) (closed func())
+	// cut partitions a replica from the others, until heal.
+	cut(p *process) (heal func())
+	// freeze stops a replica for so long that the others miss it, and stall for a moment.
+	freeze(p *process, yes bool)
+	stall(p *process, yes bool)
+	// happen plays an event that depends on the platform.
+	happen(e Event, d dice)
+
+	// awaitRecovery returns when the cluster is whole after its last fault, or should have been.
+	awaitRecovery()
+	// close stops the processes that the platform runs by itself.
+	close()
+}
+
 // A process is a machine that runs one life after the other.
 type process struct {
 	name  string
 	kind  kind
-	id    uint64 // of a replica
+	id    uint64 // among those of its kind
 	clock *simlog.Clock
 	delay atomic.Int64  // the scheduling delay that it measures
 	turn  chan struct{} // has a token while an event has the process to itself
@@ -66,14 +91,18 @@ type life struct {
 	hosted  *hosted
 }
 
-// play plays a plan in a bubble of its own.
-func play(t *testing.T, p *Plan) *History {
+// play plays a plan on the simulated log.
+func play(t *testing.T, p *Plan) *History { return playOn(t, newLogPlatform, p) }
+
+// playOn plays a plan in a bubble of its own.
+func playOn(t *testing.T, newPlatform func(*world) platform, p *Plan) *History {
 	h := &History{Plan: p}
 	dir := t.TempDir()
 	synctest.Test(t, func(*testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		w := &world{Plan: p, dir: dir, start: time.Now().Add(-1), ctx: ctx, history: h, addresses: make(map[uint64]*life)}
+		w := &world{Plan: p, dir: dir, start: time.Now().Add(p.Prelude - 1), ctx: ctx, history: h, addresses: make(map[uint64]*life)}
 		h.Start = w.start.UTC()
+		w.platform = newPlatform(w)
 		w.equipLinks()
 		w.populate()
 		for _, e := range p.Events {
@@ -85,6 +114,7 @@ func play(t *testing.T, p *Plan) *History {
 		looking, stopLooking := context.WithCancel(ctx)
 		w.background.Go(func() { w.observe(looking) })
 		w.busy.Wait()
+		w.platform.awaitRecovery()
 		time.Sleep(w.longestTTL() + 2*w.TTL + 2*time.Second) // what is to end by itself does, while sessions live
 		w.probe()
 		stopLooking()
@@ -173,6 +203,7 @@ func (w *world) tearDown() {
 		_ = l.node.Close()
 	}
 	w.stopAlien()
+	w.platform.close()
 	w.background.Wait()
 	w.links.Served.Wait()
 }
@@ -228,6 +259,9 @@ func (p *Plan) longestTTL() time.Duration {
 	}
 	return p.TTL
 }
+
+// aftermath is for how long a replica may be missing after a fault has ended: until it has connected, and a leader is elected.
+func (p *Plan) aftermath() time.Duration { return p.Reconnect + 2*p.Election }
 
 // pause lets d pass, and reports false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {

@@ -1,0 +1,176 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+)
+
+// These checks are about real replicas. A history of the simulated log has no runs.
+
+// pollInterval is how often a replica is asked for its Status, and for a read.
+func (p *Plan) pollInterval() time.Duration { return p.Election / 2 }
+
+// recoveryTime is how long a cluster may take to return to all its voters. A leader may have to send its state to two followers,
+// and once more if it has compacted its log meanwhile.
+func (p *Plan) recoveryTime() time.Duration { return 30*p.base() + 4*p.transferTime() }
+
+// statusTime is for how long Status may be wrong: three times the silence after which a replica counts as lost.
+func (p *Plan) statusTime() time.Duration { return 9 * p.base() }
+
+// strangersDoNoHarm: no replica stops unless its own cluster has replaced it, and none records anything of another cluster.
+func (k *checker) strangersDoNoHarm() {
+	for _, r := range k.Runs {
+		for _, report := range r.Reports {
+			if report.Harm != "" && !r.Replaced {
+				k.report("%s at %v: %s", r.Name, report.From, report.Harm)
+			}
+		}
+	}
+}
+
+// A span is the time from one moment to another.
+type span struct{ from, to moment }
+
+// disturbances returns when the callers' cluster had a fault or lacked a running replica, by their beginnings. What follows from a
+// fault is none, or a cluster that does not recover would be excused.
+func (h *History) disturbances() (all []span) {
+	for _, f := range h.Faults {
+		if f.Process == "" && f.Slot < 0 && !slices.Contains([]feature{newLeader, outage, healing, moveSlots}, f.Kind) {
+			all = append(all, span{f.From, f.To})
+		}
+	}
+	for i, r := range h.Runs {
+		if r.Cluster < 0 {
+			continue
+		}
+		all = append(all, span{r.Begun, r.Begun})
+		if r.End != never {
+			down, later := span{r.End, never}, h.Runs[i+1:]
+			if next := slices.IndexFunc(later, func(x *Run) bool { return x.Machine == r.Machine && x.Cluster >= 0 }); next >= 0 {
+				down.to = later[next].Begun
+			}
+			all = append(all, down)
+		}
+	}
+	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	return all
+}
+
+// recovery: once faults have ended, all replicas vote, say "ok" and serve reads within the recovery time. No plan loses a
+// majority of disks without a new bootstrap.
+func (k *checker) recovery() {
+	all := k.disturbances()
+	if len(k.Runs) == 0 {
+		return
+	}
+	calm := all[0].to
+	for _, next := range all {
+		if due := calm + k.Plan.recoveryTime(); next.from > due {
+			cluster, why := k.clusterAt(calm), ""
+			for at := calm; at <= due; at += k.Plan.pollInterval() {
+				if why = k.notWholeAt(at, cluster); why == "" {
+					break
+				}
+			}
+			if why != "" {
+				k.report("faults ended at %v, and at %v %s", calm, due, why)
+			}
+		}
+		calm = max(calm, next.to)
+	}
+}
+
+// clusterAt returns the number of the callers' cluster.
+func (h *History) clusterAt(at moment) (number int) {
+	for _, r := range h.Runs {
+		if r.Begun <= at {
+			number = max(number, r.Cluster)
+		}
+	}
+	return number
+}
+
+// notWholeAt says what a cluster lacked by the polls just before some moment, or returns "".
+func (h *History) notWholeAt(at moment, cluster int) string {
+	p, running := h.Plan, 0
+	for _, r := range h.Runs {
+		if r.Cluster != cluster || r.Replaced || r.Begun > at || r.End <= at {
+			continue
+		}
+		i := slices.IndexFunc(r.Reports, func(x *Report) bool { return x.From <= at && at < x.To+p.pollInterval() })
+		if i < 0 {
+			return r.Name + " does not answer"
+		}
+		if last := r.Reports[i]; last.Level != quorumlock.HealthOK || len(last.Voters) != p.Replicas || !slices.Contains(last.Voters, last.Replica) {
+			return fmt.Sprintf("%s says %q: %s", r.Name, last.Level, last.Summary)
+		}
+		if next, _ := slices.BinarySearch(r.Reads, at+1); next == 0 || r.Reads[next-1] < at-2*p.Election {
+			return r.Name + " serves no reads"
+		}
+		running++
+	}
+	if running != p.Replicas {
+		return fmt.Sprintf("%d replicas run", running)
+	}
+	return ""
+}
+
+// truthfulStatus: Status does not call a replica reachable for long that does not run. Nor, while it counts a reachable majority,
+// one that serves no reads. That includes "ok", which calls all reachable.
+func (k *checker) truthfulStatus() {
+	for _, observer := range k.Runs {
+		var voters []uint64
+		for _, report := range observer.Reports {
+			voters = append(voters, report.Voters...)
+		}
+		slices.Sort(voters)
+		for _, id := range slices.Compact(voters) {
+			runs, reads := k.evidenceOf(observer.Cluster, id)
+			reachable := func(r *Report) bool { return slices.Contains(r.Reachable, id) }
+			k.requireEvidence(observer, runs, fmt.Sprint("replica ", id, " does not run"), reachable)
+			k.requireEvidence(observer, reads, fmt.Sprint("replica ", id, " serves no reads"), func(r *Report) bool {
+				return reachable(r) && 2*len(r.Reachable) > len(r.Voters)
+			})
+		}
+	}
+}
+
+// evidenceOf returns when a replica ran, and when it served reads.
+func (k *checker) evidenceOf(cluster int, id uint64) (runs, reads []span) {
+	for _, r := range k.Runs {
+		if r.Cluster == cluster && slices.ContainsFunc(r.Reports, func(x *Report) bool { return x.Replica == id }) {
+			runs = append(runs, span{r.Begun, r.End})
+			for _, at := range r.Reads {
+				reads = append(reads, span{at, at})
+			}
+		}
+	}
+	return runs, reads
+}
+
+// requireEvidence reports if the polls of an observer make a claim for the status time in a row, with no evidence in that time.
+func (k *checker) requireEvidence(observer *Run, evidence []span, lack string, claims func(*Report) bool) {
+	from, last := never, never
+	for _, r := range observer.Reports {
+		if !claims(r) {
+			from = never
+			continue
+		}
+		if from == never || r.From > last+2*k.Plan.pollInterval() {
+			from = r.From
+		}
+		last = r.To
+		for _, e := range evidence {
+			if e.from <= min(r.To, from+k.Plan.statusTime()) {
+				from = max(from, min(e.to, r.To))
+			}
+		}
+		if r.To > from+k.Plan.statusTime() {
+			k.report("%s from %v on, and until %v %s says %q: %s", lack, from, r.To, observer.Name, r.Level, r.Summary)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/probe"
+	"github.com/quorumlock/quorumlock/internal/simlog"
+)
+
+// monitor records what the Status of a real replica says, and whether it works, until ctx ends.
+func (w *realPlatform) monitor(ctx context.Context, r *Run, node *quorumlock.Node, on *disk, clock *simlog.Clock) {
+	w.note(func() {
+		r.Begun, r.End = w.now(), never
+		w.history.Runs = append(w.history.Runs, r)
+	})
+	w.background.Go(func() {
+		for ; ctx.Err() == nil; pause(ctx, w.pollInterval()) {
+			clock.Awake()
+			s := node.Status()
+			if errors.Is(s.Err, quorumlock.ErrClosed) {
+				break
+			}
+			report := newReport(&s)
+			report.Harm = w.harm(node, s.Err, on)
+			w.note(func() { r.add(report, w.now(), w.pollInterval()) })
+		}
+		w.note(func() { r.End = w.now() })
+	})
+	w.background.Go(func() {
+		for pause(ctx, w.pollInterval()) {
+			if w.canRead(ctx, node) {
+				w.note(func() { r.Reads = append(r.Reads, w.now()) })
+			}
+		}
+	})
+}
+
+// canRead makes a linearizable read in each group.
+func (w *realPlatform) canRead(ctx context.Context, node *quorumlock.Node) bool {
+	var reads sync.WaitGroup
+	errs := make([]error, w.Groups)
+	for group := range errs {
+		reads.Go(func() { errs[group] = probe.Engine(node, group).Barrier(ctx) })
+	}
+	reads.Wait()
+	return errors.Join(errs...) == nil
+}
+
+func newReport(s *quorumlock.Status) *Report {
+	r := &Report{Replica: s.ReplicaID, Level: s.Health.Level, Summary: s.Health.Summary}
+	for _, voter := range s.Health.Replicas {
+		if r.Voters = append(r.Voters, voter.ID); voter.Reachable {
+			r.Reachable = append(r.Reachable, voter.ID)
+		}
+	}
+	return r
+}
+
+// add extends the last report if this poll follows it, and says the same.
+func (r *Run) add(next *Report, now moment, interval moment) {
+	if n := len(r.Reports); n > 0 {
+		if last := r.Reports[n-1]; now-last.To <= 2*interval && last.Replica == next.Replica && last.Level == next.Level &&
+			last.Harm == next.Harm && slices.Equal(last.Voters, next.Voters) && slices.Equal(last.Reachable, next.Reachable) {
+			last.To = now
+			return
+		}
+	}
+	next.From, next.To = now, now
+	r.Reports = append(r.Reports, next)
+}
+
+// harm says why a replica has stopped, or what it has recorded of another cluster.
+func (w *realPlatform) harm(node *quorumlock.Node, failure error, on *disk) (harm string) {
+	if failure != nil {
+		return failure.Error()
+	}
+	if text, err := os.ReadFile(filepath.Join(on.dir, "REFUSED.txt")); err == nil {
+		return string(text)
+	}
+	seen, paired := probe.Host(node).Storages()
+	w.note(func() {
+		for _, storages := range []map[uint64][16]byte{seen, paired} {
+			for id, storage := range storages {
+				if owner := w.owners[storage]; owner != nil && owner != on.of {
+					harm = fmt.Sprintf("it has a storage of cluster %d on record as replica %d", owner.number, id)
+				}
+			}
+		}
+	})
+	return harm
+}
