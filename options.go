@@ -316,7 +316,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 	switch own, ok := o.Members[o.ReplicaID]; {
 	case !ok && o.ReplicaID != 0:
 		fault("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
-	case ok && !replica.SameAddress(own, o.Address):
+	case ok && !peer.SameAddress(own, o.Address):
 		fault("Members[%d] is %q but Address is %q: they must be equal", o.ReplicaID, own, o.Address)
 	}
 }
@@ -326,7 +326,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 func (o *Options) checkContacts(fault func(string, ...any)) {
 	replica.CheckPlaces(fault, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
-		if replica.SameAddress(o.Contacts[id], o.Address) {
+		if peer.SameAddress(o.Contacts[id], o.Address) {
 			fault("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
 		}
 	}

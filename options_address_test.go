@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
 // One address in several spellings is one.
@@ -18,7 +18,7 @@ func TestOneAddressInSeveralSpellings(t *testing.T) {
 	} {
 		for _, one := range same {
 			for _, other := range same {
-				require.True(t, replica.SameAddress(one, other), "%s, %s", one, other)
+				require.True(t, peer.SameAddress(one, other), "%s, %s", one, other)
 				o := good()
 				o.Members[1], o.Members[3] = one, other
 				_, err := o.complete()
@@ -35,6 +35,6 @@ func TestOneAddressInSeveralSpellings(t *testing.T) {
 		}
 	}
 	for _, other := range []string{"a:7001", "b:7000", "a.b:7000"} {
-		require.False(t, replica.SameAddress("a:7000", other))
+		require.False(t, peer.SameAddress("a:7000", other))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/replica"
 )
 
@@ -32,5 +33,5 @@ func (o *Options) checkPeers(fault func(string, ...any)) {
 }
 
 func sameAddressAs(address string) func(string) bool {
-	return func(other string) bool { return replica.SameAddress(address, other) }
+	return func(other string) bool { return peer.SameAddress(address, other) }
 }

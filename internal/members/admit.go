@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -165,7 +165,7 @@ func (ro *Roster) stillHeard(id uint64) error {
 func membersAt(all []raft.Membership, address string) (ids []uint64) {
 	for _, m := range all {
 		for _, member := range m.Members {
-			if replica.SameAddress(member.Address, address) {
+			if peer.SameAddress(member.Address, address) {
 				ids = append(ids, member.ID)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -162,7 +163,7 @@ func addable(m raft.Membership, id uint64, address string, leave ...uint64) erro
 		return fmt.Errorf("%w: %d was removed, and an id is never used twice", errs.ErrUsedReplica, id)
 	}
 	for _, other := range m.Members {
-		if other.ID != id && replica.SameAddress(other.Address, address) && !slices.Contains(leave, other.ID) {
+		if other.ID != id && peer.SameAddress(other.Address, address) && !slices.Contains(leave, other.ID) {
 			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: %s",
 				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
 		}

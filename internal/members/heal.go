@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -186,7 +187,7 @@ func (h *healer) removeReplaced() error {
 	for _, id := range h.replaces {
 		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 			at := h.local.Host.Places()[id]
-			if moved := at != "" && !replica.SameAddress(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
+			if moved := at != "" && !peer.SameAddress(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
 				return nil, true, nil
 			}
 			if m.Votes(id) && len(m.Voters()) < h.size {

@@ -161,7 +161,7 @@ func lostItsDisk(r locktype.ReplicaHealth) bool {
 // predecessor returns the other replica that is recorded at an address, or 0.
 func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
 	for known, at := range mon.local.Host.Places() {
-		if known != id && replica.SameAddress(at, address) {
+		if known != id && peer.SameAddress(at, address) {
 			other = max(other, known)
 		}
 	}

@@ -107,7 +107,7 @@ func (t *Transport) relate(h *hello, dialled string) {
 // refuseUnexpected refuses a joining replica that was looking for another address, unless it was added at its own.
 // Recording it would give an id of this cluster to what may be a newcomer of another.
 func (t *Transport) refuseUnexpected(h *hello) error {
-	if h.relation != misdirected || h.dialled == "" || h.MembersHash != 0 || sameAddress(t.cfg.Book.Address(h.Replica), h.Address) {
+	if h.relation != misdirected || h.dialled == "" || h.MembersHash != 0 || SameAddress(t.cfg.Book.Address(h.Replica), h.Address) {
 		return nil
 	}
 	return &Refusal{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
@@ -119,11 +119,11 @@ func (t *Transport) refuseUnexpected(h *hello) error {
 func (h *hello) intended(self *Identity, dialled string) bool {
 	switch i := slices.IndexFunc(h.news, func(n news) bool { return n.replica == self.Replica }); {
 	case dialled != "":
-		return sameAddress(dialled, h.Address)
+		return SameAddress(dialled, h.Address)
 	case h.dialled != "":
-		return sameAddress(h.dialled, self.Address)
+		return SameAddress(h.dialled, self.Address)
 	case i >= 0 && h.news[i].address != "":
-		return sameAddress(h.news[i].address, self.Address)
+		return SameAddress(h.news[i].address, self.Address)
 	}
 	return true
 }

@@ -107,7 +107,7 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	switch {
 	case s.Cluster != t.cfg.Self.Cluster:
 		return Standing{}, fmt.Errorf("it is of cluster %q", s.Cluster)
-	case !sameAddress(s.Address, addr):
+	case !SameAddress(s.Address, addr):
 		return Standing{}, fmt.Errorf("the process there has the address %q", s.Address)
 	}
 	return s, nil

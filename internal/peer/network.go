@@ -51,4 +51,5 @@ func CanonicalAddress(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-func sameAddress(a, b string) bool { return CanonicalAddress(a) == CanonicalAddress(b) }
+// SameAddress reports whether a and b are spellings of one address.
+func SameAddress(a, b string) bool { return CanonicalAddress(a) == CanonicalAddress(b) }

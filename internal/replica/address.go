@@ -92,9 +92,6 @@ func odd(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// SameAddress tells whether two spellings are of one address.
-func SameAddress(a, b string) bool { return peer.CanonicalAddress(a) == peer.CanonicalAddress(b) }
-
 // CompareAddresses orders addresses, however they are spelled.
 func CompareAddresses(a, b string) int {
 	return strings.Compare(peer.CanonicalAddress(a), peer.CanonicalAddress(b))

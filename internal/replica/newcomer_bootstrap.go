@@ -56,7 +56,7 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 		switch {
 		case a.err != nil:
 			why = a.err.Error()
-		case !slices.EqualFunc(a.Peers, n.cfg.Peers, SameAddress):
+		case !slices.EqualFunc(a.Peers, n.cfg.Peers, peer.SameAddress):
 			why = fmt.Sprintf("its Peers have %q in place of %q", lacking(a.Peers, n.cfg.Peers), lacking(n.cfg.Peers, a.Peers))
 		case a.Groups != n.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, n.cfg.Groups)
@@ -73,7 +73,7 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 // lacking returns the addresses of a list that another lacks.
 func lacking(list, other []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(a string) bool {
-		return slices.ContainsFunc(other, func(b string) bool { return SameAddress(a, b) })
+		return slices.ContainsFunc(other, func(b string) bool { return peer.SameAddress(a, b) })
 	})
 }
 

@@ -43,7 +43,7 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 
 // verify calls an applicant back, which with TLS also proves that it has a certificate for its address.
 func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
-	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return SameAddress(listed, a.Address) })
+	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return peer.SameAddress(listed, a.Address) })
 	if i < 0 {
 		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
 	}
