@@ -43,15 +43,16 @@ func newLocalGroup(ls *State, own *holder.Group) *Group {
 // lost is repeated: reads can get lost without a word.
 func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
 	ls, begun := g.local, g.local.Age()
-	timeout := ls.ElectionTimeout / 4 // it grows, since a follower's read takes two round trips
+	timeout := raft.Timeout{MaxFactor: 4} // it grows, since a follower's read takes two round trips
 	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
 		if err := ls.Err(); err != nil {
 			return err
 		}
-		try, cancel := ls.Clock.WithTimeout(ctx, timeout+ls.Scheduling.Allowance(raft.ReadWaits))
+		attempt := timeout.Begin(ls.ElectionTimeout / 4)
+		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Allowance(raft.ReadWaits))
 		err := question(try)
 		if try.Err() != nil {
-			timeout = min(2*timeout, ls.ElectionTimeout)
+			attempt.Expire()
 		}
 		cancel()
 		if err == nil {

@@ -15,11 +15,12 @@ const promotionWaits = raft.GreetWaits + raft.ReadWaits
 
 // attempt runs request once. Its timeout starts at base, plus so many scheduling delays.
 func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
-	limit, begun := t.Next(base)+ro.Scheduling.Allowance(waits), ro.Age()
-	ctx, cancel := ro.Clock.WithTimeout(ctx, limit)
+	try, begun := t.Begin(base), ro.Age()
+	try.Limit += ro.Scheduling.Allowance(waits)
+	ctx, cancel := ro.Clock.WithTimeout(ctx, try.Limit)
 	defer cancel()
 	err := request(ctx)
-	t.Observe(limit, ro.Age()-begun, err == nil)
+	try.End(ro.Age()-begun, err == nil)
 	return err
 }
 

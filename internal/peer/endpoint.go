@@ -40,7 +40,7 @@ func (t *Transport) endpoint(addr string) *endpoint {
 				return t.endpoints[a].used.Compare(t.endpoints[b].used)
 			}))
 		}
-		e = new(endpoint)
+		e = &endpoint{handshake: raft.Timeout{MaxFactor: maxHandshake / minHandshake}}
 		host, port, err := net.SplitHostPort(addr)
 		if _, notIP := netip.ParseAddr(host); err == nil && notIP != nil && t.cfg.Network.Lookup != nil {
 			e.host, e.port = host, port
@@ -61,8 +61,8 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 	if e.resolving != nil {
 		return e.resolving
 	}
-	done, timeout := make(chan struct{}), e.lookup.Next(t.base(minLookup))
-	if e.host == "" || !t.spawn(func() { t.lookUp(e, timeout) }) {
+	done := make(chan struct{})
+	if e.host == "" || !t.spawn(func() { t.lookUp(e) }) {
 		close(done)
 		return done
 	}
@@ -70,15 +70,16 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 	return done
 }
 
-func (t *Transport) lookUp(e *endpoint, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.allowance())
+func (t *Transport) lookUp(e *endpoint) {
+	try := e.lookup.Begin(t.base(minLookup))
+	ctx, cancel := context.WithTimeout(t.ctx, try.Limit+t.allowance())
 	defer cancel()
 	begun := time.Now()
 	ips, err := t.cfg.Network.Lookup(ctx, e.host)
 	if err == nil && len(ips) == 0 {
 		err = &net.DNSError{Err: "no such host", Name: e.host, IsNotFound: true}
 	}
-	e.lookup.Observe(timeout, time.Since(begun), err == nil)
+	try.End(time.Since(begun), err == nil)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.lookupErr = err; err == nil {

@@ -21,7 +21,7 @@ type watchdog struct {
 	timer   *time.Timer
 	stopped bool
 	silent  time.Duration // how long nothing has arrived
-	timeout time.Duration // of the present silence
+	attempt raft.Attempt  // has the limit of the present silence
 	steady  time.Duration // how long every tick has found new bytes
 }
 
@@ -80,18 +80,14 @@ func (c *Conn) checkSilence() (dead bool) {
 	if w.received.Swap(false) || !w.reading.Load() {
 		if w.silent, w.steady = 0, w.steady+interval; w.steady >= t.base(maxSilence) {
 			w.steady = 0
-			t.silenceTimeout(c.replica).Observe(t.base(maxSilence), 0, true)
+			t.silenceTimeout(c.replica).Shrink()
 		}
 	} else {
-		shared := t.silenceTimeout(c.replica)
-		timeout := min(shared.Next(t.base(minSilence)), t.base(maxSilence))
 		if w.silent == 0 {
-			w.timeout = timeout
+			w.attempt = t.silenceTimeout(c.replica).Begin(t.base(minSilence))
 		}
-		if w.silent, w.steady = w.silent+interval, 0; w.silent+interval/2 >= w.timeout+allowance {
-			if w.timeout == timeout { // connections that fall silent together double it once
-				shared.Observe(timeout, timeout, false)
-			}
+		if w.silent, w.steady = w.silent+interval, 0; w.silent+interval/2 >= w.attempt.Limit+allowance {
+			w.attempt.Expire()
 			return true
 		}
 	}
@@ -104,7 +100,7 @@ func (t *Transport) silenceTimeout(replica uint64) *raft.Timeout {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.silence[replica] == nil {
-		t.silence[replica] = new(raft.Timeout)
+		t.silence[replica] = &raft.Timeout{MaxFactor: maxSilence / minSilence}
 	}
 	return t.silence[replica]
 }

@@ -83,7 +83,8 @@ func (r race[T]) report(ctx context.Context, a attempt[T], finished chan<- attem
 }
 
 func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
-	timeout := cmp.Or(r.timeout, min(e.handshake.Next(t.base(minHandshake)), t.base(maxHandshake)))
+	adaptive := e.handshake.Begin(t.base(minHandshake))
+	timeout := cmp.Or(r.timeout, adaptive.Limit)
 	begun, allowance := time.Now(), t.allowance()
 	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.base(maxConnect))+allowance)
 	bounded, cancel := context.WithTimeout(ctx, timeout+allowance)
@@ -94,14 +95,15 @@ func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target stri
 	if a.err = err; err == nil {
 		a = r.shake(bounded, raw)
 	}
-	took := time.Since(begun)
 	if a.err == nil {
 		e.succeeded(target)
-	} else if isTimeout(a.err) {
-		took = timeout // also if only the connect timeout has expired, which grows with it
 	}
-	if r.timeout == 0 && ctx.Err() == nil {
-		e.handshake.Observe(timeout, took, a.err == nil)
+	switch {
+	case r.timeout != 0 || ctx.Err() != nil:
+	case isTimeout(a.err): // also if only the connect timeout has expired, which grows with the other
+		adaptive.Expire()
+	default:
+		adaptive.End(time.Since(begun), a.err == nil)
 	}
 	return a
 }

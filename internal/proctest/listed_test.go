@@ -47,7 +47,7 @@ func (w trapWriter) Write(line []byte) (int, error) {
 
 func (c *child) groups(ctx context.Context, a *answer) error {
 	for group := range c.n.Status().Groups {
-		m, err := probe.Engine(c.n, group).Membership(ctx)
+		m, err := probe.Engine(c.n, group).Membership(context.WithoutCancel(ctx)) // without a deadline, it soon gives up on a lost answer
 		if err != nil {
 			return err
 		}

@@ -48,8 +48,8 @@ type Engine interface {
 	Members() map[uint64]string
 
 	// Membership returns who is in the group, as of when it was called or later. It tries
-	// once, as Barrier does. It returns ErrLeft once this replica has learned of its own removal
-	// from the group: it hears of the group no more.
+	// once, as Barrier does, and the caller chooses the timeout. It returns ErrLeft once this replica
+	// has learned of its own removal from the group: it hears of the group no more.
 	Membership(ctx context.Context) (Membership, error)
 
 	// Change makes one change of the membership, unless another was made after the

@@ -1,27 +1,61 @@
 package raft
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 )
 
-// maxDoublings bounds a Timeout at eight times its base.
-const maxDoublings = 3
+const defaultMaxFactor = 8
 
 // A Timeout bounds the attempts of one kind of request. It doubles each time it expires, so a request that always takes longer than
 // expected still succeeds, and it halves after a fast success. The zero value is ready, and safe for concurrent use.
-type Timeout struct{ doublings atomic.Int32 }
+type Timeout struct {
+	// MaxFactor bounds the timeout at this multiple of its base. It is a power of two, and zero means eight.
+	MaxFactor int
 
-// Next returns the limit for the next attempt.
-func (t *Timeout) Next(base time.Duration) time.Duration { return base << t.doublings.Load() }
+	doublings atomic.Int32
+}
 
-// Observe records an attempt that had this limit. An early failure, such as a refusal, says nothing about the limit. One in the last
-// quarter counts as an expiry, because the engine measures time in ticks.
-func (t *Timeout) Observe(limit, took time.Duration, succeeded bool) {
-	switch n := t.doublings.Load(); {
-	case !succeeded && took >= limit-limit/4 && n < maxDoublings:
-		t.doublings.CompareAndSwap(n, n+1)
-	case succeeded && took < limit/4 && n > 0:
-		t.doublings.CompareAndSwap(n, n-1)
+// An Attempt is one use of a Timeout. Its outcome counts only if the Timeout still has the value that the attempt began with,
+// so concurrent attempts that expire double it once.
+type Attempt struct {
+	// Limit is how long the attempt may take. The caller may add its scheduling delay.
+	Limit time.Duration
+
+	timeout   *Timeout
+	doublings int32
+}
+
+// Begin starts an attempt. base is its limit if the timeout has not grown.
+func (t *Timeout) Begin(base time.Duration) Attempt {
+	n := t.doublings.Load()
+	return Attempt{Limit: base << n, timeout: t, doublings: n}
+}
+
+// Shrink halves the timeout, down to its base.
+func (t *Timeout) Shrink() { t.Begin(0).shrink() }
+
+// End records the outcome. An early failure, such as a refusal, says nothing about the limit. One in the last quarter counts as
+// an expiry, because the engine measures time in ticks.
+func (a Attempt) End(took time.Duration, succeeded bool) {
+	switch {
+	case !succeeded && took >= a.Limit-a.Limit/4:
+		a.Expire()
+	case succeeded && took < a.Limit/4:
+		a.shrink()
+	}
+}
+
+// Expire records that the attempt ran out of time.
+func (a Attempt) Expire() {
+	if 1<<a.doublings < cmp.Or(a.timeout.MaxFactor, defaultMaxFactor) {
+		a.timeout.doublings.CompareAndSwap(a.doublings, a.doublings+1)
+	}
+}
+
+func (a Attempt) shrink() {
+	if a.doublings > 0 {
+		a.timeout.doublings.CompareAndSwap(a.doublings, a.doublings-1)
 	}
 }

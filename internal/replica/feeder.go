@@ -45,11 +45,11 @@ type feeder struct {
 type portion struct {
 	term, before, last uint64 // the entry before it, and its last one
 	sent               time.Time
-	timeout            time.Duration // after which it is sent again
-	heard              bool          // it is confirmed; the engine will hear of it
+	attempt            raft.Attempt // after whose limit it is sent again
+	heard              bool         // it is confirmed; the engine will hear of it
 }
 
-func (p *portion) underWay() bool { return p.heard || time.Since(p.sent) < p.timeout }
+func (p *portion) underWay() bool { return p.heard || time.Since(p.sent) < p.attempt.Limit }
 
 // isPortion tells whether m carries a portion.
 func isPortion(m raftpb.Message) bool {
@@ -84,10 +84,10 @@ func (f *feeder) repeated(m raftpb.Message) bool {
 		if p.underWay() {
 			return true
 		}
-		f.timeouts[m.To].Observe(p.timeout, p.timeout, false)
+		p.attempt.Expire()
 	}
-	timeout := f.timeouts[m.To].Next(peer.BaseTimeout(f.election))
-	f.portions[key] = &portion{term: m.Term, before: m.LogIndex, last: last, sent: time.Now(), timeout: timeout}
+	attempt := f.timeouts[m.To].Begin(peer.BaseTimeout(f.election))
+	f.portions[key] = &portion{term: m.Term, before: m.LogIndex, last: last, sent: time.Now(), attempt: attempt}
 	f.any.Store(true)
 	return false
 }
@@ -109,7 +109,7 @@ func (f *feeder) received(batch raftpb.MessageBatch) raftpb.MessageBatch {
 		case refuses: // what was sent before the portion, when the engine took the follower for up to date
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.last && !p.heard:
 			p.heard = true
-			f.timeouts[m.From].Observe(p.timeout, time.Since(p.sent), true)
+			p.attempt.End(time.Since(p.sent), true)
 			batch := batch
 			batch.Requests = []raftpb.Message{m}
 			f.laterLocked(p, batch)

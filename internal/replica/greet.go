@@ -24,8 +24,9 @@ func (r *Replica) greet(ctx context.Context, replicas []uint64) (welcome []uint6
 	if slices.Contains(replicas, r.id) {
 		needed--
 	}
-	limit, begun := r.timeouts.greet.Next(r.greetBase())+r.allowance(raft.GreetWaits), time.Now()
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	try, begun := r.timeouts.greet.Begin(r.greetBase()), time.Now()
+	try.Limit += r.allowance(raft.GreetWaits)
+	ctx, cancel := context.WithTimeout(ctx, try.Limit)
 	defer cancel()
 	var (
 		mu  sync.Mutex
@@ -42,13 +43,13 @@ func (r *Replica) greet(ctx context.Context, replicas []uint64) (welcome []uint6
 			defer mu.Unlock()
 			welcome, refused = append(welcome, answered...), append(refused, refusals...)
 			if len(answered) > 0 && len(welcome) == needed {
-				r.timeouts.greet.Observe(limit, time.Since(begun), true)
+				try.End(time.Since(begun), true)
 			}
 		})
 	}
 	all.Wait()
 	if len(welcome) < needed {
-		r.timeouts.greet.Observe(limit, time.Since(begun), false)
+		try.End(time.Since(begun), false)
 	}
 	return welcome, refused
 }

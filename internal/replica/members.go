@@ -24,9 +24,6 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	if r.where.hasLeft(s.id) {
 		return raft.Membership{}, raft.ErrLeft
 	}
-	limit, begun := r.timeouts.membership.Next(r.try)+r.allowance(raft.ReadWaits), time.Now()
-	ctx, stop := context.WithTimeout(ctx, limit)
-	defer stop()
 	if err := ctx.Err(); err != nil {
 		return raft.Membership{}, fmt.Errorf("%w: %w", raft.ErrUnknown, err)
 	}
@@ -37,11 +34,11 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		select {
 		case <-r.closing:
 		case <-ctx.Done():
+		case <-read.Done():
 		}
 		cancel()
 	}()
 	all, err := r.host.SyncGetShardMembership(read, s.id)
-	r.timeouts.membership.Observe(limit, time.Since(begun), err == nil)
 	if err != nil {
 		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrUnknown, err))
 	}

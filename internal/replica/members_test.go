@@ -19,10 +19,8 @@ func (c *replicas) membershipSoon(id uint64) raft.Membership {
 	c.t.Helper()
 	var m raft.Membership
 	testenv.Eventually(c.t, "the membership", func() (ok bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), enough)
-		defer cancel()
 		var err error
-		m, err = c.running[id].Membership(ctx)
+		m, err = c.running[id].Membership(context.Background()) // without a deadline, it soon gives up on a lost answer
 		return err == nil
 	})
 	return m

@@ -3,6 +3,9 @@ package replica
 import (
 	"context"
 	"encoding/binary"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
 // partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
@@ -12,7 +15,7 @@ type partialRemovals map[uint64][]uint64
 func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals, err error) {
 	complete, partial = make(map[uint64]bool), make(partialRemovals)
 	for _, s := range r.shards {
-		m, err := s.Membership(context.Background())
+		m, err := r.tryMembership(s)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -24,6 +27,17 @@ func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals,
 		}
 	}
 	return complete, partial, nil
+}
+
+// tryMembership makes one attempt to read the membership of a shard.
+func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
+	try, begun := r.timeouts.removals.Begin(r.try), time.Now()
+	try.Limit += r.allowance(raft.ReadWaits)
+	ctx, cancel := context.WithTimeout(context.Background(), try.Limit)
+	defer cancel()
+	m, err := s.Membership(ctx)
+	try.End(time.Since(begun), err == nil)
+	return m, err
 }
 
 // announceRemovals tells replicas which shards they were removed from. A leader stops replicating to a replica once it

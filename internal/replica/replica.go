@@ -31,7 +31,7 @@ type Replica struct {
 	tick     time.Duration
 	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
-	timeouts struct{ greet, membership raft.Timeout }
+	timeouts struct{ greet, removals raft.Timeout }
 
 	forwarder   *forwarder
 	delays      delayBook

@@ -98,9 +98,8 @@ func (c *Listed) AwaitHealed() (ids []uint64) {
 	sorted := slices.Sorted(slices.Values(ids))
 	for group := range c.Nodes[0].Status().Groups {
 		testenv.Eventually(c.T, fmt.Sprintf("group %d has the voters %v alone", group, sorted), func() bool {
-			ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
-			defer cancel()
-			m, err := probe.Engine(c.Nodes[0], group).Membership(ctx)
+			// Without a deadline, the engine soon gives up on a lost answer.
+			m, err := probe.Engine(c.Nodes[0], group).Membership(context.Background())
 			return err == nil && slices.Equal(m.IDs(), sorted) && slices.Equal(m.Voters(), sorted)
 		})
 	}
