@@ -9,7 +9,6 @@ import (
 const (
 	minLinkPause = 20 * time.Millisecond
 	maxLinkPause = 250 * time.Millisecond
-	refusedPause = 3 * time.Second
 )
 
 // A Link is a lasting way to one replica: it connects again by itself, with
@@ -134,7 +133,7 @@ func (l *Link) collect() bool {
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
 	wait := l.pause
 	if refusal := (*Refusal)(nil); errors.As(d.err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
-		wait = min(refusedPause, l.t.cfg.Faults.MeetTime(l.t.cfg.Self.Election)) // shorter only in tests
+		wait = min(l.t.base(refusedPause), l.t.cfg.Faults.MeetTime(l.t.cfg.Self.Election)) // shorter only in tests
 	}
 	l.next = d.ended.Add(wait)
 	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", d.err, "pause", wait)

@@ -6,7 +6,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
-// BaseTimeout is the unit of every timeout on the network. An election timeout below a second says more about the
+// BaseTimeout is the unit of timeouts on the network. An election timeout below a second says more about the
 // wish for a quick failover than about how long a busy machine takes to answer.
 func BaseTimeout(election time.Duration) time.Duration { return max(election, time.Second) }
 
@@ -18,6 +18,8 @@ const (
 	minLookup  = 4
 	minSilence = 2
 	maxSilence = 8
+	// refusedPause is how long a link waits before it dials a replica that has refused it.
+	refusedPause = 3
 	// These two guard connections to releases that send no keepalives.
 	legacyWrite, legacyUnacked = 5, 3
 )

@@ -128,7 +128,7 @@ func (t *Transport) Unreachable() map[uint64]error {
 // replica may be heard all the same, since the network can work one way only. The error is nil if nobody keeps dialling it.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	failed, ok := t.trouble.recent()[replica]
-	if !ok || time.Since(failed.at) > t.base(maxHandshake)+refusedPause || t.connected(replica) {
+	if !ok || time.Since(failed.at) > t.base(maxHandshake+refusedPause) || t.connected(replica) {
 		return 0, nil
 	}
 	return failed.at.Sub(failed.since), failed.err

@@ -33,9 +33,10 @@ type dissent struct {
 	at time.Time
 }
 
-// dissentTime is how long a refusal counts that is not repeated: it is, within
-// refusedPause or maxMeetPause of package peer, by whoever is still there.
-const dissentTime = 30 * time.Second
+const minDissentTime = 30 * time.Second
+
+// dissentTime is how long a refusal counts that is not repeated. A replica that is still there repeats it within the meet time.
+func (r *Replica) dissentTime() time.Duration { return max(minDissentTime, r.meetTime) }
 
 func newBootstrap() bootstrap {
 	return bootstrap{agree: make(map[uint64]bool), dissent: make(map[uint64]dissent), changed: make(chan struct{}, 1)}
@@ -73,7 +74,7 @@ func (r *Replica) otherInitial() (others []uint64) {
 // differLocked are those that bootstrap in another way, as they said of late. r.mu is held.
 func (r *Replica) differLocked() (refusals []*peer.Refusal) {
 	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.dissent)) {
-		if d := r.bootstrap.dissent[id]; time.Since(d.at) < dissentTime {
+		if d := r.bootstrap.dissent[id]; time.Since(d.at) < r.dissentTime() {
 			refusals = append(refusals, d.Refusal)
 		}
 	}
@@ -125,7 +126,7 @@ func agreeing(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
 func (r *Replica) doubted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.bootstrap.doubted) < max(dissentTime, r.meetTime)
+	return time.Since(r.bootstrap.doubted) < r.dissentTime()
 }
 
 // mayBootstrap tells whether this initial member may take part.

@@ -10,9 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
-// goodbyeFactor is how many times longer a goodbye may take to a replica that could be reached before: it is sent only once, and a
-// busy machine takes a while to greet.
-const goodbyeFactor = 6
+// goodbyeTimeout bounds a goodbye to a replica that could be reached before, in multiples of peer.BaseTimeout. A goodbye is sent
+// only once, and a busy machine takes a while to greet.
+const goodbyeTimeout = 3
 
 // Goodbye tells all others that this incarnation ends. If a majority is down, a replica that does
 // not hear it cannot tell this one's end from a cut of the network, and waits for the TTL when
@@ -38,7 +38,7 @@ func (r *Replica) Goodbye() {
 		}
 		timeout := probeTimeout(r.try)
 		if trouble[id] == nil {
-			timeout = goodbyeFactor * max(r.try/2, minGreetTimeout)
+			timeout = goodbyeTimeout * peer.BaseTimeout(r.try)
 		}
 		all.Go(func() {
 			if err := r.sendOnce(id, kindGoodbye, epoch, timeout+r.allowance(raft.GreetWaits)); err != nil {

@@ -10,11 +10,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
-// minGreetTimeout leaves both ends time to sync their records of each other, however short the election timeout is.
-const minGreetTimeout = 500 * time.Millisecond
+// minGreetTimeout leaves both ends time to sync their records of each other, however short the election timeout is. It is less
+// than the BaseTimeout because a dead host makes a round of greetings last this long, and a promotion has to outlast the round.
+func minGreetTimeout(election time.Duration) time.Duration { return peer.BaseTimeout(election) / 2 }
 
 // greetBase is the first timeout for a new connection, which takes up to three round trips.
-func (r *Replica) greetBase() time.Duration { return max(r.try, minGreetTimeout) }
+func (r *Replica) greetBase() time.Duration { return max(r.try, minGreetTimeout(r.try)) }
 
 // greet greets replicas, this one left out, and returns when all have answered or its timeout has expired. That grows only if it
 // expires before a majority has answered: a dead host lets any timeout expire, and must not slow every later round.

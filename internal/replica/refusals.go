@@ -11,7 +11,7 @@ import (
 
 // probeTimeout bounds the wait for peers that may be down. It has room for the three round trips of a handshake with TLS.
 func probeTimeout(election time.Duration) time.Duration {
-	return max(election*3/4, minGreetTimeout)
+	return max(election*3/4, minGreetTimeout(election))
 }
 
 // probe asks the other initial members, before this one first takes part, whether they
