@@ -169,22 +169,31 @@ func (c *Conn) write(kind Kind, payload []byte) error {
 func (c *Conn) writeFrame(kind Kind, payload []byte) error {
 	c.writing <- struct{}{}
 	defer func() { <-c.writing }()
-	var w io.Writer = c.conn
-	if !c.keepalive {
-		w = deadlineWriter{c}
-	}
-	return writeFrame(w, kind, payload, &c.scratch)
+	return c.writeFrameLocked(kind, payload)
 }
 
-// A deadlineWriter writes to a peer that sends no keepalives. Each piece of a long message has its own deadline, so that
-// a slow path is not taken for a dead one.
+// writeFrameLocked is writeFrame for a caller that has the token of c.writing.
+func (c *Conn) writeFrameLocked(kind Kind, payload []byte) error {
+	err := writeFrame(deadlineWriter{c}, kind, payload, &c.scratch)
+	if isTimeout(err) {
+		c.Close() // part of the frame may have been written
+	}
+	return err
+}
+
+// A deadlineWriter gives each piece of a long message its own deadline, so that a slow path is not taken for a peer that
+// has stopped reading.
 type deadlineWriter struct{ c *Conn }
 
 func (w deadlineWriter) Write(b []byte) (int, error) {
+	timeout := w.c.t.base(writeTimeout)
+	if !w.c.keepalive {
+		timeout = w.c.t.base(legacyWrite)
+	}
 	sent := 0
 	for {
 		piece := b[sent:min(len(b), sent+pieceLen)]
-		_ = w.c.raw.SetWriteDeadline(time.Now().Add(w.c.t.base(legacyWrite)))
+		_ = w.c.raw.SetWriteDeadline(time.Now().Add(timeout))
 		n, err := w.c.conn.Write(piece)
 		sent += n
 		if err != nil || sent == len(b) {

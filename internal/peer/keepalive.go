@@ -60,7 +60,7 @@ func (c *Conn) tick() {
 	}
 	select {
 	case c.writing <- struct{}{}:
-		err := writeFrame(c.conn, kindKeepalive, nil, &c.scratch)
+		err := c.writeFrameLocked(kindKeepalive, nil)
 		if <-c.writing; err != nil {
 			c.watchdog.stop() // the reader may have frames left, and closes the connection after them
 		}

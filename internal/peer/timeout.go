@@ -18,6 +18,9 @@ const (
 	minLookup  = 4
 	minSilence = 2
 	maxSilence = 8
+	// writeTimeout bounds the write of one piece to a peer that sends keepalives. It is long because it has to allow for the
+	// slowest path that can carry a snapshot, and a dead path is noticed by its silence.
+	writeTimeout = 64
 	// refusedPause is how long a link waits before it dials a replica that has refused it.
 	refusedPause = 3
 	// These two guard connections to releases that send no keepalives.
