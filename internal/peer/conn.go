@@ -45,7 +45,7 @@ func (c *Conn) greeted(h *hello) {
 	c.storage, c.election, c.keepalive, c.credible = h.Storage, h.Election, h.keepalive, h.credible
 }
 
-// Close ends the connection. It is idempotent.
+// Close ends the connection at once, which may lose messages that were sent. It is idempotent.
 func (c *Conn) Close() {
 	c.close.Do(func() {
 		c.t.mu.Lock()
@@ -55,6 +55,16 @@ func (c *Conn) Close() {
 		c.watchdog.stop()
 		_ = c.raw.Close()
 	})
+}
+
+// Shutdown closes the connection once the receiver has handled all messages, or ctx has ended. After a plain Close, the
+// receiver's next keepalive would reset the connection and discard what has not arrived. No other acknowledgement may be pending.
+func (c *Conn) Shutdown(ctx context.Context) {
+	defer c.Close()
+	defer context.AfterFunc(ctx, c.Close)() // the request may block too
+	if c.RequestAck() == nil {
+		_ = c.AwaitAck(ctx)
+	}
 }
 
 // Send writes one message, which may be lost. It does not keep payload.

@@ -1,9 +1,11 @@
 package peer
 
 import (
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,5 +75,35 @@ func TestIdleConnectionOutlivesItsWriteDeadline(t *testing.T) {
 			require.NoError(t, conn.AwaitAck(t.Context()))
 			<-time.After(2 * conn.t.base(writeTimeout))
 		}
+	})
+}
+
+func TestShutdownLosesNothingAtASlowReceiver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const messages = 12 // more than the receiver's buffers hold
+		var handled atomic.Int32
+		conn, _ := simulatedConn(t, func() {
+			<-time.After(BaseTimeout(0))
+			handled.Add(1)
+		})
+		for range messages {
+			require.NoError(t, conn.Send(kindTest, make([]byte, 64<<10)))
+		}
+		conn.Shutdown(t.Context())
+		<-time.After(time.Hour)
+		require.EqualValues(t, messages, handled.Load())
+	})
+}
+
+func TestShutdownEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, _ := simulatedConn(t, func() { <-t.Context().Done() })
+		require.NoError(t, conn.Send(kindTest, nil))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		begun := time.Now()
+		conn.Shutdown(ctx)
+		require.Equal(t, time.Minute, time.Since(begun))
+		require.Error(t, conn.Send(kindTest, nil))
 	})
 }

@@ -49,15 +49,15 @@ func (r *Replica) Goodbye() {
 	all.Wait()
 }
 
-// sendOnce sends one frame on a connection of its own.
-func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, dialTimeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+// sendOnce sends one frame on a connection of its own, and waits until it is handled or the timeout has expired.
+func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	conn, err := r.peers.Dial(ctx, to, r.where.Address(to))
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer conn.Shutdown(ctx)
 	return conn.Send(kind, payload)
 }
 

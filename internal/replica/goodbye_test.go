@@ -48,8 +48,8 @@ func testReplicaGoodbye(t *testing.T) {
 	former := c.running[3].Epoch
 	c.running[3].host.Goodbye()
 	for _, id := range []uint64{1, 2} {
+		require.Equal(t, map[uint64]bool{3: true}, c.running[id].host.Departed(), "Goodbye waits until it is heard")
 		c.awaitGoodbye(id)
-		require.Equal(t, map[uint64]bool{3: true}, c.running[id].host.Departed())
 	}
 	require.Empty(t, c.running[3].host.Departed())
 
