@@ -27,6 +27,12 @@ func MeetTime(election time.Duration) time.Duration {
 // ctx ended, who welcomed this replica and who refused; of a replica that was found
 // at the address of another, that it is there (CodeReplica). Who did not answer is in neither.
 func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (welcome []uint64, refused []*Refusal) {
+	return t.ProbeFunc(ctx, addresses, func(int) {})
+}
+
+// ProbeFunc is Probe, and calls welcomed after each welcome with their number so far. The calls do not overlap.
+func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
+	welcomed func(n int)) (welcome []uint64, refused []*Refusal) {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
@@ -47,6 +53,7 @@ func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (wel
 			case err == nil:
 				conn.Close()
 				welcome = append(welcome, id)
+				welcomed(len(welcome))
 			case errors.As(err, &r):
 				refused = append(refused, r)
 			case errors.As(err, &other): // which with TLS is seen before it could say so

@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
@@ -20,35 +19,29 @@ func (r *Replica) greetBase() time.Duration { return max(r.try, minGreetTimeout(
 // greet greets replicas, this one left out, and returns when all have answered or its timeout has expired. That grows only if it
 // expires before a majority has answered: a dead host lets any timeout expire, and must not slow every later round.
 func (r *Replica) greet(ctx context.Context, replicas []uint64) (welcome []uint64, refused []*peer.Refusal) {
-	replicas = slices.Compact(slices.Sorted(slices.Values(replicas)))
-	needed := len(replicas)/2 + 1
+	addresses := make(map[uint64]string)
+	for _, id := range replicas {
+		addresses[id] = r.where.Address(id)
+	}
+	needed := len(addresses)/2 + 1
 	if slices.Contains(replicas, r.id) {
+		delete(addresses, r.id)
 		needed--
 	}
 	try, begun := r.timeouts.greet.Begin(r.greetBase()), time.Now()
 	try.Limit += r.allowance(raft.GreetWaits)
 	ctx, cancel := context.WithTimeout(ctx, try.Limit)
 	defer cancel()
-	var (
-		mu  sync.Mutex
-		all sync.WaitGroup
-	)
-	for _, id := range slices.DeleteFunc(replicas, func(id uint64) bool { return id == r.id }) {
-		all.Go(func() {
-			addr := r.where.Address(id)
-			answered, refusals := r.peers.Probe(ctx, map[uint64]string{id: addr})
-			if len(answered) == 0 {
-				r.where.Failed(id, addr)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			welcome, refused = append(welcome, answered...), append(refused, refusals...)
-			if len(answered) > 0 && len(welcome) == needed {
-				try.End(time.Since(begun), true)
-			}
-		})
+	welcome, refused = r.peers.ProbeFunc(ctx, addresses, func(n int) {
+		if n == needed {
+			try.End(time.Since(begun), true)
+		}
+	})
+	for id, addr := range addresses {
+		if !slices.Contains(welcome, id) {
+			r.where.Failed(id, addr)
+		}
 	}
-	all.Wait()
 	if len(welcome) < needed {
 		try.End(time.Since(begun), false)
 	}
