@@ -100,15 +100,22 @@ func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 		} else { // it may be slower to start
 			r.Reachable = c.Err == nil || mon.local.Holder.IsReady() && mon.Age() < mon.LossTimeout()
 		}
-		if r.Reachable && c.CatchingUp != "" {
-			r.Reachable, r.Err = false, errors.New(c.CatchingUp)
-		}
-		if err := mon.Delays.peerStall(id); err != nil { // its reports are heard, but it takes no part
+		if err := mon.notConfirming(id, c, r.Reachable); err != nil {
 			r.Reachable, r.Err = false, err
 		}
 		all = append(all, r)
 	}
 	return all
+}
+
+// notConfirming returns why a voter that may well be heard confirms no entries, or nil. A transfer explains nothing if the voter
+// is silent, since it may have died meanwhile.
+func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
+	err := mon.Delays.peerStall(id)
+	if err == nil && heard && c.CatchingUp != "" {
+		return errors.New(c.CatchingUp)
+	}
+	return err
 }
 
 // health is what Status says. Env.Mu is not held.
