@@ -80,7 +80,11 @@ func (l *Link) connect(ctx context.Context) bool {
 		}
 		l.startDial()
 	}
-	wait := time.NewTimer(time.Until(l.dial.deadline))
+	left := time.Until(l.dial.deadline)
+	if left <= 0 {
+		return false
+	}
+	wait := time.NewTimer(left)
 	defer wait.Stop()
 	select {
 	case <-l.dial.done:

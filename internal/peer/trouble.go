@@ -75,6 +75,14 @@ func (t *troubles) recent() map[uint64]trouble {
 	return maps.Clone(t.with)
 }
 
+// last returns the entry of one replica in recent.
+func (t *troubles) last(replica uint64) (trouble, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last, ok := t.with[replica]
+	return last, ok && time.Since(last.at) < troubleTime
+}
+
 // noteForeign records that a process of another cluster was refused.
 func (t *troubles) noteForeign(description string) {
 	t.mu.Lock()
@@ -127,7 +135,7 @@ func (t *Transport) Unreachable() map[uint64]error {
 // Undialable returns for how long every dial of a replica has failed, and why, while no connection to it is open. Such a
 // replica may be heard all the same, since the network can work one way only. The error is nil if nobody keeps dialling it.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
-	failed, ok := t.trouble.recent()[replica]
+	failed, ok := t.trouble.last(replica)
 	if !ok || time.Since(failed.at) > t.base(maxHandshake+refusedPause) || t.connected(replica) {
 		return 0, nil
 	}
