@@ -57,7 +57,7 @@ func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
 		return errIsolated
 	}
 	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	if l.transfer.group == nil { // only the first chunk says which group it is
+	if l.transfer.group == nil { // the engine does not name the group when it asks for the connection
 		var err error
 		if l.needed, err = l.transfer.claim(l.ctx, &chunk); err != nil {
 			return err
