@@ -19,8 +19,8 @@ func (t *Transport) differs(h *hello) error {
 		return nil
 	}
 	theirs := &Refusal{Code: code, By: h.Replica, Text: why(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
-	if !h.credible {
-		theirs = t.doubted(theirs)
+	if !h.verified {
+		theirs = t.downgrade(theirs)
 	}
 	t.cfg.Refused(theirs)
 	return &Refusal{Code: code, By: self.Replica, Text: why(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}

@@ -82,8 +82,8 @@ func (h *hello) established() bool {
 // FoundedApart reports whether two replicas are known to be of different bootstraps.
 func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }
 
-// relate decides which cluster a greeting is from. dialled is the address that this replica dialled, or "".
-func (t *Transport) relate(h *hello, dialled string) {
+// classify decides which cluster a greeting is from. dialled is the address that this replica dialled, or "".
+func (t *Transport) classify(h *hello, dialled string) {
 	self := &t.cfg.Self
 	o, established, intended := t.cfg.Book.overlap(self, h), t.established(), h.intended(self, dialled)
 	twoLogs := len(h.pairs) > 0 && len(t.cfg.Book.Pairs()) > 0
@@ -101,7 +101,7 @@ func (t *Transport) relate(h *hello, dialled string) {
 	default:
 		h.relation = undecided
 	}
-	h.credible = h.relation == sameCluster || !established && intended
+	h.verified = h.relation == sameCluster || !established && intended
 }
 
 // refuseUnexpected refuses a joining replica that was looking for another address, unless it was added at its own.
@@ -128,9 +128,9 @@ func (h *hello) intended(self *Identity, dialled string) bool {
 	return true
 }
 
-// credible reports whether to believe a refusal that came in place of a greeting. addr is the IP address and port that
+// verifyRefusal reports whether to believe a refusal that came in place of a greeting. addr is the IP address and port that
 // sent it, since another record of the name may lead to the real replica.
-func (t *Transport) credible(r *Refusal, addr string) bool {
+func (t *Transport) verifyRefusal(r *Refusal, addr string) bool {
 	switch {
 	case r.relation == sameCluster:
 		return true
@@ -148,9 +148,9 @@ func (t *Transport) credible(r *Refusal, addr string) bool {
 	return err == nil
 }
 
-// doubted replaces a refusal that would stop this replica, and whose sender has not shown that it is of this cluster.
-func (t *Transport) doubted(r *Refusal) *Refusal {
-	return &Refusal{Code: CodeCluster, By: r.By, Doubted: true, Text: fmt.Sprintf(
+// downgrade replaces a refusal that would stop this replica, and whose sender has not shown that it is of this cluster.
+func (t *Transport) downgrade(r *Refusal) *Refusal {
+	return &Refusal{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
 		"%s (ignored, since it may be of another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
 }
 

@@ -80,7 +80,7 @@ func TestOlderReleaseMustProveItsCluster(t *testing.T) {
 			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, storage))
 			require.Error(t, err)
 			told := receive(t, a.refused)
-			require.Equal(t, name != "ours", told.Doubted, name)
+			require.Equal(t, name != "ours", told.Unverified, name)
 			require.Equal(t, name == "ours", told.Code == code, name)
 		}
 	}
@@ -91,7 +91,7 @@ func TestAnotherRecordDoesNotVouchForAStranger(t *testing.T) {
 	a.pointAlias(olderRelease(t, CodeWiped, Storage{99}), b.addr)
 	_, err := a.Dial(t.Context(), 2, alias)
 	require.NoError(t, err)
-	require.True(t, receive(t, a.refused).Doubted)
+	require.True(t, receive(t, a.refused).Unverified)
 }
 
 func TestNothingOfAnotherClusterIsRecorded(t *testing.T) {
@@ -147,11 +147,11 @@ func TestLongAbsentMemberIsNoStranger(t *testing.T) {
 	require.Equal(t, CodeRemoved, receive(t, absent.refused).Code)
 }
 
-func TestMisdirectedStrangerWithOtherMembersIsDoubted(t *testing.T) {
+func TestMisdirectedStrangerWithOtherMembersIsUnverified(t *testing.T) {
 	fresh := setup{gated: true, id: Identity{Replica: 2, MembersHash: 7, Election: time.Second}}.start(t)
 	stranger := setup{id: Identity{Replica: 1, MembersHash: 8, Election: time.Second}}.start(t)
 	stranger.pointAlias(fresh.addr)
 	_, err := stranger.Dial(t.Context(), 2, alias)
 	require.Error(t, err)
-	require.True(t, receive(t, fresh.refused).Doubted)
+	require.True(t, receive(t, fresh.refused).Unverified)
 }

@@ -20,7 +20,7 @@ type Conn struct {
 	storage   Storage
 	election  time.Duration
 	keepalive bool // it sends and answers the frames of keepalive.go
-	credible  bool // its refusals count: see cluster.go
+	verified  bool // its refusals count: see cluster.go
 
 	welcomed bool // the handshake of a dial is complete; guarded by t.mu
 
@@ -42,7 +42,7 @@ func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 }
 
 func (c *Conn) greeted(h *hello) {
-	c.storage, c.election, c.keepalive, c.credible = h.Storage, h.Election, h.keepalive, h.credible
+	c.storage, c.election, c.keepalive, c.verified = h.Storage, h.Election, h.keepalive, h.verified
 }
 
 // Close ends the connection at once, which may lose messages that were sent. It is idempotent.
@@ -155,7 +155,7 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 		case err != nil:
 			return 0, nil, err
 		case kind == kindRefuse:
-			return 0, nil, c.t.refused(c.replica, payload, func(*Refusal) bool { return c.credible })
+			return 0, nil, c.t.refused(c.replica, payload, func(*Refusal) bool { return c.verified })
 		case kind == kindAck: // the caller has handled all earlier messages
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err

@@ -75,7 +75,7 @@ func (c *Conn) introduce(ctx context.Context, addr string) error {
 	case cmp.Or(err, sent) != nil:
 		return declined(cmp.Or(err, sent))
 	case kind == kindRefuse:
-		return t.refused(c.replica, payload, func(r *Refusal) bool { return t.credible(r, c.raw.RemoteAddr().String()) })
+		return t.refused(c.replica, payload, func(r *Refusal) bool { return t.verifyRefusal(r, c.raw.RemoteAddr().String()) })
 	case kind != kindWelcome:
 		return errForeign
 	}

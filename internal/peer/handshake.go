@@ -76,7 +76,7 @@ func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn, addr s
 	case self.Replica == 0:
 		return h, t.refuseAsEmpty(&h)
 	}
-	switch t.relate(&h, addr); {
+	switch t.classify(&h, addr); {
 	case h.relation == otherCluster:
 		return h, t.refuseForeign(&h)
 	case h.to != self.Replica:
@@ -166,8 +166,8 @@ func (t *Transport) refuse(conn net.Conn, h *hello, err error) {
 }
 
 // refused reports that replica by will not talk to this one. What another says in its place, such as who it is itself,
-// is only an error. credible is asked about a refusal over which this replica might stop.
-func (t *Transport) refused(by uint64, payload []byte, credible func(*Refusal) bool) error {
+// is only an error. verify is asked about a refusal over which this replica might stop.
+func (t *Transport) refused(by uint64, payload []byte, verify func(*Refusal) bool) error {
 	r, err := decodeRefusal(payload)
 	if err != nil {
 		return err
@@ -175,8 +175,8 @@ func (t *Transport) refused(by uint64, payload []byte, credible func(*Refusal) b
 	if r.By != by && r.Code != CodeReplica && r.Code != CodeCluster && r.Code != CodeProtocol {
 		return r
 	}
-	if r.Code.stops() && !credible(r) {
-		r = t.doubted(r)
+	if r.Code.stops() && !verify(r) {
+		r = t.downgrade(r)
 	}
 	t.cfg.Refused(r)
 	return r

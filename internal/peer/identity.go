@@ -75,9 +75,9 @@ type hello struct {
 	dialled   string // the address at which the dialler looked for the receiver
 	keepalive bool   // the sender speaks kindKeepalive and kindAck
 
-	// Set by the receiver: see Transport.relate.
+	// Set by the receiver: see Transport.classify.
 	relation relation
-	credible bool
+	verified bool // the sender counts as a member of this cluster, so its refusals may stop this replica
 }
 
 // sighting is the storage that a replica was seen with, and its latest start.
@@ -157,8 +157,8 @@ type Refusal struct {
 	Bootstrapped bool
 	// Unused is an id for a successor of the refused replica; 0 if none was said.
 	Unused uint64
-	// Doubted marks a CodeCluster that stands for a graver refusal by a replica that may be of another cluster.
-	Doubted bool
+	// Unverified marks a CodeCluster that stands for a graver refusal by a replica that may be of another cluster.
+	Unverified bool
 
 	relation relation // of the refused replica, as the refusing one saw it
 }

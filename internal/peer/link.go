@@ -16,23 +16,23 @@ const (
 // it could start an election. What it cannot send is lost. One goroutine may
 // use it at a time.
 type Link struct {
-	t       *Transport
-	replica uint64
-	route   Route
-	conn    *Conn
-	dial    *linkDial // whose result was not collected yet
-	pause   time.Duration
-	next    time.Time
-	failed  context.Context // ends when the replica is known to have restarted since the last dial failed; nil if that succeeded
+	t          *Transport
+	replica    uint64
+	route      Route
+	conn       *Conn
+	dial       *linkDial // whose result was not collected yet
+	pause      time.Duration
+	next       time.Time
+	backoffCtx context.Context // canceled when the replica restarts after a failed dial; nil if the last dial succeeded
 }
 
 // A linkDial runs in the background, so that it can take longer than messages wait for it.
 type linkDial struct {
-	addr        string
-	incarnation context.Context // of the replica when it began
-	deadline    time.Time       // of the messages that wait for it
-	cancel      context.CancelFunc
-	done        chan struct{}
+	addr         string
+	untilRestart context.Context // canceled when the replica restarts after the dial began
+	deadline     time.Time       // of the messages that wait for it
+	cancel       context.CancelFunc
+	done         chan struct{}
 
 	conn  *Conn
 	err   error
@@ -95,19 +95,19 @@ func (l *Link) connect(ctx context.Context) bool {
 }
 
 // restarted reports whether another start of the replica has greeted since the last dial failed.
-func (l *Link) restarted() bool { return l.failed != nil && l.failed.Err() != nil }
+func (l *Link) restarted() bool { return l.backoffCtx != nil && l.backoffCtx.Err() != nil }
 
 func (l *Link) startDial() {
-	t, failing := l.t, l.failed != nil && !l.restarted()
+	t, failing := l.t, l.backoffCtx != nil && !l.restarted()
 	ctx, cancel := context.WithCancel(t.ctx)
-	d := &linkDial{addr: l.route.Address(l.replica), incarnation: t.incarnation(l.replica), cancel: cancel, done: make(chan struct{}),
+	d := &linkDial{addr: l.route.Address(l.replica), untilRestart: t.untilRestart(l.replica), cancel: cancel, done: make(chan struct{}),
 		deadline: time.Now().Add(t.base(3)/4 + t.allowance())} // three of the longest round trips
 	l.dial = d
 	dial := func() {
 		defer close(d.done)
 		defer cancel()
 		if failing { // the timeout may have grown long while the replica was down
-			defer context.AfterFunc(d.incarnation, cancel)()
+			defer context.AfterFunc(d.untilRestart, cancel)()
 		}
 		d.conn, d.err = t.Dial(ctx, l.replica, d.addr)
 		d.ended = time.Now()
@@ -127,11 +127,11 @@ func (l *Link) collect() bool {
 		return false
 	}
 	if d.err == nil {
-		l.conn, l.pause, l.failed = d.conn, 0, nil
+		l.conn, l.pause, l.backoffCtx = d.conn, 0, nil
 		l.next = d.ended.Add(minLinkPause) // it may end at once, again and again
 		return true
 	}
-	if l.failed = d.incarnation; !errors.Is(d.err, context.Canceled) {
+	if l.backoffCtx = d.untilRestart; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)

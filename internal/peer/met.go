@@ -13,22 +13,22 @@ type met struct {
 	election time.Duration
 }
 
-// An incarnation is a context that ends when another start of a replica greets.
-type incarnation struct {
-	ctx context.Context
-	end context.CancelFunc
+// A restartSignal is a context that is canceled when a replica greets after a restart.
+type restartSignal struct {
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
-// incarnation returns a context that ends when replica is met for the first time, or after a restart.
-func (t *Transport) incarnation(replica uint64) context.Context {
+// untilRestart returns a context that ends when replica is met for the first time, or after a restart.
+func (t *Transport) untilRestart(replica uint64) context.Context {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	i, ok := t.incarnations[replica]
+	s, ok := t.restarts[replica]
 	if !ok {
-		i.ctx, i.end = context.WithCancel(context.Background())
-		t.incarnations[replica] = i
+		s.ctx, s.cancel = context.WithCancel(context.Background())
+		t.restarts[replica] = s
 	}
-	return i.ctx
+	return s.ctx
 }
 
 // meetLocked records a greeting that was admitted. dialled says that this replica has dialled. t.mu is held.
@@ -42,9 +42,9 @@ func (t *Transport) meetLocked(h *hello, dialled bool) {
 		return
 	}
 	t.trouble.dialled(h.Replica, nil) // what failed was the dial of an earlier start
-	if i, ok := t.incarnations[h.Replica]; ok {
-		i.end()
-		delete(t.incarnations, h.Replica)
+	if s, ok := t.restarts[h.Replica]; ok {
+		s.cancel()
+		delete(t.restarts, h.Replica)
 	}
 }
 

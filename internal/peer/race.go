@@ -93,7 +93,7 @@ func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target stri
 	raw, err := t.cfg.Network.Dial(connecting, target)
 	connected()
 	if a.err = err; err == nil {
-		a = r.shake(bounded, raw)
+		a = r.runHandshake(bounded, raw)
 	}
 	if a.err == nil {
 		e.succeeded(target)
@@ -108,8 +108,8 @@ func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target stri
 	return a
 }
 
-// shake runs the handshake until ctx ends.
-func (r race[T]) shake(ctx context.Context, raw net.Conn) (a attempt[T]) {
+// runHandshake runs the handshake until ctx ends.
+func (r race[T]) runHandshake(ctx context.Context, raw net.Conn) (a attempt[T]) {
 	tune(raw)
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 	a.result, a.err = r.handshake(ctx, raw)

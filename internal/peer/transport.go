@@ -104,9 +104,9 @@ type Transport struct {
 	start     time.Time                // an hour before New, since others heard them before that
 	levels    map[uint64]byte          // in the last greeting of each replica with an inbound connection
 
-	endpoints    map[string]*endpoint // by address
-	silence      map[uint64]*raft.Timeout
-	incarnations map[uint64]incarnation
+	endpoints map[string]*endpoint // by address
+	silence   map[uint64]*raft.Timeout
+	restarts  map[uint64]restartSignal
 }
 
 // New starts to answer at the listener, which it owns from now on.
@@ -125,9 +125,9 @@ func New(cfg Config) *Transport {
 		levels:   make(map[uint64]byte),
 		trouble:  newTroubles(),
 
-		endpoints:    make(map[string]*endpoint),
-		silence:      make(map[uint64]*raft.Timeout),
-		incarnations: make(map[uint64]incarnation),
+		endpoints: make(map[string]*endpoint),
+		silence:   make(map[uint64]*raft.Timeout),
+		restarts:  make(map[uint64]restartSignal),
 	}
 	t.cfg.Network = cfg.Network.orDefault()
 	t.ctx, t.cancel = context.WithCancel(context.Background())

@@ -18,13 +18,13 @@ import (
 // a majority of another list may run that this one does not know of, and each replica of it
 // that has this one in its list has greeted it by then.
 type bootstrap struct {
-	since   time.Time          // when this replica began to listen; zero before
-	done    bool               // this replica takes part
-	agree   map[uint64]bool    // initial members with the same Members; whether they take part
-	dissent map[uint64]dissent // replicas with others
-	doubted time.Time          // the last refusal that was ignored, since it may have come from another cluster
-	told    bool               // that this replica is stopped by them
-	changed chan struct{}      // has a token when something of this changed
+	since     time.Time          // when this replica began to listen; zero before
+	done      bool               // this replica takes part
+	agree     map[uint64]bool    // initial members with the same Members; whether they take part
+	dissent   map[uint64]dissent // replicas with others
+	ignoredAt time.Time          // the last refusal that was ignored, since it may have come from another cluster
+	told      bool               // that this replica is stopped by them
+	changed   chan struct{}      // has a token when something of this changed
 }
 
 // A dissent is the refusal of a replica that bootstraps in another way.
@@ -122,16 +122,16 @@ func agreeing(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
 	return by
 }
 
-// doubted reports whether a refusal was ignored of late. It may have come from this cluster after all.
-func (r *Replica) doubted() bool {
+// ignoredRefusal reports whether a refusal was ignored of late. It may have come from this cluster after all.
+func (r *Replica) ignoredRefusal() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.bootstrap.doubted) < r.dissentTime()
+	return time.Since(r.bootstrap.ignoredAt) < r.dissentTime()
 }
 
 // mayBootstrap tells whether this initial member may take part.
 func (r *Replica) mayBootstrap() bool {
-	others, doubted := r.otherInitial(), r.doubted()
+	others, ignored := r.otherInitial(), r.ignoredRefusal()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	agree := 1
@@ -147,7 +147,7 @@ func (r *Replica) mayBootstrap() bool {
 	dissent := r.differLocked()
 	bootstrapped := slices.ContainsFunc(dissent, func(refusal *peer.Refusal) bool { return refusal.Bootstrapped })
 	complete := agree == 1+len(others)
-	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime && !doubted
+	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime && !ignored
 	return !bootstrapped && !r.bootstrap.told && 2*agree > 1+len(others) && agree > len(dissent) && (complete || heardAll)
 }
 

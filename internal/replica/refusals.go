@@ -109,8 +109,8 @@ func (r *Replica) refused(refusal *peer.Refusal) {
 	if refusal.Code == peer.CodeMembers || refusal.Code == peer.CodeGroups {
 		r.differsLocked(refusal)
 	}
-	if refusal.Doubted {
-		r.bootstrap.doubted = time.Now()
+	if refusal.Unverified {
+		r.bootstrap.ignoredAt = time.Now()
 	}
 	if of && refusal.Code == peer.CodeRemoved {
 		r.following.Go(func() { r.expelled(refusal) })

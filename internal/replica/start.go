@@ -82,7 +82,7 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.fate
 	}
-	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && (r.doubted() || !r.mayBootstrap())
+	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && (r.ignoredRefusal() || !r.mayBootstrap())
 	if !waits {
 		if err := r.takePart(); err != nil {
 			return err
