@@ -60,12 +60,14 @@ func run(ctx context.Context, getenv func(string) string) error {
 	if err != nil {
 		return err
 	}
-	defer node.Close()
+	// No deferred Close: it would wait for a hung disk. Serve ends with Shutdown, which has a deadline.
 	if clients := getenv("CLIENTS"); clients != "" {
 		// A port of its own, which only the workers reach: whoever does can take any lock.
 		l, err := net.Listen("tcp", clients)
 		if err != nil {
-			return err
+			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+			defer cancel()
+			return errors.Join(err, node.Shutdown(bounded))
 		}
 		door := &http.Server{Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
 		go door.Serve(l)

@@ -93,7 +93,11 @@ func (w *worker) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer node.Close()
+	defer func() { // after Run has returned, and so the exporter. Close would wait for a hung disk
+		bounded, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		err = errors.Join(err, node.Shutdown(bounded))
+	}()
 	if err := node.Ready(ctx); err != nil {
 		return ignoreIf(ctx, err)
 	}
@@ -104,10 +108,7 @@ func (w *worker) run(ctx context.Context) (err error) {
 		election.Retry(time.Second),
 		election.OnIgnored(func(*election.Term) { os.Exit(exitFailed) }), // rather dead than in the way
 	)
-	// Run has returned, so the exporter has. Only now may the node go.
-	bounded, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return errors.Join(ignoreIf(ctx, err), node.Shutdown(bounded))
+	return ignoreIf(ctx, err)
 }
 
 // export exports records as long as this worker leads. ctx ends with the worker's
