@@ -9,9 +9,11 @@ import (
 	"github.com/lni/dragonboat/v4"
 )
 
-// The engine counts entries between two snapshots, and an entry is a batch of any size. So the
-// replica also requests snapshots by bytes: see docs/design/storage.md.
+// The replica requests all snapshots, since the engine would count only entries and would keep none for a follower that is
+// catching up: see docs/design/storage.md.
 const (
+	// defaultSnapshotEntries lie between two snapshots, unless one is due by bytes earlier.
+	defaultSnapshotEntries = 100_000
 	// bytesPerEntry turns Config.SnapshotEntries into the bytes between two snapshots: 64 MB by default.
 	bytesPerEntry = 640
 	// maxShares is into how many shares at most the groups divide these bytes.
@@ -28,19 +30,25 @@ const (
 
 // A growth follows what a group applies, and wakes Replica.compact now and then.
 type growth struct {
-	share int64 // bytes between two snapshots of a small state
-	wake  chan struct{}
+	share   int64  // bytes between two snapshots of a small state
+	entries uint64 // between two snapshots, at most
+	wake    chan struct{}
 
-	unchecked int64 // guarded by fsm.mu
+	unchecked int64  // bytes; guarded by fsm.mu
+	checkedAt uint64 // index; guarded by fsm.mu
 	applied   atomic.Uint64
 	check     atomic.Bool
 }
 
-// logShare returns the bytes between two snapshots of one group. Like the entries, they are
-// staggered over replicas and groups.
+// logShare returns the bytes between two snapshots of one group.
 func logShare(cfg Config, shard uint64) int64 {
 	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxShares))
 	return int64(staggered(bytes, cfg.ReplicaID, shard))
+}
+
+// snapshotEntries returns the entries between two snapshots of one group.
+func snapshotEntries(cfg Config, shard uint64) uint64 {
+	return staggered(cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries), cfg.ReplicaID, shard)
 }
 
 // staggered adds up to 15 % to an interval, so that not all replicas write their snapshots at once.
@@ -51,14 +59,14 @@ func staggered(interval, replica, shard uint64) uint64 {
 // add notes that the entries up to index were applied.
 func (g *growth) add(index uint64, bytes int) {
 	g.applied.Store(index)
-	if g.unchecked += int64(bytes); g.unchecked >= g.share/checksPerShare {
-		g.unchecked = 0
+	if g.unchecked += int64(bytes); g.unchecked >= g.share/checksPerShare || index > g.checkedAt+g.entries/checksPerShare {
+		g.unchecked, g.checkedAt = 0, index
 		g.check.Store(true)
 		nudge(g.wake)
 	}
 }
 
-// compact requests the snapshots that are due by bytes, one at a time.
+// compact requests the snapshots that are due, one at a time.
 func (r *Replica) compact() {
 	for {
 		select {
@@ -81,24 +89,29 @@ func (s *shard) snapshotIfDue() {
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
 	limit := max(s.fsm.growth.share, expansion*int64(newest.FileSize))
-	if log.Size(s.id, r.id, newest.Index, applied) < limit {
+	recent := applied - min(applied, s.fsm.growth.entries/5)
+	followers := r.carrier.echo.restoring(s.id, recent)
+	switch {
+	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
+		followers, recent = r.carrier.echo.positions(s.id), 0
+	case applied <= newest.Index+s.fsm.growth.entries:
 		return
 	}
-	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, limit), snapshotTimeout); err == nil {
+	tail := max(log.Tail(s.id, r.id, applied, limit/4), recent)
+	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, tail, limit, followers), snapshotTimeout); err == nil {
 		_ = r.outcome(context.Background(), state)
 	}
 }
 
-// retention says which entries stay behind a snapshot: a quarter of limit, for followers that lag.
-// A leader keeps up to three times limit for one that is catching up, which would otherwise need
-// the next snapshot as soon as it has received this one.
-func (s *shard) retention(applied uint64, limit int64) dragonboat.SnapshotOption {
+// retention says which entries stay behind a snapshot: those after tail, for followers that lag. A
+// leader keeps up to three times limit for followers at these positions, which would otherwise need
+// the next snapshot as soon as they have received this one.
+func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
 	r, log := s.r, s.r.carrier.log
-	tail := log.Tail(s.id, r.id, applied, limit/4)
 	needed := tail
 	if leader, _ := s.Leader(); leader == r.id {
 		oldest := log.Tail(s.id, r.id, applied, 3*limit)
-		for follower, has := range r.carrier.echo.positions(s.id) {
+		for follower, has := range followers {
 			if ago := r.peers.Heard(follower); has >= oldest && ago >= 0 && ago < laggardPatience*r.try {
 				needed = min(needed, has)
 			}

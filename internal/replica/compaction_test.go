@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// The tests below stay under so many entries, so that all their snapshots are due by bytes.
+	// Tests that write large entries stay under so many, so that all their snapshots are due by bytes.
 	manyEntries = 1000
 	byteLimit   = manyEntries * bytesPerEntry
 	largeEntry  = byteLimit / 20
@@ -64,7 +64,7 @@ func (r *testReplica) restores() int {
 func (r *testReplica) snapshotNow(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), enough)
 	defer cancel()
-	_, err := r.host.(*Replica).host.SyncRequestSnapshot(ctx, shardOf(0), dragonboat.DefaultSnapshotOption)
+	_, err := r.host.(*Replica).host.SyncRequestSnapshot(ctx, shardOf(0), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 20_000})
 	require.NoError(t, err)
 }
 
@@ -227,6 +227,24 @@ func testFollowerCatchesUpUnderLoad(t *testing.T) {
 	require.Equal(t, 1, c.running[away].restores())
 	require.Equal(t, c.running[1].snapshotOfList(), c.running[away].snapshotOfList())
 	require.Less(t, c.logBytes(1, 0), int64(byteLimit*3/2), "the log is short again")
+}
+
+// The same with small entries, whose number makes a snapshot due.
+func TestFollowerCatchesUpUnderManyEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLaggingReplicas(t, func() { time.Sleep(1500 * time.Millisecond) })
+		c.leaveBehind()
+		c.open(away)
+		before := c.running[1].saves()
+		for range 4 * manyEntries {
+			require.NoError(t, testenv.ProposeAgain(t.Context(), c.running[1].host.Group(0), "small"))
+			time.Sleep(time.Millisecond)
+		}
+		c.settle()
+		require.GreaterOrEqual(t, c.running[1].saves()-before, 3)
+		require.Equal(t, 1, c.running[away].restores())
+		require.Equal(t, c.running[1].snapshotOfList(), c.running[away].snapshotOfList())
+	})
 }
 
 func TestStuckFollowerKeepsABoundedLog(t *testing.T) {

@@ -128,7 +128,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		s.leads.Store(&leadership{})
 		s.gatherer.propose, s.gatherer.isPaced = s.give, cfg.Paced
 		s.fsm = &fsm{machine: m[i], reporter: r.reporter, committed: s.gatherer.committed, seen: r.forwarder.seen, pair: r.pair,
-			snapshotted: s.Snapshotted, growth: growth{share: logShare(cfg, s.id), wake: r.grown}}
+			snapshotted: s.Snapshotted, growth: growth{share: logShare(cfg, s.id), entries: snapshotEntries(cfg, s.id), wake: r.grown}}
 		r.shards = append(r.shards, s)
 	}
 	return r

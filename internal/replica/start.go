@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -31,10 +30,6 @@ const (
 	// within what a peer.Transport carries.
 	maxEntry = 16 << 20
 )
-
-// defaultSnapshotEntries lie between two snapshots, unless one is due by bytes earlier. A fifth of
-// them is kept behind one, for replicas that lag.
-const defaultSnapshotEntries = 100_000
 
 // start opens one thing after the other, the port before anything is written.
 // No message passes before the marker says that the engine is in place.
@@ -242,7 +237,6 @@ func (r *Replica) logStore(cfg Config) raftlog.Factory {
 func (s *shard) start(cfg Config, bootstrapping bool) error {
 	r := s.r
 	election, heartbeat := ticks(cfg.ElectionTimeout)
-	snapshots := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries)
 	conf := config.Config{
 		ShardID:             s.id,
 		ReplicaID:           r.id,
@@ -251,8 +245,6 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		CheckQuorum:         true,
 		PreVote:             true,
 		OrderedConfigChange: true,
-		SnapshotEntries:     staggered(snapshots, r.id, s.id),
-		CompactionOverhead:  snapshots / 5,
 		MaxInMemLogSize:     128 << 20,
 		// Who joins has no vote at first. The engine wants to hear of that for good,
 		// whatever became of it: the log says when it was given one.

@@ -73,6 +73,23 @@ func (e *echo) positions(shard uint64) map[uint64]uint64 {
 	return positions
 }
 
+// restoring is positions for the followers that were sent a snapshot, until they have confirmed an entry at or after caughtUp.
+func (e *echo) restoring(shard, caughtUp uint64) map[uint64]uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	positions := make(map[uint64]uint64)
+	for of, snapshot := range e.offered {
+		switch {
+		case of.ShardID != shard:
+		case e.confirmed[of] >= max(snapshot, caughtUp):
+			delete(e.offered, of)
+		default:
+			positions[of.ReplicaID] = max(snapshot, e.confirmed[of])
+		}
+	}
+	return positions
+}
+
 // expect begins to count for how long followers have not answered, and forget ends it.
 func (e *echo) expect(followers []uint64) {
 	e.mu.Lock()
