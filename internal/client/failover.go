@@ -38,11 +38,15 @@ func (u *Uplink) shortestTTL() time.Duration {
 // greetTimeout is how long an attempt to link may take, after so many that failed, and so many of these that timed out.
 func (u *Uplink) greetTimeout(tries, timeouts int) time.Duration {
 	hr := u.Holder
-	if hr == nil {
-		return protocol.HandshakeTimeout
+	switch {
+	case hr == nil && u.inSlot:
+		return protocol.HandshakeTimeout(u.assumedElection)
+	case hr == nil: // the cluster's election timeout may be much longer, and so may its round trips
+		return protocol.HandshakeTimeout(u.assumedElection) << min(timeouts/IllAttempts, 3)
 	}
 	// There are sessions to be lost: the next replica may be quicker, unless all are far away.
-	timeout := min(max(u.shortestTTL()/10, protocol.HandshakeTimeout/8)<<min(tries/2, 3), protocol.HandshakeTimeout)
+	longest := max(protocol.HandshakeTimeout(hr.ElectionTimeout), u.greeted*3/2)
+	timeout := min(max(u.shortestTTL()/10, longest/8)<<min(tries/2, 3), longest)
 	if left := u.trustLeft(); left > 0 && timeouts < IllAttempts {
 		// The next replica may be as far away as the last one. But that link may also have been slow by chance.
 		distant := min(u.greeted*3/2, left/2) // only this goroutine changes greeted

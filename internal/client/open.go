@@ -81,7 +81,8 @@ func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (s
 
 func newUplink(c proc.Config, dial link.Dial) *Uplink {
 	return &Uplink{
-		dial: dial, jitter: c.Jitter, scheduling: cmp.Or(c.Scheduling, proc.NewSchedulingMeter(nil)), log: c.Log, questions: make(map[uint64]chan protocol.Answer),
+		dial: dial, assumedElection: c.ElectionTimeout,
+		jitter: c.Jitter, scheduling: cmp.Or(c.Scheduling, proc.NewSchedulingMeter(nil)), log: c.Log, questions: make(map[uint64]chan protocol.Answer),
 		hello: protocol.Hello{Secret: newSecret(), TTL: min(c.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: c.MaxLevel},
 	}
 }

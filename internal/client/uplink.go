@@ -34,8 +34,9 @@ type Uplink struct {
 	metered link.Meter
 	sending sync.Mutex // held while a frame is sent
 
-	scheduling *proc.SchedulingMeter // of the node
-	departure  departure
+	assumedElection time.Duration         // the cluster's election timeout, until the first welcome says it
+	scheduling      *proc.SchedulingMeter // of the node
+	departure       departure
 
 	carriers    carriers    // of its links to slots; a client of a slot has none
 	carrier     *carrier    // its link as one of them; nil if the replica takes no streams

@@ -32,7 +32,7 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 				from := time.Now()
 				_, err := n.Acquire(x.ctx, name)
 				require.NoError(t, err)
-				require.Less(t, time.Since(from), 2*protocol.HandshakeTimeout)
+				require.Less(t, time.Since(from), 2*protocol.HandshakeTimeout(0))
 				break
 			}
 		}

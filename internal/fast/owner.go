@@ -58,9 +58,10 @@ func NewOwner(ls *local.State, mon *members.Monitor) *Owner {
 // Identify says which incarnation this is. It is called before a slot is used.
 func (t *Owner) Identify(self sessions.ID) { t.self = self }
 
-// Leave gives back what this replica holds in the tier, and hands its slots over. It takes an election timeout at most.
+// Leave gives back what this replica holds in the tier, and hands its slots over. It takes two election timeouts at most: a
+// hand-over needs up to ten round trips, and a slot that is not handed over is lost.
 func (t *Owner) Leave(ctx context.Context) {
-	ctx, cancel := t.local.Clock.WithTimeout(ctx, t.local.ElectionTimeout)
+	ctx, cancel := t.local.Clock.WithTimeout(ctx, 2*t.local.ElectionTimeout)
 	defer cancel()
 	t.mu.Lock()
 	t.leaving = true

@@ -94,7 +94,7 @@ func (ts *trunks) run(t *trunk, to uint64) {
 }
 
 func (ts *trunks) dial(to uint64) (raft.Stream, error) {
-	ctx, cancel := ts.local.Clock.WithTimeout(ts.local.Ctx, protocol.HandshakeTimeout)
+	ctx, cancel := ts.local.Clock.WithTimeout(ts.local.Ctx, protocol.HandshakeTimeout(ts.local.ElectionTimeout))
 	defer cancel()
 	s, err := ts.local.Host.Connect(ctx, to)
 	if err != nil {

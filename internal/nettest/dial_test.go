@@ -2,13 +2,16 @@ package nettest
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/simnet"
 )
 
@@ -91,4 +94,37 @@ func TestUndialableReplicaIsNotReachable(t *testing.T) {
 			return nil
 		})
 	})
+}
+
+// A link to a slot and a hand-over each take several round trips between replicas.
+func TestFastLocksOnLongPaths(t *testing.T) {
+	for _, path := range []struct {
+		timeout, roundTrip time.Duration
+		keepsHolds         bool
+	}{{election, election / 10, true}, {4 * election, 4 * election / 10, true}, {4 * election, 4 * election / 5, false}} {
+		t.Run(fmt.Sprint(path.roundTrip, " of ", path.timeout), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, newNetwork(), "production", 3)
+				c.each(func(r *replica) {
+					r.options.ElectionTimeout, r.options.SessionTTL = path.timeout, 10*path.timeout
+					r.host.SetRoundTrip(path.roundTrip)
+				})
+				holder, followers := c.up().roles()
+				var holds []*quorumlock.Hold
+				for i := range 32 {
+					holds = append(holds, holder.hold(fmt.Sprint("fast/", i)))
+				}
+				if !path.keepsHolds {
+					return
+				}
+				owner := slices.MaxFunc(followers, func(a, b *replica) int { return a.Stats().SlotsOwned - b.Stats().SlotsOwned })
+				require.Positive(t, owner.Stats().SlotsOwned)
+				require.NoError(t, owner.Shutdown(owner.within(time.Minute)))
+				time.Sleep(10 * path.timeout)
+				for _, hold := range holds {
+					require.NoError(t, hold.Err())
+				}
+			})
+		})
+	}
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// HandshakeTimeout is how long one replica has to welcome a client, at most.
-const HandshakeTimeout = 2 * time.Second
+// HandshakeTimeout is how long one replica has to welcome a client. That takes several round trips between replicas, each of
+// which may last a fifth of the election timeout.
+func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(election, time.Second) }
 
 // A Hello is the first frame of a client.
 type Hello struct {

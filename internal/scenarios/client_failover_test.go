@@ -298,7 +298,7 @@ func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 		synctest.Wait()
 		require.False(t, granted)
 		defer simtest.ForgeInSlot(t, nodes[order[3]], order[1], slot).Close() // which makes that replica the owner
-		simtest.Elapse(protocol.HandshakeTimeout / 4)
+		simtest.Elapse(protocol.HandshakeTimeout(0) / 4)
 		synctest.Wait()
 		require.True(t, granted)
 		require.NoError(t, err)

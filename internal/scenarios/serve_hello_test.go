@@ -51,7 +51,7 @@ func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
 		s, err := b.way.Dial(b.t.Context())
 		require.NoError(b.t, err)
 		require.NoError(b.t, s.Send(first.hello))
-		simtest.Elapse(2 * protocol.HandshakeTimeout)
+		simtest.Elapse(2 * protocol.HandshakeTimeout(0))
 	}
 }
 

@@ -82,7 +82,7 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 		<-closed
 	}()
 
-	late := srv.Clock.AfterFunc(protocol.HandshakeTimeout, func() { s.end(errSlow) })
+	late := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() { s.end(errSlow) })
 	err := s.welcome(late)
 	late.Stop()
 	if err == nil {
