@@ -71,7 +71,7 @@ func (k *checker) goDue(c *Claim) due {
 	}
 	for _, next := range k.Lives {
 		switch {
-		case next.Process != life.Process || next.Begun <= life.Begun:
+		case next.Process != life.Process || next.Disk != life.Disk || next.Begun <= life.Begun:
 		case next.Kind == kindIdentity && next.Begun <= d.at && !c.fast(): // the locks stay with the identity while attempts follow each other
 			if next.Ready != 0 && (next.Gone == 0 || next.Ended > k.calmFor(c, next.Ready, k.settling(c))) {
 				return due{k.calmFor(c, next.Ready, k.settling(c)), "no leak after a resume"}
@@ -160,7 +160,7 @@ func (k *checker) noLossWithoutFault() {
 		})
 		since := c.Until - k.Plan.atMost(c.TTL)
 		if c.fast() && k.kind(c).hosted() { // its next call may go to a replica that has no link to the slot yet
-			since -= greetTime
+			since -= k.Plan.greetTime()
 		}
 		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
 			k.report("%v", c)

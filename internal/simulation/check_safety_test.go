@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // modeAt is the mode in which a caller relies on a hold at some moment.
@@ -165,7 +166,7 @@ func (k *checker) waiting(look *Look) (claims []*Claim) {
 }
 
 // greetTime is for how long after a fault a replica may still wait for a former owner of a slot, while calls wait for it.
-const greetTime = 2 * time.Second
+func (p *Plan) greetTime() time.Duration { return protocol.HandshakeTimeout(p.Election) }
 
 // keepsPlace reports whether a waiter is promised its place from its first request until its grant.
 func (k *checker) keepsPlace(c *Claim) bool {
@@ -178,7 +179,7 @@ func (k *checker) keepsPlace(c *Claim) bool {
 	case k.kind(c) == kindUnnumbered:
 		return !k.disturbed(c, c.Asked, c.Granted, badRequests) && !k.hitByLateRelease(c) && !k.mayInherit(c) && k.attended(c)
 	case k.kind(c) == kindNumbered && c.fast(): // a slot forgets an idle session
-		return !k.disturbed(c, c.Asked-greetTime, c.Granted)
+		return !k.disturbed(c, c.Asked-k.Plan.greetTime(), c.Granted)
 	}
 	return true
 }

@@ -138,7 +138,7 @@ func (k *checker) lateAcquire(c *Claim) (last moment) {
 func (k *checker) waitedForSlot(c *Claim, r *Request) bool {
 	granted := strings.Contains(r.Answer, `"granted":true`)
 	if c.Granted != 0 { // a repeat that prolongs the hold waits in no queue, so only a fault can delay it
-		return granted && k.disturbed(c, r.Delivered-greetTime, r.Done, badRequests)
+		return granted && k.disturbed(c, r.Delivered-k.Plan.greetTime(), r.Done, badRequests)
 	}
 	return granted || k.disturbed(c, r.Delivered, r.Done, badRequests)
 }

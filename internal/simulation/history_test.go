@@ -64,6 +64,7 @@ const (
 type Life struct {
 	Name, Process string
 	Kind          kind
+	Disk          string `json:",omitempty"` // of a real replica; on another one, the next life is another replica
 	Begun, Ready  moment
 	Ended, Gone   moment // when its end began, and when that call returned
 	Exit          exit

@@ -17,7 +17,7 @@ func (p *Plan) addIllness(d dice) {
 	p.needOne(d, strictTier)
 	if d.chance(.8) {
 		p.without(cut, mute, lag, apart, lagThenCut, freeze, suspend, badLog, stopReplica, changeMembers, recreate, restore,
-			swallow, reuseAddress, stuckDisk, loseDisk, oldDisk, throttle)
+			congestion, swallow, reuseAddress, stuckDisk, loseDisk, oldDisk, throttle)
 	}
 }
 

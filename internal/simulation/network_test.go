@@ -23,6 +23,16 @@ func (w *realPlatform) partition(e Event, d dice, p *process) {
 	w.finish(f, w.aftermath())
 }
 
+// congest gives a replica round trips that are longer than it is made for.
+func (w *realPlatform) congest(e Event, d dice, p *process) {
+	host, roundTrip := w.machineOf(p).host, d.upTo(pick(d, w.Election, 8*w.Election))
+	f := w.begin(congestion, "", fmt.Sprint(p.name, ": ", roundTrip))
+	host.SetRoundTrip(roundTrip)
+	pause(w.ctx, e.For)
+	host.SetRoundTrip(w.roundTrip())
+	w.finish(f, roundTrip+w.aftermath())
+}
+
 // swallow has the proxy of a replica forget some or all of its connections. They are dialled again after a silence, whose timeout
 // may have grown to 8 B.
 func (w *realPlatform) swallow(_ Event, d dice, p *process) {

@@ -25,6 +25,7 @@ const (
 // Events of real replicas.
 const (
 	badNames     feature = "bad name servers" // they fail, hang or are stale
+	congestion   feature = "congestion"       // the round trips of one replica take up to eight election timeouts
 	swallow      feature = "swallow"          // a proxy forgets open connections
 	reuseAddress feature = "reuse address"    // that of a stopped replica passes to a replica of another cluster
 	stuckDisk    feature = "stuck disk"
@@ -42,6 +43,7 @@ var realOdds = append(slices.DeleteFunc(slices.Clone(odds), func(o featureOdds) 
 	{byPeers, .65, 0}, {membersFirst, .3, 0}, {formerCluster, .3, 0},
 
 	{badNames, .3, 3}, {swallow, .5, 3}, {reuseAddress, .25, 3}, {stuckDisk, .15, 2}, {loseDisk, .3, 3}, {oldDisk, .3, 3}, {throttle, .1, 2},
+	{congestion, .15, 2},
 }...)
 
 // newRealPlan returns a plan for real replicas. The TTL is the default of ten election timeouts.
@@ -61,9 +63,6 @@ func newRealPlan(seed uint64) *Plan {
 	}
 	if !p.has(frequentSnapshots) {
 		p.without(largeState)
-	}
-	if p.has(electionTimeouts) { // a round trip is at most a fifth of the shortest
-		p.without(longPaths)
 	}
 	p.Prelude, p.Reconnect = 2*p.recoveryTime(), 2*p.base()+p.lookupDelay()+4*p.roundTrip()
 	if !p.has(coldStart) {
@@ -91,8 +90,16 @@ func (p *Plan) lookupDelay() time.Duration {
 	return ifOn(p, slowNames, 700*time.Millisecond, 3*time.Second)
 }
 
+// roundTrip is within the limits of docs/design/network.md.
 func (p *Plan) roundTrip() time.Duration {
-	return max(ifOn(p, longPaths, p.Election/14, p.Election/5), 500*time.Microsecond)
+	longest := p.Election / 5
+	if p.has(fastTier) {
+		longest = p.Election / 10
+	}
+	if p.has(electionTimeouts) { // some replicas have half of it
+		longest /= 2
+	}
+	return max(ifOn(p, longPaths, p.Election/20, longest, longest), 500*time.Microsecond)
 }
 
 // bandwidth is that of each host, in bytes a second.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -68,6 +70,7 @@ func (w *realPlatform) open(l *life, o quorumlock.Options) (*quorumlock.Node, er
 	}
 	w.publish(m, m.host.IP())
 	m.place(&o, m.disk)
+	w.note(func() { l.Disk = filepath.Base(m.disk.dir) })
 	lab.InstallClock(&o, l.process.clock, l.process.clock.Trust)
 	return w.run(l.ctx, l.Name, o, m, m.disk, l.process.clock)
 }
@@ -77,7 +80,7 @@ func (w *realPlatform) run(ctx context.Context, name string, o quorumlock.Option
 	if w.has(frequentSnapshots) {
 		lab.Tune(&o, probe.Level(o), 100)
 	}
-	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, name}, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
+	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, name}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
 	probe.SetOpener(&o, w.opener(on.of))
 	node, err := quorumlock.Open(o)
 	if err == nil {
@@ -96,6 +99,16 @@ func (w logWriter) Write(line []byte) (int, error) {
 	text := fmt.Sprintf("at %v: %s: %s", w.now(), w.name, strings.TrimSpace(string(line)))
 	w.note(func() { w.history.Log = append(w.history.Log, text) })
 	return len(line), nil
+}
+
+// debugVar, if set, adds the replicas' Debug lines to a saved history.
+const debugVar = "QUORUMLOCK_DEBUG"
+
+func logLevel() slog.Level {
+	if os.Getenv(debugVar) != "" {
+		return slog.LevelDebug
+	}
+	return slog.LevelInfo
 }
 
 func withoutTime(_ []string, a slog.Attr) slog.Attr {
@@ -145,7 +158,7 @@ func (w *realPlatform) happen(e Event, d dice) {
 		w.withOne(d, func(p *process) { w.reuseAddress(e, d, p) }, kindReplica)
 	default:
 		disturb := map[feature]func(Event, dice, *process){
-			cut: w.partition, mute: w.partition, apart: w.partition, swallow: w.swallow,
+			cut: w.partition, mute: w.partition, apart: w.partition, congestion: w.congest, swallow: w.swallow,
 			stuckDisk: w.stickDisk, loseDisk: w.loseDisk, oldDisk: w.attachOldDisk,
 		}[e.Kind]
 		w.withOne(d, func(p *process) { disturb(e, d, p) }, kindReplica)
