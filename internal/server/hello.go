@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/benbjohnson/clock"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -87,44 +88,54 @@ func (s *served) welcome(late *clock.Timer) error {
 
 // enrol returns who a client is, and makes it known if it is not. It tries for an election timeout.
 func (s *served) enrol() (id sessions.ID, err error) {
-	srv, ctx, h := s.srv, s.ctx, &s.hello
+	srv, h := s.srv, &s.hello
 	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < ClientLevel {
 		return id, fmt.Errorf("%w: secret of %d bytes, TTL %v, level %d", protocol.ErrMalformed, len(h.Secret), h.TTL, h.Level)
 	}
+	deadline := srv.Age() + srv.ElectionTimeout
+	if id, err = s.enrolIn(srv.groups[0], sessions.ID{}, deadline); err != nil {
+		return id, err
+	}
+	var others errgroup.Group // one after the other, many groups would take more round trips than a handshake has time for
+	for _, g := range srv.groups[1:] {
+		others.Go(func() error {
+			own, err := s.enrolIn(g, id, deadline)
+			if err == nil && own != id { // another group has forgotten it, and this one is about to
+				return errForgotten
+			}
+			return err
+		})
+	}
+	return id, others.Wait()
+}
+
+// enrolIn returns the client's id in one group. If the group does not know it, it gets the id first, or a new one if that is zero.
+func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
+	srv, ctx, h := s.srv, s.ctx, &s.hello
 	key := keyOf(s.caller.Name, h.Secret)
-	begun := srv.Age()
-	for i, g := range srv.groups {
-		for own := g.client(key); ; own = g.client(key) {
-			if own != (sessions.ID{}) {
-				if i > 0 && own != id { // another group has forgotten it, and this one is about to
-					return id, errForgotten
-				}
-				id = own
-				break
-			}
-			switch {
-			case ctx.Err() != nil:
-				return id, ctx.Err()
-			case g.Level() < ClientLevel:
-				return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
-					errs.ErrFormat, g.Level(), ClientLevel)
-			case srv.Age()-begun > srv.ElectionTimeout:
-				return id, srv.local.NoQuorum()
-			}
-			if err := s.guest.enrolments.Wait(ctx); err != nil {
+	for id = g.client(key); id.IsZero(); id = g.client(key) {
+		switch {
+		case ctx.Err() != nil:
+			return id, ctx.Err()
+		case g.Level() < ClientLevel:
+			return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
+				errs.ErrFormat, g.Level(), ClientLevel)
+		case srv.Age() > deadline:
+			return id, srv.local.NoQuorum()
+		}
+		if err := s.guest.enrolments.Wait(ctx); err != nil {
+			return id, err
+		}
+		number := first.Replica
+		if first.IsZero() {
+			if number, err = g.numberAbove(max(h.Client, h.Former)); err != nil {
 				return id, err
 			}
-			number := id.Replica
-			if i == 0 {
-				if number, err = g.numberAbove(max(h.Client, h.Former)); err != nil {
-					return id, err
-				}
-			}
-			g.ProposeCommands(wire.Command{
-				Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
-			if g.client(key) == (sessions.ID{}) { // it was dropped
-				srv.Sleep(limits.MinBackoff, ctx.Done())
-			}
+		}
+		g.ProposeCommands(wire.Command{
+			Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
+		if g.client(key).IsZero() { // it was dropped
+			srv.Sleep(limits.MinBackoff, ctx.Done())
 		}
 	}
 	return id, nil
