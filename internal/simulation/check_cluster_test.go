@@ -108,7 +108,7 @@ func (h *History) notWholeAt(at moment, cluster int) string {
 		if last := r.Reports[i]; last.Level != quorumlock.HealthOK || len(last.Voters) != p.Replicas || !slices.Contains(last.Voters, last.Replica) {
 			return fmt.Sprintf("%s says %q: %s", r.Name, last.Level, last.Summary)
 		}
-		if next, _ := slices.BinarySearch(r.Reads, at+1); next == 0 || r.Reads[next-1] < at-2*p.Election {
+		if next, _ := slices.BinarySearch(r.FullReads, at+1); next == 0 || r.FullReads[next-1] < at-2*p.Election {
 			return r.Name + " serves no reads"
 		}
 		running++
@@ -119,10 +119,11 @@ func (h *History) notWholeAt(at moment, cluster int) string {
 	return ""
 }
 
-// truthfulStatus: Status does not call a replica reachable for long that does not run. Nor, while it counts a reachable majority,
-// one that serves no reads. That includes "ok", which calls all reachable.
+// truthfulStatus: Status does not say "ok" for long on a replica that serves no reads, or call one reachable that does not run.
+// Nor one that serves no reads, unless it says that there is no quorum and who is missing.
 func (k *checker) truthfulStatus() {
 	for _, observer := range k.Runs {
+		k.requireEvidence(observer, instants(observer.FullReads), "it serves no reads", func(r *Report) bool { return r.Level == quorumlock.HealthOK })
 		var voters []uint64
 		for _, report := range observer.Reports {
 			voters = append(voters, report.Voters...)
@@ -133,7 +134,8 @@ func (k *checker) truthfulStatus() {
 			reachable := func(r *Report) bool { return slices.Contains(r.Reachable, id) }
 			k.requireEvidence(observer, runs, fmt.Sprint("replica ", id, " does not run"), reachable)
 			k.requireEvidence(observer, reads, fmt.Sprint("replica ", id, " serves no reads"), func(r *Report) bool {
-				return reachable(r) && 2*len(r.Reachable) > len(r.Voters)
+				quorum := r.Level != quorumlock.HealthNoMajority && r.Level != quorumlock.HealthStarting
+				return reachable(r) && (quorum || len(r.Reachable) == len(r.Voters))
 			})
 		}
 	}
@@ -143,13 +145,17 @@ func (k *checker) truthfulStatus() {
 func (k *checker) evidenceOf(cluster int, id uint64) (runs, reads []span) {
 	for _, r := range k.Runs {
 		if r.Cluster == cluster && slices.ContainsFunc(r.Reports, func(x *Report) bool { return x.Replica == id }) {
-			runs = append(runs, span{r.Begun, r.End})
-			for _, at := range r.Reads {
-				reads = append(reads, span{at, at})
-			}
+			runs, reads = append(runs, span{r.Begun, r.End}), append(reads, instants(r.Reads)...)
 		}
 	}
 	return runs, reads
+}
+
+func instants(moments []moment) (spans []span) {
+	for _, at := range moments {
+		spans = append(spans, span{at, at})
+	}
+	return spans
 }
 
 // requireEvidence reports if the polls of an observer make a claim for the status time in a row, with no evidence in that time.

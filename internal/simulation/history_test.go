@@ -212,7 +212,8 @@ type Run struct {
 	Replaced   bool `json:",omitempty"` // its own cluster has replaced its disk
 	Begun, End moment
 	Reports    []*Report
-	Reads      []moment // when linearizable reads succeeded
+	Reads      []moment // when a linearizable read succeeded in the first group, by which Status judges the voters
+	FullReads  []moment // when one did in each group
 }
 
 // A Report is what Status said at each poll from From to To.

@@ -35,22 +35,27 @@ func (w *realPlatform) monitor(ctx context.Context, r *Run, node *quorumlock.Nod
 	})
 	w.background.Go(func() {
 		for pause(ctx, w.pollInterval()) {
-			if w.canRead(ctx, node) {
-				w.note(func() { r.Reads = append(r.Reads, w.now()) })
-			}
+			w.tryReads(ctx, r, node)
 		}
 	})
 }
 
-// canRead makes a linearizable read in each group.
-func (w *realPlatform) canRead(ctx context.Context, node *quorumlock.Node) bool {
+// tryReads makes a linearizable read in each group.
+func (w *realPlatform) tryReads(ctx context.Context, r *Run, node *quorumlock.Node) {
 	var reads sync.WaitGroup
 	errs := make([]error, w.Groups)
 	for group := range errs {
 		reads.Go(func() { errs[group] = probe.Engine(node, group).Barrier(ctx) })
 	}
 	reads.Wait()
-	return errors.Join(errs...) == nil
+	w.note(func() {
+		if errs[0] == nil {
+			r.Reads = append(r.Reads, w.now())
+		}
+		if errors.Join(errs...) == nil {
+			r.FullReads = append(r.FullReads, w.now())
+		}
+	})
 }
 
 func newReport(s *quorumlock.Status) *Report {

@@ -52,7 +52,7 @@ func (w *realPlatform) deploy(c *cluster) {
 		w.runBriefly(dep)
 		dep.usePeers()
 	}
-	time.Sleep(-w.now()) // the rest of the prelude
+	pause(w.ctx, -w.now()) // the rest of the prelude
 	f := w.begin(healing, "", "bootstrap")
 	w.busy.Go(func() {
 		w.awaitOrGiveUp(func() bool { return w.isWhole(c.number) || read(w.world, &w.cluster).number > c.number })
