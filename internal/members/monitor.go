@@ -87,7 +87,13 @@ func (mon *Monitor) Available() { mon.tellWaiting(mon.waiting) }
 
 // Voters looks at the replicas with a vote. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
 // election timeout if connections to them fail. Env.Mu is not held.
-func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
+func (mon *Monitor) Voters() []locktype.ReplicaHealth {
+	all, _ := mon.voters()
+	return all
+}
+
+// voters is Voters, and also returns the RoundTrip of this replica's own contact.
+func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
 	voters, now := mon.local.Groups[0].Engine.Members(), mon.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
 	contacts := mon.local.Host.LastContacts(ids)
@@ -105,23 +111,29 @@ func (mon *Monitor) Voters() (all []locktype.ReplicaHealth) {
 		}
 		all = append(all, r)
 	}
-	return all
+	return all, contacts[mon.ReplicaID()].RoundTrip
 }
 
-// notConfirming returns why a voter that may well be heard confirms no entries, or nil. A transfer explains nothing if the voter
-// is silent, since it may have died meanwhile.
+// notConfirming returns why a voter that may well be heard confirms no entries in time, or nil. A transfer or a long path explains
+// nothing if the voter is silent, since it may have died meanwhile.
 func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
-	err := mon.Delays.peerStall(id)
-	if err == nil && heard && c.CatchingUp != "" {
+	switch err := mon.Delays.peerStall(id); {
+	case err != nil || !heard:
+		return err
+	case c.CatchingUp != "":
 		return errors.New(c.CatchingUp)
+	case c.RoundTrip > 0:
+		return fmt.Errorf("its round trip of %v is too long for the election timeout of %v", c.RoundTrip.Round(mon.ElectionTimeout/10), mon.ElectionTimeout)
 	}
-	return err
+	return nil
 }
 
 // health is what Status says. Env.Mu is not held.
 func (mon *Monitor) health() locktype.Health {
 	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
-	h := health.Assess(mon.Voters(), mon.local.Holder.IsReady(),
+	voters, roundTrip := mon.voters()
+	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
+	h := health.Assess(voters, mon.local.Holder.IsReady(),
 		silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
 	if !mon.markFailed(&h) {
 		mon.explain(&h)

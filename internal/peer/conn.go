@@ -134,11 +134,14 @@ func (c *Conn) readAcks() {
 	defer c.Close()
 	var buf []byte
 	for in := c.reader(); ; {
-		kind, _, err := readFrame(in, maxGreeting, &buf)
+		kind, payload, err := readFrame(in, maxGreeting, &buf)
 		if err != nil {
 			return
 		}
-		if kind == kindAck {
+		switch kind {
+		case kindKeepalive:
+			c.receiveStamps(payload)
+		case kindAck:
 			select {
 			case c.acks <- struct{}{}:
 			default: // nobody asked for it
@@ -160,7 +163,9 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err
 			}
-		case kind != kindKeepalive:
+		case kind == kindKeepalive:
+			c.receiveStamps(payload)
+		default:
 			return kind, payload, nil
 		}
 	}

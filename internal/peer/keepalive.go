@@ -23,6 +23,9 @@ type watchdog struct {
 	silent  time.Duration // how long nothing has arrived
 	attempt raft.Attempt  // has the limit of the present silence
 	steady  time.Duration // how long every tick has found new bytes
+
+	stamp, stampedAt time.Duration   // the time in the last keepalive received, and this end's time at its arrival
+	payload          [stampsLen]byte // of the keepalive that is being written
 }
 
 // keepaliveInterval is a third of the shorter of the two ends' timeouts, which differ while ElectionTimeout is changed.
@@ -60,7 +63,7 @@ func (c *Conn) tick() {
 	}
 	select {
 	case c.writing <- struct{}{}:
-		err := c.writeFrameLocked(kindKeepalive, nil)
+		err := c.writeFrameLocked(kindKeepalive, c.stamps())
 		if <-c.writing; err != nil {
 			c.watchdog.stop() // the reader may have frames left, and closes the connection after them
 		}

@@ -106,6 +106,7 @@ type Transport struct {
 
 	endpoints map[string]*endpoint // by address
 	silence   map[uint64]*raft.Timeout
+	latencies map[uint64]latency
 	restarts  map[uint64]restartSignal
 }
 
@@ -127,6 +128,7 @@ func New(cfg Config) *Transport {
 
 		endpoints: make(map[string]*endpoint),
 		silence:   make(map[uint64]*raft.Timeout),
+		latencies: make(map[uint64]latency),
 		restarts:  make(map[uint64]restartSignal),
 	}
 	t.cfg.Network = cfg.Network.orDefault()

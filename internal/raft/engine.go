@@ -132,6 +132,8 @@ type Contact struct {
 	Err error         // why connections to it fail; nil if none did
 	// CatchingUp describes a long snapshot transfer to it, during which it confirms no entry; "" without one.
 	CatchingUp string
+	// RoundTrip is the round trip between it and the leader if that is too long for a Barrier, and otherwise 0.
+	RoundTrip time.Duration
 }
 
 // An Identity tells this incarnation of a replica from all others.

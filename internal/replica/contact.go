@@ -32,7 +32,8 @@ type contact struct {
 	Ago time.Duration `json:"ago"`
 	Err string        `json:"err,omitempty"`
 
-	CatchingUp string `json:"catching_up,omitempty"`
+	CatchingUp string        `json:"catching_up,omitempty"`
+	RoundTrip  time.Duration `json:"round_trip,omitempty"`
 
 	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if it has reported none
 }
@@ -60,7 +61,7 @@ func (r *Replica) keepAccount() {
 		r.carrier.echo.expect(ids(s.Members()))
 		all, reports := make(map[uint64]contact), r.Delays()
 		for id, c := range r.LastContacts(ids(s.Members())) {
-			told := contact{Ago: c.Ago, CatchingUp: c.CatchingUp}
+			told := contact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
 			if c.Err != nil {
 				told.Err = c.Err.Error()
 			}
@@ -138,9 +139,25 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		if c.CatchingUp = r.carrier.snapshots.progress(id, r.try); c.CatchingUp == "" && follows && current {
 			c.CatchingUp = said.CatchingUp
 		}
+		switch {
+		case follows && id == r.id:
+			c.RoundTrip = r.longRoundTrip(leader)
+		case !follows && id != r.id:
+			c.RoundTrip = r.longRoundTrip(id)
+		}
 		all[id] = c
 	}
 	return all
+}
+
+// longRoundTrip returns the round trip to a replica if a Barrier would time out over it, and otherwise 0. Keepalives also wait for a
+// processor at both ends, which is not the fault of the path.
+func (r *Replica) longRoundTrip(id uint64) time.Duration {
+	took := r.peers.LongRoundTrip(id)
+	if took == 0 || took < r.try+r.allowance(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
+		return 0
+	}
+	return took
 }
 
 // losses is what counts of a former leader's account until the present one has sent its own: whom nobody heard then. Others may have
@@ -164,7 +181,7 @@ func (a *account) contact(id uint64) raft.Contact {
 	if !ok {
 		return raft.Contact{Ago: -1}
 	}
-	c := raft.Contact{Ago: said.Ago, CatchingUp: peer.Printable(said.CatchingUp)}
+	c := raft.Contact{Ago: said.Ago, CatchingUp: peer.Printable(said.CatchingUp), RoundTrip: said.RoundTrip}
 	if c.Ago >= 0 {
 		c.Ago += time.Since(a.at)
 	}
