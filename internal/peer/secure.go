@@ -194,6 +194,11 @@ func declined(err error) error {
 	return err
 }
 
+// Rejected reports whether a dial failed over what a process at the address said, and not for want of one.
+func Rejected(err error) bool {
+	return errors.As(err, new(*Refusal)) || errors.Is(err, errUnproven) || errors.Is(err, errForeign)
+}
+
 // reproach tells whether err says that one side did not believe the other.
 func reproach(err error) bool {
 	var r *Refusal

@@ -115,7 +115,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	for _, id := range replicas {
 		said := told.contact(id)
 		own := raft.Contact{Ago: r.peers.Heard(id), Err: reason(trouble[id])}
-		if departed[id] {
+		if departed[id] && !peer.Rejected(trouble[id]) { // a goodbye follows a greeting, which clears earlier refusals
 			own.Err = errDeparted
 		}
 		switch {
