@@ -150,3 +150,42 @@ func TestWipedMajorityDoesNotBootstrapAgain(t *testing.T) {
 		}
 	})
 }
+
+// A member is shut down, a replica of another cluster takes its address, and the member returns.
+func TestStrangerAfterAGoodbye(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).up()
+		c.each((*replica).stop)
+		former := make(map[*replica]string)
+		c.each(func(r *replica) {
+			former[r] = r.options.Dir
+			r.wipe()
+		})
+		leader, followers := c.up().roles()
+		gone, others := followers[0], []*replica{leader, followers[1]}
+		own := gone.options.Dir
+		requireSummaries := func(reason string) {
+			t.Helper()
+			for _, r := range others {
+				require.Contains(t, r.Status().Health.Summary, reason)
+			}
+		}
+
+		require.NoError(t, gone.Shutdown(gone.within(time.Minute)))
+		gone.stop()
+		time.Sleep(5 * election)
+		requireSummaries("it was shut down")
+
+		gone.options.Dir = former[gone]
+		gone.start()
+		time.Sleep(10 * election)
+		requireSummaries("are of two clusters")
+		require.Contains(t, leader.warnings(), `it belongs to another cluster that is also named "quorumlock"`)
+
+		gone.stop()
+		gone.options.Dir = own
+		gone.start()
+		c.awaitHealthy(10 * election)
+		c.each(func(r *replica) { require.Empty(t, r.warnings()) })
+	})
+}

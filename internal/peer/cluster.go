@@ -157,12 +157,13 @@ func (t *Transport) downgrade(r *Refusal) *Refusal {
 // refuseForeign names a replica of another cluster in Status, and returns its refusal.
 func (t *Transport) refuseForeign(h *hello) *Refusal {
 	self := &t.cfg.Self
-	t.trouble.noteForeign(Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster, named %q",
-		h.Replica, h.Address, h.Cluster)))
-	text := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster)
+	text, named := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
 	if h.Cluster == self.Cluster {
+		named = " that is also named"
 		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped apart: "+
 			"correct the address, or empty the directories of the one that was given up", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
+	t.trouble.noteForeign(foreigner{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
+		h.Replica, h.Address, named, h.Cluster))})
 	return &Refusal{Code: CodeCluster, By: self.Replica, Text: text}
 }

@@ -118,6 +118,7 @@ func (t *Transport) admit(h *hello, dialled *Conn) error {
 		return err
 	}
 	t.trouble.greeted(h.Replica)
+	t.trouble.forgetForeign(h.Address)
 	t.tellDisputes(disputes)
 	if t.cfg.Met != nil {
 		t.cfg.Met(h.Identity)

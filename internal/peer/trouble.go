@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -30,16 +31,19 @@ type trouble struct {
 	greeted   bool      // the replica has greeted this one since the last
 }
 
+// A foreigner is a process of another cluster.
+type foreigner struct{ address, description string }
+
 // troubles are kept for those who look for the cause when a replica is missing.
 type troubles struct {
 	mu      sync.Mutex
 	with    map[uint64]trouble
 	said    map[string]time.Time
-	foreign map[string]time.Time // when each process of another cluster was last refused
+	foreign map[foreigner]time.Time // when each process of another cluster was last refused
 }
 
 func newTroubles() *troubles {
-	return &troubles{with: make(map[uint64]trouble), said: make(map[string]time.Time), foreign: make(map[string]time.Time)}
+	return &troubles{with: make(map[uint64]trouble), said: make(map[string]time.Time), foreign: make(map[foreigner]time.Time)}
 }
 
 // dialled records how the last dial of a replica ended.
@@ -84,17 +88,24 @@ func (t *troubles) last(replica uint64) (trouble, bool) {
 }
 
 // noteForeign records that a process of another cluster was refused.
-func (t *troubles) noteForeign(description string) {
+func (t *troubles) noteForeign(f foreigner) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expireForeignLocked()
-	if _, ok := t.foreign[description]; ok || len(t.foreign) < maxForeign {
-		t.foreign[description] = time.Now()
+	if _, ok := t.foreign[f]; ok || len(t.foreign) < maxForeign {
+		t.foreign[f] = time.Now()
 	}
 }
 
+// forgetForeign records that a replica of this cluster has the address now.
+func (t *troubles) forgetForeign(address string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.foreign, func(f foreigner, _ time.Time) bool { return SameAddress(f.address, address) })
+}
+
 func (t *troubles) expireForeignLocked() {
-	maps.DeleteFunc(t.foreign, func(_ string, at time.Time) bool { return time.Since(at) >= troubleTime })
+	maps.DeleteFunc(t.foreign, func(_ foreigner, at time.Time) bool { return time.Since(at) >= troubleTime })
 }
 
 // first tells whether a complaint is to be logged. Strangers can cause them, so
@@ -115,7 +126,12 @@ func (t *Transport) Foreign() []string {
 	t.trouble.mu.Lock()
 	defer t.trouble.mu.Unlock()
 	t.trouble.expireForeignLocked()
-	return slices.Sorted(maps.Keys(t.trouble.foreign))
+	var all []string
+	for f, at := range t.trouble.foreign {
+		all = append(all, fmt.Sprintf("%s (last refused %v ago)", f.description, time.Since(at).Round(time.Second)))
+	}
+	slices.Sort(all)
+	return all
 }
 
 // Unreachable returns why replicas could not be reached of late: those to whom a
