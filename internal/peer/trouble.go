@@ -158,6 +158,14 @@ func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
 	return failed.at.Sub(failed.since), failed.err
 }
 
+// OutboundOnly reports whether a connection to a replica is open, and none from it. Its messages come only on the latter.
+func (t *Transport) OutboundOnly(replica uint64) bool {
+	t.mu.Lock()
+	inbound := len(t.inbound[replica])
+	t.mu.Unlock()
+	return inbound == 0 && t.connected(replica)
+}
+
 // recovered reports whether replica was heard after a dial timed out, and a connection to it is established. To be heard is not
 // enough, since the network may work one way only. Other failures, such as an expired certificate, spare old connections and persist.
 func (t *Transport) recovered(replica uint64, failed trouble) bool {

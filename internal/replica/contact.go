@@ -108,8 +108,10 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	trouble, departed := r.peers.Unreachable(), r.Departed()
 	told := r.told.Load()
 	current := told != nil && told.by == leadership{leader, term}
-	if follows && told != nil && !current {
-		told = told.losses(r.try)
+	// After an outage of this replica the leader is heard before its next account, and the last one would blame the others.
+	outdated := current && time.Since(told.at) >= 3*r.try
+	if follows && told != nil && (!current || outdated) {
+		told, current = told.losses(r.try), false
 	}
 	all := make(map[uint64]raft.Contact, len(replicas))
 	for _, id := range replicas {
@@ -121,7 +123,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		switch {
 		case id == r.id && !(follows && r.missed(leader)):
 			all[id] = raft.Contact{}
-		case follows && id != leader && (current || own.Err == nil):
+		case follows && id != leader && (current || own.Err == nil || outdated && errors.Is(own.Err, errNoAnswer)):
 			all[id] = said
 		default:
 			if said.Ago >= 0 && (own.Ago < 0 || said.Ago < own.Ago) {
@@ -132,6 +134,9 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			}
 			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.try) { // it is heard, but cannot be answered
 				own.Ago, own.Err = failing, cmp.Or(own.Err, reason(err))
+			}
+			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.try) && r.peers.OutboundOnly(id) {
+				own.Err = errOutboundOnly
 			}
 			all[id] = own
 		}
@@ -160,7 +165,7 @@ func (r *Replica) longRoundTrip(id uint64) time.Duration {
 	return took
 }
 
-// losses is what counts of a former leader's account until the present one has sent its own: whom nobody heard then. Others may have
+// losses is what counts of an outdated account, or a former leader's, until the next one comes: whom nobody heard then. Others may have
 // been heard since.
 func (a *account) losses(try time.Duration) *account {
 	lost := &account{at: a.at, of: make(map[uint64]contact)}
@@ -206,8 +211,9 @@ func (r *Replica) hears(replica uint64) bool {
 }
 
 var (
-	errDeparted = errors.New("it was shut down")
-	errNoAnswer = errors.New("no answer")
+	errDeparted     = errors.New("it was shut down")
+	errNoAnswer     = errors.New("no answer")
+	errOutboundOnly = errors.New("it can be dialled, but its own connections do not arrive")
 )
 
 // reason is the part of an error that says why a replica cannot be reached: which one it is and where stands
