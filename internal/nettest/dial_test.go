@@ -128,3 +128,34 @@ func TestFastLocksOnLongPaths(t *testing.T) {
 		})
 	}
 }
+
+// Another program has the port of a replica that has died.
+func TestReasonsArePlain(t *testing.T) {
+	for reason, answer := range map[string]string{"it closed the connection": "", "not our protocol": "HTTP/1.1 400 Bad Request\r\n\r\n"} {
+		t.Run(reason, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				leader, followers := newCluster(t, newNetwork(), "production", 3).up().roles()
+				dead := followers[0]
+				dead.host.Crash()
+				dead.stop()
+				dead.host.Boot()
+				listener, err := dead.host.Listen(dead.options.Address)
+				require.NoError(t, err)
+				defer func() { _ = listener.Close() }()
+				go func() {
+					for {
+						conn, err := listener.Accept()
+						if err != nil {
+							return
+						}
+						_, _ = conn.Read(make([]byte, 64<<10))
+						_, _ = conn.Write([]byte(answer))
+						_ = conn.Close()
+					}
+				}()
+				time.Sleep(10 * election)
+				require.Regexp(t, `unreachable for \d+s: `+reason+`$`, leader.Status().Health.Summary)
+			})
+		})
+	}
+}

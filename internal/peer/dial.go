@@ -7,6 +7,18 @@ import (
 	"net"
 )
 
+// A DialError keeps the cause of a failed dial apart from the replica and its address, which a report may have named already.
+type DialError struct {
+	replica uint64
+	addr    string
+	Err     error
+}
+
+func (e *DialError) Error() string {
+	return fmt.Sprintf("peer: replica %d at %s: %v", e.replica, e.addr, e.Err)
+}
+func (e *DialError) Unwrap() error { return e.Err }
+
 // Dial connects to replica at addr. The error is a *Refusal when the other will
 // not talk to this replica, or this one not to the other.
 func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Conn, error) {
@@ -45,7 +57,7 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 		return c, nil
 	}}.run(ctx, t, addr)
 	if err != nil {
-		return nil, fmt.Errorf("peer: replica %d at %s: %w", replica, addr, err)
+		return nil, &DialError{replica, addr, err}
 	}
 	t.mu.Lock()
 	t.welcomed[replica], c.welcomed = true, true

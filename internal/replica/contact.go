@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net"
+	"strings"
 	"syscall"
 	"time"
 
@@ -213,6 +215,7 @@ func (r *Replica) hears(replica uint64) bool {
 var (
 	errDeparted     = errors.New("it was shut down")
 	errNoAnswer     = errors.New("no answer")
+	errHungUp       = errors.New("it closed the connection")
 	errOutboundOnly = errors.New("it can be dialled, but its own connections do not arrive")
 )
 
@@ -224,6 +227,7 @@ func reason(err error) error {
 		name    *net.DNSError
 		refusal *peer.Refusal
 		timeout net.Error
+		dial    *peer.DialError
 	)
 	switch {
 	case err == nil:
@@ -236,6 +240,10 @@ func reason(err error) error {
 		return errNoAnswer
 	case errors.As(err, &name):
 		return errors.New(name.Err) // such as "no such host"
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return errHungUp
+	case errors.As(err, &dial):
+		return errors.New(strings.TrimPrefix(dial.Err.Error(), "peer: "))
 	}
 	return err
 }
