@@ -67,3 +67,36 @@ func TestPausesAreNoLatency(t *testing.T) {
 		c.awaitHealthy(5 * election)
 	})
 }
+
+// A follower's read takes its round trip to the leader, and the leader's to a quorum.
+func TestReadsWorkWhileStatusIsOK(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, followers := newCluster(t, newNetwork(), "production", 3).up().roles()
+		leader.slowDown(9 * election / 10)
+		time.Sleep(10 * election)
+		for _, r := range followers {
+			require.Equal(t, quorumlock.HealthOK, r.Status().Health.Level)
+			_, err := r.Describe(r.within(15*election), "name")
+			require.NoError(t, err)
+		}
+	})
+}
+
+// An election takes two round trips, so it may fail on a path that a leader can work with.
+func TestLongPathIsNamedWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).up()
+		_, followers := c.roles()
+		near, distant := followers[0], followers[1]
+		distant.slowDown(8 * election / 10)
+		time.Sleep(10 * election)
+		require.Equal(t, quorumlock.HealthOK, near.Status().Health.Level)
+		c.each(func(r *replica) {
+			if r != near && r != distant {
+				r.stop()
+			}
+		})
+		time.Sleep(10 * election)
+		require.Contains(t, near.Status().Health.Summary, "its round trip of 800ms is too long")
+	})
+}

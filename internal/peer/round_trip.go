@@ -43,7 +43,7 @@ func (c *Conn) receiveStamps(payload []byte) {
 // dialled, and a proxy may delay only one of them.
 type latency struct {
 	outbound, inbound roundTrip
-	longSince         time.Time // since when the mean has been an election timeout or more; zero if it is less
+	longSince         time.Time // since when the mean has been half an election timeout or more; zero if it is less
 }
 
 type roundTrip struct {
@@ -80,7 +80,7 @@ func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
 	} else {
 		l.inbound = roundTrip{took, now}
 	}
-	if l.mean(recent).took < t.cfg.Self.Election {
+	if l.mean(recent).took < t.cfg.Self.Election/2 {
 		l.longSince = time.Time{}
 	} else if l.longSince.IsZero() {
 		l.longSince = now
@@ -88,7 +88,7 @@ func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
 	t.latencies[c.replica] = l
 }
 
-// LongRoundTrip returns the round trip to a replica if that is an election timeout or more, and otherwise 0. It takes several
+// LongRoundTrip returns the round trip to a replica if that is half an election timeout or more, and otherwise 0. It takes several
 // keepalives in a row, since one that waited through a pause of either process looks the same.
 func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()

@@ -132,7 +132,7 @@ type Contact struct {
 	Err error         // why connections to it fail; nil if none did
 	// CatchingUp describes a long snapshot transfer to it, during which it confirms no entry; "" without one.
 	CatchingUp string
-	// RoundTrip is the round trip between it and the leader if that is too long for a Barrier, and otherwise 0.
+	// RoundTrip is the round trip between it and the leader, or this replica if nobody leads. It is 0 unless it is too long.
 	RoundTrip time.Duration
 }
 

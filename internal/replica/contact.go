@@ -148,20 +148,22 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		}
 		switch {
 		case follows && id == r.id:
-			c.RoundTrip = r.longRoundTrip(leader)
-		case !follows && id != r.id:
-			c.RoundTrip = r.longRoundTrip(id)
+			c.RoundTrip = r.longRoundTrip(leader, r.try)
+		case leader == r.id && id != r.id:
+			c.RoundTrip = r.longRoundTrip(id, r.try)
+		case !follows && id != r.id: // an election takes two round trips
+			c.RoundTrip = r.longRoundTrip(id, r.try/2)
 		}
 		all[id] = c
 	}
 	return all
 }
 
-// longRoundTrip returns the round trip to a replica if a Barrier would time out over it, and otherwise 0. Keepalives also wait for a
+// longRoundTrip returns the round trip to a replica if it reaches a limit, and otherwise 0. Keepalives also wait for a
 // processor at both ends, which is not the fault of the path.
-func (r *Replica) longRoundTrip(id uint64) time.Duration {
+func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.LongRoundTrip(id)
-	if took == 0 || took < r.try+r.allowance(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
+	if took == 0 || took < limit+r.allowance(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
 		return 0
 	}
 	return took

@@ -78,6 +78,9 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	return r.await(ctx, applied, nil, func() error { return raft.ErrUnknown })
 }
 
+// maxBarrierFactor lets a Barrier outlast two round trips of an election timeout: a follower's to the leader, and the leader's to a quorum.
+const maxBarrierFactor = 4
+
 func (s *shard) Barrier(ctx context.Context) error {
 	r := s.r
 	if err := ctx.Err(); err != nil {
@@ -87,13 +90,17 @@ func (s *shard) Barrier(ctx context.Context) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	ctx, cancel := context.WithTimeout(ctx, r.try+r.allowance(raft.ReadWaits))
+	try, begun := r.timeouts.barrier.Begin(r.try), time.Now()
+	try.Limit += r.allowance(raft.ReadWaits)
+	ctx, cancel := context.WithTimeout(ctx, try.Limit)
 	defer cancel()
 	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
 	}
-	return r.outcome(ctx, state)
+	err = r.outcome(ctx, state)
+	try.End(time.Since(begun), err == nil)
+	return err
 }
 
 // patience is the timeout that the engine counts in ticks. It is never shorter
