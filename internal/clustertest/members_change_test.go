@@ -64,7 +64,11 @@ func TestMembersAddAndRemove(t *testing.T) {
 	require.ErrorIs(t, lost.Err(), quorumlock.ErrLost)
 	_, err = c.Node(leader).Acquire(ctx, "no more")
 	require.ErrorIs(t, err, quorumlock.ErrRemoved)
-	require.ErrorIs(t, c.Node(leader).Status().Err, quorumlock.ErrRemoved)
+	status := c.Node(leader).Status()
+	require.ErrorIs(t, status.Err, quorumlock.ErrRemoved)
+	for _, r := range status.Health.Replicas {
+		require.False(t, r.ID == status.ReplicaID && r.Reachable, "it has stopped")
+	}
 	c.CloseNodes(leader)
 	_, err = quorumlock.Open(c.Options[leader])
 	require.ErrorIs(t, err, quorumlock.ErrRemoved, "its directory says so")

@@ -147,10 +147,18 @@ func (mon *Monitor) health() locktype.Health {
 // markFailed replaces the verdict if the node has ended, and reports whether it has.
 func (mon *Monitor) markFailed(h *locktype.Health) bool {
 	err := mon.Err()
-	if err != nil {
-		h.Level, h.Summary = locktype.HealthFailed, err.Error()
+	if err == nil {
+		return false
 	}
-	return err != nil
+	h.Level, h.Summary = locktype.HealthFailed, err.Error()
+	h.Replicas = slices.Clone(h.Replicas) // they may be those of lastHealth
+	for i, r := range h.Replicas {
+		if r.Reachable && (r.ID == mon.ReplicaID() || r.LastContact.IsZero()) { // it dials nobody now, so no error would say otherwise
+			h.Replicas[i].Reachable = false
+			h.Reachable--
+		}
+	}
+	return true
 }
 
 // explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
