@@ -39,7 +39,7 @@ type span struct{ from, to moment }
 // fault is none, or a cluster that does not recover would be excused.
 func (h *History) disturbances() (all []span) {
 	for _, f := range h.Faults {
-		if f.Process == "" && f.Slot < 0 && !slices.Contains([]feature{newLeader, outage, healing, moveSlots}, f.Kind) {
+		if f.Process == "" && f.Slot < 0 && !slices.Contains([]feature{newLeader, outage, healing, changeMembers, moveSlots}, f.Kind) {
 			all = append(all, span{f.From, f.To})
 		}
 	}

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -69,6 +70,32 @@ func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
 	s.force(a, 3)
 	s.Forces[0].Token = 2
 	return b, shown
+}
+
+// cluster adds three real replicas that work, and say so, from 0 to 100.
+func (s sketch) cluster() (runs []*Run) {
+	s.Plan.Replicas = 3
+	all := []uint64{1, 2, 3}
+	for _, id := range all {
+		r := &Run{Name: fmt.Sprint("replica", id), Machine: fmt.Sprint("machine", id), End: at(100),
+			Reports: []*Report{{To: at(100), Replica: id, Level: quorumlock.HealthOK, Voters: all, Reachable: all}}}
+		for second := range 100 {
+			r.Reads = append(r.Reads, at(float64(second)))
+		}
+		r.FullReads = r.Reads
+		s.Runs = append(s.Runs, r)
+	}
+	return s.Runs
+}
+
+// misses has a replica report from one moment to another that the third is unreachable.
+func (r *Run) misses(from, to float64) (degraded, after *Report) {
+	before := r.Reports[0]
+	degraded, after = new(*before), new(*before)
+	before.To, degraded.From, degraded.To, after.From = at(from-.5), at(from), at(to), at(to+.5)
+	degraded.Level, degraded.Reachable = quorumlock.HealthCritical, []uint64{1, 2}
+	r.Reports = append(r.Reports, degraded, after)
+	return degraded, after
 }
 
 // Each case makes a history that breaks one guarantee, and returns the small change after which it breaks none.
@@ -299,6 +326,29 @@ var badHistories = []struct {
 		a := s.hold(kindClient, "a", 1, 1, 2)
 		a.Probe, a.Granted = true, 0
 		return func() { a.Granted = at(1) }
+	}},
+	{"strangers do no harm", "a replica stops", func(s sketch) func() {
+		r := s.cluster()[0]
+		_, after := r.misses(10, 11)
+		after.Harm = "its directory is out of date"
+		return func() { after.Harm = "" }
+	}},
+	{"recovery", "a voter stays out after a partition", func(s sketch) func() {
+		s.fault(cut, 40, 50)
+		degraded, after := s.cluster()[0].misses(42, 85)
+		return func() { degraded.To, after.From = at(75), at(75.5) }
+	}},
+	{"truthful status", "ok without reads in one group", func(s sketch) func() {
+		r := s.cluster()[0]
+		r.FullReads = slices.Concat(r.Reads[:40], r.Reads[50:])
+		return func() { r.FullReads = slices.Concat(r.Reads[:40], r.Reads[47:]) }
+	}},
+	{"truthful status", "reachable without reads", func(s sketch) func() {
+		runs := s.cluster()
+		runs[2].Reads = slices.Concat(runs[2].Reads[:40], runs[2].Reads[60:])
+		runs[2].misses(45, 60)
+		runs[1].misses(45, 60)
+		return func() { runs[0].misses(45, 60) }
 	}},
 	{"surprise", "an unexpected error", func(s sketch) func() {
 		s.Surprises = []string{"taken over"}

@@ -167,7 +167,7 @@ func (w *world) holdBack(l *life, yes bool) {
 // administer repeats a change of the members until it succeeds, through any replica but one.
 func (w *world) administer(d dice, except *process, change func(context.Context, *life) error) {
 	var err error
-	for end := w.Span + time.Minute; w.now() < end; pause(w.ctx, d.upTo(w.Election)) {
+	for since := max(w.Span, w.now()); !w.calmForAMinute(since); pause(w.ctx, d.upTo(w.Election)) {
 		if l := w.anyLiving(d, kindReplica); l != nil && l.process != except {
 			ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
 			err = change(ctx, l)
@@ -177,4 +177,19 @@ func (w *world) administer(d dice, except *process, change func(context.Context,
 		}
 	}
 	w.surprise("a change of the members never succeeds: %v", err)
+}
+
+// calmFrom returns the end of the last disturbance so far.
+func (w *world) calmFrom() (end moment) {
+	w.note(func() {
+		for _, s := range w.history.disturbances() {
+			end = max(end, s.to)
+		}
+	})
+	return end
+}
+
+// calmForAMinute reports whether the cluster has had a minute without a disturbance since some moment.
+func (w *world) calmForAMinute(since moment) bool {
+	return w.now()-time.Minute > max(since, w.calmFrom())
 }

@@ -43,6 +43,9 @@ func (w *world) startHosted(p *process) {
 	l.hosted = s
 	open := map[string]any{"client": l.Name, "ttl_ms": s.ttl.Milliseconds(), "numbered": p.kind == kindNumbered}
 	a := s.repeat(l.dice, call{method: "OpenSession", body: open})
+	for a.unknown() && l.ctx.Err() == nil && !w.calmForAMinute(l.Begun) { // an outage can outlast the repeats
+		a = s.repeat(l.dice, call{method: "OpenSession", body: open})
+	}
 	if a.Code != "" {
 		if w.ctx.Err() == nil {
 			w.surprise("%s: OpenSession: %s %s", l.Name, a.Code, a.Message)

@@ -179,16 +179,6 @@ func (w *realPlatform) awaitRecovery() {
 	w.awaitOrGiveUp(func() bool { return w.isWhole(read(w.world, &w.cluster).number) })
 }
 
-// calmFrom returns the end of the last disturbance so far.
-func (w *realPlatform) calmFrom() (end moment) {
-	w.note(func() {
-		for _, s := range w.history.disturbances() {
-			end = max(end, s.to)
-		}
-	})
-	return end
-}
-
 // isWhole reports whether the latest polls found all voters of a cluster at work.
 func (w *realPlatform) isWhole(cluster int) (yes bool) {
 	w.note(func() { yes = w.history.notWholeAt(w.now(), cluster) == "" })

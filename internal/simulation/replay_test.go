@@ -19,15 +19,20 @@ func asJSON(t *testing.T, v any) string {
 }
 
 func TestSeedRepeatsItsPlan(t *testing.T) {
-	seen := make(map[feature]bool)
-	for seed := range uint64(500) {
-		p := newPlan(seed)
-		require.Equal(t, p, newPlan(seed))
-		for _, f := range p.Features {
-			seen[f] = true
+	for _, plans := range []struct {
+		draw func(seed uint64) *Plan
+		odds []featureOdds
+	}{{newPlan, odds}, {newRealPlan, realOdds}} {
+		seen := make(map[feature]bool)
+		for seed := range uint64(500) {
+			p := plans.draw(seed)
+			require.Equal(t, p, plans.draw(seed))
+			for _, f := range p.Features {
+				seen[f] = true
+			}
 		}
+		require.Len(t, seen, len(plans.odds), "each feature is on in some seed")
 	}
-	require.Len(t, seen, len(odds), "each feature is on in some seed")
 }
 
 // Without faults, callers on replicas never act at the same instant.
