@@ -176,7 +176,7 @@ func (k *checker) requireEvidence(observer *Run, evidence []span, lack string, c
 			}
 		}
 		if r.To > from+k.Plan.statusTime() {
-			k.report("%s from %v on, and until %v %s says %q: %s", lack, from, r.To, observer.Name, r.Level, r.Summary)
+			k.report("%s for more than %v after %v, and %s says %q: %s", lack, k.Plan.statusTime(), from, observer.Name, r.Level, r.Summary)
 		}
 	}
 }
