@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/benbjohnson/clock"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -96,17 +96,14 @@ func (s *served) enrol() (id sessions.ID, err error) {
 	if id, err = s.enrolIn(srv.groups[0], sessions.ID{}, deadline); err != nil {
 		return id, err
 	}
-	var others errgroup.Group // one after the other, many groups would take more round trips than a handshake has time for
-	for _, g := range srv.groups[1:] {
-		others.Go(func() error {
-			own, err := s.enrolIn(g, id, deadline)
-			if err == nil && own != id { // another group has forgotten it, and this one is about to
-				return errForgotten
-			}
-			return err
-		})
-	}
-	return id, others.Wait()
+	// One after the other, many groups would take more round trips than a handshake has time for.
+	return id, proc.Parallel(srv.groups[1:], func(g *serverGroup) error {
+		own, err := s.enrolIn(g, id, deadline)
+		if err == nil && own != id { // another group has forgotten it, and this one is about to
+			return errForgotten
+		}
+		return err
+	})
 }
 
 // enrolIn returns the client's id in one group. If the group does not know it, it gets the id first, or a new one if that is zero.

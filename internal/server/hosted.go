@@ -67,28 +67,38 @@ func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.
 	return secret, sessions.Trust(ttl), nil
 }
 
-// open opens a session in every group. The first one gives the client its number. If one of them does not, nothing is left
-// in the others.
+// open opens a session in every group: in the first, which gives the client its number, and then in the others at once. If one
+// of them fails, nothing is left in the others.
 func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err error) {
-	for i, g := range h.srv.groups {
-		if err = g.canHost(ctx, c.Op == wire.OpenNumbered); err == nil {
-			c.Replica = s.id.Replica
-			err = g.openHosted(ctx, c)
-		}
-		if err != nil {
-			for _, before := range h.srv.groups[:i] {
-				before.Revert(s.about(wire.Close, "", 0))
-			}
-			return hostedSession{}, err
-		}
-		s.id = g.client(c.More.Storage)
-		s.id.Seq = 1
+	groups := h.srv.groups
+	if err := groups[0].openHosted(ctx, c); err != nil {
+		return s, err
 	}
-	return s, nil
+	if s.id = groups[0].client(c.More.Storage); s.id.IsZero() {
+		return s, errNotHosted
+	}
+	s.id.Seq, c.Replica = 1, s.id.Replica
+	faults := make([]error, len(groups))
+	err = proc.Parallel(groups[1:], func(g *serverGroup) error {
+		faults[g.Index] = g.openHosted(ctx, c)
+		return faults[g.Index]
+	})
+	if err == nil {
+		return s, nil
+	}
+	for i, g := range groups {
+		if faults[i] == nil {
+			g.Revert(s.about(wire.Close, "", 0))
+		}
+	}
+	return hostedSession{}, err
 }
 
 // openHosted opens a session in one group, under a new client number if c has none.
 func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
+	if err := g.canHost(ctx, c.Op == wire.OpenNumbered); err != nil {
+		return err
+	}
 	if c.Replica != 0 {
 		_, err := g.speak(ctx, c)
 		return err

@@ -8,67 +8,81 @@ import (
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // resume has the incarnation of a client that can be resumed begin in each group, or finds that it has. The first group
-// decides which incarnation is the next.
+// decides which incarnation is the next and sets s.first. The others then only follow it, so they do that at once.
 func (s *served) resume(w *protocol.Welcome) error {
-	srv, h := s.srv, &s.hello
-	if h.Client == s.id.Replica {
-		s.first = h.First
+	groups := s.srv.groups
+	if s.hello.Client == s.id.Replica {
+		s.first = s.hello.First
 	}
-	begun, next, confirmed := srv.Age(), uint64(0), false
-	for _, g := range srv.groups {
-		for {
-			p, err := g.processOf(s.id)
-			turn := p.Batch / sessions.Numbers
-			if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.Mark { // the welcome got lost
-				s.first = p.Batch
-			}
-			if s.first != 0 {
-				next = s.first
-			} else if next == 0 {
-				next = (turn+1)*sessions.Numbers + h.Mark
-			}
-			switch {
-			case err != nil:
-				return err
-			case s.first == 0 && h.Client > s.id.Replica && turn > 0: // this replica has not heard yet that it was forgotten
-				return errForgotten
-			case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.First != 0 && turn > 0:
-				return errs.ErrTakenOver
-			case s.first == 0 && p.Batch > next-h.Mark:
-				return errRace
-			case turn == next/sessions.Numbers && p.Batch >= next:
-				w.Relied = w.Relied || p.Renewal%sessions.Numbers != 0
-				if w.TTL == 0 || p.TTL < w.TTL {
-					w.TTL = p.TTL
-				}
-			case s.ctx.Err() != nil:
-				return s.ctx.Err()
-			case g.Level() < ResumeLevel:
-				return fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas",
-					errs.ErrFormat, g.Level(), ResumeLevel)
-			case srv.Age()-begun > srv.ElectionTimeout:
-				return srv.local.NoQuorum()
-			case s.first == 0 && !confirmed:
-				if err := s.confirm(); err != nil {
-					return err
-				}
-				begun, confirmed = srv.Age(), true
-				continue
-			default:
-				g.beginFrom(s, next)
-				continue
-			}
-			break
+	processes := make([]sessions.Process, len(groups))
+	resumeIn := func(g *serverGroup) (err error) {
+		processes[g.Index], err = s.resumeIn(g)
+		return err
+	}
+	if err := resumeIn(groups[0]); err != nil {
+		return err
+	}
+	if err := proc.Parallel(groups[1:], resumeIn); err != nil {
+		return err
+	}
+	for _, p := range processes {
+		w.Relied = w.Relied || p.Renewal%sessions.Numbers != 0
+		if w.TTL == 0 || p.TTL < w.TTL {
+			w.TTL = p.TTL
 		}
 	}
 	w.First = s.first
 	return nil
+}
+
+// resumeIn returns a group's record of the client, once the incarnation has begun there.
+func (s *served) resumeIn(g *serverGroup) (sessions.Process, error) {
+	srv, h := s.srv, &s.hello
+	for begun, next, confirmed := srv.Age(), uint64(0), false; ; {
+		p, err := g.processOf(s.id)
+		turn := p.Batch / sessions.Numbers
+		if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.Mark { // this attempt has begun it, or one whose welcome got lost
+			s.first = p.Batch
+		}
+		if s.first != 0 {
+			next = s.first
+		} else if next == 0 {
+			next = (turn+1)*sessions.Numbers + h.Mark
+		}
+		switch {
+		case err != nil:
+			return p, err
+		case s.first == 0 && h.Client > s.id.Replica && turn > 0: // this replica has not heard yet that it was forgotten
+			return p, errForgotten
+		case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.First != 0 && turn > 0:
+			return p, errs.ErrTakenOver
+		case s.first == 0 && p.Batch > next-h.Mark:
+			return p, errRace
+		case turn == next/sessions.Numbers && p.Batch >= next:
+			return p, nil
+		case s.ctx.Err() != nil:
+			return p, s.ctx.Err()
+		case g.Level() < ResumeLevel:
+			return p, fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas",
+				errs.ErrFormat, g.Level(), ResumeLevel)
+		case srv.Age()-begun > srv.ElectionTimeout:
+			return p, srv.local.NoQuorum()
+		case s.first == 0 && !confirmed:
+			if err := s.confirm(); err != nil {
+				return p, err
+			}
+			begun, confirmed = srv.Age(), true
+		default:
+			g.beginFrom(s, next)
+		}
+	}
 }
 
 // errRace has a client try again, which begins after the other one then. Its replica does not do that for it: the process may be dead,
