@@ -25,8 +25,8 @@ func (p *Plan) statusTime() time.Duration { return 9 * p.base() }
 func (k *checker) strangersDoNoHarm() {
 	for _, r := range k.Runs {
 		for _, report := range r.Reports {
-			if report.Harm != "" && !r.Replaced {
-				k.report("%s at %v: %s", r.Name, report.From, report.Harm)
+			if report.Foreign != "" || report.Stopped != "" && !r.Replaced {
+				k.report("%s at %v: %s", r.Name, report.From, cmp.Or(report.Foreign, report.Stopped))
 			}
 		}
 	}
@@ -60,24 +60,22 @@ func (h *History) disturbances() (all []span) {
 	return all
 }
 
-// recovery: once faults have ended, all replicas vote, say "ok" and serve reads within the recovery time. No plan loses a
-// majority of disks without a new bootstrap.
+// recovery: once faults have ended, all replicas vote, say "ok" and serve reads within the recovery time. Until the next fault,
+// no lapse is longer than the status time. No plan loses a majority of disks without a new bootstrap.
 func (k *checker) recovery() {
-	all := k.disturbances()
 	if len(k.Runs) == 0 {
 		return
 	}
+	all := k.disturbances()
 	calm := all[0].to
 	for _, next := range all {
-		if due := calm + k.Plan.recoveryTime(); next.from > due {
-			cluster, why := k.clusterAt(calm), ""
-			for at := calm; at <= due; at += k.Plan.pollInterval() {
-				if why = k.notWholeAt(at, cluster); why == "" {
-					break
-				}
-			}
-			if why != "" {
-				k.report("faults ended at %v, and at %v %s", calm, due, why)
+		due, cluster := calm+k.Plan.recoveryTime(), k.clusterAt(calm)
+		for at := calm; at < next.from; at += k.Plan.pollInterval() {
+			if why := k.notWholeAt(at, cluster); why == "" {
+				due = max(due, at+k.Plan.statusTime())
+			} else if at >= due {
+				k.report("faults ended at %v, and at %v %s", calm, at, why)
+				break
 			}
 		}
 		calm = max(calm, next.to)

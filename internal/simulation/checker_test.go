@@ -330,8 +330,18 @@ var badHistories = []struct {
 	{"strangers do no harm", "a replica stops", func(s sketch) func() {
 		r := s.cluster()[0]
 		_, after := r.misses(10, 11)
-		after.Harm = "its directory is out of date"
-		return func() { after.Harm = "" }
+		after.Stopped = "its directory is out of date"
+		return func() { after.Stopped = "" }
+	}},
+	{"strangers do no harm", "a replaced replica records a stranger", func(s sketch) func() {
+		s.cluster()
+		report := &Report{Level: quorumlock.HealthFailed, Stopped: "it was removed", Foreign: "it has a storage of cluster 1 on record"}
+		s.Runs = append(s.Runs, &Run{Name: "old disk", Replaced: true, End: never, Reports: []*Report{report}})
+		return func() { report.Foreign = "" }
+	}},
+	{"recovery", "a voter drops out without a fault", func(s sketch) func() {
+		degraded, after := s.cluster()[0].misses(50, 70)
+		return func() { degraded.To, after.From = at(55), at(55.5) }
 	}},
 	{"recovery", "a voter stays out after a partition", func(s sketch) func() {
 		s.fault(cut, 40, 50)
@@ -346,6 +356,7 @@ var badHistories = []struct {
 	{"truthful status", "reachable without reads", func(s sketch) func() {
 		runs := s.cluster()
 		runs[2].Reads = slices.Concat(runs[2].Reads[:40], runs[2].Reads[60:])
+		s.fault(congestion, 39, 60)
 		runs[2].misses(45, 60)
 		runs[1].misses(45, 60)
 		return func() { runs[0].misses(45, 60) }

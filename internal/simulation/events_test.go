@@ -191,5 +191,6 @@ func (w *world) calmFrom() (end moment) {
 
 // calmForAMinute reports whether the cluster has had a minute without a disturbance since some moment.
 func (w *world) calmForAMinute(since moment) bool {
-	return w.now()-time.Minute > max(since, w.calmFrom())
+	before := w.now() - time.Minute
+	return before > since && before > w.calmFrom()
 }

@@ -224,7 +224,8 @@ type Report struct {
 	Voters    []uint64
 	Reachable []uint64
 	Summary   string // at From
-	Harm      string `json:",omitempty"` // why it has stopped, or what it has recorded of another cluster
+	Stopped   string `json:",omitempty"` // why it has stopped, or will not start again
+	Foreign   string `json:",omitempty"` // what it has recorded of another cluster
 }
 
 // save writes the history to a file that outlasts the test, one record on a line, and returns its path.

@@ -43,9 +43,6 @@ func (w *world) startHosted(p *process) {
 	l.hosted = s
 	open := map[string]any{"client": l.Name, "ttl_ms": s.ttl.Milliseconds(), "numbered": p.kind == kindNumbered}
 	a := s.repeat(l.dice, call{method: "OpenSession", body: open})
-	for a.unknown() && l.ctx.Err() == nil && !w.calmForAMinute(l.Begun) { // an outage can outlast the repeats
-		a = s.repeat(l.dice, call{method: "OpenSession", body: open})
-	}
 	if a.Code != "" {
 		if w.ctx.Err() == nil {
 			w.surprise("%s: OpenSession: %s %s", l.Name, a.Code, a.Message)
@@ -146,11 +143,11 @@ func (s *hosted) call(d dice, c call) answer {
 	return a
 }
 
-// repeat makes a call until it is answered, or the life or its time is over.
+// repeat makes a call until it is answered, the life is over, or no fault can explain it.
 func (s *hosted) repeat(d dice, c call) answer {
-	for end := s.now() + time.Minute; ; {
+	for since := s.now(); ; {
 		a := s.callInTurn(d, c)
-		if !a.unknown() || s.now() > end || !pause(s.life.ctx, d.upTo(s.Election/8)) {
+		if !a.unknown() || s.calmForAMinute(since) || !pause(s.life.ctx, d.upTo(s.Election/8)) {
 			return a
 		}
 	}

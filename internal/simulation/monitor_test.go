@@ -28,14 +28,14 @@ func (w *realPlatform) monitor(ctx context.Context, r *Run, node *quorumlock.Nod
 				break
 			}
 			report := newReport(&s)
-			report.Harm = w.harm(node, s.Err, on)
+			report.Stopped, report.Foreign = stopped(s.Err, on), w.foreign(node, on)
 			w.note(func() { r.add(report, w.now(), w.pollInterval()) })
 		}
 		w.note(func() { r.End = w.now() })
 	})
 	w.background.Go(func() {
 		for pause(ctx, w.pollInterval()) {
-			w.tryReads(ctx, r, node)
+			w.background.Go(func() { w.tryReads(ctx, r, node) }) // one that was lost must not hold up the next
 		}
 	})
 }
@@ -72,7 +72,8 @@ func newReport(s *quorumlock.Status) *Report {
 func (r *Run) add(next *Report, now moment, interval moment) {
 	if n := len(r.Reports); n > 0 {
 		if last := r.Reports[n-1]; now-last.To <= 2*interval && last.Replica == next.Replica && last.Level == next.Level &&
-			last.Harm == next.Harm && slices.Equal(last.Voters, next.Voters) && slices.Equal(last.Reachable, next.Reachable) {
+			last.Stopped == next.Stopped && last.Foreign == next.Foreign &&
+			slices.Equal(last.Voters, next.Voters) && slices.Equal(last.Reachable, next.Reachable) {
 			last.To = now
 			return
 		}
@@ -81,23 +82,26 @@ func (r *Run) add(next *Report, now moment, interval moment) {
 	r.Reports = append(r.Reports, next)
 }
 
-// harm says why a replica has stopped, or what it has recorded of another cluster.
-func (w *realPlatform) harm(node *quorumlock.Node, failure error, on *disk) (harm string) {
+// stopped says why a replica has stopped, or will not start again.
+func stopped(failure error, on *disk) string {
 	if failure != nil {
 		return failure.Error()
 	}
-	if text, err := os.ReadFile(filepath.Join(on.dir, "REFUSED.txt")); err == nil {
-		return string(text)
-	}
+	mark, _ := os.ReadFile(filepath.Join(on.dir, "REFUSED.txt"))
+	return string(mark)
+}
+
+// foreign says what a replica has recorded of another cluster.
+func (w *realPlatform) foreign(node *quorumlock.Node, on *disk) (record string) {
 	seen, paired := probe.Host(node).Storages()
 	w.note(func() {
 		for _, storages := range []map[uint64][16]byte{seen, paired} {
 			for id, storage := range storages {
 				if owner := w.owners[storage]; owner != nil && owner != on.of {
-					harm = fmt.Sprintf("it has a storage of cluster %d on record as replica %d", owner.number, id)
+					record = fmt.Sprintf("it has a storage of cluster %d on record as replica %d", owner.number, id)
 				}
 			}
 		}
 	})
-	return harm
+	return record
 }
