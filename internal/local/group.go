@@ -43,7 +43,7 @@ func newLocalGroup(ls *State, own *holder.Group) *Group {
 // lost is repeated: reads can get lost without a word.
 func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
 	ls, begun := g.local, g.local.Age()
-	timeout := raft.Timeout{MaxFactor: 16} // it grows, since a follower's read takes two round trips
+	timeout := raft.Timeout{MaxFactor: 32} // it grows, since a follower's read takes two round trips
 	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
 		if err := ls.Err(); err != nil {
 			return err

@@ -123,9 +123,22 @@ func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
 	case c.CatchingUp != "":
 		return errors.New(c.CatchingUp)
 	case c.RoundTrip > 0:
-		return fmt.Errorf("its round trip of %v is too long for the election timeout of %v", c.RoundTrip.Round(mon.ElectionTimeout/10), mon.ElectionTimeout)
+		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(mon.ElectionTimeout/10), errDistant, mon.ElectionTimeout)
 	}
 	return nil
+}
+
+var errDistant = errors.New("too long for the election timeout")
+
+// heardMajority reports whether the reachable and the distant voters together are a majority.
+func heardMajority(voters []locktype.ReplicaHealth) bool {
+	heard := 0
+	for _, r := range voters {
+		if r.Reachable || errors.Is(r.Err, errDistant) {
+			heard++
+		}
+	}
+	return 2*heard > len(voters)
 }
 
 // health is what Status says. Env.Mu is not held.
@@ -133,8 +146,11 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
 	voters, roundTrip := mon.voters()
 	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
-	h := health.Assess(voters, mon.local.Holder.IsReady(),
-		silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil, now.Add(-silence), now)
+	silent := silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil
+	h := health.Assess(voters, mon.local.Holder.IsReady(), silent, now.Add(-silence), now)
+	if h.Level == locktype.HealthNoMajority && !silent && heardMajority(voters) {
+		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
+	}
 	if !mon.markFailed(&h) {
 		mon.explain(&h)
 	}
@@ -150,7 +166,7 @@ func (mon *Monitor) markFailed(h *locktype.Health) bool {
 	if err == nil {
 		return false
 	}
-	h.Level, h.Summary = locktype.HealthFailed, err.Error()
+	h.Level, h.Summary, h.Spare = locktype.HealthFailed, err.Error(), 0
 	h.Replicas = slices.Clone(h.Replicas) // they may be those of lastHealth
 	for i, r := range h.Replicas {
 		if r.Reachable && (r.ID == mon.ReplicaID() || r.LastContact.IsZero()) { // it dials nobody now, so no error would say otherwise

@@ -1,7 +1,9 @@
 package nettest
 
 import (
+	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // slowDown lengthens the round trip in steps too small to be taken for silence, so the connections stay open.
@@ -82,6 +85,37 @@ func TestReadsWorkWhileStatusIsOK(t *testing.T) {
 	})
 }
 
+// Groups have different leaders, so fast reads in one say nothing about the timeout that another needs.
+func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const groups = 2
+		c := newCluster(t, newNetwork(), "production", 3)
+		c.each(func(r *replica) { r.options.Groups = groups })
+		distant, followers := c.up().roles()
+		near := followers[0]
+		require.NoError(t, near.Admin().TransferLeadership(near.within(10*election), near.Status().ReplicaID, 1))
+		distant.slowDown(8 * election / 10)
+		nameIn := func(group int) (name string) {
+			for name = "a"; lab.GroupOf(name, groups) != group; {
+				name += "a"
+			}
+			return name
+		}
+
+		ctx, stop := context.WithTimeout(t.Context(), 15*election)
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(election / 200) {
+				_, _ = near.Describe(ctx, nameIn(1))
+			}
+		})
+		_, err := near.Describe(ctx, nameIn(0))
+		stop()
+		reader.Wait()
+		require.NoError(t, err)
+	})
+}
+
 // An election takes two round trips, so it may fail on a path that a leader can work with.
 func TestLongPathIsNamedWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -98,5 +132,32 @@ func TestLongPathIsNamedWithoutALeader(t *testing.T) {
 		})
 		time.Sleep(10 * election)
 		require.Contains(t, near.Status().Health.Summary, "its round trip of 800ms is too long")
+	})
+}
+
+// A readiness probe would otherwise take every replica of a cluster that works out of service.
+func TestDistantLeaderLeavesAllReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).up()
+		leader, _ := c.roles()
+		leader.slowDown(12 * election / 10)
+		time.Sleep(10 * election)
+		c.each(func(r *replica) {
+			s := r.Status()
+			require.True(t, s.Ready)
+			require.Equal(t, quorumlock.HealthCritical, s.Health.Level)
+			require.Contains(t, s.Health.Summary, "its round trip of 1.2s is too long")
+			r.requireLocks(10 * election)
+		})
+	})
+}
+
+func TestLostReadsDoNotDelayTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).up()
+		leader, followers := c.roles()
+		time.AfterFunc(4*election, c.net.Cut(followers[0].host, leader.host))
+		_, err := followers[0].Describe(followers[0].within(7*election), "name")
+		require.NoError(t, err)
 	})
 }

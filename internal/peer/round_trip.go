@@ -100,3 +100,18 @@ func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	}
 	return last.took
 }
+
+// LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.
+func (t *Transport) LongestRoundTrip() (longest time.Duration) {
+	recent := time.Now().Add(-t.base(minSilence))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for replica, l := range t.latencies {
+		last := l.mean(recent)
+		if last.at.IsZero() { // ids are not reused, so the entries would pile up
+			delete(t.latencies, replica)
+		}
+		longest = max(longest, last.took)
+	}
+	return longest
+}

@@ -31,7 +31,7 @@ type Replica struct {
 	tick     time.Duration
 	meetTime time.Duration // how long a bootstrap waits for missing initial members
 
-	timeouts struct{ greet, removals, barrier raft.Timeout }
+	timeouts struct{ greet, removals raft.Timeout }
 
 	forwarder   *forwarder
 	delays      delayBook
@@ -117,7 +117,6 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		bootstrap: newBootstrap(),
 		heard:     make(map[string]bool),
 	}
-	r.timeouts.barrier.MaxFactor = maxBarrierFactor
 	if cfg.Hardware != nil {
 		r.atClose = cfg.Hardware.Closing
 	}

@@ -78,8 +78,11 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	return r.await(ctx, applied, nil, func() error { return raft.ErrUnknown })
 }
 
-// maxBarrierFactor lets a Barrier outlast two round trips of an election timeout: a follower's to the leader, and the leader's to a quorum.
-const maxBarrierFactor = 4
+// barrierTimeout allows for a follower's round trip to the leader, and the leader's to a quorum. It follows the measured round
+// trip instead of growing on expiry, since most reads that expire were lost, and their retry should not wait longer.
+func (r *Replica) barrierTimeout() time.Duration {
+	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + r.allowance(raft.ReadWaits)
+}
 
 func (s *shard) Barrier(ctx context.Context) error {
 	r := s.r
@@ -90,17 +93,13 @@ func (s *shard) Barrier(ctx context.Context) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	try, begun := r.timeouts.barrier.Begin(r.try), time.Now()
-	try.Limit += r.allowance(raft.ReadWaits)
-	ctx, cancel := context.WithTimeout(ctx, try.Limit)
+	ctx, cancel := context.WithTimeout(ctx, r.barrierTimeout())
 	defer cancel()
 	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
 	}
-	err = r.outcome(ctx, state)
-	try.End(time.Since(begun), err == nil)
-	return err
+	return r.outcome(ctx, state)
 }
 
 // patience is the timeout that the engine counts in ticks. It is never shorter
