@@ -236,23 +236,15 @@ func (s *shard) Members() map[uint64]string {
 	for id := range r.dir.marker.InitialMembers {
 		all[id] = r.where.shown(id)
 	}
-	if !r.enter() {
-		return all
-	}
-	defer r.leave()
-	_ = guarded("members", func() error {
-		info := r.host.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true})
-		for _, shard := range info.ShardInfoList {
-			if shard.ShardID != s.id || len(shard.Replicas) == 0 {
-				continue // another one, or nothing applied yet
-			}
-			clear(all)
-			for id := range shard.Replicas {
-				all[id] = r.where.shown(id)
-			}
+	for _, shard := range r.shardInfos() {
+		if shard.ShardID != s.id || len(shard.Replicas) == 0 {
+			continue // another one, or nothing applied yet
 		}
-		return nil
-	})
+		clear(all)
+		for id := range shard.Replicas {
+			all[id] = r.where.shown(id)
+		}
+	}
 	return all
 }
 
@@ -273,4 +265,17 @@ func (s *shard) Hears() bool {
 		}
 	}
 	return 2*there > len(voters)
+}
+
+// shardInfos returns what the engine knows of each shard, or nil once it has stopped.
+func (r *Replica) shardInfos() (all []dragonboat.ShardInfo) {
+	if !r.enter() {
+		return nil
+	}
+	defer r.leave()
+	_ = guarded("members", func() error {
+		all = r.host.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}).ShardInfoList
+		return nil
+	})
+	return all
 }

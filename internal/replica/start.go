@@ -96,6 +96,7 @@ func (r *Replica) startLoops(cfg *Config, waits bool) {
 		r.following.Go(r.follow)
 		r.following.Go(r.locateMembers)
 		r.following.Go(r.keepAccount)
+		r.following.Go(r.probeNonVoters)
 		r.following.Go(r.compact)
 		if waits {
 			r.following.Go(r.awaitBootstrap)

@@ -1,0 +1,39 @@
+package nettest
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The engine sends a non-voter no heartbeat while a read is pending, and only the response to one makes up for a lost message.
+func TestHealingUnderSteadyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3)
+		c.each(func(r *replica) { r.host.SetRoundTrip(election / 10) })
+		leader, followers := c.up().roles()
+
+		ctx, stop := context.WithCancel(t.Context())
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer stop()
+		readers.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(election / 25) {
+				readers.Go(func() { _, _ = leader.Describe(ctx, "name") })
+			}
+		})
+
+		newcomer := followers[0]
+		newcomer.wipe()
+		newcomer.start()
+		require.Eventually(t, func() bool { return newcomer.Status().ReplicaID != 0 }, 30*election, election/100)
+		heal := c.net.Partition(leader.host, newcomer.host)
+		time.Sleep(5 * election)
+		heal()
+		c.awaitHealthy(15 * election)
+	})
+}
