@@ -15,8 +15,13 @@ import (
 func (p *Plan) pollInterval() time.Duration { return p.Election / 2 }
 
 // recoveryTime is how long a cluster may take to return to all its voters. A leader may have to send its state to two followers,
-// and once more if it has compacted its log meanwhile.
-func (p *Plan) recoveryTime() time.Duration { return 30*p.base() + 4*p.transferTime() }
+// and once more if it has compacted its log meanwhile. Two lost disks are replaced in one group after the other.
+func (p *Plan) recoveryTime() time.Duration {
+	return 30*p.base() + 4*p.transferTime() + time.Duration(p.Groups)*2*roundTripsToReplace*p.roundTrip()
+}
+
+// roundTripsToReplace is how many round trips it may take in one group to add a replica, remove its predecessor and give it a vote.
+const roundTripsToReplace = 30
 
 // statusTime is for how long Status may be wrong: three times the silence after which a replica counts as lost.
 func (p *Plan) statusTime() time.Duration { return 9 * p.base() }
@@ -131,12 +136,15 @@ func (k *checker) truthfulStatus() {
 			runs, reads := k.evidenceOf(observer.Cluster, id)
 			reachable := func(r *Report) bool { return slices.Contains(r.Reachable, id) }
 			k.requireEvidence(observer, runs, fmt.Sprint("replica ", id, " does not run"), reachable)
-			k.requireEvidence(observer, reads, fmt.Sprint("replica ", id, " serves no reads"), func(r *Report) bool {
-				quorum := r.Level != quorumlock.HealthNoMajority && r.Level != quorumlock.HealthStarting
-				return reachable(r) && (quorum || len(r.Reachable) == len(r.Voters))
-			})
+			lack := fmt.Sprint("replica ", id, " serves no reads")
+			k.requireEvidence(observer, reads, lack, func(r *Report) bool { return reachable(r) && r.hasQuorum() })
+			k.requireEvidence(observer, reads, lack, func(r *Report) bool { return reachable(r) && !r.hasQuorum() && len(r.Reachable) == len(r.Voters) })
 		}
 	}
+}
+
+func (r *Report) hasQuorum() bool {
+	return r.Level != quorumlock.HealthNoMajority && r.Level != quorumlock.HealthStarting
 }
 
 // evidenceOf returns when a replica ran, and when it served reads.

@@ -64,7 +64,7 @@ func newRealPlan(seed uint64) *Plan {
 	if !p.has(frequentSnapshots) {
 		p.without(largeState)
 	}
-	p.Prelude, p.Reconnect = 2*p.recoveryTime(), 2*p.base()+p.lookupDelay()+4*p.roundTrip()
+	p.Reconnect = 2*p.base() + p.lookupDelay() + 4*p.roundTrip()
 	if !p.has(coldStart) {
 		p.WarmUp = 10*p.base() + 2*p.lookupDelay()
 	}
@@ -72,6 +72,7 @@ func newRealPlan(seed uint64) *Plan {
 	if p.has(groups) && p.has(manyGroups) {
 		p.Groups = 32
 	}
+	p.Prelude = 2 * p.recoveryTime()
 	return p
 }
 

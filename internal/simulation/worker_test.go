@@ -152,7 +152,7 @@ func (k *worker) expect(err error) {
 	if k.has(sets) && k.has(groups) { // a part of a set may be lost while the next is waited for
 		usual = append(usual, quorumlock.ErrLost)
 	}
-	if k.life.client != nil && k.faultSince(k.now()-k.TTL) { // its round trips were slow
+	if k.life.client != nil && (k.has(longPaths) || k.faultSince(k.now()-k.TTL)) { // its round trips were slow
 		usual = append(usual, quorumlock.ErrBusy)
 	}
 	if k.has(quotas) {
