@@ -28,6 +28,7 @@ type Monitor struct {
 	address, dir string // of this replica
 	onOutage     func() // is called when who is missing has changed
 	quorum       quorumMonitor
+	probe        readProbe
 	waiting      map[uint64]bool // replicas that tellWaiting has logged
 
 	lastHealth  atomic.Pointer[locktype.Health]
@@ -40,7 +41,7 @@ type Monitor struct {
 
 // NewMonitor returns the monitor of a replica with these options.
 func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
-	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool)}
+	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool), probe: readProbe{local: ls}}
 	if mon.heals = len(cfg.Peers) > 0; mon.heals {
 		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
 	}
@@ -79,6 +80,7 @@ func (mon *Monitor) SetWait(w replica.Wait) {
 // Poll implements health.Source.
 func (mon *Monitor) Poll() locktype.Health {
 	mon.noteOutage()
+	mon.probe.start()
 	return mon.health()
 }
 
@@ -143,7 +145,7 @@ func heardMajority(voters []locktype.ReplicaHealth) bool {
 
 // health is what Status says. Env.Mu is not held.
 func (mon *Monitor) health() locktype.Health {
-	silence, now := mon.local.Holder.Silence(), mon.Clock.Now().Round(0)
+	silence, now := max(mon.local.Holder.Silence(), mon.probe.silence()), mon.Clock.Now().Round(0)
 	voters, roundTrip := mon.voters()
 	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
 	silent := silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil
