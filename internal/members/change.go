@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -113,16 +114,17 @@ func (c *memberChange) membership(ctx context.Context, g *memberGroup) (raft.Mem
 
 // look returns the membership of every group. Of a group that this replica has left it
 // knows that alone, which is enough for who leaves.
-func (c *memberChange) look(ctx context.Context, leaves uint64) (all []raft.Membership, err error) {
-	for _, g := range c.roster.groups {
-		m, err := c.membership(ctx, g)
-		switch {
-		case leaves == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
-			m = raft.Membership{Removed: map[uint64]bool{leaves: true}}
-		case err != nil:
-			return nil, err
+func (c *memberChange) look(ctx context.Context, leaves uint64) ([]raft.Membership, error) {
+	all := make([]raft.Membership, len(c.roster.groups))
+	err := proc.Parallel(c.roster.groups, func(g *memberGroup) (err error) {
+		all[g.Index], err = c.membership(ctx, g)
+		if leaves == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft) {
+			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{leaves: true}}, nil
 		}
-		all = append(all, m)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return all, nil
 }
@@ -366,7 +368,8 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 
 // spare checks that the others go on without a voter, and has another lead than it.
 func (c *memberChange) spare(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
-	alive := c.roster.local.Host.Alive(ctx, m.IDs())
+	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id }) // a dead one would cost each group a timeout
+	alive := c.roster.local.Host.Alive(ctx, others)
 	if err := removable(m, id, alive); err != nil {
 		return err
 	}

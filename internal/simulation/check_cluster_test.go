@@ -17,11 +17,14 @@ func (p *Plan) pollInterval() time.Duration { return p.Election / 2 }
 // recoveryTime is how long a cluster may take to return to all its voters. A leader may have to send its state to two followers,
 // and once more if it has compacted its log meanwhile. Two lost disks are replaced in one group after the other.
 func (p *Plan) recoveryTime() time.Duration {
-	return 30*p.base() + 4*p.transferTime() + time.Duration(p.Groups)*2*roundTripsToReplace*p.roundTrip()
+	return 30*p.base() + 4*p.transferTime() + 2*p.replaceTime()
 }
 
-// roundTripsToReplace is how many round trips it may take in one group to add a replica, remove its predecessor and give it a vote.
-const roundTripsToReplace = 30
+// replaceTime is how long it may take to add a replica, remove its predecessor and give it a vote. The last two greet the voters
+// first, which lasts its whole timeout if one is down.
+func (p *Plan) replaceTime() time.Duration {
+	return time.Duration(p.Groups) * (2*p.base() + 30*p.roundTrip())
+}
 
 // statusTime is for how long Status may be wrong: three times the silence after which a replica counts as lost.
 func (p *Plan) statusTime() time.Duration { return 9 * p.base() }

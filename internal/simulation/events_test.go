@@ -169,7 +169,7 @@ func (w *world) administer(d dice, except *process, change func(context.Context,
 	var err error
 	for since := max(w.Span, w.now()); !w.calmForAMinute(since); pause(w.ctx, d.upTo(w.Election)) {
 		if l := w.anyLiving(d, kindReplica); l != nil && l.process != except {
-			ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
+			ctx, cancel := context.WithTimeout(w.ctx, w.TTL+w.replaceTime())
 			err = change(ctx, l)
 			if cancel(); err == nil {
 				return
