@@ -189,3 +189,30 @@ func TestStrangerAfterAGoodbye(t *testing.T) {
 		c.each(func(r *replica) { require.Empty(t, r.warnings()) })
 	})
 }
+
+// A replica with Peers that has no leader looks for its cluster at the listed addresses.
+func TestDiskOfAFormerClusterClaimsNoJoiner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).up()
+		member, odd, joiner := c.replicas[0], c.replicas[1], c.replicas[2]
+		old := odd.options
+		c.each((*replica).wipe)
+		c.byMembers().up()
+		current := odd.options
+
+		joiner.wipe()
+		joiner.options.ReplicaID, joiner.options.Members, joiner.options.Join = 4, nil, true
+		joiner.start()
+		odd.stop()
+		odd.options = old
+		odd.start()
+		time.Sleep(15 * election)
+		odd.stop()
+		odd.options = current
+		odd.start()
+
+		replacement := quorumlock.Replacement{Dead: 3, ID: 4, Address: joiner.options.Address}
+		require.NoError(t, member.Admin().ReplaceReplica(member.within(time.Minute), replacement))
+		c.awaitHealthy(5 * election)
+	})
+}

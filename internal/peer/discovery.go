@@ -47,6 +47,7 @@ type Standing struct {
 	Replica   uint64     `json:"replica,omitempty"`
 	Founding  string     `json:"founding,omitempty"`
 	Waits     bool       `json:"waits,omitempty"`  // to bootstrap from Members, so there may be no cluster
+	Unmet     bool       `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
 	Dir       string     `json:"dir,omitempty"`    // for the command that recovers
 	Admits    bool       `json:"admits,omitempty"` // it has a list of addresses
 	Quorum    bool       `json:"quorum,omitempty"`

@@ -218,11 +218,12 @@ func ask(ctx context.Context, peers *peer.Transport, address string, q peer.Quer
 	return answer{address: address, err: err}
 }
 
-// replicasAmong returns the addresses of the replicas that answered, but for those of another founding.
+// replicasAmong returns the addresses of the replicas that answered, but for those of another founding. One that has met
+// nobody is left out too: it leads to no cluster, and would take whoever greets it first for its own.
 func replicasAmong(answers []answer, founding string) map[uint64]string {
 	found := make(map[uint64]string)
 	for _, a := range answers {
-		if a.isReplica() && !peer.FoundedApart(a.Founding, founding) {
+		if a.isReplica() && !a.Unmet && !peer.FoundedApart(a.Founding, founding) {
 			found[a.Replica] = a.address
 		}
 	}

@@ -23,6 +23,7 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 	r.mu.Unlock()
 	s.Replica, s.Founding, s.Dir = r.id, r.self.Founding, r.dir.path
 	s.Waits = !takesPart && !r.self.Bootstrapped && len(cfg.Peers) == 0
+	s.Unmet = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.where.book.Addresses()) == 0
 	if !running || r.carrier.isolated.Load() {
 		return s
 	}
