@@ -161,3 +161,33 @@ func TestLostReadsDoNotDelayTheNext(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+// On a long path or beside a starved voter, a leader gets its answers too late and steps down. A partition stands in for that.
+func TestLeadersThatDoNotLastAreNoQuorum(t *testing.T) {
+	for _, delay := range []time.Duration{0, election / 8} {
+		t.Run(delay.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, newNetwork(), "production", 3)
+				r, other := c.replicas[0], c.replicas[1]
+				lab.InstallSchedulingDelay(&r.options, func() time.Duration { return delay })
+				c.up()
+				c.replicas[2].stop()
+				other.host.SetRoundTrip(election / 10)
+				hasLeader := func() bool { return r.Status().Groups[0].Leader != 0 }
+
+				for begun := time.Now(); time.Since(begun) < 20*election; {
+					require.Eventually(t, hasLeader, 10*election, election/100)
+					if time.Since(begun) > 8*election {
+						require.Equal(t, quorumlock.HealthNoMajority, r.Status().Health.Level)
+					}
+					heal := c.net.Partition(r.host, other.host)
+					time.Sleep(3 * election / 2)
+					require.Eventually(t, func() bool { return !hasLeader() }, 10*election, election/100)
+					heal()
+				}
+				require.Eventually(t, func() bool { return r.Status().Ready }, 10*election, election/10)
+				r.requireLocks(5 * election)
+			})
+		})
+	}
+}
