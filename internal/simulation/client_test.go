@@ -48,7 +48,7 @@ func (w *world) startClient(p *process, d dice) {
 		w.abandonConnect(p, d)
 	}
 	var err error
-	for end := w.Span + time.Minute; err == nil || w.now() < end; { // at least once: a refused client may have delayed this start
+	for err == nil || !w.calmForAMinute(w.Span) { // at least once: a refused client may have delayed this start
 		l := w.newClient(p)
 		if err = w.connect(l, 3*w.TTL+2*time.Second); err == nil {
 			w.note(func() { l.Ready, p.life = w.now(), l })

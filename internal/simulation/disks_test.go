@@ -71,7 +71,16 @@ func (w *realPlatform) attachOldDisk(e Event, d dice, p *process) {
 	if len(m.retired) == 0 || !w.established() {
 		return
 	}
-	old := pick(d, m.retired...)
+	old, minority := pick(d, m.retired...), false
+	w.note(func() { // a quorum of a former cluster's disks revives it, and an empty directory cannot tell it from its own
+		if minority = 2*(w.oldDisks+1) <= w.Replicas; minority {
+			w.oldDisks++
+		}
+	})
+	if !minority {
+		return
+	}
+	defer w.note(func() { w.oldDisks-- })
 	f := w.begin(oldDisk, "", fmt.Sprintf("%s, of cluster %d", p.name, old.of.number))
 	w.stopReplica(p, byClose)
 	w.countReplicas()

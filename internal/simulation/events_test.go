@@ -43,7 +43,8 @@ func (w *world) happen(e Event) {
 	case illReplicas:
 		for !w.over() {
 			w.makeIll(d)
-			pause(w.ctx, w.Reconnect+w.TTL/2+d.upTo(w.TTL/2)) // callers that met the last two are not to meet two others at once
+			w.platform.awaitRecovery()
+			pause(w.ctx, w.TTL/2+d.upTo(w.TTL/2)) // callers that met the last two are not to meet two others at once
 		}
 	case moveSlots:
 		if from, to := w.anyLiving(d, kindReplica), w.anyLiving(d, kindReplica); from != to && from != nil && to != nil {

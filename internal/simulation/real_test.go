@@ -26,6 +26,7 @@ type realPlatform struct {
 	neighbor  *neighbor                // nil without reused addresses
 	owners    map[[16]byte]*deployment // of the storages
 	lastID    uint64                   // that the operator has given to a replica
+	oldDisks  int                      // that are attached
 	lostDisks int                      // that are not replaced yet
 
 	neighborUp chan struct{} // closed once it is there
