@@ -122,10 +122,12 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		if departed[id] && !peer.Rejected(trouble[id]) { // a goodbye follows a greeting, which clears earlier refusals
 			own.Err = errDeparted
 		}
+		// A replica that is catching up may still count a voter that the leader has removed.
+		removed := current && !told.lists(id) && (own.Err != nil || !told.lists(r.id))
 		switch {
 		case id == r.id && !(follows && r.missed(leader)):
 			all[id] = raft.Contact{}
-		case follows && id != leader && (current || own.Err == nil || outdated && errors.Is(own.Err, errNoAnswer)):
+		case follows && id != leader && !removed && (current || own.Err == nil || outdated && errors.Is(own.Err, errNoAnswer)):
 			all[id] = said
 		default:
 			if said.Ago >= 0 && (own.Ago < 0 || said.Ago < own.Ago) {
@@ -179,6 +181,11 @@ func (a *account) losses(try time.Duration) *account {
 		}
 	}
 	return lost
+}
+
+func (a *account) lists(id uint64) bool {
+	_, ok := a.of[id]
+	return ok
 }
 
 // contact returns what the account says of a replica, as of now.
