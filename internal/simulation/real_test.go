@@ -176,7 +176,8 @@ func (w *realPlatform) moveLeader(d dice) {
 }
 
 func (w *realPlatform) awaitRecovery() {
-	pause(w.ctx, w.calmFrom()-w.now())
+	for w.calmFrom() > w.now() && pause(w.ctx, w.pollInterval()) {
+	}
 	w.awaitOrGiveUp(func() bool { return w.isWhole(read(w.world, &w.cluster).number) })
 }
 
