@@ -94,7 +94,7 @@ func (p *Plan) lookupDelay() time.Duration {
 // roundTrip is within the limits of docs/design/network.md.
 func (p *Plan) roundTrip() time.Duration {
 	longest := p.Election / 5
-	if p.has(fastTier) {
+	if p.has(fastTier) || p.has(illReplicas) { // these leases have no room for more
 		longest = p.Election / 10
 	}
 	if p.has(electionTimeouts) { // some replicas have half of it
