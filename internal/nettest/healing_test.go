@@ -37,3 +37,25 @@ func TestHealingUnderSteadyReads(t *testing.T) {
 		c.awaitHealthy(15 * election)
 	})
 }
+
+// The newcomer refuses the removed replica, and must not take that for a refusal of itself.
+func TestHealingBesideARemovedDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).up()
+		odd, newcomer := c.replicas[3], c.replicas[4]
+		removed := odd.options.Dir
+		odd.wipe()
+		odd.start()
+		c.awaitHealthy(30 * election)
+
+		odd.stop()
+		newcomer.wipe()
+		for _, r := range c.replicas[:3] { // so that nobody tells it
+			c.net.Partition(odd.host, r.host)
+		}
+		odd.options.Dir = removed
+		odd.start()
+		newcomer.start()
+		require.NoError(t, newcomer.Ready(newcomer.within(30*election)))
+	})
+}

@@ -94,7 +94,7 @@ func (r *Replica) known(ctx context.Context, replica uint64, voters map[uint64]s
 	}
 	welcome, refusals := r.greet(ctx, slices.Collect(maps.Keys(voters)))
 	for _, refusal := range refusals {
-		if refusal.Code == peer.CodeWiped {
+		if refusal.Code == peer.CodeWiped && refusal.By != r.id {
 			return refusal
 		}
 	}

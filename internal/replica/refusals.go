@@ -29,9 +29,10 @@ func (r *Replica) probe(cfg Config) error {
 	}
 	for _, refusal := range refusals {
 		switch {
+		case refusal.By == r.id: // this replica has refused the other's answer
 		case refusal.Code == peer.CodeRemoved:
 			return fmt.Errorf("%w (%w)", r.dir.removedError(), refusal)
-		case refusal.Code == peer.CodeWiped && refusal.By != r.id:
+		case refusal.Code == peer.CodeWiped:
 			return r.wipedError(refusal)
 		case r.misplaced(refusal, welcome):
 			misplaced = append(misplaced, refusal)
