@@ -2,12 +2,15 @@ package nettest
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/lab"
 )
 
 // The engine sends a non-voter no heartbeat while a read is pending, and only the response to one makes up for a lost message.
@@ -57,5 +60,32 @@ func TestHealingBesideARemovedDisk(t *testing.T) {
 		odd.start()
 		newcomer.start()
 		require.NoError(t, newcomer.Ready(newcomer.within(30*election)))
+	})
+}
+
+// The engine runs 64 snapshot transfers at most, and counts those that wait for a dial.
+func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const groups, dead = 16, 5
+		c := newCluster(t, newNetwork(), "production", 3).byMembers()
+		c.each(func(r *replica) {
+			r.options.Groups = groups
+			lab.Tune(&r.options, 0, 20)
+		})
+		leader, followers := c.up().roles()
+		ctx, laggard := leader.within(time.Minute), followers[0]
+		for i := range uint64(dead) {
+			require.NoError(t, leader.Admin().AddReplica(ctx, 4+i, fmt.Sprint(c.net.BlackHole(), ":7000")))
+		}
+		for g := range groups {
+			require.NoError(t, leader.Admin().TransferLeadership(ctx, leader.Status().ReplicaID, g))
+		}
+		laggard.stop()
+		for i := range 40 * groups {
+			require.NoError(t, leader.hold(fmt.Sprint(i)).Release(ctx))
+		}
+		time.Sleep(2 * election)
+		laggard.start()
+		laggard.requireLocks(election / 2)
 	})
 }

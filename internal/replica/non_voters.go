@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
+	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 )
@@ -16,13 +19,13 @@ import (
 func (r *Replica) probeNonVoters() {
 	again := time.NewTicker(r.try)
 	defer again.Stop()
-	for {
+	for round := 0; ; round++ {
 		select {
 		case <-again.C:
 		case <-r.closing:
 			return
 		}
-		batch := raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses()}
+		batch := raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
 		if batch = r.carrier.feeder.received(batch); len(batch.Requests) > 0 {
 			r.deliver(batch)
 		}
@@ -30,16 +33,24 @@ func (r *Replica) probeNonVoters() {
 }
 
 // nonVoterResponses returns a heartbeat response from each known replica that has no vote, for each shard that this one leads.
-func (r *Replica) nonVoterResponses() (responses []raftpb.Message) {
-	known := r.Places()
-	for _, shard := range r.shardInfos() {
-		if shard.LeaderID != r.id || len(shard.Replicas) == 0 {
-			continue
-		}
-		for id := range known {
-			if _, votes := shard.Replicas[id]; !votes && id != r.id {
-				responses = append(responses, raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: shard.ShardID, From: id, To: r.id, Term: shard.Term})
+//
+// A silent replica gets one at most, for each shard in turn. It may be dead, and each response can start a snapshot transfer that
+// waits for a dial. The engine runs only 64 transfers, so those would keep live followers from getting theirs.
+func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
+	shards := r.shardInfos()
+	slices.SortFunc(shards, func(a, b dragonboat.ShardInfo) int { return cmp.Compare(a.ShardID, b.ShardID) })
+	for id := range r.Places() {
+		var own []raftpb.Message
+		for _, shard := range shards {
+			if _, votes := shard.Replicas[id]; shard.LeaderID == r.id && len(shard.Replicas) > 0 && !votes && id != r.id {
+				own = append(own, raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: shard.ShardID, From: id, To: r.id, Term: shard.Term})
 			}
+		}
+		switch {
+		case r.lately(id, time.Now()):
+			responses = append(responses, own...)
+		case len(own) > 0 && !r.carrier.snapshots.sendsTo(id):
+			responses = append(responses, own[round%len(own)])
 		}
 	}
 	return responses

@@ -72,6 +72,13 @@ func (s *snapshotTransfers) begin(ctx context.Context, follower uint64) (*outgoi
 	}
 }
 
+// sendsTo reports whether a transfer to a follower runs or waits.
+func (s *snapshotTransfers) sendsTo(follower uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.followers[follower] != nil
+}
+
 // claim waits for the group's running transfer, and reports whether the snapshot is still needed after it. The engine
 // starts a second one when the delayed status of an earlier transfer arrives, and the two would discard each other.
 func (o *outgoingSnapshot) claim(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
