@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"time"
 )
 
 // A DialError keeps the cause of a failed dial apart from the replica and its address, which a report may have named already.
@@ -38,7 +39,8 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 
 // dial returns a connection that nobody reads yet.
 func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *Conn, err error) {
-	defer func() { t.trouble.dialled(replica, err) }()
+	begun := time.Now()
+	defer func() { t.trouble.dialled(replica, begun, err) }()
 	if !t.cfg.Faults.dialable(t.cfg.Self.Replica, replica) {
 		return nil, errCut
 	}

@@ -41,7 +41,7 @@ func (t *Transport) meetLocked(h *hello, dialled bool) {
 	if dialled || known && h.Epoch == last.epoch {
 		return
 	}
-	t.trouble.dialled(h.Replica, nil) // what failed was the dial of an earlier start
+	t.trouble.dialled(h.Replica, time.Now(), nil) // what failed was the dial of an earlier start
 	if s, ok := t.restarts[h.Replica]; ok {
 		s.cancel()
 		delete(t.restarts, h.Replica)

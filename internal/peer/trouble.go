@@ -38,22 +38,25 @@ type foreigner struct{ address, description string }
 type troubles struct {
 	mu      sync.Mutex
 	with    map[uint64]trouble
+	cleared map[uint64]time.Time // when each replica was last reached
 	said    map[string]time.Time
 	foreign map[foreigner]time.Time // when each process of another cluster was last refused
 }
 
 func newTroubles() *troubles {
-	return &troubles{with: make(map[uint64]trouble), said: make(map[string]time.Time), foreign: make(map[foreigner]time.Time)}
+	return &troubles{with: make(map[uint64]trouble), cleared: make(map[uint64]time.Time),
+		said: make(map[string]time.Time), foreign: make(map[foreigner]time.Time)}
 }
 
-// dialled records how the last dial of a replica ended.
-func (t *troubles) dialled(replica uint64, err error) {
+// dialled records how a dial of a replica ended. One that waited for a dead record may fail after a later one has succeeded.
+func (t *troubles) dialled(replica uint64, begun time.Time, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch last, now := t.with[replica], time.Now(); {
 	case err == nil:
 		delete(t.with, replica)
-	case errors.Is(err, context.Canceled):
+		t.cleared[replica] = now
+	case errors.Is(err, context.Canceled), begun.Before(t.cleared[replica]) && !Rejected(err):
 	case now.Sub(last.at) < troubleTime:
 		t.with[replica] = trouble{err: err, since: last.since, at: now}
 	default:

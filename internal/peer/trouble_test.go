@@ -2,8 +2,10 @@ package peer
 
 import (
 	"context"
+	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -48,4 +50,16 @@ func TestMessageClearsADialThatTimedOut(t *testing.T) {
 			require.Equal(t, tt.cleared, a.Unreachable()[2] == nil)
 		})
 	}
+}
+
+func TestOvertakenDialIsNoTrouble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all, begun := newTroubles(), time.Now()
+		time.Sleep(time.Second)
+		all.dialled(2, time.Now(), nil)
+		all.dialled(2, begun, io.EOF)
+		require.Empty(t, all.recent())
+		all.dialled(2, time.Now(), io.EOF)
+		require.ErrorIs(t, all.recent()[2].err, io.EOF)
+	})
 }
