@@ -1,11 +1,8 @@
 package nettest
 
 import (
-	"bytes"
 	"fmt"
-	"log/slog"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/simnet"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 func newProxiedCluster(t *testing.T) *cluster {
@@ -108,34 +106,14 @@ func TestHealthyConnectionsStayOpen(t *testing.T) {
 	})
 }
 
-// A logBuffer collects what a replica logs.
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-// take returns the lines since the last call.
-func (l *logBuffer) take() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	defer l.text.Reset()
-	return l.text.String()
-}
-
 // The lengths of the outage vary the moment of the recovery between two accounts of the leader.
 func TestReplicaBehindASwallowingProxy(t *testing.T) {
 	for outage := 50 * election; outage < 54*election; outage += 9 * election / 10 {
 		synctest.Test(t, func(t *testing.T) {
-			c, logs := newProxiedCluster(t), make(map[*replica]*logBuffer)
+			c, logs := newProxiedCluster(t), make(map[*replica]*testenv.Lines)
 			c.each(func(r *replica) {
-				logs[r] = new(logBuffer)
-				r.options.Logger = slog.New(slog.NewTextHandler(logs[r], nil))
+				logs[r] = new(testenv.Lines)
+				r.options.Logger = logs[r].Logger()
 				r.host.SetRoundTrip(election / 50)
 			})
 			_, followers := c.up().roles()
@@ -143,10 +121,11 @@ func TestReplicaBehindASwallowingProxy(t *testing.T) {
 			for end := time.Now().Add(outage); time.Now().Before(end); time.Sleep(election / 200) { // sooner than a handshake ends
 				victim.host.Swallow(nil)
 			}
-			require.Contains(t, logs[victim].take(), "it can be dialled, but its own connections do not arrive")
+			require.Contains(t, logs[victim].String(), "it can be dialled, but its own connections do not arrive")
+			lost := logs[victim].Count("replica lost")
 			c.awaitHealthy(20 * election)
 			time.Sleep(5 * election)
-			require.NotContains(t, logs[victim].take(), "replica lost")
+			require.Equal(t, lost, logs[victim].Count("replica lost"))
 		})
 	}
 }
