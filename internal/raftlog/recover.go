@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/lni/vfs"
 )
@@ -15,8 +14,7 @@ import (
 // Open reads the log in dir, or begins one. An error says what is wrong with which file:
 // nothing that was ever acknowledged is left out in silence.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
-	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, nodes: make(index), sequence: 1}
-	s.writing.epoch = time.Now()
+	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, writing: newTimedMutex(), nodes: make(index), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
@@ -31,8 +29,7 @@ func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
 // OpenToRead reads the log in dir and changes nothing there: it is for looking at what a
 // stopped process has left. A Store that is open to read takes no writes.
 func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
-	s := &Store{fs: fs, dir: dir, nodes: make(index), sequence: 1, toRead: true}
-	s.writing.epoch = time.Now()
+	s := &Store{fs: fs, dir: dir, writing: newTimedMutex(), nodes: make(index), sequence: 1, toRead: true}
 	if err := s.open(); err != nil {
 		_ = s.release()
 		return nil, fmt.Errorf("raftlog: %s: %w", dir, err)

@@ -84,7 +84,7 @@ type Store struct {
 
 	// writing is held while a record is made and written; its holder alone changes what
 	// is below, and needs no other lock to look at it.
-	writing  timedMutex
+	writing  *timedMutex
 	buffer   []byte
 	changes  []change
 	salt     seal
