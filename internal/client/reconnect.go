@@ -260,6 +260,9 @@ func (u *Uplink) exchange(stream link.Stream) (w protocol.Welcome, err error) {
 	}
 	switch err = cmp.Or(err, w.Refusal.Err()); {
 	case err != nil:
+	case w.TakenOver && u.detaching.Load():
+		err = errDetached
+		u.Holder.Fail(err)
 	case w.TakenOver:
 		if err = errs.ErrTakenOver; u.Holder != nil {
 			u.Holder.Fail(err)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -24,13 +25,18 @@ func (u *Uplink) Shutdown(ctx context.Context) error {
 	return errors.Join(err, u.Holder.Close())
 }
 
+// errDetached ends a client that is refused as taken over after it has asked to detach. Detaching begins an empty incarnation, so a
+// replica cannot tell that from a takeover.
+var errDetached = fmt.Errorf("%w", errs.ErrClosed)
+
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.
 func (u *Uplink) Detach(ctx context.Context) error {
 	err := u.Holder.Detach(ctx)
 	if err == nil {
+		u.detaching.Store(true)
 		err = u.ask(ctx, protocol.Question{What: protocol.AskDetach}, new(any))
 	}
-	if errors.Is(err, errs.ErrTakenOver) { // the answer got lost
+	if errors.Is(err, errDetached) || errors.Is(err, errs.ErrTakenOver) { // the answer got lost, or the next incarnation has begun
 		err = nil
 	}
 	return errors.Join(err, u.Holder.Close())

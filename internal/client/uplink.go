@@ -37,6 +37,7 @@ type Uplink struct {
 	assumedElection time.Duration         // the cluster's election timeout, until the first welcome says it
 	scheduling      *proc.SchedulingMeter // of the node
 	departure       departure
+	detaching       atomic.Bool // it has asked a replica to detach it
 
 	carriers    carriers    // of its links to slots; a client of a slot has none
 	carrier     *carrier    // its link as one of them; nil if the replica takes no streams

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -289,6 +290,38 @@ func TestDetach(t *testing.T) {
 			simtest.GoesOn(t, map[uint64]*quorumlock.Node{1: n})
 		})
 	}
+}
+
+// answerlessStream ends in place of the first answer.
+type answerlessStream struct{ link.Stream }
+
+func (s answerlessStream) Receive() ([]byte, error) {
+	frame, err := s.Stream.Receive()
+	if err == nil && frame[0] == protocol.FrameAnswer {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return frame, err
+}
+
+// The next link is refused because of the incarnation that Detach itself has begun.
+func TestDetachWithLostAnswerIsNoTakeover(t *testing.T) {
+	inSimWithLineage(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, x *lineage) {
+		ctx, way := simtest.Soon(t), l.NewWay(1, 2, 3, 4, 5)
+		n, err := x.over(ctx, func(ctx context.Context) (link.Stream, error) {
+			s, err := way.Dial(ctx)
+			return answerlessStream{s}, err
+		})
+		require.NoError(t, err)
+		simtest.Acquired(t, n, "job")
+		require.NoError(t, n.Detach(ctx))
+		require.ErrorIs(t, n.Status().Err, quorumlock.ErrClosed)
+		_, err = n.Acquire(ctx, "fast/job")
+		require.ErrorIs(t, err, quorumlock.ErrClosed)
+
+		next, took := x.must(t)
+		require.Less(t, took, time.Second)
+		require.Len(t, next.Resumed(), 1)
+	})
 }
 
 // A renewal in one group says nothing of the locks in another. So nobody is given what no renewal of his own has reached, not

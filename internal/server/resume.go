@@ -94,16 +94,17 @@ func (s *served) detach(ctx context.Context) error {
 	if s.first == 0 {
 		return protocol.ErrMalformed
 	}
-	for _, g := range s.srv.groups {
+	detachIn := func(g *serverGroup) error {
 		for turn := s.first / sessions.Numbers; ; g.beginFrom(s, (turn+1)*sessions.Numbers) {
-			if p, err := g.processOf(s.id); err != nil || ctx.Err() != nil {
+			if p, err := g.processOf(s.id); err != nil || ctx.Err() != nil || p.Batch/sessions.Numbers > turn {
 				return errors.Join(err, ctx.Err())
-			} else if p.Batch/sessions.Numbers > turn {
-				break
 			}
 		}
 	}
-	return nil
+	if err := detachIn(s.srv.groups[0]); err != nil { // no group may be ahead of the first, which numbers the incarnations
+		return err
+	}
+	return proc.Parallel(s.srv.groups[1:], detachIn)
 }
 
 // beginFrom proposes that another incarnation of a client begins, once.
