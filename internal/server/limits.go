@@ -38,6 +38,7 @@ var (
 	errOtherLink = errors.New("quorumlock: client has another link")
 	errEarly     = errors.New("quorumlock: this replica is not ready")
 	errSlow      = errors.New("quorumlock: client reads too slowly")
+	errHandshake = errors.New("quorumlock: client did not complete its handshake in time")
 	errForgotten = errors.New("quorumlock: client was forgotten: it was not renewed")
 
 	// ErrIdle ends the link of a client of which more than MaxIdle batches in a row had no effect.

@@ -82,7 +82,7 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 		<-closed
 	}()
 
-	late := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() { s.end(errSlow) })
+	late := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() { s.end(errHandshake) })
 	err := s.welcome(late)
 	late.Stop()
 	if err == nil {
@@ -108,7 +108,7 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 		}
 	}
 	s.end(err)
-	if err = context.Cause(s.ctx); errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlow) {
+	if err = context.Cause(s.ctx); errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlow) || errors.Is(err, errHandshake) {
 		srv.complaints.Do(func() {
 			srv.Log.Warn("link of a client closed", "client", s.id.Replica, "name", caller.Name, "host", caller.Host, "err", err)
 		})
