@@ -55,6 +55,7 @@ func (t *troubles) dialled(replica uint64, begun time.Time, err error) {
 	switch last, now := t.with[replica], time.Now(); {
 	case err == nil:
 		delete(t.with, replica)
+		maps.DeleteFunc(t.cleared, func(_ uint64, at time.Time) bool { return now.Sub(at) >= troubleTime }) // ids are not reused
 		t.cleared[replica] = now
 	case errors.Is(err, context.Canceled), begun.Before(t.cleared[replica]) && !Rejected(err):
 	case now.Sub(last.at) < troubleTime:
