@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -121,6 +122,8 @@ func TestStatusNamesAStalledDisk(t *testing.T) {
 				require.Contains(t, s.Health.Summary, "the disk of this replica is stalled")
 				require.Contains(t, strings.Join(s.Warnings, "\n"), r.options.Dir)
 				require.False(t, s.Ready)
+				own := slices.IndexFunc(s.Health.Replicas, func(v quorumlock.ReplicaHealth) bool { return v.ID == r.id })
+				require.False(t, s.Health.Replicas[own].Reachable)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -2,6 +2,7 @@ package members
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -27,6 +28,7 @@ type DelayWatch struct {
 	*proc.Env
 	local *local.State
 	dir   string
+	probe *readProbe
 	// Outpaced rings after each sample while Slow holds.
 	Outpaced proc.Broadcast
 
@@ -63,7 +65,7 @@ func (w *DelayWatch) loop(onChange func(slow bool)) {
 			return id == w.ReplicaID() || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
 		})
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
-		report.Stall = stall
+		report.Stall, report.ReadStall = stall, w.probe.stall()
 		w.local.Host.ReportDelays(report)
 		if changed {
 			onChange(w.Slow())
@@ -186,4 +188,25 @@ func (w *DelayWatch) Own() raft.Delays {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.own
+}
+
+// stalled returns an error if a replica runs but serves nothing, by its own last report. The disk of this replica is left to
+// blameDisk.
+func (w *DelayWatch) stalled(id uint64) error {
+	if id == w.ReplicaID() {
+		return stallError(raft.Delays{ReadStall: w.probe.stall()})
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return stallError(w.peers[id].Delays)
+}
+
+func stallError(d raft.Delays) error {
+	switch {
+	case d.Stall > 0:
+		return fmt.Errorf("its disk is stalled: a write has not completed for %v", roundStall(d.Stall))
+	case d.ReadStall > 0:
+		return fmt.Errorf("it is starved of CPU, and has served no read for %v", roundStall(d.ReadStall))
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -34,16 +35,6 @@ func (w *DelayWatch) logStall(before, now time.Duration) {
 	}
 }
 
-// peerStall returns an error if another replica has just reported that its disk is stalled.
-func (w *DelayWatch) peerStall(id uint64) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if pending := w.peers[id].Stall; pending > 0 {
-		return fmt.Errorf("its disk is stalled: a write has not completed for %v", roundStall(pending))
-	}
-	return nil
-}
-
 func (mon *Monitor) stallText(pending time.Duration) string {
 	return fmt.Sprintf("the disk of this replica is stalled: a write to %s has not completed for %v", mon.dir, roundStall(pending))
 }
@@ -61,5 +52,12 @@ func (mon *Monitor) blameDisk(h *locktype.Health) bool {
 		return false
 	}
 	h.Level, h.Summary, h.Since = locktype.HealthNoMajority, mon.stallText(pending), mon.Clock.Now().Round(0).Add(-pending)
+	for i, r := range h.Replicas {
+		if r.ID == mon.ReplicaID() && r.Reachable { // as the others see it
+			h.Replicas[i].Reachable, h.Replicas[i].Err = false, stallError(raft.Delays{Stall: pending})
+			h.Reachable--
+			h.Spare = max(h.Spare-1, 0)
+		}
+	}
 	return true
 }

@@ -45,7 +45,7 @@ func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
 	if mon.heals = len(cfg.Peers) > 0; mon.heals {
 		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
 	}
-	mon.Delays = &DelayWatch{Env: ls.Env, local: ls, dir: cfg.Dir}
+	mon.Delays = &DelayWatch{Env: ls.Env, local: ls, dir: cfg.Dir, probe: &mon.probe}
 	mon.quorum.leaderless = make(chan struct{}, 1)
 	mon.quorum.ctx, mon.quorum.lose = context.WithCancelCause(context.Background())
 	return mon
@@ -119,7 +119,7 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 // notConfirming returns why a voter that may well be heard confirms no entries in time, or nil. A transfer or a long path explains
 // nothing if the voter is silent, since it may have died meanwhile.
 func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
-	switch err := mon.Delays.peerStall(id); {
+	switch err := mon.Delays.stalled(id); {
 	case err != nil || !heard:
 		return err
 	case c.CatchingUp != "":
@@ -148,8 +148,9 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := max(mon.local.Holder.Silence(), mon.probe.silence()), mon.Clock.Now().Round(0)
 	voters, roundTrip := mon.voters()
 	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
-	silent := silence >= mon.LossTimeout() || mon.QuorumContext().Err() != nil
-	h := health.Assess(voters, mon.local.Holder.IsReady(), silent, now.Add(-silence), now)
+	catchingUp, refuses := mon.catchingUp(), mon.QuorumContext().Err() != nil
+	silent := silence >= mon.LossTimeout() || refuses && !catchingUp
+	h := health.Assess(voters, mon.local.Holder.IsReady() && !refuses, silent, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !silent && heardMajority(voters) {
 		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
 	}

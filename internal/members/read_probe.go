@@ -26,9 +26,9 @@ func (p *readProbe) starved() bool {
 // start makes linearizable reads until one succeeds, if there has been an election or this process is starved.
 func (p *readProbe) start() {
 	_, term := p.local.Groups[0].Engine.Leader()
-	ready, starved := p.local.Holder.IsReady(), p.starved()
+	ready, starved := p.local.Holder.IsReady(), p.local.Holder.Started() && p.starved()
 	p.mu.Lock()
-	due := !p.running && ready && (starved || term != p.term)
+	due := !p.running && (starved || ready && term != p.term)
 	if due {
 		p.running, p.since, p.term = true, p.local.Age(), term
 	}
@@ -47,15 +47,32 @@ func (p *readProbe) run() {
 	p.running = false
 }
 
-// silence returns for how long no read has succeeded, less what the scheduling delay explains. Within one term that counts only
-// for a starved process: another one is more likely catching up.
+// silence returns for how long no read of a ready replica has succeeded, less what the scheduling delay explains. Within one term
+// that counts only for a starved process: another one is more likely catching up.
 func (p *readProbe) silence() time.Duration {
 	_, term := p.local.Groups[0].Engine.Leader()
-	starved := p.starved()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.running || !starved && term == p.term {
+	pending, firstTerm := p.pending()
+	if pending == 0 || !p.local.Holder.IsReady() || !p.starved() && term == firstTerm {
 		return 0
 	}
-	return p.local.Age() - p.since - p.local.Scheduling.Allowance(raft.ReadWaits)
+	return pending - p.local.Scheduling.Allowance(raft.ReadWaits)
+}
+
+// stall returns for how long no read has succeeded, if this process is starved and its scheduling delay does not explain that.
+// Otherwise it is 0.
+func (p *readProbe) stall() time.Duration {
+	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Allowance(raft.ReadWaits) {
+		return pending
+	}
+	return 0
+}
+
+// pending returns for how long the present series of reads has lasted, or 0, and in which term it began.
+func (p *readProbe) pending() (time.Duration, uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.running {
+		return 0, 0
+	}
+	return p.local.Age() - p.since, p.term
 }

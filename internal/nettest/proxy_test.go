@@ -1,8 +1,11 @@
 package nettest
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/simnet"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -88,6 +92,41 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The replica was ready before, and hears the leader all along.
+func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newProxiedCluster(t)
+		c.each(func(r *replica) { lab.Tune(&r.options, 0, 20) })
+		leader, followers := c.up().roles()
+		laggard := followers[0]
+		heals := []func(){c.net.Partition(laggard.host, leader.host), c.net.Partition(laggard.host, followers[1].host)}
+		time.Sleep(10 * election) // its connections end, and what they had buffered
+		leader.fill(2 << 20)
+		for range 300 { // the leader drops its log behind the snapshots
+			leader.requireLocks(election)
+			time.Sleep(election / 10)
+		}
+		laggard.host.SetBandwidth(100 << 10)
+		for _, heal := range heals {
+			heal()
+		}
+
+		await(t, 15*election, func() error {
+			if s := laggard.Status(); s.Ready || s.Health.Level != quorumlock.HealthStarting || !strings.Contains(s.Health.Summary, "receiving a snapshot") {
+				return errors.New(s.Health.String())
+			}
+			return nil
+		})
+		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
+		defer cancel()
+		require.ErrorIs(t, context.Cause(ctx), quorumlock.ErrNoQuorum)
+		require.ErrorContains(t, context.Cause(ctx), "receiving a snapshot")
+
+		c.awaitHealthy(2 * time.Minute)
+		laggard.requireLocks(5 * election)
+	})
 }
 
 // While ElectionTimeout is changed, one end expects keepalives more often than the other.

@@ -8,6 +8,7 @@ type Delays struct {
 	Scheduling time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
 	Sync       time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
 	Stall      time.Duration `json:"stall,omitempty"`      // how long a write that seems to hang has lasted
+	ReadStall  time.Duration `json:"read_stall,omitempty"` // for how long a starved replica has served no read
 	Resting    bool          `json:"resting,omitempty"`    // it has handed a duty over of late, and wants none back yet
 	RelievedOf Duty          `json:"relieved,omitempty"`   // duties whose hand-over made it fast: they were what slowed it
 }

@@ -37,7 +37,8 @@ type datedDelays struct {
 // isNews reports whether others are to hear of a change at once: they might hand something to a replica that has become slow.
 func isNews(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+newsworthy || now.Sync >= 2*before.Sync+newsworthy ||
-		(now.Stall > 0) != (before.Stall > 0) || now.Resting != before.Resting || now.RelievedOf != before.RelievedOf
+		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
+		now.Resting != before.Resting || now.RelievedOf != before.RelievedOf
 }
 
 // note keeps a report unless a later one is known.

@@ -122,6 +122,27 @@ func TestStarvedLeaderHandsOver(t *testing.T) {
 	})
 }
 
+func TestStarvedReplicaThatServesNoReadsIsUnreachable(t *testing.T) {
+	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
+		x.starve(500*time.Millisecond, 3)
+		simtest.Elapse(15 * time.Second)
+		require.Equal(t, quorumlock.HealthOK, x.nodes[1].Status().Health.Level, "its reads succeed")
+
+		x.Alter(func() { x.Replicas[3].Paused = true })
+		simtest.Acquired(t, x.nodes[1], "not applied")
+		simtest.Elapse(9 * time.Second)
+		for id, n := range x.nodes {
+			h := n.Status().Health
+			require.Equal(t, 4, h.Reachable, "replica %d", id)
+			require.Contains(t, h.Summary, "it is starved of CPU, and has served no read for")
+		}
+
+		x.Alter(func() { x.Replicas[3].Paused = false })
+		simtest.Elapse(9 * time.Second)
+		require.Equal(t, quorumlock.HealthOK, x.nodes[1].Status().Health.Level)
+	})
+}
+
 func TestNothingMovesIfAllAreStarved(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 		x.holdInAllSlots()
