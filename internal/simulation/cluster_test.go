@@ -116,6 +116,11 @@ func (w *world) startReplica(p *process) {
 			w.note(func() { l.Ready = w.now() })
 		}
 	})
+	w.background.Go(func() {
+		if w.Reconnect > 0 && pause(l.ctx, w.Reconnect) && read(w, &w.outage) != nil {
+			w.countReplicas()
+		}
+	})
 	if w.has(replicaCallers) {
 		w.startWorkers(l)
 	}
@@ -159,11 +164,16 @@ func (w *world) closeNode(l *life, how exit) {
 }
 
 // countReplicas records an outage for as long as too few replicas take part. While the members change, one may be too many to lose.
+// A replica that has just started cannot stand in for one that stops before it has had the time to connect.
 func (w *world) countReplicas() {
 	w.counting.Lock()
 	defer w.counting.Unlock()
 	down := len(w.ofKind(kindReplica)) - len(w.living(kindReplica))
-	without := 2*(down+read(w, &w.isolated)) >= w.Replicas || down > 0 && w.has(changeMembers)
+	missing := down + read(w, &w.isolated)
+	if missing > 0 {
+		missing += w.connecting()
+	}
+	without := 2*missing >= w.Replicas || down > 0 && w.has(changeMembers)
 	switch f := read(w, &w.outage); {
 	case without && f == nil:
 		f = w.begin(outage, "", "")
@@ -172,6 +182,16 @@ func (w *world) countReplicas() {
 		w.finish(f, w.aftermath())
 		w.note(func() { w.outage = nil })
 	}
+}
+
+// connecting returns how many replicas are not ready, and have run for less than it may take to connect.
+func (w *world) connecting() (n int) {
+	for _, l := range w.living(kindReplica) {
+		if read(w, &l.Ready) == 0 && w.now() < l.Begun+w.Reconnect {
+			n++
+		}
+	}
+	return n
 }
 
 // replaceCluster loses all replicas with their disks, and bootstraps another cluster at their addresses.

@@ -86,7 +86,7 @@ func (k *checker) slotLostBetween(c *Claim, from, to moment) bool {
 // arrival returns when a request has taken effect at the latest. Faults of the cluster delay it beyond its handler.
 func (k *checker) arrival(c *Claim, r *Request) moment {
 	if !k.disturbed(c, r.Delivered-k.Plan.Election, r.Delivered, badRequests) {
-		return r.Delivered + ifOn(k.Plan, longPaths, 2*k.Plan.roundTrip()) // to the leader, and from there to a quorum
+		return r.Delivered + 2*k.Plan.roundTrip() // to the leader, and from there to a quorum
 	}
 	return k.calmFor(c, r.Delivered, k.Plan.Election, badRequests)
 }

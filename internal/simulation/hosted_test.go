@@ -160,7 +160,7 @@ func (s *hosted) leaseOf(a answer) moment {
 // keepAlive renews the session, and with it the strict holds that the caller had when it sent the request.
 func (s *hosted) keepAlive(d dice) {
 	for next := s.ttl / 4; s.awaitRenewal(next - d.upTo(time.Millisecond)); {
-		a := s.repeat(d, call{method: "KeepAlive", body: map[string]any{"session_id": s.id}})
+		a := s.repeat(d, call{method: "KeepAlive", body: map[string]any{"session_id": s.id}, renewal: true})
 		next = a.sent + s.ttl/4 - s.now()
 		s.note(func() {
 			for _, c := range s.claims {
@@ -315,7 +315,9 @@ func (s *hosted) use(d dice, c *hostedClaim, keep time.Duration) (how outcome) {
 // prolong repeats the Acquire of a fast hold whenever half of its lease is over.
 func (s *hosted) prolong(d dice, c *hostedClaim) {
 	for next := (read(s.world, &c.lease) - s.now()) / 2; pause(c.ctx, next); {
-		a := s.call(d, s.acquireCall(c, 0))
+		again := s.acquireCall(c, 0)
+		again.renewal = true
+		a := s.call(d, again)
 		s.note(func() {
 			switch next = d.upTo(s.Election / 8); {
 			case a.unknown() || c.Outcome != "" || s.now() >= c.lease:

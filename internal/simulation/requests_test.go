@@ -20,6 +20,7 @@ type call struct {
 	claim    int
 	patience time.Duration // after which the caller hangs up
 	to       *process      // nil for any replica
+	renewal  bool          // a lease runs meanwhile
 }
 
 // An answer has the fields of all responses and errors. Code is "silence" if there was none.
@@ -100,7 +101,7 @@ func (w *world) send(d dice, l *life, c call) answer {
 	sent, routes := w.now(), w.drawRoutes(d, l, &c)
 	answers, gone := make(chan answer, len(routes)), make(chan struct{})
 	for _, r := range routes {
-		to := cmp.Or(c.to, pick(d, w.ofKind(kindReplica)...))
+		to := cmp.Or(c.to, pick(d, w.backends(c)...))
 		w.background.Go(func() { w.deliver(l, c, r, to, gone, answers) })
 	}
 	t := time.NewTimer(c.patience)
@@ -116,6 +117,20 @@ func (w *world) send(d dice, l *life, c call) answer {
 	}
 	a.sent, a.copies = sent, len(routes)
 	return a
+}
+
+// backends returns the replicas that a call may go to. A renewal passes over those that are still starting, as a load balancer
+// with a readiness check does: they let a call wait, and a fast lease leaves no time for a second attempt.
+func (w *world) backends(c call) []*process {
+	all := w.ofKind(kindReplica)
+	started := slices.DeleteFunc(slices.Clone(all), func(p *process) bool {
+		l := read(w, &p.life)
+		return l != nil && read(w, &l.Ready) == 0
+	})
+	if c.renewal && len(started) > 0 {
+		return started
+	}
+	return all
 }
 
 // deliver carries one copy of a request to the handler of a replica, and the answer back.
