@@ -55,6 +55,13 @@ func (b *delayBook) note(replica uint64, report raft.DelayReport) {
 	}
 }
 
+// scheduling returns the scheduling delay that a replica has reported last.
+func (b *delayBook) scheduling(replica uint64) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(b.of[replica].Scheduling, 0)
+}
+
 // due reports whether delays are to be sent to a leader now, and notes that they are.
 func (b *delayBook) due(leader uint64, d raft.Delays, every time.Duration) bool {
 	b.mu.Lock()

@@ -80,8 +80,14 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 
 // barrierTimeout allows for a follower's round trip to the leader, and the leader's to a quorum. It follows the measured round
 // trip instead of growing on expiry, since most reads that expire were lost, and their retry should not wait longer.
-func (r *Replica) barrierTimeout() time.Duration {
-	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + r.allowance(raft.ReadWaits)
+// A read waits for a processor at both ends, and the slower one counts.
+func (s *shard) barrierTimeout() time.Duration {
+	r := s.r
+	waits := r.allowance(raft.ReadWaits)
+	if leader := s.addressee(); leader != r.id {
+		waits = max(waits, raft.ReadWaits*min(r.delays.scheduling(leader), r.try))
+	}
+	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + waits
 }
 
 func (s *shard) Barrier(ctx context.Context) error {
@@ -93,7 +99,7 @@ func (s *shard) Barrier(ctx context.Context) error {
 		return raft.ErrClosed
 	}
 	defer r.leave()
-	ctx, cancel := context.WithTimeout(ctx, r.barrierTimeout())
+	ctx, cancel := context.WithTimeout(ctx, s.barrierTimeout())
 	defer cancel()
 	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
 	if err != nil {
