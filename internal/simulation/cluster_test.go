@@ -111,14 +111,20 @@ func (w *world) startReplica(p *process) {
 		l.replica.address = uint64(len(w.addresses) + 1)
 		w.addresses[l.replica.address], p.life = l, l
 	})
+	recount := func() {
+		if w.Reconnect > 0 && read(w, &w.outage) != nil {
+			w.countReplicas()
+		}
+	}
 	w.background.Go(func() {
 		if l.node.Ready(l.ctx) == nil {
 			w.note(func() { l.Ready = w.now() })
+			recount()
 		}
 	})
 	w.background.Go(func() {
-		if w.Reconnect > 0 && pause(l.ctx, w.Reconnect) && read(w, &w.outage) != nil {
-			w.countReplicas()
+		if pause(l.ctx, w.Reconnect) {
+			recount()
 		}
 	})
 	if w.has(replicaCallers) {
@@ -171,7 +177,7 @@ func (w *world) countReplicas() {
 	down := len(w.ofKind(kindReplica)) - len(w.living(kindReplica))
 	missing := down + read(w, &w.isolated)
 	if missing > 0 {
-		missing += w.connecting()
+		missing = max(missing, down+w.connecting()) // an isolated one may be connecting too
 	}
 	without := 2*missing >= w.Replicas || down > 0 && w.has(changeMembers)
 	switch f := read(w, &w.outage); {

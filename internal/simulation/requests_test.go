@@ -99,10 +99,11 @@ func (w *world) drawRoutes(d dice, l *life, c *call) []route {
 // send makes a call at any replica, and waits for the answer until the caller's patience, or its life, is over.
 func (w *world) send(d dice, l *life, c call) answer {
 	sent, routes := w.now(), w.drawRoutes(d, l, &c)
-	answers, gone := make(chan answer, len(routes)), make(chan struct{})
+	answers, gone := make(chan answer, 2*len(routes)), make(chan struct{})
 	for _, r := range routes {
-		to := cmp.Or(c.to, pick(d, w.backends(c)...))
-		w.background.Go(func() { w.deliver(l, c, r, to, gone, answers) })
+		for _, to := range w.backends(d, c) {
+			w.background.Go(func() { w.deliver(l, c, r, to, gone, answers) })
+		}
 	}
 	t := time.NewTimer(c.patience)
 	defer t.Stop()
@@ -119,18 +120,19 @@ func (w *world) send(d dice, l *life, c call) answer {
 	return a
 }
 
-// backends returns the replicas that a call may go to. A renewal passes over those that are still starting, as a load balancer
-// with a readiness check does: they let a call wait, and a fast lease leaves no time for a second attempt.
-func (w *world) backends(c call) []*process {
-	all := w.ofKind(kindReplica)
-	started := slices.DeleteFunc(slices.Clone(all), func(p *process) bool {
+// backends returns the replicas that a request goes to. A replica that is still starting lets a call wait, and a fast lease leaves
+// no time for a second attempt. So a renewal that goes there is hedged to one that is ready.
+func (w *world) backends(d dice, c call) []*process {
+	starting := func(p *process) bool {
 		l := read(w, &p.life)
 		return l != nil && read(w, &l.Ready) == 0
-	})
-	if c.renewal && len(started) > 0 {
-		return started
 	}
-	return all
+	all := w.ofKind(kindReplica)
+	to := cmp.Or(c.to, pick(d, all...))
+	if others := slices.DeleteFunc(slices.Clone(all), starting); c.renewal && c.to == nil && starting(to) && len(others) > 0 {
+		return []*process{to, pick(d, others...)}
+	}
+	return []*process{to}
 }
 
 // deliver carries one copy of a request to the handler of a replica, and the answer back.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/simlog"
@@ -17,7 +18,9 @@ func (w *realPlatform) runWithoutCallers(m *machine, on *disk) (stop func()) {
 	ctx, cancel := context.WithCancel(w.ctx)
 	node, err := w.run(ctx, o.Owner, o, m, on, simlog.NewClock(1000))
 	if err != nil {
-		if !on.replaced || !errors.Is(err, quorumlock.ErrRemoved) {
+		// A disk of a former cluster that never formed has nothing that tells it from a wiped one.
+		blank := errors.Is(err, quorumlock.ErrWiped) && on.of.cluster != read(w.world, &w.cluster) && !w.wasReady(on)
+		if removed := on.replaced && errors.Is(err, quorumlock.ErrRemoved); !removed && !blank {
 			w.surprise("%s: Open: %v", o.Owner, err)
 		}
 		return cancel
@@ -26,6 +29,14 @@ func (w *realPlatform) runWithoutCallers(m *machine, on *disk) (stop func()) {
 		cancel()
 		_ = node.Close()
 	}
+}
+
+// wasReady reports whether a replica has ever been ready on a disk.
+func (w *realPlatform) wasReady(on *disk) (yes bool) {
+	w.note(func() {
+		yes = on.of.number < 0 || slices.ContainsFunc(w.history.Lives, func(l *Life) bool { return l.Disk == filepath.Base(on.dir) && l.Ready != 0 })
+	})
+	return yes
 }
 
 // startAll runs all replicas of a deployment without callers, and waits until they have met.
