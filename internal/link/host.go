@@ -72,6 +72,7 @@ func (h *Host) Levels() map[uint64]byte                       { return nil }
 func (h *Host) Departed() map[uint64]bool                     { return nil }
 func (h *Host) Delays() map[uint64]raft.DelayReport           { return nil }
 func (h *Host) ReportDelays(raft.Delays)                      {}
+func (h *Host) CatchingUp() bool                              { return false }
 func (h *Host) PendingWrite() time.Duration                   { return 0 }
 func (h *Host) DeclineLeadership(context.Context)             {}
 func (h *Host) Goodbye()                                      {}

@@ -2,6 +2,7 @@ package members
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -201,12 +202,14 @@ func (w *DelayWatch) stalled(id uint64) error {
 	return stallError(w.peers[id].Delays)
 }
 
+var errStarved = errors.New("it is starved of CPU")
+
 func stallError(d raft.Delays) error {
 	switch {
 	case d.Stall > 0:
 		return fmt.Errorf("its disk is stalled: a write has not completed for %v", roundStall(d.Stall))
 	case d.ReadStall > 0:
-		return fmt.Errorf("it is starved of CPU, and has served no read for %v", roundStall(d.ReadStall))
+		return fmt.Errorf("%w, and has served no read for %v", errStarved, roundStall(d.ReadStall))
 	}
 	return nil
 }

@@ -113,14 +113,19 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 		}
 		all = append(all, r)
 	}
+	if !slices.ContainsFunc(all, func(r locktype.ReplicaHealth) bool { return r.ID != mon.ReplicaID() && heard(r) }) {
+		if i := slices.IndexFunc(all, heard); i >= 0 && len(all) > 1 { // alone, it could serve no read with any CPU
+			all[i].Reachable, all[i].Err = true, nil
+		}
+	}
 	return all, contacts[mon.ReplicaID()].RoundTrip
 }
 
 // notConfirming returns why a voter that may well be heard confirms no entries in time, or nil. A transfer or a long path explains
 // nothing if the voter is silent, since it may have died meanwhile.
-func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
+func (mon *Monitor) notConfirming(id uint64, c raft.Contact, answers bool) error {
 	switch err := mon.Delays.stalled(id); {
-	case err != nil || !heard:
+	case err != nil || !answers:
 		return err
 	case c.CatchingUp != "":
 		return errors.New(c.CatchingUp)
@@ -132,15 +137,19 @@ func (mon *Monitor) notConfirming(id uint64, c raft.Contact, heard bool) error {
 
 var errDistant = errors.New("too long for the election timeout")
 
-// heardMajority reports whether the reachable and the distant voters together are a majority.
+// heardMajority reports whether the reachable, distant and starved voters together are a majority.
 func heardMajority(voters []locktype.ReplicaHealth) bool {
-	heard := 0
+	n := 0
 	for _, r := range voters {
-		if r.Reachable || errors.Is(r.Err, errDistant) {
-			heard++
+		if heard(r) {
+			n++
 		}
 	}
-	return 2*heard > len(voters)
+	return 2*n > len(voters)
+}
+
+func heard(r locktype.ReplicaHealth) bool {
+	return r.Reachable || errors.Is(r.Err, errDistant) || errors.Is(r.Err, errStarved)
 }
 
 // health is what Status says. Env.Mu is not held.
@@ -148,7 +157,7 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := max(mon.local.Holder.Silence(), mon.probe.silence()), mon.Clock.Now().Round(0)
 	voters, roundTrip := mon.voters()
 	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
-	catchingUp, refuses := mon.catchingUp(), mon.QuorumContext().Err() != nil
+	catchingUp, refuses := mon.local.Host.CatchingUp(), mon.QuorumContext().Err() != nil
 	silent := silence >= mon.LossTimeout() || refuses && !catchingUp
 	h := health.Assess(voters, mon.local.Holder.IsReady() && !refuses, silent, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !silent && heardMajority(voters) {

@@ -51,7 +51,7 @@ func (mon *Monitor) lookForQuorum() (quorum context.Context, undecided bool) {
 	m := &mon.quorum
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if mon.local.Holder.HearsLeaders() && !mon.catchingUp() {
+	if mon.local.Holder.HearsLeaders() && !mon.local.Host.CatchingUp() { // one that waits for a snapshot can answer no call
 		if m.since = 0; m.ctx.Err() != nil {
 			m.ctx, m.lose = context.WithCancelCause(context.Background())
 		}
@@ -68,12 +68,6 @@ func (mon *Monitor) lookForQuorum() (quorum context.Context, undecided bool) {
 		m.lose(mon.NoQuorum())
 	}
 	return m.ctx, m.ctx.Err() == nil
-}
-
-// catchingUp reports whether this replica waits for a snapshot. It hears the leader then, but can answer no call.
-func (mon *Monitor) catchingUp() bool {
-	id := mon.ReplicaID()
-	return mon.local.Host.LastContacts([]uint64{id})[id].CatchingUp != ""
 }
 
 // hearsMajority reports whether most voters were heard within an election timeout.

@@ -17,6 +17,7 @@ type readProbe struct {
 	running bool
 	since   time.Duration // the node's age when the last series of reads began
 	term    uint64        // at that time
+	ready   bool          // at that time
 }
 
 func (p *readProbe) starved() bool {
@@ -29,8 +30,8 @@ func (p *readProbe) start() {
 	ready, starved := p.local.Holder.IsReady(), p.local.Holder.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
-	if due {
-		p.running, p.since, p.term = true, p.local.Age(), term
+	if due || p.running && ready != p.ready { // the wait for the first leader is no silence
+		p.running, p.since, p.term, p.ready = true, p.local.Age(), term, ready
 	}
 	p.mu.Unlock()
 	if due {
@@ -69,9 +70,10 @@ func (p *readProbe) stall() time.Duration {
 
 // pending returns for how long the present series of reads has lasted, or 0, and in which term it began.
 func (p *readProbe) pending() (time.Duration, uint64) {
+	ready := p.local.Holder.IsReady()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.running {
+	if !p.running || ready != p.ready {
 		return 0, 0
 	}
 	return p.local.Age() - p.since, p.term

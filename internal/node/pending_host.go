@@ -33,6 +33,7 @@ func (h *pendingHost) Unreachable() map[uint64]error       { return h.now().Unre
 func (h *pendingHost) Levels() map[uint64]byte             { return h.now().Levels() }
 func (h *pendingHost) ReportDelays(d raft.Delays)          { h.now().ReportDelays(d) }
 func (h *pendingHost) Delays() map[uint64]raft.DelayReport { return h.now().Delays() }
+func (h *pendingHost) CatchingUp() bool                    { return h.now().CatchingUp() }
 func (h *pendingHost) PendingWrite() time.Duration         { return h.now().PendingWrite() }
 func (h *pendingHost) Goodbye()                            { h.now().Goodbye() }
 func (h *pendingHost) Departed() map[uint64]bool           { return h.now().Departed() }

@@ -108,6 +108,8 @@ type Host interface {
 	// PendingWrite returns for how long a write that is under way has waited for the disk, or 0. It never blocks, and also works
 	// during Close. Writes other than the log's count from the first call that finds them.
 	PendingWrite() time.Duration
+	// CatchingUp reports whether this replica has been waiting for a snapshot for some election timeouts. It never blocks.
+	CatchingUp() bool
 
 	// DeclineLeadership makes this replica refuse leadership transfers from now on. It returns once those that it has already
 	// accepted have succeeded or failed, or ctx has ended.

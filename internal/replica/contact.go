@@ -50,6 +50,7 @@ func (r *Replica) keepAccount() {
 	for {
 		select {
 		case <-again.C:
+			r.announceSnapshots()
 		case <-r.delays.news:
 		case <-r.closing:
 			return
@@ -147,6 +148,9 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 		c := all[id]
 		if c.CatchingUp = r.carrier.snapshots.progress(id, r.try); c.CatchingUp == "" && follows && current {
 			c.CatchingUp = said.CatchingUp
+		}
+		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // from the leader of another group
+			c.CatchingUp = "receiving a snapshot"
 		}
 		switch {
 		case follows && id == r.id:

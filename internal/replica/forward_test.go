@@ -153,7 +153,7 @@ func testReplicaForwardsPastFrozen(t *testing.T) {
 // machine may need longer than one try takes.
 func connected(t *testing.T, l *peer.Link) {
 	t.Helper()
-	testenv.Eventually(t, "a connection", func() bool { return l.Send(t.Context(), kindDelays+1, nil) })
+	testenv.Eventually(t, "a connection", func() bool { return l.Send(t.Context(), kindSnapshotNotice+1, nil) })
 }
 
 // transportOf opens a Transport under the identity that replica id of r's cluster has, and

@@ -139,6 +139,13 @@ func (s *snapshotTransfers) received(c *raftpb.Chunk) {
 	s.incoming[c.ShardID] = incomingSnapshot{c.From, time.Now(), (c.ChunkId + 1) * c.ChunkSize, c.FileSize}
 }
 
+// receivers returns the followers that have a transfer.
+func (s *snapshotTransfers) receivers() []uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.followers))
+}
+
 // progress describes the transfers to a follower if they have lasted for an election timeout, and is "" otherwise.
 func (s *snapshotTransfers) progress(follower uint64, election time.Duration) string {
 	s.mu.Lock()

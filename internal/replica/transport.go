@@ -30,6 +30,8 @@ const (
 	kindAccount = peer.KindUser + 5 // when the sender, which leads, heard each voter last: see account
 	kindRemoved = peer.KindUser + 6 // the ids of the shards that the receiver was removed from
 	kindDelays  = peer.KindUser + 7 // how slow the sender is: raft.Delays in JSON
+
+	kindSnapshotNotice = peer.KindUser + 8 // the sender is still transferring a snapshot to the receiver: empty
 )
 
 var (
@@ -50,6 +52,7 @@ type carrier struct {
 	echo   echo
 
 	snapshots snapshotTransfers
+	notices   snapshotNotices
 
 	deployment uint64 // how the engine knows its cluster
 
@@ -136,6 +139,8 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		return w.accounts(from, payload)
 	case kindDelays:
 		return w.delays(from, payload)
+	case kindSnapshotNotice:
+		w.notices.receive(w.feeder.election)
 	case kindRemoved:
 		return w.receiveRemovals(payload)
 	case kindChunk:

@@ -64,6 +64,7 @@ func (p *peers) Removed(id uint64) (yes bool) {
 }
 
 func (h host) PendingWrite() time.Duration { return 0 }
+func (h host) CatchingUp() bool            { return false }
 
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}
