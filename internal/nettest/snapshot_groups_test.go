@@ -2,7 +2,6 @@ package nettest
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,7 +52,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		s := laggard.Status()
 		require.Equal(t, sender.Status().ReplicaID, s.Groups[1].Leader)
 		require.Equal(t, leader.Status().ReplicaID, s.Groups[0].Leader)
-		require.True(t, strings.Contains(sender.warnings(), "receiving a snapshot"), sender.warnings())
+		require.Contains(t, sender.warnings(), "receiving a snapshot")
 		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
 		defer cancel()
 		require.Error(t, ctx.Err(), "ready: %v, health: %v, sender: %s", s.Ready, s.Health, sender.warnings())

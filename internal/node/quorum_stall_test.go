@@ -1,7 +1,7 @@
 package node_test
 
 import (
-	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,12 +10,24 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 // The real LastContacts reads the disputes in the record of the peers, as Unreachable does.
-type stalledContacts struct{ *stalledHost }
+type stalledContacts struct {
+	*stalledHost
+	looks *atomic.Int32 // for the quorum, during the stall
+}
+
+func (h stalledContacts) CatchingUp() bool {
+	if h.since.Load() != nil {
+		h.looks.Add(1)
+	}
+	return h.Host.CatchingUp()
+}
 
 func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {
 	h.wait()
@@ -26,32 +38,26 @@ func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {
 func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	o, _, _ := alone(t)
 	host := &stalledHost{resumed: make(chan struct{})}
+	var looks atomic.Int32
 	*node.SeamsOf(o).Open = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
 		host.Host, id, err = replica.Open(c, m, ev)
-		return stalledContacts{host}, id, err
+		return stalledContacts{host, &looks}, id, err
 	}
 	n, err := quorumlock.Open(*o)
 	require.NoError(t, err)
 	defer n.Close()
 	require.NoError(t, n.Ready(t.Context()))
-	time.Sleep(2 * quorumlock.DefaultElectionTimeout)
 
 	begun := time.Now()
 	host.since.Store(&begun)
 	defer close(host.resumed)
-	time.Sleep(2 * quorumlock.DefaultElectionTimeout)
+	testenv.Eventually(t, "three looks for the quorum", func() bool { return looks.Load() >= 3 })
 
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, stop := link.WithQuorum(ctx, n)
+		_, stop := link.WithQuorum(t.Context(), n)
 		stop()
 	}()
-	select {
-	case <-done:
-	case <-time.After(3 * time.Second):
-		t.Fatal("a call of the lock service waits for the disk, beyond its deadline")
-	}
+	testenv.Eventually(t, "a call of the lock service", func() bool { return proc.IsClosed(done) })
 }
