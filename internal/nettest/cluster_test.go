@@ -114,9 +114,12 @@ func (r *replica) open() (err error) {
 	return err
 }
 
+// start lets simulated time pass after it has opened the replica. Replicas that open at the same instant tick in lockstep, as no
+// real processes do, and up to a fifth of their elections end in a split vote.
 func (r *replica) start() {
 	r.t.Helper()
 	require.NoError(r.t, r.open())
+	time.Sleep(7 * time.Millisecond)
 }
 
 func (r *replica) stop() {
