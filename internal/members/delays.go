@@ -191,12 +191,8 @@ func (w *DelayWatch) Own() raft.Delays {
 	return w.own
 }
 
-// stalled returns an error if a replica runs but serves nothing, by its own last report. The disk of this replica is left to
-// blameDisk.
+// stalled returns an error if a peer runs but serves nothing, by its own last report.
 func (w *DelayWatch) stalled(id uint64) error {
-	if id == w.ReplicaID() {
-		return stallError(raft.Delays{ReadStall: w.probe.stall()})
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return stallError(w.peers[id].Delays)

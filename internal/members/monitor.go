@@ -87,7 +87,7 @@ func (mon *Monitor) Poll() locktype.Health {
 // Available implements health.Source.
 func (mon *Monitor) Available() { mon.tellWaiting(mon.waiting) }
 
-// Voters looks at the replicas with a vote. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
+// Voters returns the health of the voters. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
 // election timeout if connections to them fail. Env.Mu is not held.
 func (mon *Monitor) Voters() []locktype.ReplicaHealth {
 	all, _ := mon.voters()
@@ -113,12 +113,17 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 		}
 		all = append(all, r)
 	}
-	if !slices.ContainsFunc(all, func(r locktype.ReplicaHealth) bool { return r.ID != mon.ReplicaID() && heard(r) }) {
-		if i := slices.IndexFunc(all, heard); i >= 0 && len(all) > 1 { // alone, it could serve no read with any CPU
-			all[i].Reachable, all[i].Err = true, nil
+	if self := slices.Index(ids, mon.ReplicaID()); self >= 0 && !mon.isolated(all) {
+		if err := stallError(raft.Delays{ReadStall: mon.probe.stall()}); err != nil {
+			all[self].Reachable, all[self].Err = false, err
 		}
 	}
 	return all, contacts[mon.ReplicaID()].RoundTrip
+}
+
+// isolated reports whether there are other voters and none is heard. Then this replica's reads fail however much CPU it has.
+func (mon *Monitor) isolated(voters []locktype.ReplicaHealth) bool {
+	return len(voters) > 1 && !slices.ContainsFunc(voters, func(r locktype.ReplicaHealth) bool { return r.ID != mon.ReplicaID() && heard(r) })
 }
 
 // notConfirming returns why a voter that may well be heard confirms no entries in time, or nil. A transfer or a long path explains
@@ -245,10 +250,10 @@ func (mon *Monitor) NoQuorum() error {
 	return &locktype.NoQuorumError{Health: h}
 }
 
-// noteOutage looks whether a leader answers, and tells the clients of this replica who is missing.
+// noteOutage checks whether a leader answers, and tells the clients of this replica who is missing.
 func (mon *Monitor) noteOutage() {
 	var outage *locktype.NoQuorumError
-	if mon.local.Holder.Silence() >= mon.LossTimeout()/2 { // at two looks in a row
+	if mon.local.Holder.Silence() >= mon.LossTimeout()/2 { // at two checks in a row
 		errors.As(mon.NoQuorum(), &outage)
 	}
 	before := mon.local.Holder.SetOutage(outage)
@@ -274,7 +279,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 	defer cancel()
 	m, err := mon.local.Groups[0].Engine.Membership(ctx)
 	if err != nil {
-		return // the next look finds them too
+		return // the next poll finds them too
 	}
 	for id := range met {
 		if told[id] = true; m.Member(id) != nil || m.Removed[id] {

@@ -17,7 +17,7 @@ type quorumMonitor struct {
 	leaderless chan struct{} // has a token when a group has lost its leader
 
 	mu    sync.Mutex      // taken before all other locks
-	since time.Duration   // as Env.Age counts: the first look that found no leader; 0 while there is one
+	since time.Duration   // as Env.Age counts: the first check that found no leader; 0 while there is one
 	ctx   context.Context // ends with the quorum, and is replaced when that is back
 	lose  context.CancelCauseFunc
 }
@@ -32,7 +32,7 @@ var ended = func() context.Context {
 // OnLeaderless is called when a group has lost its leader.
 func (mon *Monitor) OnLeaderless() { proc.Signal(mon.quorum.leaderless) }
 
-// quorumLoop looks often only during an election, since an idle replica wakes for each look.
+// quorumLoop checks often only during an election, since an idle replica wakes for each check.
 func (mon *Monitor) quorumLoop() {
 	for undecided := false; ; {
 		wait := mon.ElectionTimeout
@@ -42,12 +42,12 @@ func (mon *Monitor) quorumLoop() {
 		if !mon.Sleep(wait, mon.quorum.leaderless) {
 			return
 		}
-		_, undecided = mon.lookForQuorum()
+		_, undecided = mon.checkQuorum()
 	}
 }
 
-// lookForQuorum returns the context of the quorum, and whether a leader is missing without a verdict yet. Env.Mu is not held.
-func (mon *Monitor) lookForQuorum() (quorum context.Context, undecided bool) {
+// checkQuorum returns the context of the quorum, and whether a leader is missing without a verdict yet. Env.Mu is not held.
+func (mon *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	m := &mon.quorum
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,8 +91,8 @@ func (mon *Monitor) QuorumContext() context.Context {
 	m.mu.Lock()
 	quorum := m.ctx
 	m.mu.Unlock()
-	if quorum.Err() != nil { // nobody is refused for an outage that has ended since the last look
-		quorum, _ = mon.lookForQuorum()
+	if quorum.Err() != nil { // nobody is refused for an outage that has ended since the last check
+		quorum, _ = mon.checkQuorum()
 	}
 	return quorum
 }

@@ -19,12 +19,12 @@ import (
 // The real LastContacts reads the disputes in the record of the peers, as Unreachable does.
 type stalledContacts struct {
 	*stalledHost
-	looks *atomic.Int32 // for the quorum, during the stall
+	checks *atomic.Int32 // of the quorum, during the stall
 }
 
 func (h stalledContacts) CatchingUp() bool {
 	if h.since.Load() != nil {
-		h.looks.Add(1)
+		h.checks.Add(1)
 	}
 	return h.Host.CatchingUp()
 }
@@ -38,10 +38,10 @@ func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {
 func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	o, _, _ := alone(t)
 	host := &stalledHost{resumed: make(chan struct{})}
-	var looks atomic.Int32
+	var checks atomic.Int32
 	*node.SeamsOf(o).Open = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
 		host.Host, id, err = replica.Open(c, m, ev)
-		return stalledContacts{host, &looks}, id, err
+		return stalledContacts{host, &checks}, id, err
 	}
 	n, err := quorumlock.Open(*o)
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	begun := time.Now()
 	host.since.Store(&begun)
 	defer close(host.resumed)
-	testenv.Eventually(t, "three looks for the quorum", func() bool { return looks.Load() >= 3 })
+	testenv.Eventually(t, "three quorum checks", func() bool { return checks.Load() >= 3 })
 
 	done := make(chan struct{})
 	go func() {
