@@ -173,17 +173,19 @@ func TestLeadersThatDoNotLastAreNoQuorum(t *testing.T) {
 				c.up()
 				c.replicas[2].stop()
 				other.host.SetRoundTrip(election / 10)
-				hasLeader := func() bool { return r.Status().Groups[0].Leader != 0 }
 
-				for begun := time.Now(); time.Since(begun) < 20*election; {
-					require.Eventually(t, hasLeader, 10*election, election/100)
-					if time.Since(begun) > 8*election {
+				for round := range 7 {
+					term := r.Status().Groups[0].Term
+					heal := c.net.Partition(r.host, other.host)
+					time.Sleep(5 * election / 2) // a leader steps down within two election timeouts
+					heal()
+					require.Eventually(t, func() bool {
+						g := r.Status().Groups[0]
+						return g.Leader != 0 && g.Term > term
+					}, 20*election, election/100)
+					if round >= 2 { // reads have failed since the first election, for more than three election timeouts
 						require.Equal(t, quorumlock.HealthNoMajority, r.Status().Health.Level)
 					}
-					heal := c.net.Partition(r.host, other.host)
-					time.Sleep(3 * election / 2)
-					require.Eventually(t, func() bool { return !hasLeader() }, 10*election, election/100)
-					heal()
 				}
 				require.Eventually(t, func() bool { return r.Status().Ready }, 10*election, election/10)
 				r.requireLocks(5 * election)
