@@ -50,6 +50,7 @@ type carrier struct {
 	first  func(complaint string) bool // whether it is to be logged
 	feeder feeder
 	echo   echo
+	ties   tieBreaker
 
 	snapshots snapshotTransfers
 	notices   snapshotNotices
@@ -117,7 +118,7 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		if w.observe != nil {
 			w.observe(batch)
 		}
-		if batch = w.feeder.received(batch); len(batch.Requests) > 0 {
+		if batch = w.feeder.received(w.ties.received(batch)); len(batch.Requests) > 0 {
 			return w.handOver(from, "a batch", func() error { w.message(batch); return nil })
 		}
 	case kindProposal:
@@ -257,6 +258,7 @@ func (l *batchLink) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if slices.ContainsFunc(batch.Requests, needless) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), needless)
 	}
+	l.carrier.ties.sending(batch)
 	if batch = l.acks.sending(l.carrier.feeder.sending(batch)); len(batch.Requests) == 0 {
 		return nil
 	}
