@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261227104131-be3931bdd1b9
+	github.com/quorumlock/quorumlock v0.0.0-20261227115054-c031cebf5ad7
 	github.com/stretchr/testify v1.12.1
 )
 
