@@ -1,0 +1,44 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/assert"
+)
+
+func TestTieBreaker(t *testing.T) {
+	const self, voter = 3, 5
+	batch := func(m raftpb.Message) raftpb.MessageBatch { return raftpb.MessageBatch{Requests: []raftpb.Message{m}} }
+	request := raftpb.Message{Type: raftpb.RequestPreVote, ShardID: 1, From: self, To: voter, Term: 8, LogTerm: 7, LogIndex: 100}
+	grant := raftpb.Message{Type: raftpb.RequestPreVoteResp, ShardID: 1, From: voter, To: self, Term: 8}
+	rejection := grant
+	rejection.Reject = true
+
+	for name, c := range map[string]struct {
+		rival  raftpb.Message
+		yields bool
+	}{
+		"lower id":        {raftpb.Message{ShardID: 1, From: 2, Term: 8, LogTerm: 7, LogIndex: 100}, true},
+		"higher id":       {raftpb.Message{ShardID: 1, From: 4, Term: 8, LogTerm: 7, LogIndex: 100}, false},
+		"longer log":      {raftpb.Message{ShardID: 1, From: 4, Term: 8, LogTerm: 7, LogIndex: 101}, true},
+		"shorter log":     {raftpb.Message{ShardID: 1, From: 2, Term: 8, LogTerm: 7, LogIndex: 99}, false},
+		"older last term": {raftpb.Message{ShardID: 1, From: 2, Term: 8, LogTerm: 6, LogIndex: 200}, false},
+		"earlier term":    {raftpb.Message{ShardID: 1, From: 2, Term: 7, LogTerm: 7, LogIndex: 100}, false},
+		"another group":   {raftpb.Message{ShardID: 2, From: 2, Term: 8, LogTerm: 7, LogIndex: 100}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var ties tieBreaker
+			passes := func(m raftpb.Message) bool { return len(ties.received(batch(m)).Requests) == 1 }
+			c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
+
+			ties.sending(batch(request))
+			assert.True(t, passes(c.rival), "the engine must answer the rival")
+			assert.Equal(t, c.yields, !passes(grant))
+			assert.True(t, passes(rejection), "a rejection may carry a newer term")
+
+			ties.sending(batch(request))
+			assert.True(t, passes(grant), "the next round starts afresh")
+		})
+	}
+}
