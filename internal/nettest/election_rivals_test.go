@@ -8,8 +8,8 @@ import (
 )
 
 // Only one replica reaches a majority, and it has the highest id of the survivors. Its rivals keep asking for pre-votes and cannot
-// win, so it must not yield to them forever.
-func TestRivalsWithoutMajorityDoNotPreventElection(t *testing.T) {
+// win, so they may delay it by only a round trip.
+func TestRivalsWithoutMajorityDoNotDelayElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = election / 10
 		c := newCluster(t, newNetwork(), "production", 5).byMembers()
@@ -25,7 +25,7 @@ func TestRivalsWithoutMajorityDoNotPreventElection(t *testing.T) {
 			}
 			time.Sleep(roundTrip) // so that no rival has a longer log than the hub
 			heal = append(heal, c.net.Partition(hub.host, leader.host))
-			await(t, 120*election, func() error {
+			await(t, 2*election, func() error {
 				if s := hub.Status(); s.Groups[0].Term == term || s.Groups[0].Leader != s.ReplicaID {
 					return fmt.Errorf("%s does not lead in term %d", hub.name, s.Groups[0].Term)
 				}

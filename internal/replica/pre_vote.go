@@ -5,32 +5,31 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A tieBreaker prevents split votes. When the pre-vote requests of two replicas cross, both would win the pre-vote and campaign in
-// the same term. So the one with the lower priority drops the grants of that round. The argument is in docs/design/engine.md.
+// A tieBreaker prevents split votes. When the pre-vote requests of two replicas cross, both can win the pre-vote and campaign in
+// the same term. So the one with the lower priority delays its grants until the other has had time to ask for its vote. The
+// argument is in docs/design/engine.md.
 type tieBreaker struct {
+	deliver func(raftpb.MessageBatch) // to the engine
+
 	mu   sync.Mutex
-	sent map[uint64]map[uint64]preVote // the last request, by shard and voter
+	sent map[uint64]map[uint64]*preVote // the last request, by shard and voter
 }
 
-// A preVote is a pre-vote request.
+// A preVote is a pre-vote request of this replica.
 type preVote struct {
-	candidate, term   uint64
-	logTerm, logIndex uint64
-	yielded           bool // a request with a higher priority has arrived since it was sent
-}
-
-func preVoteOf(m *raftpb.Message) preVote {
-	return preVote{candidate: m.From, term: m.Term, logTerm: m.LogTerm, logIndex: m.LogIndex}
+	request   raftpb.Message
+	sent      time.Time
+	outranked time.Time // when a request with a higher priority last arrived; zero if none has
 }
 
 // outranks prefers the more up-to-date log, since the other candidate can vote for it, and then the lower id.
-func (p preVote) outranks(q preVote) bool {
-	return p.term == q.term &&
-		cmp.Or(cmp.Compare(p.logTerm, q.logTerm), cmp.Compare(p.logIndex, q.logIndex), cmp.Compare(q.candidate, p.candidate)) > 0
+func outranks(a, b *raftpb.Message) bool {
+	return a.Term == b.Term && cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(b.From, a.From)) > 0
 }
 
 // sending records the pre-vote requests in an outgoing batch.
@@ -46,41 +45,53 @@ func (t *tieBreaker) record(request *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.sent == nil {
-		t.sent = make(map[uint64]map[uint64]preVote)
+		t.sent = make(map[uint64]map[uint64]*preVote)
 	}
 	sent := t.sent[request.ShardID]
 	if sent == nil {
-		sent = make(map[uint64]preVote)
+		sent = make(map[uint64]*preVote)
 		t.sent[request.ShardID] = sent
 	}
-	maps.DeleteFunc(sent, func(_ uint64, p preVote) bool { return p.term < request.Term }) // so removed voters do not pile up
-	sent[request.To] = preVoteOf(request)
+	maps.DeleteFunc(sent, func(_ uint64, p *preVote) bool { return p.request.Term < request.Term }) // so removed voters do not pile up
+	sent[request.To] = &preVote{request: *request, sent: time.Now()}
 }
 
-// received returns an incoming batch without the grants of a round that this replica has yielded.
+// received returns an incoming batch without the grants that are delivered later.
 func (t *tieBreaker) received(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
-		if m.Type == raftpb.RequestPreVote {
-			t.yieldTo(m.ShardID, preVoteOf(&m))
+		switch {
+		case m.Type == raftpb.RequestPreVote:
+			t.compare(m)
+		case m.Type == raftpb.RequestPreVoteResp && !m.Reject:
+			return t.postpone(batch, m)
 		}
-		return m.Type == raftpb.RequestPreVoteResp && !m.Reject && t.yielded(m.ShardID, m.From)
+		return false
 	})
 	return batch
 }
 
-func (t *tieBreaker) yieldTo(shard uint64, rival preVote) {
+// compare marks the requests of this replica that a rival's request outranks.
+func (t *tieBreaker) compare(rival raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for voter, own := range t.sent[shard] {
-		if rival.outranks(own) {
-			own.yielded = true
-			t.sent[shard][voter] = own
+	for _, own := range t.sent[rival.ShardID] {
+		if outranks(&rival, &own.request) {
+			own.outranked = time.Now()
 		}
 	}
 }
 
-func (t *tieBreaker) yielded(shard, voter uint64) bool {
+// postpone delivers a grant later, in the envelope of batch, if its request was outranked. It reports whether it will.
+func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.sent[shard][voter].yielded
+	own := t.sent[grant.ShardID][grant.From]
+	if own == nil || own.outranked.IsZero() {
+		return false
+	}
+	// A rival that wins asks for votes one round trip after it asked for pre-votes. The extra quarter allows for its sync.
+	roundTrip := time.Since(own.sent)
+	batch.Requests = []raftpb.Message{grant}
+	time.AfterFunc(time.Until(own.outranked.Add(roundTrip*5/4)), func() { t.deliver(batch) })
+	return true
 }

@@ -2,9 +2,12 @@ package replica
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestTieBreaker(t *testing.T) {
@@ -28,17 +31,27 @@ func TestTieBreaker(t *testing.T) {
 		"another group":   {raftpb.Message{ShardID: 2, From: 2, Term: 8, LogTerm: 7, LogIndex: 100}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var ties tieBreaker
-			passes := func(m raftpb.Message) bool { return len(ties.received(batch(m)).Requests) == 1 }
-			c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
+			synctest.Test(t, func(t *testing.T) {
+				late := make(chan raftpb.MessageBatch, 1)
+				ties := tieBreaker{deliver: func(b raftpb.MessageBatch) { late <- b }}
+				passes := func(m raftpb.Message) bool { return len(ties.received(batch(m)).Requests) == 1 }
+				c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
 
-			ties.sending(batch(request))
-			assert.True(t, passes(c.rival), "the engine must answer the rival")
-			assert.Equal(t, c.yields, !passes(grant))
-			assert.True(t, passes(rejection), "a rejection may carry a newer term")
+				ties.sending(batch(request))
+				time.Sleep(60 * time.Millisecond)
+				assert.True(t, passes(c.rival), "the engine must answer the rival")
+				rivalArrived := time.Now()
+				time.Sleep(40 * time.Millisecond)
+				assert.True(t, passes(rejection), "a rejection may carry a newer term")
+				require.Equal(t, c.yields, !passes(grant))
+				if c.yields {
+					assert.Equal(t, batch(grant), <-late)
+					assert.Equal(t, 125*time.Millisecond, time.Since(rivalArrived))
+				}
 
-			ties.sending(batch(request))
-			assert.True(t, passes(grant), "the next round starts afresh")
+				ties.sending(batch(request))
+				assert.True(t, passes(grant), "the next round is not outranked")
+			})
 		})
 	}
 }

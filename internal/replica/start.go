@@ -118,6 +118,7 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 	}
 	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
 	r.carrier.feeder.deliver, r.carrier.feeder.election = r.deliver, r.try
+	r.carrier.ties.deliver = r.deliver
 	r.carrier.delays, r.carrier.observe = r.receiveDelays, r.observe
 	r.self = peer.Identity{
 		Cluster:      m.Cluster,
