@@ -102,11 +102,14 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 	for _, id := range ids {
 		c := contacts[id]
 		r := locktype.ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
-		if c.Ago >= 0 {
+		switch {
+		case c.Ago >= 0:
 			r.LastContact = now.Add(-c.Ago)
 			r.Reachable = c.Ago < mon.ElectionTimeout || c.Err == nil && c.Ago < mon.LossTimeout()
-		} else { // it may be slower to start
-			r.Reachable = c.Err == nil || mon.local.Holder.IsReady() && mon.Age() < mon.LossTimeout()
+		case mon.local.Holder.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
+			r.Reachable = c.Err == nil || mon.Age() < mon.LossTimeout()
+		default: // a dial that waits for a lookup has no error yet
+			r.Reachable = c.Err == nil && mon.Age() < mon.ElectionTimeout
 		}
 		if err := mon.notConfirming(id, c, r.Reachable); err != nil {
 			r.Reachable, r.Err = false, err

@@ -96,6 +96,22 @@ func TestUndialableReplicaIsNotReachable(t *testing.T) {
 	})
 }
 
+// A pending lookup is no error, but no contact either.
+func TestReplicaThatWasNeverContactedIsNotReachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).byMembers().up()
+		r := c.replicas[0]
+		r.stop()
+		c.net.SetName(r.name, c.net.BlackHole())
+		r.host.SetResolver(simnet.Resolver{Delay: 3 * election})
+		r.start()
+		time.Sleep(3 * election / 2)
+		h := r.Status().Health
+		require.Equal(t, 1, h.Reachable, h.Summary)
+		require.Contains(t, h.Summary, "not seen yet")
+	})
+}
+
 // A link to a slot and a hand-over each take several round trips between replicas.
 func TestFastLocksOnLongPaths(t *testing.T) {
 	for _, path := range []struct {
