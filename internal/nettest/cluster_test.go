@@ -115,7 +115,7 @@ func (r *replica) open() (err error) {
 }
 
 // start lets simulated time pass after it has opened the replica. Replicas that open at the same instant tick in lockstep, as no
-// real processes do, and up to a fifth of their elections end in a split vote.
+// real processes do, and so time out together far more often.
 func (r *replica) start() {
 	r.t.Helper()
 	require.NoError(r.t, r.open())
