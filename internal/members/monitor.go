@@ -116,7 +116,7 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 		}
 		all = append(all, r)
 	}
-	if self := slices.Index(ids, mon.ReplicaID()); self >= 0 && !mon.isolated(all) {
+	if self := slices.Index(ids, mon.ReplicaID()); self >= 0 && !mon.hearsNoVoter(all) {
 		if err := stallError(raft.Delays{ReadStall: mon.probe.stall()}); err != nil {
 			all[self].Reachable, all[self].Err = false, err
 		}
@@ -124,8 +124,8 @@ func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Durat
 	return all, contacts[mon.ReplicaID()].RoundTrip
 }
 
-// isolated reports whether there are other voters and none is heard. Then this replica's reads fail however much CPU it has.
-func (mon *Monitor) isolated(voters []locktype.ReplicaHealth) bool {
+// hearsNoVoter reports whether there are other voters and none is heard. Then this replica's reads fail however much CPU it has.
+func (mon *Monitor) hearsNoVoter(voters []locktype.ReplicaHealth) bool {
 	return len(voters) > 1 && !slices.ContainsFunc(voters, func(r locktype.ReplicaHealth) bool { return r.ID != mon.ReplicaID() && heard(r) })
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A tieBreaker prevents split votes. When the pre-vote requests of two replicas cross, both can win the pre-vote and campaign in
-// the same term. So the one with the lower priority delays its grants until the other has had time to ask for its vote. The
-// argument is in docs/design/engine.md.
+// A tieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the pre-vote and campaign in
+// the same term. So the one with the lower priority delays the grants that it receives, until the other has had time to ask for
+// its vote. The argument is in docs/design/engine.md.
 type tieBreaker struct {
 	deliver func(raftpb.MessageBatch) // to the engine
 
