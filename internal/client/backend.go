@@ -60,6 +60,9 @@ func (u *Uplink) Hears(group int) bool {
 	return leader != 0 && u.Linked()
 }
 
+// RoundTrip implements holder.Backend. A client does not measure it, and retries after Config.RetryPause.
+func (u *Uplink) RoundTrip(int) time.Duration { return 0 }
+
 // Leader returns who leads a group, as the other end has said.
 func (u *Uplink) Leader(group int) (replica, term uint64) {
 	u.Holder.Mu.Lock()

@@ -20,6 +20,8 @@ type Backend interface {
 	Accepts(self sessions.ID, c wire.Command) bool
 	// Hears reports whether a group has a leader that hears a quorum, as far as this process can tell.
 	Hears(group int) bool
+	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if unknown.
+	RoundTrip(group int) time.Duration
 	// NoQuorum returns ErrNoQuorum with who is missing. Env.Mu is not held.
 	NoQuorum() error
 	// Reconnected reports whether the way to the log has changed after a moment of the trust clock. Env.Mu is held.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -174,16 +175,27 @@ func (g *Group) unwantedLocked(c *wire.Command) bool {
 func (g *Group) deliver(settled <-chan struct{}, build func() []byte) error {
 	backoff := limits.MinBackoff
 	for !proc.IsClosed(settled) {
-		term := g.termNow()
+		term, sent := g.termNow(), g.holder.Age()
 		g.holder.backend.Propose(term, g.Index, build())
 		if proc.IsClosed(settled) {
 			break
 		}
 		backoff = cmp.Or(g.holder.cfg.RetryPause, backoff)
-		if !g.holder.Sleep(backoff, settled, term.Done()) {
-			return g.holder.Ctx.Err()
+		for pause := true; pause; pause = !proc.IsClosed(settled) && term.Err() == nil && g.inFlight(sent) {
+			if !g.holder.Sleep(backoff, settled, term.Done()) {
+				return g.holder.Ctx.Err()
+			}
+			backoff = min(2*backoff, limits.MaxBackoff)
 		}
-		backoff = min(2*backoff, limits.MaxBackoff)
 	}
 	return nil
+}
+
+// retryRoundTrips is how many round trips pass before a proposal is repeated. It takes two: to the leader, and on to a quorum.
+const retryRoundTrips = 3
+
+// inFlight reports whether a proposal may still be on its way. Each copy is another entry for all replicas, so early retries
+// would keep a congested path full.
+func (g *Group) inFlight(sent time.Duration) bool {
+	return g.holder.Age()-sent < retryRoundTrips*g.holder.backend.RoundTrip(g.Index)
 }

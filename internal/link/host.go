@@ -38,6 +38,7 @@ func (g group) Hears() bool {
 	return leader != 0 && g.h.Linked()
 }
 
+func (g group) RoundTrip() time.Duration                          { return 0 }
 func (g group) Barrier(context.Context) error                     { return g.h.NotReplica }
 func (g group) Transfer(context.Context, uint64) error            { return g.h.NotReplica }
 func (g group) Change(context.Context, uint64, raft.Change) error { return g.h.NotReplica }

@@ -34,6 +34,9 @@ func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
 // Hears implements holder.Backend.
 func (ls *State) Hears(group int) bool { return ls.Groups[group].Engine.Hears() }
 
+// RoundTrip implements holder.Backend.
+func (ls *State) RoundTrip(group int) time.Duration { return ls.Groups[group].Engine.RoundTrip() }
+
 // NoQuorum implements holder.Backend.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 

@@ -73,6 +73,7 @@ func (e pendingEngine) Propose(ctx context.Context, entry []byte) error {
 
 func (e pendingEngine) Barrier(ctx context.Context) error { return e.now().Barrier(ctx) }
 func (e pendingEngine) Leader() (replica, term uint64)    { return e.now().Leader() }
+func (e pendingEngine) RoundTrip() time.Duration          { return e.now().RoundTrip() }
 func (e pendingEngine) Hears() bool                       { return e.now().Hears() }
 func (e pendingEngine) Successors() []uint64              { return e.now().Successors() }
 func (e pendingEngine) Snapshotted() uint64               { return e.now().Snapshotted() }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,9 +21,14 @@ type Conn struct {
 	storage   Storage
 	election  time.Duration
 	keepalive bool // it sends and answers the frames of keepalive.go
+	compact   bool // it reads Raft messages in their compact encoding
 	verified  bool // its refusals count: see cluster.go
 
 	welcomed bool // the handshake of a dial is complete; guarded by t.mu
+
+	// bulk marks a Stream, or a connection with acknowledgements, such as a snapshot's. Its queue delays no Raft message, so its
+	// round trip is not recorded.
+	bulk atomic.Bool
 
 	writing chan struct{} // has a token during a write. A mutex would stop simulated time while a write blocks
 	scratch []byte
@@ -42,7 +48,7 @@ func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 }
 
 func (c *Conn) greeted(h *hello) {
-	c.storage, c.election, c.keepalive, c.verified = h.Storage, h.Election, h.keepalive, h.verified
+	c.storage, c.election, c.keepalive, c.compact, c.verified = h.Storage, h.Election, h.keepalive, h.compact, h.verified
 }
 
 // Close ends the connection at once, which may lose messages that were sent. It is idempotent.
@@ -55,6 +61,15 @@ func (c *Conn) Close() {
 		c.watchdog.stop()
 		_ = c.raw.Close()
 	})
+}
+
+func (c *Conn) isClosed() bool {
+	select {
+	case <-c.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // Shutdown closes the connection once the receiver has handled all messages, or ctx has ended. After a plain Close, the
@@ -110,6 +125,7 @@ func (c *Conn) RequestAck() error {
 	if !c.keepalive {
 		return nil
 	}
+	c.bulk.Store(true)
 	return c.writeFrame(kindAck, nil)
 }
 
@@ -160,6 +176,7 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 		case kind == kindRefuse:
 			return 0, nil, c.t.refused(c.replica, payload, func(*Refusal) bool { return c.verified })
 		case kind == kindAck: // the caller has handled all earlier messages
+			c.bulk.Store(true)
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err
 			}

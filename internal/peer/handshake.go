@@ -145,7 +145,7 @@ func (t *Transport) hello(to uint64, dialled string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	h := hello{Identity: t.cfg.Self, to: to, dialled: dialled, keepalive: true}
+	h := hello{Identity: t.cfg.Self, to: to, dialled: dialled, keepalive: true, compact: true}
 	h.Bootstrapped = t.bootstrapped()
 	t.cfg.Book.tell(&h, t.Heard)
 	return h.encode(), nil

@@ -74,6 +74,7 @@ type hello struct {
 
 	dialled   string // the address at which the dialler looked for the receiver
 	keepalive bool   // the sender speaks kindKeepalive and kindAck
+	compact   bool   // the sender reads Raft messages in their compact encoding
 
 	// Set by the receiver: see Transport.classify.
 	relation relation
@@ -218,6 +219,7 @@ const (
 	partFounding  = 3
 	partDialled   = 4
 	partKeepalive = 5 // empty
+	partCompact   = 6 // empty
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -246,6 +248,9 @@ func (h *hello) appendParts(b []byte) []byte {
 	if h.keepalive {
 		part(partKeepalive, nil)
 	}
+	if h.compact {
+		part(partCompact, nil)
+	}
 	return b
 }
 
@@ -269,6 +274,8 @@ func (h *hello) decodeParts(r *reader) {
 			h.dialled = part.string(maxAddress)
 		case partKeepalive:
 			h.keepalive = true
+		case partCompact:
+			h.compact = true
 		case partStarts:
 			for i := range h.roster {
 				h.roster[i].start = Start{part.uint64(), part.uint64()}

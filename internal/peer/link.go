@@ -68,6 +68,13 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	return false
 }
 
+// ReadsCompact reports whether the present connection leads to a replica that reads Raft messages in their compact encoding.
+// Releases up to 0652077 do not.
+func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.compact }
+
+// RoundTrip is Transport.RoundTrip for the link's replica.
+func (l *Link) RoundTrip() time.Duration { return l.t.RoundTrip(l.replica) }
+
 // connect waits only briefly for a dial. The sender's queue would fill meanwhile, and a replica that returns over a slow
 // path would have to read all those stale messages first.
 func (l *Link) connect(ctx context.Context) bool {

@@ -34,7 +34,7 @@ func (c *Conn) receiveStamps(payload []byte) {
 	w.mu.Lock()
 	w.stamp, w.stampedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
 	w.mu.Unlock()
-	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 {
+	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulk.Load() {
 		c.t.noteRoundTrip(c, max(now-echo, 0))
 	}
 }
@@ -49,6 +49,15 @@ type latency struct {
 type roundTrip struct {
 	took time.Duration
 	at   time.Time
+	on   *Conn
+}
+
+// update keeps the longest round trip of all connections in one direction. Each has its own queue, so an idle one says nothing
+// about the one that carries the messages.
+func (r *roundTrip) update(next roundTrip, recent time.Time) {
+	if r.on == next.on || next.took >= r.took || !r.at.After(recent) || r.on.isClosed() {
+		*r = next
+	}
 }
 
 // mean returns the mean of the round trips that were measured after a time, and the time of the later one.
@@ -59,7 +68,7 @@ func (l *latency) mean(after time.Time) roundTrip {
 	}
 	switch {
 	case older.at.After(after):
-		return roundTrip{older.took/2 + newer.took/2, newer.at}
+		return roundTrip{took: older.took/2 + newer.took/2, at: newer.at}
 	case newer.at.After(after):
 		return newer
 	}
@@ -76,9 +85,9 @@ func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
 		l.longSince = time.Time{}
 	}
 	if c.welcomed {
-		l.outbound = roundTrip{took, now}
+		l.outbound.update(roundTrip{took, now, c}, recent)
 	} else {
-		l.inbound = roundTrip{took, now}
+		l.inbound.update(roundTrip{took, now, c}, recent)
 	}
 	if l.mean(recent).took < t.cfg.Self.Election/2 {
 		l.longSince = time.Time{}
@@ -99,6 +108,14 @@ func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 		return 0
 	}
 	return last.took
+}
+
+// RoundTrip returns the recent round trip to a replica, or 0. For one keepalive interval it may include a pause of either process.
+func (t *Transport) RoundTrip(replica uint64) time.Duration {
+	t.mu.Lock()
+	l := t.latencies[replica]
+	t.mu.Unlock()
+	return l.mean(time.Now().Add(-t.base(minSilence))).took
 }
 
 // LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.

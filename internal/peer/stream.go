@@ -20,6 +20,7 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 	if err != nil {
 		return nil, err
 	}
+	c.bulk.Store(true)
 	s := &Stream{c: c, in: bufio.NewReaderSize(c.reader(), readBuffer)}
 	if err := s.Send(nil); err != nil { // which says what the connection is for
 		c.Close()
@@ -34,6 +35,7 @@ func (t *Transport) follow(c *Conn, in *bufio.Reader) error {
 		return ErrClosed
 	}
 	t.discharge(c.replica, c.raw)
+	c.bulk.Store(true)
 	t.cfg.Stream(c.replica, &Stream{c: c, in: in})
 	return nil
 }

@@ -33,6 +33,9 @@ type Engine interface {
 	// majority, within the last election timeout. It is a hint, as Leader is.
 	Hears() bool
 
+	// RoundTrip returns the measured round trip to the leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
+	RoundTrip() time.Duration
+
 	// Transfer asks that leadership move to another replica and returns when it
 	// has moved or ctx ended.
 	Transfer(ctx context.Context, to uint64) error

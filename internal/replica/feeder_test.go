@@ -83,7 +83,7 @@ func (p *tap) pass(to io.Writer, from io.Reader) {
 		if _, err := io.CopyN(&frame, from, int64(binary.BigEndian.Uint32(header[4:]))); err != nil {
 			return
 		}
-		if peer.Kind(header[3]) == kindBatch {
+		if peer.Kind(header[3]) == kindCompactBatch {
 			p.look(frame.Bytes()[12:])
 		}
 		if _, err := to.Write(frame.Bytes()); err != nil {
@@ -93,13 +93,13 @@ func (p *tap) pass(to io.Writer, from io.Reader) {
 }
 
 func (p *tap) look(payload []byte) {
-	var batch raftpb.MessageBatch
-	if batch.Unmarshal(payload) != nil {
+	messages, err := unmarshalCompact(payload, 0, 0)
+	if err != nil {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, m := range batch.Requests {
+	for _, m := range messages {
 		if size := raftpb.GetEntrySliceSize(m.Entries); size > 0 {
 			p.portions = append(p.portions, int(size))
 		}

@@ -211,12 +211,13 @@ func FuzzMessage(f *testing.F) {
 func FuzzDecode(f *testing.F) {
 	for _, m := range plausible {
 		m.From, m.To, m.ShardID = 2, 1, 1
-		f.Add(encode(f, m), true)
+		f.Add(encode(f, m), uint8(0))
+		f.Add(encodeCompact(f, m), uint8(1))
 	}
 	part, err := new(goodChunk()).Marshal()
 	require.NoError(f, err)
-	f.Add(part, false)
-	f.Fuzz(func(t *testing.T, raw []byte, batch bool) {
+	f.Add(part, uint8(2))
+	f.Fuzz(func(t *testing.T, raw []byte, kind uint8) {
 		w := testCarrier()
 		w.message = func(b raftpb.MessageBatch) {
 			for _, m := range b.Requests {
@@ -229,11 +230,7 @@ func FuzzDecode(f *testing.F) {
 			require.Less(t, c.ChunkId, c.ChunkCount)
 			return true
 		}
-		kind := kindChunk
-		if batch {
-			kind = kindBatch
-		}
-		_ = w.receive(2, kind, raw)
+		_ = w.receive(2, []peer.Kind{kindBatch, kindCompactBatch, kindChunk}[kind%3], raw)
 	})
 }
 

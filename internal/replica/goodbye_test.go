@@ -94,7 +94,7 @@ func TestReplicaIgnoresUnknownFrames(t *testing.T) {
 	c.openAll()
 	c.propose(1, "met")
 	conn := c.frames(2, 1)
-	for kind := kindSnapshotNotice + 1; kind != 0; kind++ {
+	for kind := kindCompactBatch + 1; kind != 0; kind++ {
 		require.NoError(t, conn.Send(kind, nil))
 		require.NoError(t, conn.Send(kind, make([]byte, 1000)))
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ type shard struct {
 	session *client.Session
 
 	gatherer  gatherer
+	reads     *readQueue
 	transfers transfers
 
 	leads   atomic.Pointer[leadership]
@@ -90,7 +92,10 @@ func (s *shard) barrierTimeout() time.Duration {
 	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + waits
 }
 
-func (s *shard) Barrier(ctx context.Context) error {
+func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
+
+// readIndex makes one ReadIndex request, and waits until its index is applied.
+func (s *shard) readIndex(ctx context.Context) error {
 	r := s.r
 	if err := ctx.Err(); err != nil {
 		return err
@@ -271,6 +276,23 @@ func (s *shard) Hears() bool {
 		}
 	}
 	return 2*there > len(voters)
+}
+
+// RoundTrip leaves out slow followers, which no commit waits for.
+func (s *shard) RoundTrip() time.Duration {
+	r := s.r
+	if leader := s.addressee(); leader != r.id {
+		return r.peers.RoundTrip(leader)
+	}
+	var all []time.Duration // the leader's own is 0
+	for id := range s.Members() {
+		all = append(all, r.peers.RoundTrip(id))
+	}
+	if len(all) == 0 {
+		return 0
+	}
+	slices.Sort(all)
+	return all[len(all)/2]
 }
 
 // shardInfos returns what the engine knows of each shard, or nil once it has stopped.

@@ -32,6 +32,7 @@ const (
 	kindDelays  = peer.KindUser + 7 // how slow the sender is: raft.Delays in JSON
 
 	kindSnapshotNotice = peer.KindUser + 8 // the sender is still transferring a snapshot to the receiver: empty
+	kindCompactBatch   = peer.KindUser + 9 // the messages of a batch: see marshalCompact
 )
 
 var (
@@ -104,8 +105,8 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		return errIsolated
 	}
 	switch kind {
-	case kindBatch:
-		batch, err := w.decodeBatch(from, payload)
+	case kindBatch, kindCompactBatch:
+		batch, err := w.decodeBatch(from, kind, payload)
 		if err != nil {
 			return err
 		}
@@ -169,9 +170,18 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 
 // decodeBatch refuses what would have the engine do as if it had said it itself,
 // or as if another replica had.
-func (w *carrier) decodeBatch(from uint64, payload []byte) (raftpb.MessageBatch, error) {
+func (w *carrier) decodeBatch(from uint64, kind peer.Kind, payload []byte) (raftpb.MessageBatch, error) {
 	var batch raftpb.MessageBatch
-	if err := decode(func() error { return batch.Unmarshal(payload) }); err != nil {
+	err := decode(func() (err error) {
+		if kind == kindBatch {
+			return batch.Unmarshal(payload)
+		}
+		// The engine registers a sender only if it has an address, which the registry ignores.
+		batch = raftpb.MessageBatch{DeploymentId: w.deployment, SourceAddress: "peer", BinVer: raftio.TransportBinVersion}
+		batch.Requests, err = unmarshalCompact(payload, from, w.self)
+		return err
+	})
+	if err != nil {
 		return batch, err
 	}
 	for i := range batch.Requests {
@@ -246,6 +256,7 @@ type batchLink struct {
 	buf     []byte
 	told    *[]byte // the account that was sent last
 	acks    ackFilter
+	resends resendFilter
 }
 
 func (l *batchLink) Close() { l.link.Close() }
@@ -259,14 +270,19 @@ func (l *batchLink) SendMessageBatch(batch raftpb.MessageBatch) error {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), needless)
 	}
 	l.carrier.ties.sending(batch)
+	batch = l.resends.sending(batch, l.link.RoundTrip)
 	if batch = l.acks.sending(l.carrier.feeder.sending(batch)); len(batch.Requests) == 0 {
 		return nil
 	}
-	payload, err := marshal(&l.buf, batch.SizeUpperLimit(), batch.MarshalTo)
+	kind, encode := kindBatch, batch.MarshalTo
+	if l.link.ReadsCompact() { // if Send has to dial, and finds an earlier release, the batch is lost
+		kind, encode = kindCompactBatch, func(b []byte) (int, error) { return marshalCompact(b, batch.Requests) }
+	}
+	payload, err := marshal(&l.buf, batch.SizeUpperLimit(), encode)
 	if err != nil {
 		return err
 	}
-	l.link.Send(l.ctx, kindBatch, payload)
+	l.link.Send(l.ctx, kind, payload)
 	if account := l.carrier.account.Load(); account != nil && account != l.told {
 		l.told = account
 		l.link.Send(l.ctx, kindAccount, *account)

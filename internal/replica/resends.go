@@ -1,0 +1,55 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+// A resendFilter drops a Replicate message whose original is still in flight. At each heartbeat response of a follower that has
+// not acknowledged everything, the engine sends one again: an empty one, or all those entries. So the longer a path's queue,
+// the more it would be sent. To Raft that is a lost message, and a later heartbeat response makes up for it.
+type resendFilter struct{ last map[uint64]sentReplicate } // by shard
+
+type sentReplicate struct {
+	term, commit uint64
+	before, end  uint64 // the index before its entries, and that of the last one
+	at           time.Time
+}
+
+// sending returns a batch without the resends that come within two round trips.
+func (f *resendFilter) sending(batch raftpb.MessageBatch, roundTrip func() time.Duration) raftpb.MessageBatch {
+	if slices.ContainsFunc(batch.Requests, isReplicate) {
+		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m raftpb.Message) bool {
+			return isReplicate(m) && f.early(&m, roundTrip)
+		})
+	}
+	return batch
+}
+
+func isReplicate(m raftpb.Message) bool { return m.Type == raftpb.Replicate }
+
+func (f *resendFilter) early(m *raftpb.Message, roundTrip func() time.Duration) bool {
+	now := time.Now()
+	next := sentReplicate{term: m.Term, commit: m.Commit, before: m.LogIndex, end: m.LogIndex + uint64(len(m.Entries)), at: now}
+	if last := f.last[m.ShardID]; next.repeats(last) && now.Sub(last.at) < 2*roundTrip() {
+		return true
+	}
+	if f.last == nil {
+		f.last = make(map[uint64]sentReplicate)
+	}
+	f.last[m.ShardID] = next
+	return false
+}
+
+// repeats reports whether a message begins with the entries of the last one, or has neither entries nor a newer commit index.
+func (s sentReplicate) repeats(last sentReplicate) bool {
+	if s.term != last.term {
+		return false
+	}
+	if s.before == s.end {
+		return s.end == last.end && s.commit == last.commit
+	}
+	return s.before == last.before && last.end > last.before
+}
