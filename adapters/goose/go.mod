@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261227121339-832d2d0e3894
+	github.com/quorumlock/quorumlock v0.0.0-20261227141635-d0243e05ba38
 	github.com/stretchr/testify v1.12.1
 )
 
