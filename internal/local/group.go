@@ -39,16 +39,19 @@ func newLocalGroup(ls *State, own *holder.Group) *Group {
 	return g
 }
 
+// readRoundTrips is how many round trips a follower's read takes at most: two of its own, after two of the read before it.
+const readRoundTrips = 4
+
 // RetryRead asks the group for something that changes nothing. A try whose answer was
 // lost is repeated: reads can get lost without a word.
 func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
 	ls, begun := g.local, g.local.Age()
-	timeout := raft.Timeout{MaxFactor: 32} // it grows, since a follower's read takes two round trips
+	timeout := raft.Timeout{MaxFactor: 32} // it grows, since the round trip may be unknown
 	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
 		if err := ls.Err(); err != nil {
 			return err
 		}
-		attempt := timeout.Begin(ls.ElectionTimeout / 4)
+		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*g.Engine.RoundTrip())
 		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Allowance(raft.ReadWaits))
 		err := question(try)
 		if try.Err() != nil {

@@ -3,6 +3,7 @@ package nettest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -125,5 +126,69 @@ func TestIdleGroupsNeedLittleBandwidth(t *testing.T) {
 		before := received()
 		time.Sleep(10 * time.Second)
 		require.Less(t, (received()-before)/10, 20_000, "bytes a second, of all replicas")
+	})
+}
+
+// newSingleReadCluster has so many groups that each may have only one read in flight.
+func newSingleReadCluster(t *testing.T, size int, roundTrip time.Duration) *cluster {
+	c := newCluster(t, newNetwork(), "production", size).byMembers()
+	c.each(func(r *replica) {
+		r.options.Groups = narrowGroups
+		r.host.SetRoundTrip(roundTrip)
+	})
+	return c.up()
+}
+
+// The read that probes a new leader is lost with it. Its timeout follows the round trip to the most distant replica.
+func TestLostReadDoesNotBlockItsGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, followers := newSingleReadCluster(t, 5, election/50).roles()
+		reader, heir, distant := followers[0], followers[1], followers[3]
+		distant.slowDown(3 * election)
+		time.Sleep(5 * election)
+		require.NoError(t, leader.Admin().TransferLeadership(leader.within(5*election), heir.Status().ReplicaID, 0))
+		heir.host.Crash()
+		time.Sleep(4 * election)
+		_, err := reader.Describe(reader.within(election), nameIn("name", 0))
+		require.NoError(t, err)
+	})
+}
+
+// A read takes two round trips, and may wait as long for the one before it. That wait must not count as a lost try.
+func TestQueuedReadIsNotTakenForLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip = election / 10
+		_, followers := newSingleReadCluster(t, 3, roundTrip).roles()
+		reader, took := followers[0], make([]time.Duration, 100)
+		ctx := reader.within(time.Minute)
+		var reads sync.WaitGroup
+		for i := range took {
+			reads.Go(func() {
+				begun := time.Now()
+				if _, err := reader.Describe(ctx, nameIn("name", 0)); err != nil {
+					t.Error(err)
+				}
+				took[i] = time.Since(begun)
+			})
+			time.Sleep(47 * time.Millisecond)
+		}
+		reads.Wait()
+		require.LessOrEqual(t, slices.Max(took), 4*roundTrip)
+	})
+}
+
+// A follower that is down has no round trip, and is no part of a quorum.
+func TestLeaderDoesNotRepeatProposalsWhileAFollowerIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, followers := newProxiedCluster(t).up().roles()
+		leader.requireLocks(election)
+		followers[0].stop()
+		leader.slowDown(3 * election / 2)
+		time.Sleep(10 * election)
+		before := leader.Status().Groups[0].Applied
+		for range 5 {
+			leader.requireLocks(10 * election)
+		}
+		require.LessOrEqual(t, leader.Status().Groups[0].Applied-before, uint64(24), "it takes 19 entries with both followers")
 	})
 }

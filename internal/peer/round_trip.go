@@ -55,10 +55,12 @@ type roundTrip struct {
 // update keeps the longest round trip of all connections in one direction. Each has its own queue, so an idle one says nothing
 // about the one that carries the messages.
 func (r *roundTrip) update(next roundTrip, recent time.Time) {
-	if r.on == next.on || next.took >= r.took || !r.at.After(recent) || r.on.isClosed() {
+	if r.on == next.on || next.took >= r.took || !r.at.After(recent) || r.closed() {
 		*r = next
 	}
 }
+
+func (r *roundTrip) closed() bool { return r.on != nil && r.on.isClosed() }
 
 // mean returns the mean of the round trips that were measured after a time, and the time of the later one.
 func (l *latency) mean(after time.Time) roundTrip {
@@ -110,11 +112,18 @@ func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	return last.took
 }
 
-// RoundTrip returns the recent round trip to a replica, or 0. For one keepalive interval it may include a pause of either process.
+// RoundTrip returns for how long a request to a replica may be in flight, or 0 if that is unknown. Only open connections count,
+// since nothing is in flight on the others. For one keepalive interval it may include a short pause of either process.
 func (t *Transport) RoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
 	t.mu.Unlock()
+	if l.outbound.closed() {
+		return 0
+	}
+	if l.inbound.closed() {
+		l.inbound = roundTrip{}
+	}
 	return l.mean(time.Now().Add(-t.base(minSilence))).took
 }
 

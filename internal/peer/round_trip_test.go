@@ -38,3 +38,15 @@ func TestRoundTripIsThatOfTheCongestedConnection(t *testing.T) {
 		})
 	}
 }
+
+// A proposal that was sent on it is not in flight, and a renewal must not wait for it.
+func TestClosedConnectionHasNoRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, host := simulatedConn(t, func() {})
+		host.SetRoundTrip(700 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		require.InDelta(t, 700*time.Millisecond, conn.t.RoundTrip(2), float64(time.Millisecond))
+		conn.Close()
+		require.Zero(t, conn.t.RoundTrip(2))
+	})
+}

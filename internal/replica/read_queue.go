@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -15,8 +16,9 @@ const maxReadsInFlight = 16
 // would fill a narrow path, and delay all other messages without bound. Callers beyond the limit share the next request.
 // That is linearizable, since it is sent after all of them have called.
 type readQueue struct {
-	read  func(context.Context) error // makes one request, and has a timeout of its own
-	slots chan struct{}               // has a token for each request in flight
+	read    func(context.Context) error // makes one request, and has a timeout of its own
+	overdue func() time.Duration        // after how long a request in flight was probably lost
+	slots   chan struct{}               // has a token for each request in flight
 
 	mu   sync.Mutex
 	next *readBatch // not sent yet; nil if nobody waits for a slot
@@ -30,8 +32,8 @@ type readBatch struct {
 	err     error
 }
 
-func newReadQueue(groups int, read func(context.Context) error) *readQueue {
-	return &readQueue{read: read, slots: make(chan struct{}, max(1, maxReadsInFlight/groups))}
+func newReadQueue(groups int, read func(context.Context) error, overdue func() time.Duration) *readQueue {
+	return &readQueue{read: read, overdue: overdue, slots: make(chan struct{}, max(1, maxReadsInFlight/groups))}
 }
 
 // do returns the result of a request that was sent after the call.
@@ -81,9 +83,14 @@ func (q *readQueue) sealLocked(b *readBatch) {
 	}
 }
 
+// send waits for a slot, but not for requests that are overdue: a lost one keeps its slot until it times out.
 func (q *readQueue) send(ctx context.Context, b *readBatch) {
+	overdue := time.NewTimer(q.overdue())
+	defer overdue.Stop()
 	select {
 	case q.slots <- struct{}{}:
+		defer func() { <-q.slots }()
+	case <-overdue.C:
 	case <-ctx.Done():
 		return
 	}
@@ -91,6 +98,5 @@ func (q *readQueue) send(ctx context.Context, b *readBatch) {
 	q.sealLocked(b)
 	q.mu.Unlock()
 	b.err = q.read(ctx)
-	<-q.slots
 	close(b.done)
 }

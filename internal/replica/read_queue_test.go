@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -26,7 +27,7 @@ func newHeldReads() heldReads {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	})}
+	}, func() time.Duration { return time.Second })}
 }
 
 func (q heldReads) call(ctx context.Context) chan error {
@@ -98,5 +99,22 @@ func TestReadAfterAnAbandonedBatchIsSent(t *testing.T) {
 		q.answer(nil)
 		require.NoError(t, <-next)
 		require.Empty(t, q.requests)
+	})
+}
+
+func TestLostReadDelaysTheNextUntilItIsOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newHeldReads()
+		q.call(t.Context())
+		<-q.requests // it is lost
+		next := q.call(t.Context())
+		time.Sleep(q.overdue() - time.Millisecond)
+		require.Empty(t, q.requests)
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
+		require.Len(t, q.requests, 1)
+		q.answer(nil)
+		require.NoError(t, <-next)
+		require.Len(t, q.slots, 1, "the lost request keeps its slot")
 	})
 }

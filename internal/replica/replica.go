@@ -126,7 +126,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 	for i := range m {
 		s := &shard{r: r, id: shardOf(i), changed: make(chan struct{})}
 		s.leads.Store(&leadership{})
-		s.reads = newReadQueue(len(m), s.readIndex)
+		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
 		s.gatherer.propose, s.gatherer.isPaced = s.give, cfg.Paced
 		s.fsm = &fsm{machine: m[i], reporter: r.reporter, committed: s.gatherer.committed, seen: r.forwarder.seen, pair: r.pair,
 			snapshotted: s.Snapshotted, growth: growth{share: logShare(cfg, s.id), entries: snapshotEntries(cfg, s.id), wake: r.grown}}

@@ -24,9 +24,9 @@ func TestResendsWaitForTwoRoundTrips(t *testing.T) {
 		require.True(t, passes(raftpb.Message{Type: raftpb.Heartbeat, ShardID: 1, Term: 1, LogIndex: 9, Commit: 7}))
 		require.False(t, passes(replicate(1, 1, 7, 3, 7)), "the same entries, and one more")
 		require.False(t, passes(replicate(1, 1, 9, 0, 7)), "nothing new")
-		time.Sleep(2*time.Second - 1)
+		time.Sleep(2*time.Second - time.Millisecond)
 		require.False(t, passes(replicate(1, 1, 9, 0, 7)))
-		time.Sleep(1)
+		time.Sleep(time.Millisecond)
 		require.True(t, passes(replicate(1, 1, 9, 0, 7)), "the first may have been lost")
 
 		require.True(t, passes(replicate(1, 1, 9, 0, 9)), "a commit notice")

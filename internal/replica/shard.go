@@ -94,6 +94,9 @@ func (s *shard) barrierTimeout() time.Duration {
 
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
 
+// readOverdue is how long a ReadIndex request takes at most, unless it was lost.
+func (s *shard) readOverdue() time.Duration { return s.r.try/8 + 2*s.RoundTrip() }
+
 // readIndex makes one ReadIndex request, and waits until its index is applied.
 func (s *shard) readIndex(ctx context.Context) error {
 	r := s.r
@@ -278,21 +281,24 @@ func (s *shard) Hears() bool {
 	return 2*there > len(voters)
 }
 
-// RoundTrip leaves out slow followers, which no commit waits for.
+// RoundTrip leaves out followers that are slow or down, since no commit waits for them.
 func (s *shard) RoundTrip() time.Duration {
 	r := s.r
 	if leader := s.addressee(); leader != r.id {
 		return r.peers.RoundTrip(leader)
 	}
-	var all []time.Duration // the leader's own is 0
-	for id := range s.Members() {
-		all = append(all, r.peers.RoundTrip(id))
+	if longest := r.peers.LongestRoundTrip(); longest < r.try/100 {
+		return longest // every read asks, and listing the voters would double its cost
 	}
-	if len(all) == 0 {
-		return 0
+	voters := s.Members()
+	known := []time.Duration{0} // the leader's own
+	for id := range voters {
+		if took := r.peers.RoundTrip(id); took > 0 {
+			known = append(known, took)
+		}
 	}
-	slices.Sort(all)
-	return all[len(all)/2]
+	slices.Sort(known)
+	return known[min(len(voters)/2, len(known)-1)]
 }
 
 // shardInfos returns what the engine knows of each shard, or nil once it has stopped.
