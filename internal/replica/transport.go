@@ -157,15 +157,20 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 		if rule != "" {
 			return w.forged(from, "part of a snapshot", rule)
 		}
-		return w.handOver(from, "part of a snapshot", func() error {
-			if !w.chunk(chunk) {
-				return errors.New("the engine declined a part of a snapshot")
-			}
-			w.snapshots.received(&chunk)
-			return nil
-		})
+		return w.handOver(from, "part of a snapshot", func() error { return w.storeChunk(chunk) })
 	}
 	return nil // other kinds are a newer version's
+}
+
+// storeChunk gives the engine a chunk. An error closes the connection, and the sender then repeats the snapshot. So the last
+// chunk is acknowledged even if the engine declines it, as it does when it has that snapshot already. After an acknowledgement
+// the leader probes the follower's log, and learns whether the snapshot is still needed.
+func (w *carrier) storeChunk(chunk raftpb.Chunk) error {
+	if !w.chunk(chunk) && !chunk.IsLastChunk() {
+		return errors.New("the engine declined a part of a snapshot")
+	}
+	w.snapshots.received(&chunk)
+	return nil
 }
 
 // decodeBatch refuses what would have the engine do as if it had said it itself,

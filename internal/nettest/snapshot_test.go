@@ -2,6 +2,7 @@ package nettest
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,5 +57,30 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
 		defer cancel()
 		require.Error(t, ctx.Err(), "ready: %v, health: %v, sender: %s", s.Ready, s.Health, sender.warnings())
+	})
+}
+
+// The follower installs the snapshot, but the leader takes the transfer for failed, and repeats it.
+func TestFollowerCatchesUpIfItsAnswersToASnapshotAreLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newProxiedCluster(t)
+		c.each(func(r *replica) { lab.Tune(&r.options, 0, 200) })
+		leader, followers := c.up().roles()
+		laggard := followers[0]
+		laggard.stop()
+		for i := range 650 {
+			leader.hold(fmt.Sprintf("%0500d", i))
+			time.Sleep(election / 100)
+		}
+		time.Sleep(10 * election)
+		laggard.host.SetBandwidth(200 << 10)
+		laggard.start()
+		require.Eventually(t, func() bool { return strings.Contains(leader.warnings(), "receiving a snapshot") }, 10*election, election/100)
+		applied := laggard.Status().Groups[0].Applied
+		heal := c.net.Cut(laggard.host, leader.host)
+		time.Sleep(5 * election)
+		require.Greater(t, laggard.Status().Groups[0].Applied, applied+500, "it has installed the snapshot")
+		heal()
+		laggard.requireLocks(10 * election)
 	})
 }
