@@ -148,7 +148,7 @@ func (g *Group) settleReadyLocked() {
 		if !g.proposer.empty() {
 			g.dispatchLocked()
 		}
-		if f := g.holder.cfg.OnReady; f != nil {
+		if f := g.holder.cfg.OnReady; f != nil && g.holder.IsReady() {
 			f(g.holder.self)
 		}
 	}

@@ -62,7 +62,7 @@ type Config struct {
 	Groups     int
 	Quotas     *quota.Set
 	OnJeopardy func(s *Session, until time.Time) // may be nil
-	OnReady    func(self sessions.ID)            // is called for each group, with Env.Mu held; may be nil
+	OnReady    func(self sessions.ID)            // is called once all groups are ready, with Env.Mu held; may be nil
 
 	ProcessTTL  time.Duration // after which the cluster forgets a process that is not renewed; 0 for never
 	MaxSessions int           // 0 for any number
