@@ -38,7 +38,6 @@ func (g group) Hears() bool {
 	return leader != 0 && g.h.Linked()
 }
 
-func (g group) RoundTrip() time.Duration                          { return 0 }
 func (g group) Barrier(context.Context) error                     { return g.h.NotReplica }
 func (g group) Transfer(context.Context, uint64) error            { return g.h.NotReplica }
 func (g group) Change(context.Context, uint64, raft.Change) error { return g.h.NotReplica }
@@ -69,6 +68,7 @@ func (h *Host) Storages() (seen, paired map[uint64][16]byte)  { return nil, nil 
 func (h *Host) Warnings() []string                            { return nil }
 func (h *Host) Unreachable() map[uint64]error                 { return nil }
 func (h *Host) LastContacts([]uint64) map[uint64]raft.Contact { return nil }
+func (h *Host) RoundTrip(int) time.Duration                   { return 0 }
 func (h *Host) Levels() map[uint64]byte                       { return nil }
 func (h *Host) Departed() map[uint64]bool                     { return nil }
 func (h *Host) Delays() map[uint64]raft.DelayReport           { return nil }

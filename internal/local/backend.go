@@ -35,7 +35,7 @@ func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
 func (ls *State) Hears(group int) bool { return ls.Groups[group].Engine.Hears() }
 
 // RoundTrip implements holder.Backend.
-func (ls *State) RoundTrip(group int) time.Duration { return ls.Groups[group].Engine.RoundTrip() }
+func (ls *State) RoundTrip(group int) time.Duration { return ls.Host.RoundTrip(group) }
 
 // NoQuorum implements holder.Backend.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }

@@ -51,7 +51,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 		if err := ls.Err(); err != nil {
 			return err
 		}
-		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*g.Engine.RoundTrip())
+		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*ls.RoundTrip(g.Index))
 		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Allowance(raft.ReadWaits))
 		err := question(try)
 		if try.Err() != nil {

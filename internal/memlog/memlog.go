@@ -5,7 +5,6 @@ package memlog
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/raft"
@@ -105,7 +104,6 @@ func (l *Log) try(what func()) (later <-chan struct{}, err error) {
 }
 
 func (e engine) Leader() (replica, term uint64)                    { return e.l.replica, 1 }
-func (e engine) RoundTrip() time.Duration                          { return 0 }
 func (e engine) Hears() bool                                       { return true }
 func (e engine) Snapshotted() uint64                               { return 0 }
 func (e engine) Successors() []uint64                              { return nil }

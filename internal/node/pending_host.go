@@ -30,6 +30,7 @@ func (h *pendingHost) Elections() map[uint64]time.Duration { return h.now().Elec
 func (h *pendingHost) Places() map[uint64]string           { return h.now().Places() }
 func (h *pendingHost) Warnings() []string                  { return h.now().Warnings() }
 func (h *pendingHost) Unreachable() map[uint64]error       { return h.now().Unreachable() }
+func (h *pendingHost) RoundTrip(group int) time.Duration   { return h.now().RoundTrip(group) }
 func (h *pendingHost) Levels() map[uint64]byte             { return h.now().Levels() }
 func (h *pendingHost) ReportDelays(d raft.Delays)          { h.now().ReportDelays(d) }
 func (h *pendingHost) Delays() map[uint64]raft.DelayReport { return h.now().Delays() }
@@ -73,7 +74,6 @@ func (e pendingEngine) Propose(ctx context.Context, entry []byte) error {
 
 func (e pendingEngine) Barrier(ctx context.Context) error { return e.now().Barrier(ctx) }
 func (e pendingEngine) Leader() (replica, term uint64)    { return e.now().Leader() }
-func (e pendingEngine) RoundTrip() time.Duration          { return e.now().RoundTrip() }
 func (e pendingEngine) Hears() bool                       { return e.now().Hears() }
 func (e pendingEngine) Successors() []uint64              { return e.now().Successors() }
 func (e pendingEngine) Snapshotted() uint64               { return e.now().Snapshotted() }

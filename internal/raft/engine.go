@@ -33,9 +33,6 @@ type Engine interface {
 	// majority, within the last election timeout. It is a hint, as Leader is.
 	Hears() bool
 
-	// RoundTrip returns the measured round trip to the leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
-	RoundTrip() time.Duration
-
 	// Transfer asks that leadership move to another replica and returns when it
 	// has moved or ctx ended.
 	Transfer(ctx context.Context, to uint64) error
@@ -96,6 +93,9 @@ type Host interface {
 
 	// LastContacts returns when some replicas were last heard. While there is a leader, that is the leader's word.
 	LastContacts(replicas []uint64) map[uint64]Contact
+
+	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and 0 if unknown.
+	RoundTrip(group int) time.Duration
 
 	// Levels returns which feature level each other replica that is connected to this
 	// one speaks; 0 for one of a version that does not say.

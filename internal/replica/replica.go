@@ -137,6 +137,9 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 
 func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 
+// RoundTrip implements raft.Host.
+func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
+
 // Book is what this replica knows of the others.
 func (r *Replica) Book() *peer.Book { return r.where.book }
 

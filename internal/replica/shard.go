@@ -95,7 +95,7 @@ func (s *shard) barrierTimeout() time.Duration {
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
 
 // readOverdue is how long a ReadIndex request takes at most, unless it was lost.
-func (s *shard) readOverdue() time.Duration { return s.r.try/8 + 2*s.RoundTrip() }
+func (s *shard) readOverdue() time.Duration { return s.r.try/8 + 2*s.roundTrip() }
 
 // readIndex makes one ReadIndex request, and waits until its index is applied.
 func (s *shard) readIndex(ctx context.Context) error {
@@ -281,8 +281,8 @@ func (s *shard) Hears() bool {
 	return 2*there > len(voters)
 }
 
-// RoundTrip leaves out followers that are slow or down, since no commit waits for them.
-func (s *shard) RoundTrip() time.Duration {
+// roundTrip leaves out followers that are slow or down, since no commit waits for them.
+func (s *shard) roundTrip() time.Duration {
 	r := s.r
 	if leader := s.addressee(); leader != r.id {
 		return r.peers.RoundTrip(leader)

@@ -63,6 +63,7 @@ func (p *peers) Removed(id uint64) (yes bool) {
 	return yes
 }
 
+func (h host) RoundTrip(int) time.Duration { return 0 }
 func (h host) PendingWrite() time.Duration { return 0 }
 func (h host) CatchingUp() bool            { return false }
 

@@ -183,9 +183,6 @@ func (r *Replica) Leader() (uint64, uint64) {
 // Snapshotted implements raft.Engine: nothing is kept.
 func (r *Replica) Snapshotted() uint64 { return 0 }
 
-// RoundTrip implements raft.Engine: nothing is measured.
-func (r *Replica) RoundTrip() time.Duration { return 0 }
-
 func (r *Replica) Hears() bool {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
