@@ -248,6 +248,13 @@ func (s *Store) Last(shard, replica uint64) (index, term uint64) {
 	return max(n.log.last, n.snapshot.index), n.state.Term
 }
 
+// Committed returns a replica's commit index. After a restart it may be lower than before.
+func (s *Store) Committed(shard, replica uint64) uint64 {
+	s.reading.RLock()
+	defer s.reading.RUnlock()
+	return s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}).state.Commit
+}
+
 // RemoveEntriesTo implements raftio.ILogDB. The index is that of the last one to go.
 func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 	s.writing.Lock()

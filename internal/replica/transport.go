@@ -275,7 +275,7 @@ func (l *batchLink) SendMessageBatch(batch raftpb.MessageBatch) error {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), needless)
 	}
 	l.carrier.ties.sending(batch)
-	batch = l.resends.sending(batch, l.link.RoundTrip)
+	batch = l.resends.sending(l.carrier.lowerRejectHints(batch), l.link.RoundTrip)
 	if batch = l.acks.sending(l.carrier.feeder.sending(batch)); len(batch.Requests) == 0 {
 		return nil
 	}

@@ -1,0 +1,28 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+// isConflict reports whether a message rejects entries because the follower's entry before them has another term. The engine's
+// hint is the follower's last index.
+func isConflict(m raftpb.Message) bool {
+	return m.Type == raftpb.ReplicateResp && m.Reject && m.Hint >= m.LogIndex
+}
+
+// lowerRejectHints makes the leader probe next at this replica's commit index, where all logs agree. Otherwise it would step
+// back one entry per round trip, and send its whole tail each time. A hint never affects what the leader counts as replicated.
+func (w *carrier) lowerRejectHints(batch raftpb.MessageBatch) raftpb.MessageBatch {
+	if !slices.ContainsFunc(batch.Requests, isConflict) {
+		return batch
+	}
+	batch.Requests = slices.Clone(batch.Requests)
+	for i, m := range batch.Requests {
+		if isConflict(m) {
+			batch.Requests[i].Hint = min(m.Hint, w.log.Committed(m.ShardID, w.self))
+		}
+	}
+	return batch
+}
