@@ -120,8 +120,12 @@ func CheckEvery(election, ttl time.Duration) time.Duration {
 // more.
 func (g *Group) expire(due Overdue) {
 	var e wire.Entry
+	repeated := g.proposedExpiries // an expiry is proposed at each check until it is committed, and logged once
+	g.proposedExpiries = make(map[sessions.Expiry]bool)
 	for _, j := range due.Sessions[:min(len(due.Sessions), limits.MaxBatchCommands)] {
-		if g.HasSessions(j.Replica, j.Epoch) && (!due.IdleExpected || g.HasClaims(j.Replica, j.Epoch)) { // a client that has shut down is only forgotten
+		g.proposedExpiries[j] = true
+		// A client that has shut down is only forgotten.
+		if !repeated[j] && g.HasSessions(j.Replica, j.Epoch) && (!due.IdleExpected || g.HasClaims(j.Replica, j.Epoch)) {
 			g.local.Log.Info("session lease expired", "replica", j.Replica, "epoch", j.Epoch, "ttl", j.TTL)
 		}
 		e.Commands = append(e.Commands, wire.Command{

@@ -29,6 +29,8 @@ type Group struct {
 
 	// Of leaderLoop alone: closed when the last call of each kind has returned.
 	expiring, hooking chan struct{}
+
+	proposedExpiries map[sessions.Expiry]bool // of the last call of expire, which does not run concurrently
 }
 
 func newLocalGroup(ls *State, own *holder.Group) *Group {
