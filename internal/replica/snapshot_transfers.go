@@ -94,6 +94,7 @@ func (o *outgoingSnapshot) claim(ctx context.Context, first *raftpb.Chunk) (need
 		return false, context.Cause(ctx)
 	}
 	if o.group = group; group.confirmed >= first.Index {
+		group.confirmed = 0 // the follower also acknowledges a snapshot that its engine has discarded, so drop only one repetition
 		return false, nil
 	}
 	o.add(0, first.FileSize)

@@ -50,3 +50,22 @@ func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
 		})
 	}
 }
+
+// An acknowledgement does not prove that the follower's engine kept the snapshot.
+func TestAcknowledgedSnapshotIsSentAgainIfTheEngineInsists(t *testing.T) {
+	var all snapshotTransfers
+	other, err := all.begin(t.Context(), 2) // of another group: it keeps the follower's queue alive
+	require.NoError(t, err)
+	defer other.end()
+	for attempt, want := range []bool{true, false, true} {
+		o, err := all.begin(t.Context(), 2)
+		require.NoError(t, err)
+		needed, err := o.claim(t.Context(), &raftpb.Chunk{ShardID: 1, Index: 7})
+		require.NoError(t, err)
+		require.Equal(t, want, needed, "attempt %d", attempt)
+		if needed {
+			o.confirm(7)
+		}
+		o.end()
+	}
+}
