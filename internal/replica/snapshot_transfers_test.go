@@ -1,11 +1,14 @@
 package replica
 
 import (
+	"log/slog"
 	"testing"
 	"testing/synctest"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testenv"
 )
 
 func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
@@ -68,4 +71,13 @@ func TestAcknowledgedSnapshotIsSentAgainIfTheEngineInsists(t *testing.T) {
 		}
 		o.end()
 	}
+}
+
+func TestDiscardedSnapshotIsAcknowledgedAndLogged(t *testing.T) {
+	log := &testenv.Lines{}
+	w := &carrier{logger: slog.New(slog.NewTextHandler(log, nil)), first: func(string) bool { return true },
+		chunk: func(raftpb.Chunk) bool { return false }}
+	require.Error(t, w.storeChunk(raftpb.Chunk{From: 2, ChunkId: 0, ChunkCount: 2}))
+	require.NoError(t, w.storeChunk(raftpb.Chunk{From: 2, ChunkId: 1, ChunkCount: 2}))
+	require.Equal(t, 1, log.Count("snapshot discarded"), log)
 }

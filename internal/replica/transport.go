@@ -166,8 +166,12 @@ func (w *carrier) receive(from uint64, kind peer.Kind, payload []byte) error {
 // chunk is acknowledged even if the engine declines it, as it does when it has that snapshot already. After an acknowledgement
 // the leader probes the follower's log, and learns whether the snapshot is still needed.
 func (w *carrier) storeChunk(chunk raftpb.Chunk) error {
-	if !w.chunk(chunk) && !chunk.IsLastChunk() {
+	switch stored := w.chunk(chunk); {
+	case stored:
+	case !chunk.IsLastChunk():
 		return errors.New("the engine declined a part of a snapshot")
+	case w.first(fmt.Sprint(chunk.From, " snapshot discarded")):
+		w.logger.Warn("snapshot discarded: it is a duplicate, is damaged, or arrived too slowly", "peer", chunk.From)
 	}
 	w.snapshots.received(&chunk)
 	return nil
