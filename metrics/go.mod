@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorumlock v0.0.0-20261228042729-7b8c0b420482
+	github.com/quorumlock/quorumlock v0.0.0-20261228043834-ea568d09b6e8
 	github.com/stretchr/testify v1.12.1
 )
 
