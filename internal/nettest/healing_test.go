@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 )
 
 // The engine sends a non-voter no heartbeat while a read is pending, and only the response to one makes up for a lost message.
@@ -87,5 +88,32 @@ func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
 		time.Sleep(2 * election)
 		laggard.start()
 		laggard.requireLocks(election / 2)
+	})
+}
+
+// Replicas gossip how long ago they heard each other. The delay of that gossip must not make a stopped replica seem alive.
+func TestGossipDoesNotKeepAStoppedReplicaAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).byMembers()
+		c.each(func(r *replica) { r.host.SetRoundTrip(election / 5) })
+		leader, followers := c.up().roles()
+		stopped, all := followers[0].options.ReplicaID, []uint64{1, 2, 3, 4, 5}
+		followers[0].stop()
+
+		ctx, stop := context.WithCancel(t.Context())
+		var greeters sync.WaitGroup
+		defer greeters.Wait()
+		defer stop()
+		for _, r := range append(followers[1:], leader) {
+			greeters.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(election / 10) {
+					greeters.Go(func() { probe.Host(r.Node).Alive(ctx, all) })
+				}
+			})
+		}
+		time.Sleep(2*election + election/5)
+		alive := probe.Host(leader.Node).Alive(ctx, all)
+		require.False(t, alive[stopped])
+		require.Len(t, alive, 4)
 	})
 }

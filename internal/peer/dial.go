@@ -82,6 +82,7 @@ func (c *Conn) introduce(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
+	greeted := time.Now()
 	sent := writeFrame(conn, kindHello, greeting, &c.scratch)
 	var buf []byte
 	kind, payload, err := readFrame(conn, maxGreeting, &buf)
@@ -98,6 +99,7 @@ func (c *Conn) introduce(ctx context.Context, addr string) error {
 		t.refuse(conn, &h, err)
 		return err
 	}
+	t.hearGossip(&h, greeted)
 	c.greeted(&h)
 	return nil
 }

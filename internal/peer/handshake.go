@@ -129,13 +129,21 @@ func (t *Transport) admit(h *hello, dialled *Conn) error {
 		t.cutLocked(id, dialled)
 	}
 	t.meetLocked(h, dialled != nil)
-	t.hearLocked(h.Replica, 0)
-	for _, n := range h.news {
-		if n.heard >= 0 && n.replica != self.Replica {
-			t.hearLocked(n.replica, n.heard)
+	t.hearLocked(h.Replica, time.Now())
+	return nil
+}
+
+// hearGossip records when the sender of a welcome last heard the other replicas. It counts back from when the greeting was sent,
+// which is before the welcome was written. Counted from its arrival, each exchange would add its delay, and a dead replica would
+// seem to be heard for as long as the others greet each other. The age of a greeting is unknown, so only welcomes count.
+func (t *Transport) hearGossip(welcome *hello, greeted time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, n := range welcome.news {
+		if n.heard >= 0 && n.replica != t.cfg.Self.Replica {
+			t.hearLocked(n.replica, greeted.Add(-n.heard))
 		}
 	}
-	return nil
 }
 
 // hello is this replica's greeting to another, which it has dialled at an address, or "".

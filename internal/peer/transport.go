@@ -284,22 +284,22 @@ func (t *Transport) turnedAway(remote net.Addr, err error) {
 	t.cfg.Logger.Debug("connection refused", "remote", remote.String(), "err", err)
 }
 
-// hearLocked notes that a replica was heard some time ago and returns where to note
+// hearLocked notes that a replica was heard at a time, and returns where to note
 // what else is heard of it: nanoseconds since t.start. t.mu is held.
-func (t *Transport) hearLocked(replica uint64, ago time.Duration) *atomic.Int64 {
+func (t *Transport) hearLocked(replica uint64, when time.Time) *atomic.Int64 {
 	last := t.heard[replica]
 	if last == nil {
 		last = new(atomic.Int64)
 		t.heard[replica] = last
 	}
-	if at := int64(time.Since(t.start) - ago); at > last.Load() {
+	if at := int64(when.Sub(t.start)); at > last.Load() {
 		last.Store(at)
 	}
 	return last
 }
 
 // Heard returns how long ago replica was last heard, by this one or by another that
-// told this one of it when they greeted; negative for never.
+// this one has dialled; negative for never.
 func (t *Transport) Heard(replica uint64) time.Duration {
 	t.mu.Lock()
 	last := t.heard[replica]
@@ -313,7 +313,7 @@ func (t *Transport) Heard(replica uint64) time.Duration {
 // deliver hands over what arrives, until the connection ends.
 func (t *Transport) deliver(c *Conn) error {
 	t.mu.Lock()
-	heard := t.hearLocked(c.replica, 0)
+	heard := t.hearLocked(c.replica, time.Now())
 	t.mu.Unlock()
 	in := bufio.NewReaderSize(c.reader(), readBuffer)
 	var buf []byte

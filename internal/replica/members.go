@@ -162,8 +162,9 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 // lately tells whether this replica, or one that it has greeted, heard another within the two election timeouts
 // before a round of greetings began, or since. The round itself may have taken longer than that.
 func (r *Replica) lately(replica uint64, begun time.Time) bool {
+	window := 2*r.try + time.Since(begun) // measured first, so that a pause between the two readings does not widen it
 	ago := r.peers.Heard(replica)
-	return ago >= 0 && ago < 2*r.try+time.Since(begun)
+	return ago >= 0 && ago < window
 }
 
 func (r *Replica) Zone(replica uint64) string {
