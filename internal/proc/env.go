@@ -102,22 +102,18 @@ func (e *Env) Age() time.Duration { return e.Clock.Since(e.start) }
 // its process take.
 func (e *Env) LossTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
 
-// Sleep waits for d, or until one of the channels closes; it reports whether the
+// Sleep waits for d, or until one of up to three channels closes; it reports whether the
 // node goes on.
 func (e *Env) Sleep(d time.Duration, or ...<-chan struct{}) bool {
 	t := e.Clock.Timer(d)
 	defer t.Stop()
-	var a, b <-chan struct{}
-	if len(or) > 0 {
-		a = or[0]
-	}
-	if len(or) > 1 {
-		b = or[1]
-	}
+	var wake [3]<-chan struct{}
+	copy(wake[:], or)
 	select {
 	case <-t.C:
-	case <-a:
-	case <-b:
+	case <-wake[0]:
+	case <-wake[1]:
+	case <-wake[2]:
 	case <-e.Ctx.Done():
 	}
 	return e.Ctx.Err() == nil

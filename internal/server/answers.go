@@ -166,7 +166,7 @@ func (w *answering) run() {
 	case w.question.What == protocol.AskWatch:
 		w.tellEvents()
 	case w.question.What == protocol.AskHosted:
-		w.s.reply(w.s.srv.answerHosted(w.ctx, w.question))
+		w.s.reply(w.s.answerHosted(w.ctx, w.question))
 	default:
 		w.tellLocks()
 	}

@@ -32,10 +32,13 @@ const HostedLevel = 7
 type hosting struct {
 	srv    *Server
 	caller *link.Caller
+	relay  *proc.Broadcast // in a slot, signals each entry of the replica that relays the calls; otherwise nil
 }
 
 // Hosting returns the hosted sessions of a caller.
-func (srv *Server) Hosting(caller *link.Caller) link.NumberedHosting { return hosting{srv, caller} }
+func (srv *Server) Hosting(caller *link.Caller) link.NumberedHosting {
+	return hosting{srv: srv, caller: caller}
+}
 
 // Open implements link.NumberedHosting, as all exported methods of hosting.
 func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {

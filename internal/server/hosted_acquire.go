@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -57,7 +58,7 @@ func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 // acquire serves a request by wire.Take or wire.Rejoin.
 func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
 	srv := h.srv
-	x := hostedCall{srv: srv, number: c.Number, begun: srv.Trust()}
+	x := hostedCall{srv: srv, relay: h.relay, number: c.Number, begun: srv.Trust()}
 	r, err := srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options.([]holder.AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
@@ -94,6 +95,9 @@ type hostedCall struct {
 	number  uint64        // the caller's; 0 for none
 	news    chan struct{} // has a token when something was done to the session's claim
 	counted *charge       // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
+
+	relay      *proc.Broadcast // see hosting
+	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal fell due; nil while none is due
 
 	asked    spoken // by which it made or found the claim
 	timedOut bool   // it has asked to end the wait
@@ -179,7 +183,7 @@ func (x *hostedCall) ask(ctx context.Context, op wire.Op) error {
 	c := x.session.about(op, x.request.Name, x.number)
 	c.Mode, c.Wait, c.Limit = uint8(o.Mode), x.until > x.begun, uint64(o.MaxQueue)
 	c.More.Permits, c.More.Of, c.More.Delay, c.More.Value = uint64(o.Permits), uint64(o.Limit), holder.Milliseconds(o.Delay), o.Value
-	x.sent = x.srv.Trust()
+	x.sent, x.relayAlive = x.srv.Trust(), nil
 	said, err := x.srv.speakInAll(ctx, x.session, x.group, c)
 	if said.hold != 0 { // also if the session is over in another group, or there is no answer from there
 		x.asked = said
@@ -199,7 +203,25 @@ func (x *hostedCall) ended() error {
 }
 
 // due is when the session is to be renewed. The call of a numbered session returns then: only its caller may do that.
-func (x *hostedCall) due() time.Duration { return x.sent + sessions.RenewEvery(x.session.ttl) }
+func (x *hostedCall) due() time.Duration {
+	every := sessions.RenewEvery(x.session.ttl)
+	if x.relay != nil && !x.session.numbered { // it then waits for the relay's own renewal, which must not come just too early
+		every /= 2
+	}
+	return x.sent + every
+}
+
+// mayRenew reports whether a renewal that is due may be sent. The link of a relay that has crashed stays open until a
+// timeout, so a relayed wait is renewed only when the relay is heard from.
+func (x *hostedCall) mayRenew() bool {
+	if x.relay == nil {
+		return true
+	}
+	if x.relayAlive == nil {
+		x.relayAlive = x.relay.Wait()
+	}
+	return proc.IsClosed(x.relayAlive)
+}
 
 // wait waits for news, and does what is due: it ends the wait when its time is over, and renews a session without numbers
 // with its wait. One that only tries waits for the word of a process that may have the lock idle.
@@ -212,21 +234,24 @@ func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
 		x.timedOut = true
 		_, err := x.group.speak(ctx, c)
 		return err
-	case now >= x.due() && !x.session.numbered:
+	case now >= x.due() && !x.session.numbered && x.mayRenew():
 		_, err := x.srv.speakInAll(ctx, x.session, x.group, x.session.about(wire.Renew, x.request.Name, own.seq))
 		if err == nil {
-			x.sent = now
+			x.sent, x.relayAlive = now, nil
 		}
 		return err
 	}
 	pause := x.due() - now
-	if !x.session.numbered {
+	switch {
+	case x.relayAlive != nil:
+		pause = x.session.ttl
+	case !x.session.numbered:
 		pause = x.srv.untilRound(x.session.ttl, pause)
 	}
 	if !own.tries {
 		pause = min(pause, x.until-now)
 	}
-	if !x.srv.Sleep(pause, x.news, ctx.Done()) {
+	if !x.srv.Sleep(pause, x.news, ctx.Done(), x.relayAlive) {
 		return x.srv.Err()
 	}
 	return nil

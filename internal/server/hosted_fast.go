@@ -117,10 +117,10 @@ func (h hosting) closeInSlots(ctx context.Context, secret string) error {
 }
 
 // answerHosted answers as the owner of the slot.
-func (srv *Server) answerHosted(ctx context.Context, q protocol.Question) protocol.Answer {
+func (s *served) answerHosted(ctx context.Context, q protocol.Question) protocol.Answer {
 	var a protocol.HostedAnswer
 	var err error
-	h := hosting{srv, &link.Caller{Host: "hosted, " + q.Hosted.Guest, Quotas: q.Hosted.Quotas, MaxClients: math.MaxInt}}
+	h := hosting{s.srv, &link.Caller{Host: "hosted, " + q.Hosted.Guest, Quotas: q.Hosted.Quotas, MaxClients: math.MaxInt}, &s.entries}
 	a.Grant, err = h.inSlot(ctx, q.Hosted)
 	switch {
 	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):

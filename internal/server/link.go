@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/mux"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -36,6 +37,7 @@ type served struct {
 	streams   map[uint64]*answering // questions with many answers, by number; of who reads alone, as the next one
 	passed    time.Duration         // when a renewal was passed on last
 	listing   sync.Mutex            // held while a list is read for it
+	entries   proc.Broadcast        // signals each entry that it sends to a slot
 	work      sync.WaitGroup
 	body      []byte     // of whoever sends: room for notices
 	near      bool       // it is in this process

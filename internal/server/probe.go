@@ -11,5 +11,5 @@ import (
 
 // ProbeOpenHosted does what a call does that has found its hosted session unknown in a slot.
 func ProbeOpenHosted(ctx context.Context, srv *Server, q *protocol.HostedQuestion) error {
-	return hosting{srv, &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
+	return hosting{srv: srv, caller: &link.Caller{MaxClients: 1000}}.openInSlot(ctx, q)
 }

@@ -139,6 +139,7 @@ func (s *served) here(apply func() error) error {
 	s.writing = true
 	s.srv.Mu.Unlock()
 	err := apply()
+	s.entries.Notify()
 	if writes {
 		s.writeFor(4)
 	}
