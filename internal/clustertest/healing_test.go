@@ -324,11 +324,7 @@ func TestAnotherListIsNotAdmitted(t *testing.T) {
 	c.Open(4)
 	c.AwaitSummary(4, quorumlock.HealthStarting, "a running cluster has a member at this address")
 	c.Close(4)
-	o.Peers, o.ElectionTimeout = peers[1:], c.Options[0].ElectionTimeout
-	c.Open(4)
-	c.AwaitSummary(4, quorumlock.HealthStarting, "this replica's are only 4")
-	c.Close(4)
-	o.Address = testenv.FreeAddresses(t, 1)[0]
+	o.Address, o.ElectionTimeout = testenv.FreeAddresses(t, 1)[0], c.Options[0].ElectionTimeout
 	o.Peers = append(slices.Clone(peers[:4]), o.Address)
 	c.Open(4)
 	c.AwaitSummary(4, quorumlock.HealthStarting, "is not among its Peers")

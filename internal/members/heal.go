@@ -19,10 +19,11 @@ import (
 // itself knows that it has caught up, so it makes these changes. docs/design/healing.md has the argument.
 type healer struct {
 	*Roster
-	size     int      // how many addresses are listed
+	list     *peerList
 	replaces []uint64 // who had this replica's address when it was admitted
 
-	leaving map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
+	leaving  map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
+	unlisted []uint64        // the voters that the list has no place for, as of the last look
 }
 
 // AwaitVote waits until this replica votes in every group, if it has a list of addresses.
@@ -45,11 +46,9 @@ func (h *healer) run() {
 	if h.local.Holder.Ready(h.Ctx) != nil {
 		return
 	}
-	if !h.persist(h.getVotes, func(err error) { h.monitor.SetWait(replica.Wait{Reason: "waiting for a vote: " + err.Error()}) }) {
-		return
+	if h.persist(h.getVotes, "a vote") && h.persist(h.removeReplaced, "the removal of its predecessor") {
+		h.noteVote()
 	}
-	h.noteVote()
-	h.persist(h.removeReplaced, func(err error) { h.Log.Debug("replaced replica not removed yet", "err", err) })
 }
 
 // noteVote makes the replica ready.
@@ -59,12 +58,12 @@ func (h *healer) noteVote() {
 }
 
 // persist repeats a step until it succeeds, and reports false if the node ends first.
-func (h *healer) persist(step func() error, onError func(error)) bool {
+func (h *healer) persist(step func() error, awaited string) bool {
 	for err := step(); err != nil; err = step() {
 		if h.Err() != nil {
 			return false
 		}
-		onError(err)
+		h.monitor.SetWait(replica.Wait{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
 		h.Sleep(h.ElectionTimeout / 4)
 	}
 	return true
@@ -96,6 +95,7 @@ func (h *healer) getVotes() error {
 	if err := proc.Parallel(h.groups, (*memberGroup).mayVote); err != nil {
 		return err
 	}
+	h.unlisted, _ = h.list.removable(all[0]) // Status.Warnings has the reason if there are none
 	if err := h.newChange().each(h.Ctx, h.nextForVote); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 		return nil, false, fmt.Errorf("%w: %d", errs.ErrNotMember, id)
 	case m.Votes(id):
 		return nil, true, nil
-	case voters < h.size, voters < limits.MaxVoters && len(displaced) == 0:
+	case voters < limits.MaxVoters && (len(displaced) == 0 || voters%2 == 0): // with an odd number, another vote raises the quorum
 		if len(displaced) > 0 {
 			if err := h.zoneGain(m, displaced[0]); err != nil {
 				return nil, false, err
@@ -133,8 +133,8 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 }
 
 // displaced returns the voters whose vote this replica may take: those at its own address, or else those whose removal is half
-// done, or else those that share an address with another voter. The last kind is left when a replica has moved to a lost one's address, or when another newcomer has
-// taken the vote that this one freed.
+// done or whose address has left the list, or else those that share an address with another voter. The last kind is left when a
+// replica has moved to a lost one's address, or when another newcomer has taken the vote that this one freed.
 func (h *healer) displaced(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
 		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.Votes(id) })
@@ -142,19 +142,16 @@ func (h *healer) displaced(m raft.Membership) []uint64 {
 	if own := votersAt(h.monitor.address); len(own) > 0 {
 		return own
 	}
-	if half := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.leaving[id] }); len(half) > 0 {
-		return half
+	if gone := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.leaving[id] && !slices.Contains(h.unlisted, id) }); len(gone) > 0 {
+		return gone
 	}
 	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
 }
 
 // removal returns the change that removes a member, or why that must wait. The change is conditional on m.
 func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
-	switch {
-	case alive[id] && !h.leaving[id]:
+	if alive[id] && !h.leaving[id] {
 		return nil, false, h.stillHeard(id)
-	case m.Votes(id) && len(m.Voters()) < h.size:
-		return nil, false, fmt.Errorf("only %v vote, and a voter is removed only from %d", m.Voters(), h.size)
 	}
 	if err := errors.Join(removable(m, id, alive), h.zoneGain(m, id)); err != nil {
 		return nil, false, err
@@ -162,15 +159,18 @@ func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*
 	return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 }
 
-// zoneGain refuses to give this replica another's vote if the loss of this replica's zone would then lose quorum.
+// zoneGain refuses to give this replica another's vote if the loss of this replica's zone would then lose quorum. Only the
+// zone's live voters count, since the successor of another lost one may start anywhere.
 func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
 	host, self := h.local.Host, h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
 	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
 		return nil
 	}
-	all := max(len(voters), h.size)
-	elsewhere := all - len(slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone }))
+	all := max(len(voters), len(h.list.peers))
+	neighbours := slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone })
+	alive := host.Alive(h.Ctx, neighbours)
+	elsewhere := all - len(slices.DeleteFunc(neighbours, func(id uint64) bool { return !alive[id] }))
 	if 2*elsewhere > all && 2*(elsewhere-1) <= all {
 		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
 			"or run `quorumlock members remove %[1]d`", lost, zone)
@@ -189,9 +189,6 @@ func (h *healer) removeReplaced() error {
 			at := h.local.Host.Places()[id]
 			if moved := at != "" && !peer.SameAddress(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
 				return nil, true, nil
-			}
-			if m.Votes(id) && len(m.Voters()) < h.size {
-				return h.removal(m, id, nil) // which refuses, so nobody need be greeted
 			}
 			return h.removal(m, id, h.local.Host.Alive(h.Ctx, append(m.IDs(), id)))
 		})

@@ -29,19 +29,22 @@ func TestHealingAfterAMove(t *testing.T) {
 	})
 }
 
-// Newcomers take the free votes first. A lost voter stays until five vote.
-func TestHealingRemovesOnlyFromFiveVoters(t *testing.T) {
+// A free vote does not save the lost voter.
+func TestHealingWithFreeVotes(t *testing.T) {
 	runListed(t, 1, 3, func(t *testing.T, c *listed) {
 		for _, id := range []uint64{4, 5} {
 			c.crash(c.machines[id])
 			require.NoError(t, c.machines[1].node.Admin().RemoveReplica(simtest.Soon(t), id))
 		}
 		c.replace(1, c.machines[3])
-		c.requireVoters(1, 2, 3, 6)
+		c.requireVoters(1, 2, 6)
 		c.replace(1, c.machines[4])
 		c.requireVoters(1, 2, 6, 7)
+		c.replace(1, c.machines[4])
+		require.NoError(t, <-c.machines[4].ready)
+		require.NotContains(t, c.votes()[2], uint64(7), "its predecessor is a member still")
 		c.replace(1, c.machines[5])
-		c.requireVoters(1, 2, 6, 7, 8)
+		c.requireVoters(1, 2, 6, 8, 9)
 	})
 }
 

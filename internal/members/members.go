@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/check"
@@ -30,6 +31,7 @@ type Roster struct {
 	minLevel byte           // see raft.Identity; likewise
 
 	voting       chan struct{} // closed once a replica with a list of addresses votes
+	reconciled   atomic.Bool   // no removal was half done at the last look, and the members have not changed since
 	applications applications
 	history      history
 	timeouts     timeouts
@@ -50,7 +52,8 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.storage, ro.minLevel = id.Storage, id.MinLevel
 	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
-		h := &healer{Roster: ro, size: len(cfg.Peers), replaces: id.Replaces}
+		list := &peerList{Roster: ro, peers: cfg.Peers}
+		h := &healer{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {
 			h.noteVote()
 		} else {
@@ -58,6 +61,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 			ro.Goroutines.Go(h.run)
 		}
 		ro.Goroutines.Go(ro.historyLoop)
+		ro.Goroutines.Go(list.reconcileLoop)
 	}
 	ro.Goroutines.Go(func() { ro.memberLoop(wantsVote) })
 	ro.Goroutines.Go(ro.levelLoop)
@@ -69,6 +73,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 func (ro *Roster) OnMembers() {
 	proc.Signal(ro.moved)
 	proc.Signal(ro.history.moved)
+	ro.reconciled.Store(false)
 }
 
 // OnDeparted is called by the engine when another replica has said goodbye.
@@ -95,6 +100,7 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 		return
 	}
 	var warned []risk
+	logged := "" // why there is no vote yet
 	for pause := time.Duration(0); ro.Sleep(pause, ro.moved); {
 		pause = MemberPause
 		risks := ro.monitor.risks(ro.groups[0].Engine.Members())
@@ -107,7 +113,10 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 		if wantsVote {
 			done, err := ro.takeVotes()
 			if err != nil {
-				ro.Log.Debug("no vote yet", "err", err)
+				if err.Error() != logged && ro.Err() == nil {
+					logged = err.Error()
+					ro.Log.Info("no vote yet", "err", err)
+				}
 				pause = ro.ElectionTimeout
 			}
 			wantsVote = !done

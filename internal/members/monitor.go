@@ -37,6 +37,8 @@ type Monitor struct {
 	wait        atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
 	waitWarning time.Duration                // at which age an unchanged wait is warned of; 0 once it was. Of SetWait alone
 	heals       bool                         // it has a list of addresses
+	advice      atomic.Value                 // the string of the last OnNoMajority
+	listRisk    atomic.Value                 // a string that says how the members differ from the list, and which step is missing
 }
 
 // NewMonitor returns the monitor of a replica with these options.
@@ -76,6 +78,9 @@ func (mon *Monitor) SetWait(w replica.Wait) {
 		mon.Log.Info("not ready yet", "health", w.Reason)
 	}
 }
+
+// OnNoMajority implements raft.Events.NoMajority. A replica that has no log yet cannot count the voters itself.
+func (mon *Monitor) OnNoMajority(advice string) { mon.advice.Store(advice) }
 
 // Poll implements health.Source.
 func (mon *Monitor) Poll() locktype.Health {
@@ -199,8 +204,11 @@ func (mon *Monitor) markFailed(h *locktype.Health) bool {
 
 // explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
 func (mon *Monitor) explain(h *locktype.Health) {
+	advice, _ := mon.advice.Load().(string)
 	switch w := mon.wait.Load(); {
 	case mon.blameDisk(h):
+	case w != nil && h.Voters == 0 && advice != "":
+		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
 	case w != nil && h.Voters == 0:
 		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoMajority {
 			h.Level = locktype.HealthNoMajority

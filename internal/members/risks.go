@@ -14,7 +14,8 @@ type risk struct{ about, what string }
 
 // risks are those that this replica sees.
 func (mon *Monitor) risks(voters map[uint64]string) (all []risk) {
-	for _, r := range []risk{{"zones", mon.zoneRisk(voters)}, {"election timeouts", mon.electionRisk()}, {"addresses", mon.addressRisk()}} {
+	listRisk, _ := mon.listRisk.Load().(string)
+	for _, r := range []risk{{"zones", mon.zoneRisk(voters)}, {"election timeouts", mon.electionRisk()}, {"addresses", mon.addressRisk()}, {"peers", listRisk}} {
 		if r.what != "" {
 			all = append(all, r)
 		}

@@ -71,7 +71,8 @@ func (n *Node) OpenSession(ctx context.Context, opts ...holder.SessionOption) (*
 func (n *Node) Status() locktype.Status {
 	var s locktype.Status
 	n.role.addStatus(&s)
-	s.Ready = n.holder.IsReady() && s.Health.Level != locktype.HealthNoMajority && s.Health.Level != locktype.HealthStarting
+	cannotLock := []locktype.HealthLevel{locktype.HealthStarting, locktype.HealthNoMajority, locktype.HealthFailed}
+	s.Ready = n.holder.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
 	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}

@@ -52,6 +52,10 @@ func (h *pendingHost) Alive(ctx context.Context, ids []uint64) map[uint64]bool {
 	return h.now().Alive(ctx, ids)
 }
 
+func (h *pendingHost) PeerLists(ctx context.Context) map[uint64][]string {
+	return h.now().PeerLists(ctx)
+}
+
 func (h *pendingHost) Connect(ctx context.Context, id uint64) (raft.Stream, error) {
 	return h.now().Connect(ctx, id)
 }

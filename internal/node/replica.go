@@ -107,7 +107,7 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 func (r *replicaRole) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
 	return r.open(engine, r.local.Machines(), raft.Events{
 		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
-		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.roster.Admit,
+		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.roster.Admit, NoMajority: r.monitor.OnNoMajority,
 	})
 }
 

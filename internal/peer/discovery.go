@@ -36,12 +36,13 @@ type Standing struct {
 	Groups  int     `json:"groups"`
 	Level   byte    `json:"level"`
 
+	Peers []string `json:"peers,omitempty"` // a replica of 0652077 does not say
+
 	// Of an empty directory.
-	Peers     []string `json:"peers,omitempty"`
-	Backup    string   `json:"backup,omitempty"`    // the sum of the one that it would restore
-	Confirmed string   `json:"confirmed,omitempty"` // the founding that it has agreed to
-	Seen      string   `json:"seen,omitempty"`      // the founding that its last round would make
-	Heard     bool     `json:"heard,omitempty"`     // of a cluster, so it only joins
+	Backup    string `json:"backup,omitempty"`    // the sum of the one that it would restore
+	Confirmed string `json:"confirmed,omitempty"` // the founding that it has agreed to
+	Seen      string `json:"seen,omitempty"`      // the founding that its last round would make
+	Heard     bool   `json:"heard,omitempty"`     // of a cluster, so it only joins
 
 	// Of a replica.
 	Replica   uint64     `json:"replica,omitempty"`
@@ -50,6 +51,7 @@ type Standing struct {
 	Unmet     bool       `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
 	Dir       string     `json:"dir,omitempty"`    // for the command that recovers
 	Admits    bool       `json:"admits,omitempty"` // it has a list of addresses
+	Voters    []uint64   `json:"voters,omitempty"` // of the first group, as far as it has the log
 	Quorum    bool       `json:"quorum,omitempty"`
 	Leads     bool       `json:"leads,omitempty"`
 	Admission *Admission `json:"admission,omitempty"`

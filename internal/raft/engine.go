@@ -70,6 +70,10 @@ type Host interface {
 	// this one or by one that answers. It asks all of them.
 	Alive(ctx context.Context, replicas []uint64) map[uint64]bool
 
+	// PeerLists asks the addresses in Options.Peers, and returns the list of each other replica that answers. It is empty
+	// for one without a list, or of an earlier release.
+	PeerLists(ctx context.Context) map[uint64][]string
+
 	// Zone returns the zone that a replica said that it is in, or "".
 	Zone(replica uint64) string
 
@@ -172,6 +176,8 @@ type Events struct {
 	Connected func(from uint64, s Stream)
 	// Admit is asked to make an empty directory a member. It may block for up to a second, and call the Host.
 	Admit func(Applicant) Admission
+	// NoMajority is called with advice when too few voters answer at the listed addresses, and with "" when that has ended.
+	NoMajority func(advice string)
 }
 
 // A Stream carries frames between two replicas, whole and in order, until one end closes it. One call of

@@ -3,7 +3,10 @@ package replica
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
 // ReplaceCommand is the command that replaces a dead replica by a new one at an address.
@@ -24,7 +27,29 @@ func RecoveryAdvice(backup string) string {
 	}
 	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
 		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
-		`Options.Cluster (QUORUMLOCK_CLUSTER): see docs/OPERATIONS.md, "restore after losing quorum"`
+		"Options.Cluster (QUORUMLOCK_CLUSTER). With neither a disk nor a backup, wait for the longest session TTL and start without Options.Restore, which forgets claimed ticks: " +
+		`see docs/OPERATIONS.md, "restore after losing quorum"`
+}
+
+// recoveryAdvice is RecoveryAdvice for a process without a vote, or "" if enough voters answer it to elect a leader.
+func recoveryAdvice(answers []answer, listed int) string {
+	replicas := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return !a.isReplica() })
+	informed := slices.DeleteFunc(slices.Clone(replicas), func(a answer) bool { return len(a.Voters) == 0 })
+	if len(informed) == 0 { // replicas of 0652077 name no voters
+		if 2*len(replicas) > listed {
+			return ""
+		}
+		informed = replicas
+	}
+	backup := ""
+	for _, a := range informed {
+		present := slices.DeleteFunc(slices.Clone(replicas), func(other answer) bool { return !slices.Contains(a.Voters, other.Replica) })
+		if a.Quorum || 2*len(present) > len(a.Voters) {
+			return ""
+		}
+		backup = fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)
+	}
+	return RecoveryAdvice(peer.Printable(backup))
 }
 
 var plainWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)

@@ -108,7 +108,7 @@ func (n *Newcomer) standing(peer.Query) peer.Standing {
 	defer n.dir.mu.Unlock()
 	f := &n.dir.discovery
 	s := n.cfg.standing(f.Storage)
-	s.Peers, s.Backup, s.Seen = n.cfg.Peers, n.cfg.Backup, n.seen
+	s.Backup, s.Seen = n.cfg.Backup, n.seen
 	if s.Heard = f.Heard; len(f.Founders) > 0 {
 		s.Confirmed = f.Founding
 	}

@@ -43,20 +43,18 @@ func (n *Newcomer) unadmitted(answers []answer) Wait {
 		return Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart one with it"}
 	}
 	var states []string
-	replicas, backup := 0, ""
 	for _, a := range answers {
 		state := "empty"
 		if a.isReplica() {
-			state, backup = fmt.Sprint("replica ", a.Replica), fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)
-			replicas++
+			state = fmt.Sprint("replica ", a.Replica)
 		} else if a.err != nil {
 			state = a.err.Error()
 		}
 		states = append(states, a.address+": "+state)
 	}
-	reason := "this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")"
-	if 2*replicas > len(n.cfg.Peers) { // an election
-		return Wait{Reason: peer.Printable(reason)}
+	reason := peer.Printable("this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")")
+	if advice := recoveryAdvice(answers, len(n.cfg.Peers)); advice != "" {
+		return Wait{Reason: reason + ". " + advice, NoMajority: true}
 	}
-	return Wait{Reason: peer.Printable(reason) + ". " + RecoveryAdvice(peer.Printable(backup)), NoMajority: true}
+	return Wait{Reason: reason}
 }

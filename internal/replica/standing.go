@@ -12,7 +12,7 @@ import (
 
 // standing is the part of an answer that replicas and empty directories share.
 func (c *Config) standing(storage peer.Storage) peer.Standing {
-	return peer.Standing{Cluster: c.Cluster, Address: c.Address, Storage: storage, Groups: c.Groups, Level: c.Level}
+	return peer.Standing{Cluster: c.Cluster, Address: c.Address, Storage: storage, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
 }
 
 // standing answers an empty directory, or a replica that looks for the others.
@@ -29,6 +29,7 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 	}
 	leader, _ := r.shards[0].Leader()
 	s.Admits, s.Quorum, s.Leads = len(cfg.Peers) > 0 && admit != nil, r.shards[0].Hears(), leader == r.id
+	s.Voters = ids(r.shards[0].Members())
 	if !s.Admits || q.Applicant == nil {
 		return s
 	}
@@ -53,8 +54,6 @@ func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error)
 		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", there.address, there.err)
 	case there.Storage != a.Storage || there.isReplica():
 		return raft.Applicant{}, fmt.Errorf("another process answers at %s", there.address)
-	case len(there.Peers) < len(cfg.Peers): // it would remove a voter from too few
-		return raft.Applicant{}, fmt.Errorf("its Peers are %q, and this replica's are only %d", cfg.Peers, len(there.Peers))
 	case there.Groups != cfg.Groups:
 		return raft.Applicant{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, there.Groups)
 	default:
@@ -74,13 +73,38 @@ func (r *Replica) searchPeers(cfg *Config) {
 			return
 		}
 		if r.shards[0].Hears() || r.carrier.isolated.Load() {
+			r.reportNoMajority("")
 			continue
 		}
-		found := replicasAmong(survey(context.Background(), r.peers, cfg), r.self.Founding)
-		if moved := r.where.find(found); len(moved) > 0 {
+		answers := survey(context.Background(), r.peers, cfg)
+		if moved := r.where.find(replicasAmong(answers, r.self.Founding)); len(moved) > 0 {
 			r.greet(context.Background(), moved)
 		}
+		r.reportNoMajority(recoveryAdvice(answers, len(cfg.Peers)))
 	}
+}
+
+func (r *Replica) reportNoMajority(advice string) {
+	r.mu.Lock()
+	report := r.events.NoMajority
+	r.mu.Unlock()
+	if report != nil {
+		report(advice)
+	}
+}
+
+func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
+	if !r.enter() {
+		return nil
+	}
+	defer r.leave()
+	lists := make(map[uint64][]string)
+	for _, a := range survey(ctx, r.peers, &Config{Peers: r.where.listed, Address: r.self.Address, ElectionTimeout: r.try}) {
+		if a.isReplica() && !peer.FoundedApart(a.Founding, r.self.Founding) {
+			lists[a.Replica] = a.Peers
+		}
+	}
+	return lists
 }
 
 // pairFounders binds the initial ids to the storages that all have confirmed, before the first greeting. So they need no log

@@ -35,6 +35,9 @@ func (h host) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
 	return alive
 }
 
+// PeerLists finds nobody, since a simulated log has no addresses to ask.
+func (h host) PeerLists(context.Context) map[uint64][]string { return nil }
+
 func (h host) Zone(replica uint64) (zone string) {
 	h[0].sim.Peers.note(func(p *peers) { zone = p.zones[replica] })
 	return zone
