@@ -243,4 +243,14 @@ func (d *directory) removedError() error {
 		raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
 }
 
+// refusal adds the repair to what is wrong with a file. An older copy is no repair: it lacks what the replica has promised since.
+func (d *directory) refusal(damage error) error {
+	instead := "replace it by a replica with a new id (ReplaceReplica)"
+	if _, err := os.Stat(d.file(discoveryName)); d.heals || err == nil { // an inspection has no options to go by
+		instead = "set " + d.path + " aside and restart with an empty directory"
+	}
+	return fmt.Errorf("%w: %w. Put back the files as this replica left them, or give it up: %s. Without a majority of others, restore a backup",
+		ErrDirectory, damage, instead)
+}
+
 func (d *directory) file(name string) string { return filepath.Join(d.path, name) }

@@ -7,11 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"syscall"
 	"time"
 
 	"github.com/lni/vfs"
 )
+
+// engineFS holds the engine's files other than the log. Tests replace it.
+var engineFS = vfs.Default
 
 // engineFiles are the files that the engine writes beside the log: snapshots, and what
 // it says of itself. It stops the process over every error with them, also over those
@@ -100,7 +104,39 @@ func (e *engineFiles) OpenForAppend(name string) (vfs.File, error) {
 
 // RemoveAll implements vfs.FS.
 func (e *engineFiles) RemoveAll(name string) error {
-	return e.with(name, func() error { return e.FS.RemoveAll(name) })
+	return e.with(name, func() error {
+		if err := e.emptyPending(name); err != nil {
+			return err
+		}
+		return e.FS.RemoveAll(name)
+	})
+}
+
+// emptyPending removes the state from dir if that is a snapshot which the log may not record. If its flag went first, a crash
+// could leave what looks like a snapshot whose record was lost.
+func (e *engineFiles) emptyPending(dir string) error {
+	if !snapshotName.MatchString(filepath.Base(dir)) {
+		return nil
+	}
+	if _, err := e.FS.Stat(filepath.Join(dir, snapshotPending)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := e.FS.RemoveAll(snapshotFile(dir)); err != nil {
+		return err
+	}
+	return e.syncDir(dir)
+}
+
+// syncDir makes the names in dir durable, except on Windows, where the engine syncs no directory either.
+func (e *engineFiles) syncDir(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
+	names, err := e.FS.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(names.Sync(), names.Close())
 }
 
 // List implements vfs.FS.

@@ -1,30 +1,11 @@
 package replica
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
-
-// A damaged snapshot of any group is found before the engine is started.
-func TestGroupsDamagedSnapshot(t *testing.T) {
-	dir := t.TempDir()
-	for shard, file := range []string{"snapshot-000000000000000A", "snapshot-0000000000000002", "snapshot-0000000000000009"} {
-		at := filepath.Join(dir, fmt.Sprintf("snapshot-part-%d", shard/2), file)
-		require.NoError(t, os.MkdirAll(at, 0o700))
-		require.NoError(t, os.WriteFile(filepath.Join(at, file+".gbsnap"), nil, 0o600))
-	}
-	files, err := newestSnapshots(dir)
-	require.NoError(t, err)
-	require.Len(t, files, 2)
-	require.ErrorContains(t, checkSnapshots(dir), "snapshot-000000000000000A.gbsnap")
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, "snapshot-part-0")))
-	require.ErrorContains(t, checkSnapshots(dir), "snapshot-0000000000000009.gbsnap")
-}
 
 // The number of groups can neither be changed nor be another one than the others': a
 // replica is told, and the others are not disturbed.

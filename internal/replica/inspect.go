@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -57,8 +56,11 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		info.Peers = book.Addresses()
 		info.Groups, err = s.groups()
 	}
+	if err != nil && !errors.Is(err, ErrDirectory) {
+		err = d.refusal(err)
+	}
 	if err = errors.Join(err, s.Close()); err != nil {
-		return DirectoryInfo{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return DirectoryInfo{}, err
 	}
 	return info, nil
 }
@@ -77,7 +79,7 @@ func (s *Stopped) groups() (all []GroupInfo, err error) {
 				g.First, g.Last = state.FirstIndex, state.FirstIndex+state.EntryCount-1
 			}
 		}
-		if g.Snapshot, g.SnapshotFile, err = s.dir.newest(node); err != nil {
+		if g.Snapshot, g.SnapshotFile, err = s.dir.recordedSnapshot(s.log, node); err != nil {
 			return nil, err
 		}
 		all = append(all, g)

@@ -105,11 +105,11 @@ func (d *directory) checkPath() error {
 	if d.marker.Path == d.path {
 		return nil
 	}
-	newest, err := newestSnapshots(d.file(engineName))
+	snapshot, err := anySnapshot(d.file(engineName))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	if len(newest) > 0 {
+	if snapshot != "" {
 		return fmt.Errorf("%w: %s was %s before: move it back, or mount it there", ErrDirectory, d.path, d.marker.Path)
 	}
 	d.marker.Path = d.path

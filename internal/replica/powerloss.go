@@ -4,8 +4,8 @@ import "github.com/lni/vfs"
 
 // keptFiles are the engine's files beside a log on a simulated disk. After a simulated power loss
 // the engine runs on until it is closed, and may finish a snapshot whose record the log has lost.
-// It must not remove the former snapshot then, which a dead process could not have done. The next
-// start removes what is left over.
+// It must not remove the former snapshot or the new one's flag then, which a dead process could not
+// have done. The next start removes what is left over.
 type keptFiles struct {
 	vfs.FS
 	closing <-chan struct{}
@@ -18,5 +18,15 @@ func (k *keptFiles) RemoveAll(name string) error {
 		return nil
 	default:
 		return k.FS.RemoveAll(name)
+	}
+}
+
+// Remove implements vfs.FS. The engine removes a snapshot's flag with it.
+func (k *keptFiles) Remove(name string) error {
+	select {
+	case <-k.closing:
+		return nil
+	default:
+		return k.FS.Remove(name)
 	}
 }

@@ -8,15 +8,12 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/quorumlock/quorumlock/internal/raft"
@@ -38,26 +35,11 @@ var snapshotName = regexp.MustCompile(`^snapshot-[0-9A-F]{16}$`)
 
 var errSnapshot = errors.New("the file is damaged")
 
-// checkSnapshots reads the snapshots that the engine is about to load. The engine
-// would stop the process over a damaged one, with no chance to say which.
-func checkSnapshots(engine string) error {
-	newest, err := newestSnapshots(engine)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	for _, file := range newest {
-		if err := checkSnapshot(file); err != nil {
-			return fmt.Errorf("%w: snapshot %s: %w. Restore that file, or give this replica up: "+
-				"its log no longer reaches back to the start", ErrDirectory, file, err)
-		}
-	}
-	return nil
-}
+// snapshotFile returns the file in a snapshot's directory that holds the state.
+func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
 
-// newestSnapshots returns the files that the engine would load: of each group its
-// newest, if it has any.
-func newestSnapshots(engine string) (files []string, err error) {
-	newest := make(map[string]string) // by the directory of the group
+// anySnapshot returns the directory of some snapshot below engine, or "".
+func anySnapshot(engine string) (found string, err error) {
 	err = filepath.WalkDir(engine, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -65,53 +47,45 @@ func newestSnapshots(engine string) (files []string, err error) {
 		if err != nil || !d.IsDir() || !snapshotName.MatchString(d.Name()) {
 			return err
 		}
-		if _, err := os.Stat(filepath.Join(path, snapshotPending)); err == nil {
-			return fs.SkipDir // cut short; the engine removes it
-		}
-		if group := filepath.Dir(path); d.Name() > newest[group] {
-			newest[group] = d.Name()
-		}
-		return fs.SkipDir
+		found = path
+		return fs.SkipAll
 	})
-	for _, group := range slices.Sorted(maps.Keys(newest)) {
-		files = append(files, filepath.Join(group, newest[group], newest[group]+".gbsnap"))
-	}
-	return files, err
+	return found, err
 }
 
-func checkSnapshot(name string) error {
+// checkSnapshot reads a whole snapshot file, and returns its size and the checksum of its content.
+func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
 	payload := info.Size() - snapshotHeader - snapshotTail
 	if payload < 0 {
-		return fmt.Errorf("%w: it has only %d bytes", errSnapshot, info.Size())
+		return 0, nil, fmt.Errorf("%w: it has only %d bytes", errSnapshot, info.Size())
 	}
 	header, err := readSnapshotHeader(f)
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
 	if header.Version != snapshotVersion || header.ChecksumType != raftpb.CRC32IEEE {
-		return nil // laid out otherwise: the engine's business
+		return uint64(info.Size()), header.PayloadChecksum, nil // laid out otherwise: the engine's business
 	}
-	sum, err := sumBlocks(io.LimitReader(f, payload))
-	if err != nil {
-		return err
+	if sum, err = sumBlocks(io.LimitReader(f, payload)); err != nil {
+		return 0, nil, err
 	}
 	tail := make([]byte, snapshotTail)
 	if _, err := io.ReadFull(f, tail); err != nil {
-		return err
+		return 0, nil, err
 	}
 	if binary.LittleEndian.Uint64(tail) != uint64(payload) || !bytes.Equal(sum, header.PayloadChecksum) {
-		return fmt.Errorf("%w: it is not as long as it was", errSnapshot)
+		return 0, nil, fmt.Errorf("%w: it is not as long as it was", errSnapshot)
 	}
-	return nil
+	return uint64(info.Size()), sum, nil
 }
 
 func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
@@ -186,10 +160,9 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 	return m.Restore(index, r, nil)
 }
 
-// snapshotIndex returns where in the log a snapshot stands: its file is called so.
-func snapshotIndex(name string) (uint64, error) {
-	base := strings.TrimSuffix(filepath.Base(name), filepath.Ext(name))
-	return strconv.ParseUint(strings.TrimPrefix(base, "snapshot-"), 16, 64)
+// snapshotIndex returns where in the log a snapshot stands: its directory is called so.
+func snapshotIndex(dir string) (uint64, error) {
+	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 }
 
 // snapshotBlocks reads what is in the blocks of a snapshot file, whose sums were checked.
@@ -213,22 +186,4 @@ func (b *snapshotBlocks) Read(p []byte) (int, error) {
 	n := copy(p, b.rest)
 	b.rest = b.rest[n:]
 	return n, nil
-}
-
-// newest verifies the newest snapshot of a group, if there is one.
-func (d *directory) newest(s raftio.NodeInfo) (index uint64, file string, err error) {
-	found, err := findDirectory(d.file(engineName), fmt.Sprintf("snapshot-%d-%d", s.ShardID, s.ReplicaID))
-	if err != nil || found == "" {
-		return 0, "", err
-	}
-	if err := checkSnapshots(found); err != nil {
-		return 0, "", err
-	}
-	files, err := newestSnapshots(found)
-	if err != nil || len(files) == 0 {
-		return 0, "", err
-	}
-	file = files[0] // of one group it is one
-	index, err = snapshotIndex(file)
-	return index, file, err
 }

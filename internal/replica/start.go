@@ -34,6 +34,11 @@ const (
 // start opens one thing after the other, the port before anything is written.
 // No message passes before the marker says that the engine is in place.
 func (r *Replica) start(cfg Config) error {
+	if r.dir.marker.State == stateBootstrapped {
+		if err := r.dir.checkStored(logDisk(cfg)); err != nil {
+			return err
+		}
+	}
 	listener, err := cfg.listen()
 	if err != nil {
 		return listenError(cfg, err)
@@ -58,9 +63,6 @@ func (r *Replica) start(cfg Config) error {
 			r.mu.Unlock()
 			return err
 		}
-	}
-	if err := checkSnapshots(r.dir.file(engineName)); err != nil {
-		return err
 	}
 	process.add(r.reporter)
 	if err := r.startHost(cfg); err != nil {
@@ -212,26 +214,34 @@ func (r *Replica) startHost(cfg Config) error {
 func (r *Replica) files(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
 	if r.dir.marker.Home == "" {
-		return vfs.Default, log, nil
+		return engineFS, log, nil
 	}
 	now, err := os.Hostname() // as the engine will ask
 	if err != nil {
 		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	home := homeFS{FS: vfs.Default, root: r.dir.file(engineName), home: r.dir.marker.Home, hostname: now}
+	home := homeFS{FS: engineFS, root: r.dir.file(engineName), home: r.dir.marker.Home, hostname: now}
 	of := home
 	of.FS, log.FS = log.FS, &of
 	return &home, log, home.settle()
+}
+
+// logDisk is the file system that holds the log.
+func logDisk(cfg Config) vfs.FS {
+	if cfg.Hardware != nil && cfg.Hardware.Disk != nil {
+		return cfg.Hardware.Disk
+	}
+	return logFS
 }
 
 // logStore is where the log is kept. Segments in a simulated memory are short, as each
 // sync copies the whole one. Elsewhere the log does without a descriptor that it cannot
 // get, and must not wait for one.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	log := raftlog.Factory{FS: logFS, Passes: &r.carrier.feeder.passes, Synced: r.synced,
+	log := raftlog.Factory{FS: logDisk(cfg), Passes: &r.carrier.feeder.passes, Synced: r.synced,
 		Opened: func(s *raftlog.Store) { r.carrier.log = s }}
 	if cfg.Hardware != nil {
-		log.FS, log.SegmentSize = cfg.Hardware.Disk, 256<<10
+		log.SegmentSize = 256 << 10
 	}
 	return log
 }

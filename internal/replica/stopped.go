@@ -73,7 +73,7 @@ func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, er
 }
 
 func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term uint64, err error) {
-	index, file, err := s.dir.newest(node)
+	index, file, err := s.dir.recordedSnapshot(s.log, node)
 	if err != nil {
 		return 0, 0, err
 	}
