@@ -41,7 +41,14 @@ func (d *directory) checkStored(disk vfs.FS) error {
 	defer func() { _ = log.Close() }() // it has written nothing
 	for group := range max(d.marker.Groups, 1) {
 		node := raftio.NodeInfo{ShardID: shardOf(group), ReplicaID: d.marker.Replica}
-		if _, _, err := d.recordedSnapshot(log, node); err != nil {
+		_, file, err := d.recordedSnapshot(log, node)
+		if err == nil {
+			err = checkWritable(d.snapshotsDir(node))
+		}
+		if err == nil && file != "" {
+			err = checkWritable(filepath.Dir(file)) // it is emptied after the next snapshot
+		}
+		if err != nil {
 			return err
 		}
 	}
