@@ -178,7 +178,8 @@ func foreign(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == lockName, name == discoveryName, name == "lost+found", strings.HasPrefix(name, peer.TempPrefix):
+		case name == lockName, name == discoveryName, strings.HasPrefix(name, peer.TempPrefix):
+		case name == "lost+found", name == ".snapshot": // a file system or a storage server keeps them in a new volume
 		default:
 			names = append(names, name)
 		}

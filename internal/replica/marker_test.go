@@ -177,6 +177,7 @@ func TestMarkerFirstStart(t *testing.T) {
 	t.Run("a fresh mount", func(t *testing.T) {
 		o := markerOptions(t.TempDir())
 		require.NoError(t, os.Mkdir(filepath.Join(o.Dir, "lost+found"), 0o700))
+		require.NoError(t, os.Mkdir(filepath.Join(o.Dir, ".snapshot"), 0o500))
 		useOnce(t, o)
 	})
 	t.Run("joined", func(t *testing.T) {
