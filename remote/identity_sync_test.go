@@ -1,0 +1,31 @@
+package remote
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/peer"
+)
+
+func TestIdentityFileNamesAreSynced(t *testing.T) {
+	var durable []string
+	syncDir = func(dir string) (err error) {
+		durable, err = filepath.Glob(filepath.Join(dir, "*"))
+		return err
+	}
+	t.Cleanup(func() { syncDir = peer.SyncDir })
+	o := Options{IdentityFile: filepath.Join(t.TempDir(), "id")}
+	id, err := o.identity()
+	require.NoError(t, err)
+	defer id.Release()
+	require.Contains(t, durable, o.IdentityFile)
+	require.NoError(t, id.Remember([]byte("{}")))
+	require.Contains(t, durable, o.IdentityFile+".cluster")
+
+	syncDir = func(string) error { return os.ErrInvalid }
+	_, err = (&Options{IdentityFile: o.IdentityFile + "2"}).identity()
+	require.ErrorIs(t, err, os.ErrInvalid)
+}
