@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
@@ -29,7 +30,7 @@ func CheckAddress(fault func(string, ...any), field, addr string) {
 	switch {
 	case err != nil:
 		checkHost(fault, field, addr, host)
-	case strings.ContainsFunc(ip.Zone(), odd):
+	case strings.ContainsFunc(ip.Zone(), odd), strings.ContainsAny(ip.Zone(), unexpanded):
 		fault("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
 	case ip.Unmap().IsUnspecified():
 		fault("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q if it is to listen on all of them",
@@ -48,8 +49,11 @@ func CheckListen(fault func(string, ...any), field, addr string) {
 	if !ok || host == "" {
 		return
 	}
-	if _, err := netip.ParseAddr(host); err != nil {
+	switch ip, err := netip.ParseAddr(host); {
+	case err != nil:
 		checkHost(fault, field, addr, host)
+	case strings.ContainsAny(ip.Zone(), unexpanded):
+		fault("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
 	}
 }
 
@@ -84,8 +88,18 @@ func checkHost(fault func(string, ...any), field, addr, host string) {
 		fault("%s %q: %q is not an IP address: must be four numbers from 0 to 255 without leading zeros, or IPv6 in brackets", field, addr, host)
 	case bare == "" || len(bare) > maxHost || strings.ContainsFunc(bare, odd):
 		fault("%s %q: %q is not a host name", field, addr, host)
+	case strings.ContainsAny(bare, unexpanded+punctuation):
+		stray, _ := utf8.DecodeRuneInString(bare[strings.IndexAny(bare, unexpanded+punctuation):])
+		fault("%s %q: %q is not a host name, which cannot contain %q: look for a variable that was not expanded, a stray quote, "+
+			"or a list that was not split", field, addr, host, stray)
 	}
 }
+
+// These characters are refused one by one, since a hosts file or a resolver may know names that the rules of the DNS forbid.
+const (
+	unexpanded  = "${}\"'`“”‘’"    // left behind by a template or a shell
+	punctuation = `()<>\,;:=*|&!^` // in no host name, but possibly in the name of a network interface
+)
 
 // odd is what stands in no name of a host or a network interface.
 func odd(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?#%[]", r) }
