@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -22,7 +25,10 @@ import (
 //	QUORUMLOCK_TLS_CERT, QUORUMLOCK_TLS_KEY, QUORUMLOCK_TLS_CA   the files of Options.TLS: all three, or none
 //	QUORUMLOCK_LISTEN, QUORUMLOCK_ZONE, QUORUMLOCK_HOST, QUORUMLOCK_CLUSTER, QUORUMLOCK_OWNER   the options of these names
 //
-// White space and quotes around a value are dropped, addresses match in any case, and a path may begin with ~/. There are
+// Commas or white space separate the entries of a list, which may stand in brackets, as JSON and Helm print it. Addresses
+// match as they do for Open: in any case, with or without a trailing dot, and in any form of an IP address.
+//
+// White space and quotes around a value are dropped, and a path may begin with ~/. There are
 // two exceptions, so that an existing replica always finds its data: QUORUMLOCK_HOST and QUORUMLOCK_CLUSTER keep their
 // quotes, and QUORUMLOCK_DIR is taken literally if a directory of that very name is not empty. Both cause a warning on
 // slog.Default, as does an unknown QUORUMLOCK_ variable in the process's environment. Warnings contain no values.
@@ -107,28 +113,38 @@ func (env environment) options() (o quorumlock.Options, err error) {
 }
 
 // lists reports whether a variable has at least one entry.
-func (env environment) lists(name string) bool { return len(typed.List(env.literal(name))) > 0 }
+func (env environment) lists(name string) bool { return len(entries(env.literal(name))) > 0 }
 
 // setPeers sets Peers and Address. Open checks the form of the addresses.
 func (env environment) setPeers(o *quorumlock.Options, address string) error {
-	o.Peers = typed.List(spacedEquals.ReplaceAllString(env.literal("PEERS"), "="))
+	o.Peers = entries(env.literal("PEERS"))
 	if len(o.Peers) == 0 {
 		return errors.New("QUORUMLOCK_PEERS is not set: set it to the addresses of all replicas, as in app-1:7000,app-2:7000,... " +
 			"To manage the members by hand, set QUORUMLOCK_MEMBERS instead")
 	}
-	for _, peer := range o.Peers {
-		if strings.Contains(peer, "=") {
-			return fmt.Errorf("QUORUMLOCK_PEERS: %q is no address, such as app-1:7000: leave out the ids, which replicas get by themselves", peer)
+	for _, entry := range o.Peers {
+		if strings.Contains(entry, "=") {
+			return fmt.Errorf("QUORUMLOCK_PEERS: %q is no address, such as app-1:7000: leave out the ids, which replicas get by themselves", entry)
 		}
-		if strings.EqualFold(peer, address) {
-			o.Address = peer
+		if peer.SameAddress(entry, address) {
+			o.Address = entry
 		}
 	}
 	if o.Address == "" {
-		return fmt.Errorf("QUORUMLOCK_ADDRESS %q is not in QUORUMLOCK_PEERS, %q: the list has all replicas, this one included. "+
-			"Addresses are host:port, without a scheme, separated by commas or white space", address, env.literal("PEERS"))
+		return fmt.Errorf("%w. Addresses are host:port, without a scheme, separated by commas or white space", env.whyUnlisted(address, o.Peers))
 	}
 	return nil
+}
+
+// whyUnlisted says why an address matches none of the peers. A malformed one comes first, since it may be the one that was meant.
+func (env environment) whyUnlisted(address string, peers []string) (err error) {
+	fault := func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }
+	replica.CheckAddress(fault, "QUORUMLOCK_ADDRESS", address)
+	for _, entry := range peers {
+		replica.CheckAddress(fault, "QUORUMLOCK_PEERS has", entry)
+	}
+	fault("QUORUMLOCK_ADDRESS %q is not in QUORUMLOCK_PEERS, %q: the list has all replicas, this one included", address, env.literal("PEERS"))
+	return err
 }
 
 // setMembers sets the id and the address of a replica whose cluster is managed by hand, and how it enters that cluster.
@@ -154,7 +170,7 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = joined[o.ReplicaID], members // whom it tells that it waits to be added
-		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, strings.EqualFold) != 0 })
+		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, peer.SameAddress) != 0 })
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members
 	}

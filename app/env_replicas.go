@@ -6,15 +6,22 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 var spacedEquals = regexp.MustCompile(`\s*=\s*`)
 
+// entries splits a list of addresses, with or without ids.
+func entries(list string) []string {
+	return typed.List(spacedEquals.ReplaceAllString(replica.UnwrapList(list), "="))
+}
+
 // replicas reads a list of ids and addresses. The addresses keep their case, since a cluster has stored them as they are.
 func replicas(list string) (map[uint64]string, error) {
 	all := make(map[uint64]string)
-	for _, entry := range typed.List(spacedEquals.ReplaceAllString(list, "=")) {
+	for _, entry := range entries(list) {
 		id, address, _ := strings.Cut(entry, "=")
 		address = typed.Value(address)
 		n, err := strconv.ParseUint(typed.Value(id), 10, 64)
@@ -39,11 +46,12 @@ func identify(members, joined map[uint64]string, address, dir string) (id uint64
 		}
 		return at(members, address, same), false
 	}
-	id, join = find(strings.EqualFold)
-	// Earlier releases did not match another case. A replica that one of them started stays what it is.
-	exact, exactJoin := find(func(a, b string) bool { return a == b })
-	if exact != 0 && (exact != id || exactJoin != join) && replicaIn(dir) == exact {
-		return exact, exactJoin
+	id, join = find(peer.SameAddress)
+	// Earlier releases matched fewer spellings. A replica that one of them started stays what it is.
+	for _, same := range []func(a, b string) bool{func(a, b string) bool { return a == b }, strings.EqualFold} {
+		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIn(dir) == former {
+			return former, formerJoin
+		}
 	}
 	return id, join
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/testca"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -312,6 +313,9 @@ func FuzzFromEnv(f *testing.F) {
 		if o.ElectionTimeout != 0 { // only Dev sets it
 			require.NotEmpty(t, dev)
 			return
+		}
+		if strings.Contains(members+join, "[") { // JSON may spell an address with escapes
+			members, join = members+replica.UnwrapList(members), join+replica.UnwrapList(join)
 		}
 		others := o.Members
 		if o.Join {

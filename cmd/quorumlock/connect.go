@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -43,7 +44,7 @@ func (p *pages) addresses() (list []*url.URL, err error) {
 // which would get the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
-		for entry := range strings.FieldsFuncSeq(typed.Value(list), func(r rune) bool { return r == ',' || r == '\n' }) {
+		for entry := range strings.FieldsFuncSeq(typed.Value(replica.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {
 			words := typed.List(entry)
 			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {
 				words = []string{entry}

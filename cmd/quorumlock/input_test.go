@@ -39,6 +39,7 @@ func TestAddressesAsTyped(t *testing.T) {
 	both := []string{"http://a:1/Locks/", "http://b:2/"}
 	for _, typed := range []string{
 		"a:1/Locks,b:2", "HTTP://A:1/Locks/ Http://B:2", " a:1/Locks , b:2 ,\r\n", "a:1/Locks\r\nb:2", `"a:1/Locks,b:2"`, `'a:1/Locks', 'b:2'`,
+		`["a:1/Locks","b:2"]`, `["http:\/\/a:1\/Locks", "b:2"]`, "[http://a:1/Locks/ http://b:2]", `'[a:1/Locks, b:2]'`,
 	} {
 		t.Setenv(urlVar, "c:3")
 		require.Equal(t, both, addresses("-url", typed), "%q", typed)
@@ -48,6 +49,10 @@ func TestAddressesAsTyped(t *testing.T) {
 	}
 	require.Equal(t, both, addresses("-url", "a:1/Locks", "-url", "b:2"))
 	require.Equal(t, []string{"http://a/my%20locks/"}, addresses("-url", "http://a/my locks/"), "locks is no host")
+	require.Equal(t, []string{"http://[::1]/"}, addresses("-url", "[::1]"), "these brackets make no list")
+	for _, list := range []string{"[::1]:1,[::2]", "[[::1]:1 [::2]]"} {
+		require.Equal(t, []string{"http://[::1]:1/", "http://[::2]/"}, addresses("-url", list))
+	}
 
 	t.Setenv(headerVar, "\"Authorization: Bearer x\"\r")
 	require.Equal(t, http.Header{"Authorization": {"Bearer x"}}, opened(t).header)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // maxHost is the longest name that the DNS can have.
@@ -105,6 +107,26 @@ const (
 func odd(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?#%[]", r) }
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
+
+// UnwrapList returns a list of addresses without the brackets in which templates print one: ["a","b"] in JSON, and [a b] in
+// Helm. It returns any other text as it is, so an IPv6 address keeps its brackets.
+func UnwrapList(list string) string {
+	inner, opened := strings.CutPrefix(typed.Value(list), "[")
+	inner, closed := strings.CutSuffix(inner, "]")
+	if !opened || !closed {
+		return list
+	}
+	var entries []string
+	if json.Unmarshal([]byte("["+inner+"]"), &entries) == nil { // which may have escapes
+		return strings.Join(entries, ",")
+	}
+	// In [::1] and in [::1]:80,[::2] the first bracket belongs to an address.
+	first, _, _ := strings.Cut(inner, "]")
+	if ip, err := netip.ParseAddr(first); err == nil && ip.Is6() {
+		return list
+	}
+	return inner
+}
 
 // CompareAddresses orders addresses, however they are spelled.
 func CompareAddresses(a, b string) int {

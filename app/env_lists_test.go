@@ -1,0 +1,81 @@
+package app_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testenv"
+)
+
+func TestFromEnvMatchesAddressesAsOpenDoes(t *testing.T) {
+	for _, pair := range [][2]string{
+		{"app-2.internal:7000", "App-2.internal.:7000"}, {"[fd00::2]:7000", "[fd00:0:0:0:0:0:0:2]:7000"},
+		{"localhost:7000", "127.0.0.1:7000"}, {"10.0.0.2:7000", "[::ffff:10.0.0.2]:7000"},
+	} {
+		for i, listed := range pair {
+			own := pair[1-i]
+			o, err := fromEnv(vars{"ADDRESS": own, "MEMBERS": "", "PEERS": "app-1:7000," + listed})
+			require.NoError(t, err)
+			require.Equal(t, listed, o.Address)
+
+			o, err = fromEnv(vars{"ADDRESS": own, "MEMBERS": "1=app-1:7000,2=" + listed})
+			require.NoError(t, err)
+			require.Equal(t, uint64(2), o.ReplicaID)
+			require.Equal(t, listed, o.Address)
+
+			o, err = fromEnv(vars{"ADDRESS": own, "MEMBERS": "1=app-1:7000,2=" + own, "JOIN": "3=" + listed, "DIR": t.TempDir()})
+			require.NoError(t, err)
+			require.Equal(t, uint64(3), o.ReplicaID)
+			require.Equal(t, map[uint64]string{1: "app-1:7000"}, o.Contacts, "its predecessor is no contact")
+		}
+	}
+}
+
+func TestFromEnvReadsListsInBrackets(t *testing.T) {
+	for _, two := range [][]string{{"app-1:7000", "app-2:7000"}, {"[fd00::1]:7000", "[fd00::2]:7000"}} {
+		for _, form := range []string{`["A","B"]`, "[\n  \"A\",\n  \"B\"\n]\n", `[A B]`, `[A, B]`, `['A', 'B']`, `'["A","B"]'`, `"[A B]"`, `A,B`} {
+			peers := strings.NewReplacer("A", two[0], "B", two[1]).Replace(form)
+			o, err := fromEnv(vars{"ADDRESS": two[1], "PEERS": peers, "MEMBERS": "[]", "JOIN": "[ ]"})
+			require.NoError(t, err, peers)
+			require.Equal(t, two, o.Peers)
+
+			withIDs := strings.NewReplacer("A", "1="+two[0], "B", "2="+two[1]).Replace(form)
+			o, err = fromEnv(vars{"ADDRESS": two[1], "MEMBERS": withIDs})
+			require.NoError(t, err, withIDs)
+			require.Equal(t, map[uint64]string{1: two[0], 2: two[1]}, o.Members)
+
+			o, err = fromEnv(vars{"ADDRESS": two[1], "MEMBERS": "", "JOIN": withIDs})
+			require.NoError(t, err, withIDs)
+			require.Equal(t, uint64(2), o.ReplicaID)
+		}
+	}
+}
+
+func TestFromEnvNamesTheMalformedAddress(t *testing.T) {
+	for _, c := range []struct{ address, peers, says string }{
+		{"${POD}:7000", "app-1:7000,app-2:7000", `QUORUMLOCK_ADDRESS "${POD}:7000": "${POD}" is not a host name`},
+		{"app-1:7000", `"app-1:7000,app-2:7000`, `QUORUMLOCK_PEERS has "\"app-1:7000": "\"app-1" is not a host name`},
+		{"app-1:7000", "[app-1:7000 app-2:7000", `QUORUMLOCK_PEERS has "[app-1:7000": must be host:port`},
+		{"app-1:7000", "[app-1 app-2]", `QUORUMLOCK_PEERS has "app-1": must be host:port`},
+		{"app-1:7000", "[]", "QUORUMLOCK_PEERS is not set"},
+	} {
+		_, err := fromEnv(vars{"ADDRESS": c.address, "PEERS": c.peers, "MEMBERS": ""})
+		require.ErrorIs(t, err, quorumlock.ErrOptions)
+		require.ErrorContains(t, err, c.says)
+	}
+}
+
+// Release 0652077 matched another case, but no other spelling, so it started this replica as an initial member.
+func TestFromEnvKeepsTheIDOfAnotherSpelling(t *testing.T) {
+	testenv.Exclusive(t)
+	address, dir := testenv.FreeAddresses(t, 1)[0], t.TempDir()
+	port := strings.TrimPrefix(address, "127.0.0.1")
+	lockOnce(t, alone("localhost"+port, dir))
+	o, err := fromEnv(vars{"MEMBERS": "1=localhost" + port, "JOIN": "2=" + address, "ADDRESS": "LOCALHOST" + port, "DIR": dir})
+	require.NoError(t, err)
+	require.Equal(t, uint64(1), o.ReplicaID)
+	require.False(t, o.Join)
+}
