@@ -259,7 +259,7 @@ func bounded(t *testing.T, s *Store, record int64, peak *int64) {
 	require.LessOrEqual(t, kept, 2**peak+6*(s.segSize+record), "in %d segments", len(s.segments))
 	names, err := s.fs.List(s.dir)
 	require.NoError(t, err)
-	require.LessOrEqual(t, len(names), len(s.segments)+maxSpares, "%v", names)
+	require.LessOrEqual(t, len(names), len(s.segments)+maxSpares+1, "%v", names)
 }
 
 // Any walk gives what the model says, also after a new start at any time.
@@ -406,6 +406,9 @@ func (f *failingFile) WriteAt(b []byte, at int64) (n int, err error) {
 			if f.fs.r.IntN(2) == 0 {
 				copy(mixed[i:min(i+sector, len(b))], before[i:])
 			}
+		}
+		if f.fs.r.IntN(2) == 0 { // a file that was to grow may end anywhere from its old size on
+			mixed = mixed[:f.fs.r.IntN(len(mixed)+1)]
 		}
 		_, _ = f.File.WriteAt(mixed, at)
 		_ = f.File.Sync()

@@ -55,8 +55,12 @@
 // not verify was acknowledged, and has rotted: opening fails, since a vote or an entry may be
 // in it. Which of the two it is shows in what follows: a torn frame has no successor. Close
 // leaves a record of commit indexes behind, so that after a clean end no promise is
-// in the last. What cannot be told from a torn write is rot in the very last record after a
-// crash, and a newest segment that was removed by hand.
+// in the last.
+//
+// A log that has lost its end has no successor to show it either. So the name of an empty
+// file, the mark, says which segment, record and file size were durable. It moves when a
+// segment begins or grows, and in Close. A log that falls short of it is refused; see
+// checkEnd, and docs/design/storage.md for what still looks like a torn write.
 //
 // Frames of an earlier use of a file are never taken for new ones: they have lower sequence
 // numbers, which are covered by the checksum, as is a random number of this log, so that

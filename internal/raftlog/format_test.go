@@ -262,7 +262,8 @@ func TestTornTail(t *testing.T) {
 		for i := cut; i < len(garbage); i++ {
 			garbage[i] = byte(r.Uint32())
 		}
-		for _, b := range [][]byte{zeroed, garbage, whole[:cut]} {
+		require.Equal(t, -1, damaged(t, files, newest, whole[:cut], states), "no write makes a file shorter")
+		for _, b := range [][]byte{zeroed, garbage} {
 			found := damaged(t, files, newest, b, states)
 			if cut > end-frameAlign && found == len(states)-1 {
 				continue // only what fills it up was lost
@@ -282,7 +283,8 @@ func TestTornTail(t *testing.T) {
 func TestFlippedBits(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		files, states := smallLog(t, clean)
-		for name, whole := range files {
+		for _, name := range []string{older, newest} {
+			whole := files[name]
 			at := frames(t, whole)
 			last, end := at[len(at)-2], at[len(at)-1]
 			for i := range end {

@@ -75,3 +75,12 @@ func (s seal) later(b []byte, sequence uint64) (at int, found bool) {
 	}
 	return 0, false
 }
+
+// cutOff tells whether b may be the beginning of a longer frame with this sequence number.
+func cutOff(b []byte, sequence uint64) bool {
+	if len(b) < frameHeader {
+		return true
+	}
+	end := frameHeader + int64(binary.LittleEndian.Uint32(b))
+	return binary.LittleEndian.Uint64(b[8:]) == sequence && roundUp(end, frameAlign) > int64(len(b))
+}

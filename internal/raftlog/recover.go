@@ -11,47 +11,65 @@ import (
 	"github.com/lni/vfs"
 )
 
+// repair is what an operator can do about a damaged log.
+const repair = "Stop using this directory: it may lack votes and entries. If it is an incomplete copy, copy the stopped original again. " +
+	"Otherwise empty the replica's whole directory: with Peers it heals, without them replace it by a replica with a new id (ReplaceReplica). " +
+	"If no majority is left, restore a backup"
+
 // Open reads the log in dir, or begins one. An error says what is wrong with which file:
-// nothing that was ever acknowledged is left out in silence.
+// nothing that was ever acknowledged is left out in silence. A log that is refused is not changed.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
-	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, writing: newTimedMutex(), nodes: make(index), sequence: 1}
+	return newStore(fs, dir, f, false).opened()
+}
+
+// OpenToRead reads the log in dir and changes nothing there: it is for looking at what a
+// stopped process has left, with segments of the default size. A Store that is open to read
+// takes no writes.
+func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
+	return newStore(fs, dir, Factory{}, true).opened()
+}
+
+func newStore(fs vfs.FS, dir string, f Factory, toRead bool) *Store {
+	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, toRead: toRead,
+		writing: newTimedMutex(), nodes: make(index), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
 	s.growth = min(s.segSize, maxGrowth)
-	if err := s.open(); err != nil {
-		_ = s.release()
-		return nil, fmt.Errorf("raftlog: %s: %w", dir, err)
-	}
-	return s, nil
+	return s
 }
 
-// OpenToRead reads the log in dir and changes nothing there: it is for looking at what a
-// stopped process has left. A Store that is open to read takes no writes.
-func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
-	s := &Store{fs: fs, dir: dir, writing: newTimedMutex(), nodes: make(index), sequence: 1, toRead: true}
+// opened opens s, and adds the directory and the repair to an error.
+func (s *Store) opened() (*Store, error) {
 	if err := s.open(); err != nil {
 		_ = s.release()
-		return nil, fmt.Errorf("raftlog: %s: %w", dir, err)
+		if errors.Is(err, errDamaged) || errors.Is(err, errMalformed) {
+			err = fmt.Errorf("%w. %s", err, repair)
+		}
+		return nil, fmt.Errorf("raftlog: %s: %w", s.dir, err)
 	}
 	return s, nil
 }
 
 func (s *Store) open() error {
-	numbers, err := s.list()
+	numbers, leftovers, err := s.list()
 	if err != nil {
 		return err
 	}
-	if len(numbers) == 0 && s.toRead {
-		return errors.New("there is no log")
+	if err := s.checkNewest(numbers); err != nil {
+		return err
 	}
 	if len(numbers) == 0 {
 		var salt [8]byte
 		_, _ = rand.Read(salt[:]) // never fails
 		s.salt = seal(binary.LittleEndian.Uint64(salt[:]))
+		if err := s.tidy(leftovers); err != nil {
+			return err
+		}
 		return s.roll(nil)
 	}
-	if err := s.openSegments(numbers); err != nil {
+	unneeded, err := s.openSegments(numbers)
+	if err != nil {
 		return err
 	}
 	doubtful, err := s.replay()
@@ -60,47 +78,79 @@ func (s *Store) open() error {
 	}
 	for id, n := range s.nodes {
 		if k, missing := n.missing(); missing {
-			return fmt.Errorf("entry %d of shard %d, replica %d is missing", k, id.ShardID, id.ReplicaID)
+			return fmt.Errorf("%w: entry %d of shard %d, replica %d is missing", errDamaged, k, id.ShardID, id.ReplicaID)
 		}
 	}
 	if s.toRead {
 		return nil
 	}
+	if err := s.tidy(append(leftovers, unneeded...)); err != nil {
+		return err
+	}
 	// What the last frame says is written again, in its place.
 	return s.roll(doubtful.or(s.crowding()))
 }
 
-// list prepares the directory and returns the numbers of the segments in it.
-func (s *Store) list() ([]uint32, error) {
+// list finds the spare files and the mark. It returns the numbers of the segments, and the
+// names of the files that are of no more use.
+func (s *Store) list() (numbers []uint32, leftovers []string, err error) {
 	if err := s.makeDir(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	names, err := s.fs.List(s.dir)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var numbers []uint32
+	var marks []mark
 	for _, name := range names {
 		number := numberOf(name)
+		m, isMark := markOf(name)
 		switch {
 		case number != 0:
 			numbers = append(numbers, number)
-		case s.toRead:
+		case isMark:
+			marks = append(marks, m)
 		case name == newName || sparePrefix.MatchString(name) && len(s.spares) >= maxSpares:
-			if err := s.fs.Remove(s.path(name)); err != nil {
-				return nil, err
-			}
+			leftovers = append(leftovers, name)
 		case sparePrefix.MatchString(name):
 			s.spares = append(s.spares, name)
 		}
 	}
-	slices.Sort(numbers)
-	if s.toRead {
-		return numbers, nil
+	// One copy of the directory over another leaves two marks, and both were true.
+	for _, m := range marks {
+		if s.mark = slices.MaxFunc(marks, mark.compare); m != s.mark {
+			leftovers = append(leftovers, m.name())
+		}
 	}
-	// What the last life has renamed may not be durable yet, and what its newest segment
-	// makes superfluous is going to be removed.
-	return numbers, s.names.Sync()
+	slices.Sort(numbers)
+	return numbers, leftovers, nil
+}
+
+// checkNewest refuses a directory that shows signs of a later segment than it has.
+func (s *Store) checkNewest(numbers []uint32) error {
+	switch {
+	case len(numbers) > 0 && numbers[len(numbers)-1] >= s.mark.segment:
+		return nil
+	case s.mark.segment != 0:
+		return fmt.Errorf("%w: %s is missing", errDamaged, nameOf(s.mark.segment))
+	case len(s.spares) > 0 || s.toRead:
+		return fmt.Errorf("%w: there is no log: all segments (*.log) are missing", errDamaged)
+	}
+	return nil
+}
+
+// tidy removes files that the last life ended too early to remove.
+func (s *Store) tidy(names []string) error {
+	// The name of the segment that makes them superfluous may not be durable yet.
+	if err := s.names.Sync(); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := s.fs.Remove(s.path(name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // makeDir makes the directory, and its name durable.
@@ -125,27 +175,21 @@ func (s *Store) syncParent() error {
 	return errors.Join(parent.Sync(), parent.Close())
 }
 
-// openSegments opens those that the newest one says are needed, and removes the others: the
-// last life ended before it could.
-func (s *Store) openSegments(numbers []uint32) error {
+// openSegments opens those that the newest one says are needed, and returns the names of the others.
+func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	newest, err := s.openSegment(numbers[len(numbers)-1])
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s.salt = newest.salt
 	for _, number := range numbers[:len(numbers)-1] {
 		if number < newest.oldest {
-			if s.toRead {
-				continue
-			}
-			if err := s.fs.Remove(s.path(nameOf(number))); err != nil {
-				return errors.Join(err, newest.file.Close())
-			}
+			unneeded = append(unneeded, nameOf(number))
 			continue
 		}
 		g, err := s.openSegment(number)
 		if err != nil {
-			return errors.Join(err, newest.file.Close())
+			return nil, errors.Join(err, newest.file.Close())
 		}
 		s.segments = append(s.segments, g)
 	}
@@ -153,14 +197,14 @@ func (s *Store) openSegments(numbers []uint32) error {
 	for i, g := range s.segments {
 		switch {
 		case g.number != newest.oldest+uint32(i):
-			return fmt.Errorf("%s is missing", nameOf(newest.oldest+uint32(i)))
+			return nil, fmt.Errorf("%w: %s is missing", errDamaged, nameOf(newest.oldest+uint32(i)))
 		case g.salt != newest.salt:
-			return fmt.Errorf("%s is of another log than %s", nameOf(g.number), nameOf(newest.number))
+			return nil, fmt.Errorf("%w: %s is of another log than %s", errDamaged, nameOf(g.number), nameOf(newest.number))
 		case i > 0 && g.first < s.segments[i-1].first:
-			return fmt.Errorf("%s: %w header", nameOf(g.number), errDamaged)
+			return nil, fmt.Errorf("%s: %w header", nameOf(g.number), errDamaged)
 		}
 	}
-	return nil
+	return unneeded, nil
 }
 
 func (s *Store) openSegment(number uint32) (*segment, error) {
@@ -217,6 +261,9 @@ func (s *Store) replaySegment(g *segment, b []byte, until uint64) (last int64, e
 		payload, size, ok := s.salt.open(b[g.end:], sequence)
 		if !ok {
 			if err := s.tail(g, b, sequence, until); err != nil {
+				return 0, err
+			}
+			if err := s.checkEnd(g, b, sequence-1, last); err != nil {
 				return 0, err
 			}
 			break

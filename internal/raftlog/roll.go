@@ -69,6 +69,9 @@ func (s *Store) roll(moves choice) error {
 		_ = file.Close()
 		return err
 	}
+	if err := s.advance(g.first); err != nil {
+		return err
+	}
 	return s.free(g.oldest)
 }
 
@@ -87,7 +90,7 @@ func (s *Store) begin(g *segment, changes []change, moves choice) error {
 	if err != nil {
 		return err
 	}
-	g.size = info.Size()
+	g.size = info.Size() / s.growth * s.growth // a spare file may end within a step, which checkEnd would take for a cut
 	if err := g.write(append(g.append(nil), s.salt.close(payload, g.first)...), s.growth); err != nil {
 		return err
 	}
@@ -120,16 +123,19 @@ func (s *Store) newFile() (vfs.File, error) {
 			return nil, err
 		}
 		s.spares = s.spares[:n-1]
-	} else {
-		f, err := s.fs.Create(s.path(newName))
-		if err != nil {
-			return nil, err
-		}
-		if err := f.Close(); err != nil {
-			return nil, err
-		}
+	} else if err := s.create(newName); err != nil {
+		return nil, err
 	}
 	return s.fs.ReuseForWrite(s.path(newName), s.path(newName)) // to read and to write
+}
+
+// create makes an empty file.
+func (s *Store) create(name string) error {
+	f, err := s.fs.Create(s.path(name))
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 // checkpoint says all that is known.

@@ -109,12 +109,13 @@ type segment struct {
 // before, be it zeroes, spares the file system most of its own work in an fdatasync.
 const maxGrowth = 512 << 10
 
+func roundUp(n, step int64) int64 { return (n + step - 1) / step * step }
+
 // write puts a frame at the end and makes it durable.
 func (g *segment) write(frame []byte, growth int64) error {
 	end := g.end + int64(len(frame))
 	if end > g.size {
-		size := (end + growth - 1) / growth * growth
-		frame = append(frame, make([]byte, size-end)...)
+		frame = append(frame, make([]byte, roundUp(end, growth)-end)...)
 	}
 	if _, err := g.file.WriteAt(frame, g.end); err != nil {
 		return fmt.Errorf("write %s: %w", nameOf(g.number), err)

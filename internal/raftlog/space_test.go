@@ -51,7 +51,7 @@ func TestCompactionFreesSpaceAtOnce(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.LessOrEqual(t, len(s.segments), 9)
-		require.LessOrEqual(t, len(names(t, s)), len(s.segments)+maxSpares)
+		require.LessOrEqual(t, len(names(t, s)), len(s.segments)+maxSpares+1)
 		again(t, s, func(s *Store) {
 			require.Equal(t, entries(191, 200, 1, 500), all(t, s, 1, 191))
 			require.Equal(t, idle, all(t, s, 2, 1))

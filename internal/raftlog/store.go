@@ -90,6 +90,7 @@ type Store struct {
 	salt     seal
 	sequence uint64 // of the next frame
 	spares   []string
+	mark     mark
 
 	// reading guards what readers look at. It is not held during a write.
 	reading  sync.RWMutex
@@ -112,8 +113,8 @@ func (s *Store) Name() string { return Name }
 func (s *Store) BinaryFormat() uint32 { return BinaryFormat }
 
 // Close lets go of the files. The log is durable without it; but it writes the commit
-// indexes, so that the next start knows them, and see the package's comment on rot in the
-// last record.
+// indexes, so that the next start knows them, and marks where the log ends, so that the next
+// start takes no loss for a torn write.
 func (s *Store) Close() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -132,7 +133,14 @@ func (s *Store) Close() error {
 			changes = append(changes, change{id: id, parts: partState, state: n.state})
 		}
 	}
+	promised := s.sequence - 1 // the closing record holds no promise
 	err := s.append(changes)
+	if err == nil {
+		err = s.advance(promised)
+	}
+	if err == nil {
+		err = s.names.Sync()
+	}
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.failed = errClosed
@@ -199,6 +207,11 @@ func (s *Store) append(changes []change) error {
 	}
 	if s.synced != nil {
 		s.synced(time.Since(begun))
+	}
+	if g.size > s.mark.size {
+		if err := s.advance(s.sequence); err != nil {
+			return s.fail(err)
+		}
 	}
 	s.sequence++
 	s.reading.Lock()

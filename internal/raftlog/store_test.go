@@ -50,7 +50,7 @@ func reopen(t testing.TB, s *Store, clean bool) *Store {
 		return names
 	}
 	before := names()
-	look, err := OpenToRead(s.fs, s.dir)
+	look, err := newStore(s.fs, s.dir, Factory{SegmentSize: s.segSize}, true).opened()
 	require.NoError(t, err)
 	require.ErrorIs(t, look.SaveRaftState([]raftpb.Update{update(1, state(99, 1, 0))}, 1), errToRead)
 	require.ElementsMatch(t, before, names(), "a look has changed something")
