@@ -247,8 +247,8 @@ func TestReplicaDamagedEngine(t *testing.T) {
 		outcome[regexp.MustCompile(`snapshot-\w+`).ReplaceAllString(line, "snapshot")]++
 	}
 	require.Equal(t, map[string]int{
-		"refused NODEHOST.ID":      5,
-		"refused dragonboat.ds":    5,
+		"opened NODEHOST.ID":       5, // written anew
+		"opened dragonboat.ds":     5,
 		"opened START":             5, // no peer has seen its only start
 		"refused 0000000001.log":   3,
 		"opened 0000000001.log":    2, // its second half was never used

@@ -166,6 +166,9 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 }
 
 func (r *Replica) startHost(cfg Config) error {
+	if err := dropDamagedFlags(r.dir.file(engineName), r.logger); err != nil {
+		return err
+	}
 	files, log, err := r.files(cfg)
 	if err != nil {
 		return err
