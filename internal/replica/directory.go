@@ -190,6 +190,9 @@ func foreign(entries []fs.DirEntry) []string {
 // begin writes that the directory is used once more. From then on the epoch and
 // the storage are those of this process.
 func (d *directory) begin() (*peer.Book, error) {
+	if err := d.checkNoSnapshot(); err != nil {
+		return nil, err
+	}
 	if err := d.beginIncarnation(); err != nil {
 		return nil, err
 	}
@@ -198,6 +201,9 @@ func (d *directory) begin() (*peer.Book, error) {
 		open = peer.CreateBook
 	}
 	book, err := open(d.file(bookName))
+	if errors.Is(err, peer.ErrBook) {
+		return nil, d.refusal(err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -212,6 +218,21 @@ func (d *directory) begin() (*peer.Book, error) {
 		}
 	}
 	return book, nil
+}
+
+// checkNoSnapshot refuses a marker of an unfinished first start beside a snapshot, which begin would delete with the log.
+func (d *directory) checkNoSnapshot() error {
+	if d.marker.State != stateBootstrapping {
+		return nil
+	}
+	snapshot, err := anySnapshot(d.file(engineName))
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	if snapshot != "" {
+		return d.refusal(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(markerName), snapshot))
+	}
+	return nil
 }
 
 // bootstrapped writes that the engine is in place. From then on the replica may

@@ -80,6 +80,9 @@ func (d *directory) readStarts() (peer.Lineage, error) {
 	case latest == counted && f.Shown:
 	case latest == counted, latest.Epoch == counted.Epoch+1 && !f.Shown: // the latter was cut short
 		f.Starts = f.Starts[:len(f.Starts)-1]
+	case latest.Epoch > counted.Epoch: // to go on would use an epoch twice
+		return peer.Lineage{}, d.refusal(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
+			d.file(markerName), counted.Epoch, d.file(startsName), latest.Epoch))
 	default: // a version that does not know of this file was run in between
 		return peer.Unwritten(counted), nil
 	}
@@ -164,8 +167,8 @@ func (d *directory) checkEngine(counted peer.Start) error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	var s peer.Start
-	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil {
-		return fmt.Errorf("%w: %s is damaged: %w", ErrDirectory, name, err)
+	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
+		return fmt.Errorf("%w: %s is damaged. If nothing in %s was put back from a copy, delete that file", ErrDirectory, name, d.file(engineName))
 	}
 	if s.Epoch > counted.Epoch || s == counted {
 		return nil
