@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -157,5 +157,14 @@ func writeWhole(path string, content []byte) error {
 	return syncDir(filepath.Dir(path)) // else a power loss could take the name, and with it the way back to the holds
 }
 
-// syncDir is replaced by tests.
-var syncDir = peer.SyncDir
+// syncDir makes the names in dir durable, except on Windows, which cannot sync what os.Open returns. Tests replace it.
+var syncDir = func(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
+	names, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(names.Sync(), names.Close())
+}

@@ -1,22 +1,22 @@
 package remote
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
 func TestIdentityFileNamesAreSynced(t *testing.T) {
 	var durable []string
+	original := syncDir
 	syncDir = func(dir string) (err error) {
 		durable, err = filepath.Glob(filepath.Join(dir, "*"))
-		return err
+		return errors.Join(err, original(dir))
 	}
-	t.Cleanup(func() { syncDir = peer.SyncDir })
+	t.Cleanup(func() { syncDir = original })
 	o := Options{IdentityFile: filepath.Join(t.TempDir(), "id")}
 	id, err := o.identity()
 	require.NoError(t, err)
