@@ -17,8 +17,8 @@ import (
 // options, or another Dir that is kept, before you call Open. ElectionTimeout is 100 ms, so a session may have a shorter TTL
 // than the default allows.
 //
-// It is not for production, where each process would have a cluster, and so locks, of its own. docs/FIRST-HOUR.md leads
-// from one replica to five.
+// It is not for production, where each process would have a cluster, and so locks, of its own. With a Logger, the
+// replica warns of that. docs/FIRST-HOUR.md leads from one replica to five.
 func Dev() Options {
 	address, dir := "127.0.0.1:0", filepath.Join(os.TempDir(), "quorumlock-"+rand.Text())
 	if l, err := net.Listen("tcp", address); err == nil { // else Open refuses port 0

@@ -42,8 +42,9 @@ import (
 // too. Then none of them bootstraps a second cluster, whatever becomes of its directory: see docs/OPERATIONS.md, "the
 // initial members".
 //
-// On a developer's machine, QUORUMLOCK_DEV=1 (or true, yes, on) in place of all these stands for [quorumlock.Dev]. If
-// nothing is set, that is an error: each process would otherwise lock for itself. Errors match quorumlock.ErrOptions.
+// On a developer's machine, QUORUMLOCK_DEV=1 (or true, yes, on) in place of all these stands for [quorumlock.Dev]. That
+// causes a warning, as does a list that names only this replica: each such process locks for itself. For the same reason it is an
+// error if nothing is set. Errors match quorumlock.ErrOptions.
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 	warnOfUnknown(os.Environ(), getenv)
 	env := environment(getenv)
@@ -86,6 +87,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		case on && address != "":
 			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica of a cluster is not one by itself")
 		case on:
+			warnOfClusterOfOne("QUORUMLOCK_DEV is set")
 			return quorumlock.Dev(), nil
 		}
 	}
@@ -133,7 +135,15 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 	if o.Address == "" {
 		return fmt.Errorf("%w. Addresses are host:port, without a scheme, separated by commas or white space", env.whyUnlisted(address, o.Peers))
 	}
+	if len(o.Peers) == 1 {
+		warnOfClusterOfOne("QUORUMLOCK_PEERS names only this replica")
+	}
 	return nil
+}
+
+// warnOfClusterOfOne names the variable, and reaches a program whose node is silent for lack of a Logger.
+func warnOfClusterOfOne(cause string) {
+	slog.Warn("quorumlock: " + cause + ": each process that is started like this is a cluster of one, with locks of its own")
 }
 
 // whyUnlisted says why an address matches none of the peers. A malformed one comes first, since it may be the one that was meant.
@@ -173,6 +183,9 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, peer.SameAddress) != 0 })
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members
+		if len(members) == 1 && len(joined) == 0 {
+			warnOfClusterOfOne("QUORUMLOCK_MEMBERS names only this replica")
+		}
 	}
 	return nil
 }

@@ -79,3 +79,26 @@ func TestFromEnvKeepsTheIDOfAnotherSpelling(t *testing.T) {
 	require.Equal(t, uint64(1), o.ReplicaID)
 	require.False(t, o.Join)
 }
+
+func TestFromEnvWarnsOfAClusterOfOne(t *testing.T) {
+	for _, c := range []struct {
+		env   vars
+		cause string
+	}{
+		{vars{"DEV": "1", "ADDRESS": ""}, "QUORUMLOCK_DEV is set"},
+		{vars{"MEMBERS": "", "PEERS": "app-2:7000"}, "QUORUMLOCK_PEERS names only this replica"},
+		{vars{"MEMBERS": "1=app-2:7000"}, "QUORUMLOCK_MEMBERS names only this replica"},
+		{vars{"MEMBERS": "1=app-2:7000", "JOIN": "2=app-1:7000"}, ""},
+		{vars{"MEMBERS": "1=app-1:7000", "JOIN": "2=app-2:7000"}, ""},
+		{vars{"DEV": "0"}, ""},
+	} {
+		log := captureLog(t)
+		_, err := fromEnv(c.env)
+		require.NoError(t, err)
+		if c.cause == "" {
+			require.Empty(t, log.String(), "%q", c.env)
+		} else {
+			require.Contains(t, log.String(), "WARN quorumlock: "+c.cause+": each process that is started like this is a cluster of one")
+		}
+	}
+}

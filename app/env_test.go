@@ -281,7 +281,9 @@ func TestFromEnvWarnsOfUnknownNames(t *testing.T) {
 			t.Setenv(service+name, value)
 		}
 	}
-	t.Setenv("QUORUMLOCK_DEV", "1")
+	t.Setenv("QUORUMLOCK_ADDRESS", "app-1:7000")
+	t.Setenv("QUORUMLOCK_PEERS", "app-1:7000,app-2:7000")
+	t.Setenv("QUORUMLOCK_DIR", "/data")
 	log := captureLog(t)
 	_, err := fromEnv(nil)
 	require.NoError(t, err)

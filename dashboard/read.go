@@ -111,7 +111,7 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 		Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
 		Clients: len(clients), Client: s.Client, Link: s.Link, Slots: slots, MemberChanges: viewMemberChanges(s),
-		Voters: s.Health.Voters, Reachable: s.Health.Reachable, Spare: s.Health.Spare, Since: s.Health.Since,
+		Voters: s.Health.Voters, Reachable: s.Health.Reachable, Spare: s.Health.Spare, Since: s.Health.Since, ClusterID: s.ClusterID,
 	}
 	for i, g := range s.Groups {
 		v.Groups = append(v.Groups, api.Group{

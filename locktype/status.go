@@ -40,6 +40,9 @@ type Status struct {
 	// MemberChanges are the latest 32 changes of the members, automatic or not, that this replica has seen since it started,
 	// oldest first. Only a replica with Options.Peers records them.
 	MemberChanges []MemberChange
+	// ClusterID tells this cluster from all others, including those of the same name and those restored from its backups. It is
+	// empty on a client, until this replica has applied it from the log, and while older releases keep the cluster from having one.
+	ClusterID string
 
 	// Deprecated: Use Groups[0].
 	Leader, Term, Applied uint64

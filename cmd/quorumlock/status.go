@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -14,6 +15,8 @@ type seen struct {
 	URL string `json:"url"`
 	*api.Cluster
 	Error string `json:"error,omitempty"`
+	// Those of the other URLs that are known to lead to a different cluster.
+	OtherClusters []string `json:"otherClusters,omitempty"`
 }
 
 func (t *tool) status() func(context.Context, []string) error {
@@ -35,11 +38,12 @@ func (t *tool) status() func(context.Context, []string) error {
 			})
 		}
 		asked.Wait()
+		compareClusters(all)
 		show := func() error { return t.showStatus(all) }
 		if t.json {
 			show = func() error { return t.encode(all) }
 		}
-		return firstError(show(), func() error { return health(all) })
+		return firstError(show(), func() error { return cmp.Or(oneCluster(all), health(all)) })
 	}
 }
 
@@ -48,9 +52,8 @@ func (t *tool) status() func(context.Context, []string) error {
 func health(all []seen) error {
 	works, well := false, true
 	for _, s := range all {
-		ok := s.Cluster != nil && s.Health == "ok"
-		works = works || ok || s.Cluster != nil && (s.Health == "degraded" || s.Health == "critical")
-		well = well && ok
+		works = works || s.Cluster != nil && canLock(s.Cluster)
+		well = well && s.Cluster != nil && s.Health == "ok"
 	}
 	switch {
 	case well:
@@ -59,6 +62,11 @@ func health(all []seen) error {
 		return &exit{exitDegraded, nil}
 	}
 	return &exit{exitFailed, nil}
+}
+
+// canLock reports whether an answer comes from a process that is ready and has reached a quorum.
+func canLock(c *api.Cluster) bool {
+	return c.Health == "ok" || c.Health == "degraded" || c.Health == "critical"
 }
 
 // lacksID reports whether an answer comes from an empty directory that has no id yet. Detail says why.
@@ -84,7 +92,7 @@ func (t *tool) showStatus(all []seen) error {
 	}
 	err := t.table("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
 	if err == nil {
-		err = t.remarks(all)
+		err = firstError(t.warn("different clusters: ", differences(all)), func() error { return t.remarks(all) })
 	}
 	if err == nil && len(groups) > 0 {
 		err = t.table("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)

@@ -36,6 +36,9 @@ type Cluster struct {
 	// The latest 32 that this replica has seen since it started, the latest first. Only a replica with Options.Peers records them.
 	MemberChanges []MemberChange `json:"memberChanges,omitempty"`
 
+	// It differs between clusters, even those of the same name. Absent on a client, and while the replica knows none.
+	ClusterID string `json:"clusterId,omitempty"`
+
 	// Deprecated: Use Groups[0].Leader.
 	Leader uint64 `json:"leader"`
 	// Deprecated: Use Groups[0].Term.

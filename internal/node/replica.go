@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/members"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/quota"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -119,11 +120,26 @@ func (r *replicaRole) start(engine *replica.Config, id raft.Identity) {
 	r.roster.Start(id, engine)
 	r.monitor.Start(r.server.BroadcastOutage, r.server.SetSlow)
 	ls.Goroutines.Go(r.server.IdentityLoop)
+	ls.Goroutines.Go(r.warnIfAlone)
 	if id.Backup != "" && r.restore != nil {
 		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup) })
 	}
 	if r.cannotHeal() {
 		ls.Log.Warn("certificate", "risk", certificateRisk)
+	}
+}
+
+// warnIfAlone warns of a cluster of one, since several of them look healthy and exclude nobody. It waits until the replica is
+// ready: only the log says whether the cluster has grown or shrunk since its bootstrap.
+func (r *replicaRole) warnIfAlone() {
+	ls := r.local
+	if ls.Holder.Ready(ls.Ctx) != nil {
+		return
+	}
+	voters := ls.Groups[0].Engine.Members()
+	if address, votes := voters[ls.ReplicaID()]; votes && len(voters) == 1 {
+		ls.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
+			"address", address)
 	}
 }
 
@@ -184,6 +200,7 @@ func (r *replicaRole) addStatus(s *locktype.Status) {
 	r.monitor.AddStatus(s)
 	r.roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
+	s.ClusterID = protocol.FormatID(r.local.Identity().ID)
 	if r.certificates != nil {
 		s.Certificate = r.certificates.Until()
 	}
