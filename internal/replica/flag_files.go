@@ -35,7 +35,7 @@ func dropDamagedFlags(engine string, logger *slog.Logger) error {
 			continue
 		}
 		if err == nil {
-			logger.Warn("a file of the engine is damaged: it is written anew", "file", name)
+			logger.Warn("a file of the engine is damaged: it is written anew", "err", fmt.Errorf("the checksum of %s is wrong", name))
 			err = os.Remove(name)
 		}
 		if err != nil {
