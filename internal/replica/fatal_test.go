@@ -244,7 +244,7 @@ func TestReplicaDamagedEngine(t *testing.T) {
 	for line := next(); line != "ended"; line = next() {
 		require.NotContains(t, line, "error")
 		require.NotContains(t, line, "fatal")
-		outcome[regexp.MustCompile(`snapshot-\w+`).ReplaceAllString(line, "snapshot")]++
+		outcome[regexp.MustCompile(`(snapshot|reached)-[\w-]+`).ReplaceAllString(line, "$1")]++
 	}
 	require.Equal(t, map[string]int{
 		"opened NODEHOST.ID":       5, // written anew
@@ -256,6 +256,7 @@ func TestReplicaDamagedEngine(t *testing.T) {
 		"opened snapshot.gbsnap":   1, // its header has room
 		"opened snapshot.metadata": 5, // of no use any more
 		"opened LOCK":              5,
+		"opened reached":           5, // only its name counts
 	}, outcome)
 }
 
@@ -307,7 +308,8 @@ func TestReplicaDamagedLog(t *testing.T) {
 	}{
 		"nothing":               {raw, "entries: 6"},
 		"garbage at the tail":   {append(bytes.Clone(raw[:end+8]), bytes.Repeat([]byte{0xa5}, 4096)...), "entries: 6"},
-		"a torn tail":           {raw[:end-3], "entries: 5"},
+		"a torn tail":           {append(bytes.Clone(raw[:end-3]), make([]byte, len(raw)-end+3)...), "entries: 5"},
+		"a file cut short":      {raw[:end-3], "cut short"},
 		"zeroes at the tail":    {append(bytes.Clone(raw[:end-20]), make([]byte, 4096)...), "entries: 5"},
 		"a bit before the tail": {flip(raw, end-100), "refused: "},
 	} {
