@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
@@ -224,9 +225,9 @@ func (o Options) complete() (Options, error) {
 		fault("ReplicaID is %d: must be below 2^32, since the numbers from there on are for clients. "+
 			"Only an existing replica keeps a larger id, and Dir %q holds none", o.ReplicaID, o.Dir)
 	}
-	replica.CheckAddress(fault, "Address", o.Address)
+	hostport.Check(fault, "Address", o.Address)
 	if o.Listen != o.Address {
-		replica.CheckListen(fault, "Listen", o.Listen)
+		hostport.CheckListen(fault, "Listen", o.Listen)
 	}
 	o.checkMembers(fault)
 	o.checkContacts(fault)
@@ -316,7 +317,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 	switch own, ok := o.Members[o.ReplicaID]; {
 	case !ok && o.ReplicaID != 0:
 		fault("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
-	case ok && !peer.SameAddress(own, o.Address):
+	case ok && !hostport.Same(own, o.Address):
 		fault("Members[%d] is %q but Address is %q: they must be equal", o.ReplicaID, own, o.Address)
 	}
 }
@@ -326,7 +327,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 func (o *Options) checkContacts(fault func(string, ...any)) {
 	replica.CheckPlaces(fault, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
-		if peer.SameAddress(o.Contacts[id], o.Address) {
+		if hostport.Same(o.Contacts[id], o.Address) {
 			fault("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
 		}
 	}
@@ -367,7 +368,7 @@ func (o *Options) config() replica.Config {
 		Address:         o.Address,
 		Listen:          o.Listen,
 		Members:         o.Members,
-		Peers:           slices.SortedFunc(slices.Values(o.Peers), replica.CompareAddresses),
+		Peers:           slices.SortedFunc(slices.Values(o.Peers), hostport.Compare),
 		Join:            o.Join,
 		NonVoting:       o.NonVoting,
 		Contacts:        o.Contacts,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 // One address in several spellings is one.
@@ -19,7 +19,7 @@ func TestOneAddressInSeveralSpellings(t *testing.T) {
 	} {
 		for _, one := range same {
 			for _, other := range same {
-				require.True(t, peer.SameAddress(one, other), "%s, %s", one, other)
+				require.True(t, hostport.Same(one, other), "%s, %s", one, other)
 				o := good()
 				o.Members[1], o.Members[3] = one, other
 				_, err := o.complete()
@@ -36,7 +36,7 @@ func TestOneAddressInSeveralSpellings(t *testing.T) {
 		}
 	}
 	for _, other := range []string{"a:7001", "b:7000", "a.b:7000"} {
-		require.False(t, peer.SameAddress("a:7000", other))
+		require.False(t, hostport.Same("a:7000", other))
 	}
 }
 

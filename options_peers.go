@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 // checkPeers reports what is wrong with Peers, and the options that it replaces.
@@ -22,7 +21,7 @@ func (o *Options) checkPeers(fault func(string, ...any)) {
 		fault("Peers has %d addresses: must be at most %d, one for each voter. Further processes lock as clients: see package remote", len(o.Peers), MaxVoters)
 	}
 	for i, address := range o.Peers {
-		replica.CheckAddress(fault, fmt.Sprintf("Peers[%d]", i), address)
+		hostport.Check(fault, fmt.Sprintf("Peers[%d]", i), address)
 		if first := slices.IndexFunc(o.Peers, sameAddressAs(address)); first < i {
 			fault("Peers[%d] and Peers[%d] are the same address, %q and %q: each replica needs its own", first, i, o.Peers[first], address)
 		}
@@ -33,5 +32,5 @@ func (o *Options) checkPeers(fault func(string, ...any)) {
 }
 
 func sameAddressAs(address string) func(string) bool {
-	return func(other string) bool { return peer.SameAddress(address, other) }
+	return func(other string) bool { return hostport.Same(address, other) }
 }

@@ -10,8 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -128,7 +127,7 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 		if strings.Contains(entry, "=") {
 			return fmt.Errorf("QUORUMLOCK_PEERS: %q is no address, such as app-1:7000: leave out the ids, which replicas get by themselves", entry)
 		}
-		if peer.SameAddress(entry, address) {
+		if hostport.Same(entry, address) {
 			o.Address = entry
 		}
 	}
@@ -149,9 +148,9 @@ func warnOfClusterOfOne(cause string) {
 // whyUnlisted says why an address matches none of the peers. A malformed one comes first, since it may be the one that was meant.
 func (env environment) whyUnlisted(address string, peers []string) (err error) {
 	fault := func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }
-	replica.CheckAddress(fault, "QUORUMLOCK_ADDRESS", address)
+	hostport.Check(fault, "QUORUMLOCK_ADDRESS", address)
 	for _, entry := range peers {
-		replica.CheckAddress(fault, "QUORUMLOCK_PEERS has", entry)
+		hostport.Check(fault, "QUORUMLOCK_PEERS has", entry)
 	}
 	fault("QUORUMLOCK_ADDRESS %q is not in QUORUMLOCK_PEERS, %q: the list has all replicas, this one included", address, env.literal("PEERS"))
 	return err
@@ -180,7 +179,7 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = joined[o.ReplicaID], members // whom it tells that it waits to be added
-		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, peer.SameAddress) != 0 })
+		maps.DeleteFunc(o.Contacts, func(_ uint64, place string) bool { return at(joined, place, hostport.Same) != 0 })
 	default:
 		o.Address, o.Members = members[o.ReplicaID], members
 		if len(members) == 1 && len(joined) == 0 {

@@ -6,8 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -15,7 +14,7 @@ var spacedEquals = regexp.MustCompile(`\s*=\s*`)
 
 // entries splits a list of addresses, with or without ids.
 func entries(list string) []string {
-	return typed.List(spacedEquals.ReplaceAllString(replica.UnwrapList(list), "="))
+	return typed.List(spacedEquals.ReplaceAllString(typed.UnwrapList(list), "="))
 }
 
 // replicas reads a list of ids and addresses. The addresses keep their case, since a cluster has stored them as they are.
@@ -46,7 +45,7 @@ func identify(members, joined map[uint64]string, address, dir string) (id uint64
 		}
 		return at(members, address, same), false
 	}
-	id, join = find(peer.SameAddress)
+	id, join = find(hostport.Same)
 	// Earlier releases matched fewer spellings. A replica that one of them started stays what it is.
 	for _, same := range []func(a, b string) bool{func(a, b string) bool { return a == b }, strings.EqualFold} {
 		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIn(dir) == former {

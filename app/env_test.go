@@ -16,9 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/testca"
 	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // vars are variables, without QUORUMLOCK_.
@@ -317,7 +317,7 @@ func FuzzFromEnv(f *testing.F) {
 			return
 		}
 		if strings.Contains(members+join, "[") { // JSON may spell an address with escapes
-			members, join = members+replica.UnwrapList(members), join+replica.UnwrapList(join)
+			members, join = members+typed.UnwrapList(members), join+typed.UnwrapList(join)
 		}
 		others := o.Members
 		if o.Join {

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/replica"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -44,7 +43,7 @@ func (p *pages) addresses() (list []*url.URL, err error) {
 // which would get the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
-		for entry := range strings.FieldsFuncSeq(typed.Value(replica.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {
+		for entry := range strings.FieldsFuncSeq(typed.Value(typed.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {
 			words := typed.List(entry)
 			if len(words) > 1 && slices.ContainsFunc(words[1:], func(w string) bool { return !strings.Contains(w, ":") }) && strings.Contains(words[0], "/") {
 				words = []string{entry}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 // compareClusters fills in OtherClusters.
@@ -40,7 +40,7 @@ func differentClusters(a, b *api.Cluster) bool {
 
 // maybeSameMember allows for an address that a replica was never told.
 func maybeSameMember(m, n api.Member) bool {
-	return m.Replica == n.Replica && (m.Address == "" || n.Address == "" || peer.SameAddress(m.Address, n.Address))
+	return m.Replica == n.Replica && (m.Address == "" || n.Address == "" || hostport.Same(m.Address, n.Address))
 }
 
 // differences says which URLs lead to different clusters. Those that differ from the same others share a line.

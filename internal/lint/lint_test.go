@@ -40,13 +40,14 @@ var mayImport = map[string][]string{
 	"internal/ports":               {},                                                                                                                                                                                    // for tests and examples only
 	"internal/testenv":             {"internal/raft", "internal/ports"},                                                                                                                                                   // for tests only
 	"internal/testcluster":         {".", "internal/lab", "internal/peer", "internal/probe", "internal/raft", "internal/replica", "internal/simlog", "internal/simtest", "internal/testenv", "internal/wire", "locktest"}, // for tests only
-	"internal/peer":                {"internal/raft", "internal/typed"},
+	"internal/peer":                {"internal/hostport", "internal/raft", "internal/typed"},
 	"internal/raftlog":             {},
 	"internal/raft":                {},
-	"internal/replica":             {"internal/errs", "internal/lab", "internal/logqueue", "internal/peer", "internal/raft", "internal/raftlog"},
+	"internal/replica":             {"internal/hostport", "internal/errs", "internal/lab", "internal/logqueue", "internal/peer", "internal/raft", "internal/raftlog"},
 	"internal/logqueue":            {},
 	"internal/boottime":            {},
 	"internal/typed":               {},
+	"internal/hostport":            {},
 	"internal/topk":                {},
 	"internal/minversions":         {},
 	"internal/lint":                {},
@@ -64,9 +65,9 @@ var mayImport = map[string][]string{
 	"internal/memlog":              {"internal/raft", "internal/link"},
 	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                                                                                                                                                                        // for tests only
 	"internal/simtest":             {".", "fencing", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/lockfsm", "internal/probe", "internal/protocol", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/simlog", "internal/testenv", "internal/wire", "sessions"}, // for tests only
-	".":                            {"fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
-	"election":                     {".", "sessions", "fencing", "internal/logqueue"}, // only what any user has, and what keeps log lines from delaying it
-	"app":                          {".", "fencing", "internal/typed"},                // only what any user has
+	".":                            {"internal/hostport", "fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
+	"election":                     {".", "sessions", "fencing", "internal/logqueue"},       // only what any user has, and what keeps log lines from delaying it
+	"app":                          {"internal/hostport", ".", "fencing", "internal/typed"}, // only what any user has
 	"locktest":                     {".", "internal/lab", "internal/link", "sessions", "fencing"},
 	"dashboard":                    {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/api":                {}, // what the pages say as JSON: for programs that link no Raft
@@ -78,7 +79,7 @@ var mayImport = map[string][]string{
 	"adapters/redistier":           {".", "fencing", "internal/boottime"}, // its own locks, and a holder's clock as ours
 	"metrics":                      {"."},                                 // only what any user has
 	"metrics/...":                  {".", "metrics", "locktest", "fencing"},
-	"cmd/...":                      {".", "dashboard/api", "internal/typed"},
+	"cmd/...":                      {"internal/hostport", ".", "dashboard/api", "internal/typed"},
 	"tracing":                      {"."}, // only what any user has
 	"remote":                       {".", "internal/link", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/typed"},
 	"remote/...":                   {"remote/..."},             // generated, and tests on a client of what is made for replicas
@@ -98,7 +99,7 @@ var mayImport = map[string][]string{
 	"internal/health":    {"internal/peer", "internal/proc", "locktype"},
 	"internal/holder":    {"fencing", "internal/admission", "internal/check", "internal/errs", "internal/histogram", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/local":     {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/raft", "internal/wire", "locktype", "queue", "sessions"},
-	"internal/members":   {"internal/check", "internal/errs", "internal/health", "internal/limits", "internal/local", "internal/lockfsm", "internal/peer", "internal/proc", "internal/protocol", "internal/raft", "internal/replica", "internal/wire", "locktype", "sessions"},
+	"internal/members":   {"internal/hostport", "internal/check", "internal/errs", "internal/health", "internal/limits", "internal/local", "internal/lockfsm", "internal/peer", "internal/proc", "internal/protocol", "internal/raft", "internal/replica", "internal/wire", "locktype", "sessions"},
 	"internal/backup":    {"fencing", "internal/errs", "internal/holder", "internal/limits", "internal/local", "internal/lockfsm", "internal/machine", "internal/peer", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue"},
 	"internal/client":    {"internal/check", "internal/errs", "internal/health", "internal/holder", "internal/limits", "internal/link", "internal/lockfsm", "internal/machine", "internal/mux", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "sessions"},
 	"internal/server":    {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/memlog", "internal/mux", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},

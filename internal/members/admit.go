@@ -12,8 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -165,7 +165,7 @@ func (ro *Roster) stillHeard(id uint64) error {
 func membersAt(all []raft.Membership, address string) (ids []uint64) {
 	for _, m := range all {
 		for _, member := range m.Members {
-			if peer.SameAddress(member.Address, address) {
+			if hostport.Same(member.Address, address) {
 				ids = append(ids, member.ID)
 			}
 		}

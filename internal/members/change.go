@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -23,7 +23,7 @@ func Check(id uint64, address string) error {
 	if id == 0 || id >= sessions.FirstClient {
 		faults = append(faults, fmt.Errorf("id %d: must be a positive number below 2^32 that was never used", id))
 	}
-	replica.CheckAddress(func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }, "address", address)
+	hostport.Check(func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }, "address", address)
 	if len(faults) > 0 {
 		return fmt.Errorf("%w: %w", errs.ErrMember, errors.Join(faults...))
 	}
@@ -165,7 +165,7 @@ func addable(m raft.Membership, id uint64, address string, leave ...uint64) erro
 		return fmt.Errorf("%w: %d was removed, and an id is never used twice", errs.ErrUsedReplica, id)
 	}
 	for _, other := range m.Members {
-		if other.ID != id && peer.SameAddress(other.Address, address) && !slices.Contains(leave, other.ID) {
+		if other.ID != id && hostport.Same(other.Address, address) && !slices.Contains(leave, other.ID) {
 			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: %s",
 				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
 		}

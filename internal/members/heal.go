@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/replica"
@@ -187,7 +187,7 @@ func (h *healer) removeReplaced() error {
 	for _, id := range h.replaces {
 		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 			at := h.local.Host.Places()[id]
-			if moved := at != "" && !peer.SameAddress(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
+			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
 				return nil, true, nil
 			}
 			return h.removal(m, id, h.local.Host.Alive(h.Ctx, append(m.IDs(), id)))

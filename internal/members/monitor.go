@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/health"
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/local"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -232,7 +233,7 @@ func lostItsDisk(r locktype.ReplicaHealth) bool {
 // predecessor returns the other replica that is recorded at an address, or 0.
 func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
 	for known, at := range mon.local.Host.Places() {
-		if known != id && peer.SameAddress(at, address) {
+		if known != id && hostport.Same(at, address) {
 			other = max(other, known)
 		}
 	}

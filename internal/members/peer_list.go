@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -129,7 +130,7 @@ func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
 }
 
 func hasAddress(list []string, address string) bool {
-	return slices.ContainsFunc(list, func(other string) bool { return peer.SameAddress(other, address) })
+	return slices.ContainsFunc(list, func(other string) bool { return hostport.Same(other, address) })
 }
 
 // sameAddresses reports whether other has the addresses of list, which has none twice, in any order.

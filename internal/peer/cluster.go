@@ -3,6 +3,8 @@ package peer
 import (
 	"fmt"
 	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 // Wherever addresses are reused, replicas meet those of other clusters with the same name. So a greeting first settles
@@ -107,7 +109,7 @@ func (t *Transport) classify(h *hello, dialled string) {
 // refuseUnexpected refuses a joining replica that was looking for another address, unless it was added at its own.
 // Recording it would give an id of this cluster to what may be a newcomer of another.
 func (t *Transport) refuseUnexpected(h *hello) error {
-	if h.relation != misdirected || h.dialled == "" || h.MembersHash != 0 || SameAddress(t.cfg.Book.Address(h.Replica), h.Address) {
+	if h.relation != misdirected || h.dialled == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Book.Address(h.Replica), h.Address) {
 		return nil
 	}
 	return &Refusal{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
@@ -119,11 +121,11 @@ func (t *Transport) refuseUnexpected(h *hello) error {
 func (h *hello) intended(self *Identity, dialled string) bool {
 	switch i := slices.IndexFunc(h.news, func(n news) bool { return n.replica == self.Replica }); {
 	case dialled != "":
-		return SameAddress(dialled, h.Address)
+		return hostport.Same(dialled, h.Address)
 	case h.dialled != "":
-		return SameAddress(h.dialled, self.Address)
+		return hostport.Same(h.dialled, self.Address)
 	case i >= 0 && h.news[i].address != "":
-		return SameAddress(h.news[i].address, self.Address)
+		return hostport.Same(h.news[i].address, self.Address)
 	}
 	return true
 }

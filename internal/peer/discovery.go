@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 // An empty directory has no replica id, so it cannot greet. It sends a Query instead, and answers those of others.
@@ -110,7 +112,7 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	switch {
 	case s.Cluster != t.cfg.Self.Cluster:
 		return Standing{}, fmt.Errorf("it is of cluster %q", s.Cluster)
-	case !SameAddress(s.Address, addr):
+	case !hostport.Same(s.Address, addr):
 		return Standing{}, fmt.Errorf("the process there has the address %q", s.Address)
 	}
 	return s, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"strings"
 )
 
 // A Network resolves names and opens connections. The zero value is the machine's own.
@@ -34,22 +33,3 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	}
 	return ips, err
 }
-
-// CanonicalAddress returns the same string for all spellings of an address.
-func CanonicalAddress(addr string) string {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr
-	}
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	if host == "localhost" {
-		host = "127.0.0.1"
-	}
-	if ip, err := netip.ParseAddr(host); err == nil {
-		host = ip.Unmap().String()
-	}
-	return net.JoinHostPort(host, port)
-}
-
-// SameAddress reports whether a and b are spellings of one address.
-func SameAddress(a, b string) bool { return CanonicalAddress(a) == CanonicalAddress(b) }

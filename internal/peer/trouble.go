@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/hostport"
 )
 
 const (
@@ -105,7 +107,7 @@ func (t *troubles) noteForeign(f foreigner) {
 func (t *troubles) forgetForeign(address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.foreign, func(f foreigner, _ time.Time) bool { return SameAddress(f.address, address) })
+	maps.DeleteFunc(t.foreign, func(f foreigner, _ time.Time) bool { return hostport.Same(f.address, address) })
 }
 
 func (t *troubles) expireForeignLocked() {

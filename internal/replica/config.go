@@ -18,7 +18,7 @@ type Config struct {
 	ReplicaID       uint64
 	Address, Listen string
 	Members         map[uint64]string // the initial members; empty for a replica that joins
-	Peers           []string          // in the order of CompareAddresses; ReplicaID is 0 until the directory has one
+	Peers           []string          // in the order of hostport.Compare; ReplicaID is 0 until the directory has one
 	Join, NonVoting bool
 	Contacts        map[uint64]string
 	Zone, Host, Dir string

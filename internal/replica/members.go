@@ -10,6 +10,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -117,7 +118,7 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 		at, heard = r.self.Address, true
 	}
 	note := r.where.book.Introduce
-	if heard && !peer.SameAddress(at, address) {
+	if heard && !hostport.Same(at, address) {
 		if replica == r.id || slices.Contains(answer, replica) || r.lately(replica, begun) {
 			return fmt.Errorf("%w: replica %d reports the address %q, not %q: to move it, restart it with another Address",
 				ErrMember, replica, at, address)

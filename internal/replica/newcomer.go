@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
@@ -86,7 +87,7 @@ func (d *directory) beginDiscovery(cfg Config) error {
 	f := d.discovery
 	if f.Cluster != cfg.Cluster {
 		f = newDiscovery(cfg.Cluster, cfg.Address, false)
-	} else if f.Used || !peer.SameAddress(f.Address, cfg.Address) { // the rest was lost, or it may be a clone
+	} else if f.Used || !hostport.Same(f.Address, cfg.Address) { // the rest was lost, or it may be a clone
 		f = newDiscovery(cfg.Cluster, cfg.Address, f.Heard || f.Founding != "")
 	}
 	if d.marker.Replica != 0 && d.marker.storage() != f.Storage {
@@ -188,7 +189,7 @@ func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
 	defer cancel()
 	var answers []answer
 	for _, address := range cfg.Peers {
-		if !peer.SameAddress(address, cfg.Address) {
+		if !hostport.Same(address, cfg.Address) {
 			answers = append(answers, answer{address: address})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
@@ -30,7 +31,7 @@ func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 	for _, a := range answers {
 		founders = append(founders, founder{a.address, a.Storage})
 	}
-	slices.SortFunc(founders, func(a, b founder) int { return CompareAddresses(a.Address, b.Address) })
+	slices.SortFunc(founders, func(a, b founder) int { return hostport.Compare(a.Address, b.Address) })
 	founding := n.founding(founders)
 	n.dir.mu.Lock()
 	n.seen = founding
@@ -56,7 +57,7 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 		switch {
 		case a.err != nil:
 			why = a.err.Error()
-		case !slices.EqualFunc(a.Peers, n.cfg.Peers, peer.SameAddress):
+		case !slices.EqualFunc(a.Peers, n.cfg.Peers, hostport.Same):
 			why = fmt.Sprintf("its Peers have %q in place of %q", lacking(a.Peers, n.cfg.Peers), lacking(n.cfg.Peers, a.Peers))
 		case a.Groups != n.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, n.cfg.Groups)
@@ -73,7 +74,7 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 // lacking returns the addresses of a list that another lacks.
 func lacking(list, other []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(a string) bool {
-		return slices.ContainsFunc(other, func(b string) bool { return peer.SameAddress(a, b) })
+		return slices.ContainsFunc(other, func(b string) bool { return hostport.Same(a, b) })
 	})
 }
 
@@ -82,7 +83,7 @@ func (n *Newcomer) founding(founders []founder) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, n.cfg.Groups, n.cfg.Backup) // a hash never fails
 	for _, f := range founders {
-		_, _ = fmt.Fprintln(h, peer.CanonicalAddress(f.Address), f.Storage)
+		_, _ = fmt.Fprintln(h, hostport.Canonical(f.Address), f.Storage)
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }

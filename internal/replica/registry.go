@@ -11,6 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 )
 
@@ -167,7 +168,7 @@ func (a *registry) candidates(replica uint64) []string {
 // find notes where replicas have answered, and returns those that are not recorded there.
 func (a *registry) find(at map[uint64]string) (moved []uint64) {
 	at = maps.Clone(at)
-	maps.DeleteFunc(at, func(id uint64, address string) bool { return peer.SameAddress(a.book.Address(id), address) })
+	maps.DeleteFunc(at, func(id uint64, address string) bool { return hostport.Same(a.book.Address(id), address) })
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.found = at

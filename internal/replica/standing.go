@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/raft"
 )
@@ -45,7 +46,7 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 
 // verify calls an applicant back, which with TLS also proves that it has a certificate for its address.
 func (r *Replica) verify(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
-	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return peer.SameAddress(listed, a.Address) })
+	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, a.Address) })
 	if i < 0 {
 		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
 	}

@@ -1,9 +1,35 @@
 package typed
 
+import (
+	"encoding/json"
+	"net/netip"
+	"strings"
+)
+
 // Address is Value for one host:port, which may still have the comma of the list that it was copied from.
 func Address(s string) string {
 	if list := List(s); len(list) == 1 {
 		return list[0]
 	}
 	return Value(s)
+}
+
+// UnwrapList returns a list of addresses without the brackets in which templates print one: ["a","b"] in JSON, and [a b] in
+// Helm. It returns any other text as it is, so an IPv6 address keeps its brackets.
+func UnwrapList(list string) string {
+	inner, opened := strings.CutPrefix(Value(list), "[")
+	inner, closed := strings.CutSuffix(inner, "]")
+	if !opened || !closed {
+		return list
+	}
+	var entries []string
+	if json.Unmarshal([]byte("["+inner+"]"), &entries) == nil { // which may have escapes
+		return strings.Join(entries, ",")
+	}
+	// In [::1] and in [::1]:80,[::2] the first bracket belongs to an address.
+	first, _, _ := strings.Cut(inner, "]")
+	if ip, err := netip.ParseAddr(first); err == nil && ip.Is6() {
+		return list
+	}
+	return inner
 }

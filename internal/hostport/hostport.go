@@ -1,0 +1,32 @@
+// Package hostport checks and compares the addresses of replicas, however they are spelled.
+package hostport
+
+import (
+	"net"
+	"net/netip"
+	"strings"
+)
+
+// Canonical returns the same string for all spellings of an address.
+func Canonical(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return addr
+	}
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	if host == "localhost" {
+		host = "127.0.0.1"
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		host = ip.Unmap().String()
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// Same reports whether a and b are spellings of one address.
+func Same(a, b string) bool { return Canonical(a) == Canonical(b) }
+
+// Compare orders addresses, however they are spelled.
+func Compare(a, b string) int {
+	return strings.Compare(Canonical(a), Canonical(b))
+}
