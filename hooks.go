@@ -76,7 +76,7 @@ func init() {
 	lab.SlotOf, lab.GroupOf = shard.SlotOf, shard.GroupOf
 	node.SeamsOf = func(options any) node.Seams {
 		o := options.(*Options)
-		return node.Seams{Trust: &o.trust, Faults: &o.faults, Level: &o.level, Open: &o.start, OpenAs: o.openAs, Check: func() error {
+		return node.Seams{Trust: &o.trust, Faults: &o.faults, Level: &o.level, Grace: &o.grace, Open: &o.start, OpenAs: o.openAs, Check: func() error {
 			_, err := o.complete()
 			return err
 		}}

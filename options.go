@@ -91,7 +91,8 @@ type Options struct {
 	Members map[uint64]string
 	// Join marks the first start of a replica that was added to a running cluster, in place
 	// of Members. It may stay set, also for an initial member that restarts: a replica with
-	// Join never bootstraps a cluster.
+	// Join never bootstraps a cluster. With Peers it means only that: set it once the cluster
+	// exists, so that a wrong Dir or a missing volume cannot start a second one.
 	Join bool
 	// Contacts are current addresses of other replicas, replica id to Address, for a start
 	// at which the recorded ones may be out of date, such as when all addresses change at
@@ -181,12 +182,15 @@ type Options struct {
 	// Package tracing has one for OpenTelemetry. Default: none.
 	Tracer Tracer
 	// Peers are the addresses of all replicas, this one included: the same list on each, in
-	// any order. Use five: any two may then fail. It takes the place of ReplicaID, Members and
-	// Join, also in an existing cluster, by a rolling restart.
+	// any order. Use five: any two may then fail. It takes the place of ReplicaID and
+	// Members, also in an existing cluster, by a rolling restart.
 	//
-	// If all of them start with empty directories, they bootstrap a cluster. One that starts
-	// with an empty directory beside a majority joins under a new id, and replaces the replica
-	// that had its address. Without a majority it waits, and Status says for what. With TLS,
+	// If all of them start with empty directories, and none has Join, they bootstrap a cluster.
+	// It grants nothing, and Ready waits, until the leases of a former cluster have expired:
+	// for SessionTTL, and at least 10 s.
+	//
+	// One that starts with an empty directory beside a majority joins under a new id, and replaces
+	// the replica that had its address. Without a majority it waits, and Status says for what. With TLS,
 	// certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
 	Peers []string
 
@@ -198,7 +202,8 @@ type Options struct {
 	jitter *proc.Jitter    // tests: the source of random pauses
 	level  byte            // tests: the highest feature level that this process speaks
 
-	snapshots uint64 // tests: entries between two snapshots
+	snapshots uint64        // tests: entries between two snapshots
+	grace     time.Duration // tests: for how long a cluster that is founded from Peers grants nothing
 
 	schedulingDelay func() time.Duration  // tests: replaces the measurement
 	scheduling      *proc.SchedulingMeter // of the node, once the defaults are filled in
@@ -280,6 +285,9 @@ func (o *Options) fillDefaults() {
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}
+	if o.grace == 0 { // clients have the default TTL, whatever that of the replicas is
+		o.grace = max(o.SessionTTL, DefaultSessionTTL)
+	}
 	if o.ElectionTimeout == 0 {
 		o.ElectionTimeout = DefaultElectionTimeout
 	}
@@ -342,7 +350,7 @@ func (o *Options) loadTLS() (err error) {
 	files := *o.TLS
 	o.TLS = &files // the caller may change its own
 	who := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
-	if o.Join {
+	if o.Join && len(o.Peers) == 0 {
 		who.Address = "" // which is in nobody's Members
 	}
 	o.certificates, err = peer.LoadCertificates(peer.TLSFiles(files), who)
@@ -392,7 +400,7 @@ func (o *Options) config() replica.Config {
 
 // nodeConfig is what the roles need of the options.
 func (o *Options) nodeConfig() node.Config {
-	c := node.Config{Quotas: o.Quotas, Process: proc.Config{
+	c := node.Config{Quotas: o.Quotas, Grace: o.grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
 		MaxLevel: o.level, Log: o.Logger, Clock: o.clock, Trust: o.trust, Jitter: o.jitter,
 		Scheduling: o.scheduling,

@@ -12,7 +12,7 @@ func (o *Options) checkPeers(fault func(string, ...any)) {
 	for _, other := range []struct {
 		name string
 		set  bool
-	}{{"ReplicaID", o.ReplicaID != 0}, {"Members", len(o.Members) > 0}, {"Join", o.Join}, {"NonVoting", o.NonVoting}, {"Contacts", len(o.Contacts) > 0}} {
+	}{{"ReplicaID", o.ReplicaID != 0}, {"Members", len(o.Members) > 0}, {"NonVoting", o.NonVoting}, {"Contacts", len(o.Contacts) > 0}} {
 		if other.set {
 			fault("Peers and %s are both set: with Peers, replicas find each other and get their ids by themselves. Remove %[1]s", other.name)
 		}

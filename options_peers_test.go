@@ -12,7 +12,6 @@ func TestPeersAreChecked(t *testing.T) {
 	for want, change := range map[string]func(*Options){
 		"Peers and ReplicaID are both set": func(o *Options) { o.ReplicaID = 1 },
 		"Peers and Members are both set":   func(o *Options) { o.Members = map[uint64]string{1: o.Address} },
-		"Peers and Join are both set":      func(o *Options) { o.Join = true },
 		"Peers and NonVoting are both set": func(o *Options) { o.NonVoting = true },
 		"Peers and Contacts are both set":  func(o *Options) { o.Contacts = map[uint64]string{2: "127.0.0.1:2"} },
 		"Peers has 6 addresses: must be at most 5": func(o *Options) {

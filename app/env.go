@@ -20,6 +20,7 @@ import (
 //	QUORUMLOCK_PEERS     Options.Peers, the addresses of all five replicas: app-1:7000,app-2:7000,app-3:7000,...
 //	QUORUMLOCK_ADDRESS   the one of them at which the others dial this replica: app-2:7000
 //	QUORUMLOCK_DIR       Options.Dir
+//	QUORUMLOCK_JOIN      true once the cluster exists: Options.Join, so that empty directories never bootstrap a second one
 //	QUORUMLOCK_RESTORE   Options.Restore, the path of a backup from which to bootstrap. A replica that joins ignores it
 //	QUORUMLOCK_TLS_CERT, QUORUMLOCK_TLS_KEY, QUORUMLOCK_TLS_CA   the files of Options.TLS: all three, or none
 //	QUORUMLOCK_LISTEN, QUORUMLOCK_ZONE, QUORUMLOCK_HOST, QUORUMLOCK_CLUSTER, QUORUMLOCK_OWNER   the options of these names
@@ -102,10 +103,10 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		Dir: dir, Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
 		Host: env.identity("HOST"), Cluster: env.identity("CLUSTER"),
 	}
-	if env.lists("MEMBERS") || env.lists("JOIN") {
+	if join, notBool := typed.Bool(env.value("JOIN")); env.lists("MEMBERS") || env.lists("JOIN") && notBool != nil {
 		err = env.setMembers(&o, address)
 	} else {
-		err = env.setPeers(&o, address)
+		o.Join, err = join, env.setPeers(&o, address)
 	}
 	if err == nil && !o.Join { // all replicas have the same variables, and Open refuses Restore with Join
 		o.Restore, err = env.path("RESTORE")

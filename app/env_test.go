@@ -114,6 +114,16 @@ func TestFromEnvSetsPeers(t *testing.T) {
 	require.Empty(t, log.String())
 }
 
+func TestFromEnvSetsJoinBesidePeers(t *testing.T) {
+	for value, want := range map[string]bool{"true": true, "1": true, `"Yes"`: true, "false": false, "": false} {
+		o, err := fromEnv(vars{"PEERS": "app-1:7000,app-2:7000", "MEMBERS": "", "JOIN": value, "RESTORE": "/backup"})
+		require.NoError(t, err, value)
+		require.Len(t, o.Peers, 2)
+		require.Equal(t, want, o.Join, value)
+		require.Equal(t, want, o.Restore == "", value)
+	}
+}
+
 // Earlier releases ignored QUORUMLOCK_PEERS, whatever it held.
 func TestFromEnvPrefersIDsToPeers(t *testing.T) {
 	for _, env := range []vars{{}, {"MEMBERS": "", "JOIN": "3=app-2:7000"}} {

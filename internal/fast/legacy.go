@@ -15,9 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// advanceLevel is the lowest feature level that knows wire.Advance.
-const advanceLevel = 9
-
 // legacyLocks carries over what the strict tier has of names under shard.FastPrefix, which were ordinary names before
 // FastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
@@ -84,7 +81,7 @@ func (l *legacyLocks) names(ctx context.Context, slot int) ([]string, error) {
 
 // advanceTokens raises the counter from which a slot reserves to margin above the counter of every group.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
-	if l.local.Groups[0].Level() < advanceLevel { // a member would halt at the entry
+	if l.local.Groups[0].Level() < wire.AdvanceLevel { // a member would halt at the entry
 		return nil
 	}
 	var floor, current fencing.Token

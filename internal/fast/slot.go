@@ -199,7 +199,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	}
 	ls.Attach(o.term.Log, id)
 	o.table, o.server = ls, srv
-	ls.Start(false)
+	ls.Start(local.Startup{})
 	return ls.Holder.Ready(ctx)
 }
 

@@ -70,7 +70,7 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 			return nil
 		}
 		c := wire.Command{Op: wire.Advance, More: &wire.More{Token: ceiling}}
-		if g.Level() < advanceLevel {
+		if g.Level() < wire.AdvanceLevel {
 			c = wire.Command{Op: wire.Reserve, More: &wire.More{Of: uint64(min(ceiling-counter, wire.MaxReserve))}}
 		}
 		if _, err := g.Exchange(ctx, name, c); err != nil {

@@ -63,6 +63,7 @@ func (g *Group) settledLocked(b *batch) {
 	if gate := g.holder.gate; gate != nil {
 		gate.Observe(g.holder.Age() - b.made)
 	}
+	g.settleReadyLocked()
 	if g.direct.batch != b {
 		return
 	}

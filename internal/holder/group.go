@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -79,6 +80,16 @@ func (g *Group) Boot(commands []wire.Command) {
 	_ = g.deliver(g.booted, func() []byte { return g.holder.encode(wire.Entry{Commands: commands}) })
 }
 
+// BootAbove is Boot for an incarnation that asks for nothing until it has raised the token counter to floor.
+func (g *Group) BootAbove(floor fencing.Token) {
+	g.holder.Mu.Lock()
+	b := g.proposer.alone(wire.Command{Op: wire.Advance, More: &wire.More{Token: floor}})
+	g.noteLocked(b)
+	g.holder.Mu.Unlock()
+	g.Boot([]wire.Command{{Op: wire.Boot}})
+	_ = g.deliver(b.settled, func() []byte { return g.encodeBatch(b) })
+}
+
 // ProposeOnce makes one attempt to append an entry of this process, of at least a version of the format. It ends when
 // another leader is known.
 func (g *Group) ProposeOnce(version byte, e wire.Entry) {
@@ -140,10 +151,10 @@ func (g *Group) begunLocked() {
 	g.settleReadyLocked()
 }
 
-// settleReadyLocked lets this process ask for something, once its incarnation has begun and what was
-// to be restored is there.
+// settleReadyLocked lets this process ask for something, once its incarnation has begun, the batch of BootAbove is applied,
+// and what was to be restored is there.
 func (g *Group) settleReadyLocked() {
-	if proc.IsClosed(g.booted) && !proc.IsClosed(g.ready) && !g.RestoringLocked() {
+	if proc.IsClosed(g.booted) && !proc.IsClosed(g.ready) && len(g.proposer.sent) == 0 && !g.RestoringLocked() {
 		close(g.ready)
 		if !g.proposer.empty() {
 			g.dispatchLocked()

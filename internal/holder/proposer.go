@@ -149,6 +149,14 @@ func (s *proposer) next() *batch {
 	return b
 }
 
+// alone makes a batch of one command, ahead of all that are queued.
+func (s *proposer) alone(c wire.Command) *batch {
+	s.last++
+	b := &batch{number: s.last, commands: []wire.Command{c}, urgent: 1, through: s.packed, settled: make(chan struct{})}
+	s.sent[b.number] = b
+	return b
+}
+
 // settle ends a batch's sending.
 func (s *proposer) settle(number uint64) {
 	if b := s.sent[number]; b != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
@@ -23,21 +24,73 @@ var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Of: 1}
 // OriginLevel is the lowest feature level that knows what a bootstrap entry says.
 const OriginLevel = 3
 
+// A Startup says how an incarnation guards against another cluster that may have run in the place of its own. The argument is in
+// docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
+type Startup struct {
+	// FirstToken has it give a new cluster its first token.
+	FirstToken bool
+	// GraceEnd is the age of this process at which the leases of a former cluster have expired. A new cluster waits for it.
+	GraceEnd time.Duration
+	// PeerReady is closed if another replica is found ready, so that the cluster cannot have been replaced since this one
+	// stopped. Otherwise the token counter is raised to the clock. If it is nil, the counter is left alone.
+	PeerReady <-chan struct{}
+}
+
 // begin begins this incarnation in the log, and the cluster with it if nobody has begun one before.
-func (g *Group) begin(bootstrap bool) {
-	commands := []wire.Command{{Op: wire.Boot}}
-	if bootstrap && g.bootstraps() {
-		// The clock passes the tokens of an earlier cluster meanwhile. As a rule, the election has taken longer.
-		if wait := holder.TokenLead - g.local.Age().Truncate(time.Millisecond); wait > 0 && !g.local.Sleep(wait) {
-			return
+func (g *Group) begin(s Startup) {
+	boot := wire.Command{Op: wire.Boot}
+	switch {
+	case s.FirstToken && g.bootstraps():
+		if g.awaitGrace(s.GraceEnd) {
+			part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
+			g.Boot([]wire.Command{boot, {Op: wire.Restore, More: &wire.More{Part: part}}})
 		}
-		part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
-		commands = append(commands, wire.Command{Op: wire.Restore, More: &wire.More{Part: part}})
+	case s.PeerReady != nil && g.mustAdvance(s.PeerReady):
+		g.BootAbove(holder.TokenAt(g.local.Clock.Now()))
+	case g.local.Err() == nil: // a question above may have had no answer, and then a bare Boot is not safe
+		g.Boot([]wire.Command{boot})
 	}
-	if g.local.Err() != nil { // bootstraps may have had no answer: a Boot without the first token must not be the first entry
-		return
+}
+
+// awaitGrace waits until a former cluster's leases have expired, and the clock has passed its tokens. The first incarnation in
+// the log proves both, since it has waited itself. It reports false if the node ends first.
+func (g *Group) awaitGrace(end time.Duration) bool {
+	ls := g.local
+	if left := end - ls.Age(); left > 0 && ls.graceEnd.Swap(int64(end)) == 0 {
+		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	g.Boot(commands)
+	for end = max(end, holder.TokenLead); !g.bootstrapped(); {
+		left := end - ls.Age().Truncate(time.Millisecond)
+		if left <= 0 {
+			break
+		}
+		if !ls.Sleep(min(left, ls.ElectionTimeout)) {
+			return false
+		}
+	}
+	return ls.Err() == nil
+}
+
+// GraceLeft returns for how long a new cluster still waits for the leases of a former one, or 0.
+func (ls *State) GraceLeft() time.Duration {
+	if ls.Holder.IsReady() {
+		return 0
+	}
+	return max(time.Duration(ls.graceEnd.Load())-ls.Age(), 0)
+}
+
+// mustAdvance reports whether another cluster may have granted tokens since this replica stopped. If so, that cluster has lost
+// its quorum, and the clock has passed its tokens.
+func (g *Group) mustAdvance(peerReady <-chan struct{}) bool {
+	ls := g.local
+	if proc.IsClosed(peerReady) || g.Barrier(ls.Ctx) != nil || !ls.Sleep(holder.TokenLead, peerReady) || proc.IsClosed(peerReady) {
+		return false
+	}
+	now, possible := ls.Clock.Now(), false
+	g.Machine.View(func(state lockfsm.View) { // without a token, a backup has yet to be restored, which any batch would prevent
+		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
+	})
+	return possible && now.Before(saneClock[1])
 }
 
 // bootstraps reports whether no incarnation of any process has begun in the group. An older version among

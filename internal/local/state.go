@@ -2,6 +2,7 @@ package local
 
 import (
 	"crypto/rand"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
@@ -24,6 +25,7 @@ type State struct {
 	observer Observer
 	led      chan struct{} // has a token when this replica came to lead
 	indexes  listIndexes   // of names, while somebody lists
+	graceEnd atomic.Int64  // Startup.GraceEnd, while a new cluster waits for it
 }
 
 // New returns an empty state and its holder. The caller then calls Observe, starts an engine on Machines, and calls
@@ -67,12 +69,11 @@ func (ls *State) Identify(id raft.Identity) {
 	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
-// Start begins this incarnation in each group, and expires leases in those that it leads. With bootstrap, it gives a
-// new cluster its first token.
-func (ls *State) Start(bootstrap bool) {
+// Start begins this incarnation in each group, and expires leases in those that it leads.
+func (ls *State) Start(s Startup) {
 	ls.Holder.Start()
 	for _, g := range ls.Groups {
-		ls.Goroutines.Go(func() { g.begin(bootstrap) })
+		ls.Goroutines.Go(func() { g.begin(s) })
 	}
 	ls.Goroutines.Go(ls.leaderLoop)
 }

@@ -206,8 +206,11 @@ func (mon *Monitor) markFailed(h *locktype.Health) bool {
 // explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
 func (mon *Monitor) explain(h *locktype.Health) {
 	advice, _ := mon.advice.Load().(string)
-	switch w := mon.wait.Load(); {
+	switch w, grace := mon.wait.Load(), mon.local.GraceLeft(); {
 	case mon.blameDisk(h):
+	case grace > 0 && mon.local.Holder.HearsLeaders():
+		h.Level, h.Since = locktype.HealthStarting, time.Time{}
+		h.Summary = fmt.Sprintf("a new cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
 		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
 	case w != nil && h.Voters == 0:

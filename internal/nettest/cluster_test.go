@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/simnet"
 )
 
@@ -32,6 +33,7 @@ type replica struct {
 	name    string
 	host    *simnet.Host
 	options quorumlock.Options
+	grace   bool // see withGrace
 }
 
 func newNetwork() *simnet.Network { return simnet.New(simnet.Config{}) }
@@ -110,6 +112,9 @@ func (r *replica) open() (err error) {
 	o, started := r.options, time.Now()
 	lab.Install(&o, &lab.Hardware{Listen: r.host.Listen, Dial: r.host.Dial, Lookup: r.host.Lookup, Disk: lab.MachineDisk,
 		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(started) }}) // leases follow simulated time too
+	if !r.grace {
+		probe.SkipGrace(&o)
+	}
 	r.Node, err = quorumlock.Open(o)
 	return err
 }

@@ -150,4 +150,5 @@ type Config struct {
 	Quotas     []locktype.Quota
 	OnJeopardy func(s *holder.Session, until time.Time) // may be nil
 	Tracer     Tracer                                   // may be nil
+	Grace      time.Duration                            // the longest lease that a cluster founded from Peers waits for
 }

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/lab"
@@ -52,6 +54,7 @@ type Seams struct {
 	Trust  *proc.TrustClock
 	Faults **peer.Faults
 	Level  *byte
+	Grace  *time.Duration
 	Open   *Opener
 	Check  func() error // returns what Open would refuse, without opening anything
 

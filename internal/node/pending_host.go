@@ -56,6 +56,8 @@ func (h *pendingHost) PeerLists(ctx context.Context) map[uint64][]string {
 	return h.now().PeerLists(ctx)
 }
 
+func (h *pendingHost) PeerReady(ctx context.Context) bool { return h.now().PeerReady(ctx) }
+
 func (h *pendingHost) Connect(ctx context.Context, id uint64) (raft.Stream, error) {
 	return h.now().Connect(ctx, id)
 }

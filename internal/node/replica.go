@@ -33,6 +33,7 @@ type replicaRole struct {
 	dir          string
 	certificates *peer.Certificates // nil without TLS
 	heals        bool               // it has a list of addresses
+	grace        time.Duration      // see Config
 	open         Opener
 	listener     listenerSlot
 	restore      *backup.Restoration // nil without a backup
@@ -69,8 +70,23 @@ func (r *replicaRole) openNow(engine replica.Config) error {
 		return err
 	}
 	r.local.Attach(host, id)
-	r.start(&engine, id)
+	var startup local.Startup
+	if r.heals {
+		startup = local.Startup{GraceEnd: r.local.Age() + r.grace, PeerReady: r.findReadyPeer()}
+	}
+	r.start(&engine, id, startup)
 	return nil
+}
+
+// findReadyPeer returns a channel that is closed if another replica says that it is ready.
+func (r *replicaRole) findReadyPeer() <-chan struct{} {
+	ls, found := r.local, make(chan struct{})
+	ls.Goroutines.Go(func() {
+		if ls.Host.PeerReady(ls.Ctx) {
+			close(found)
+		}
+	})
+	return found
 }
 
 // openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
@@ -86,6 +102,8 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 		if err = errors.Join(err, newcomer.Close()); err != nil {
 			return err
 		}
+		empty := newcomer.AllEmptyFor()
+		startup := local.Startup{GraceEnd: ls.Age() - empty + r.grace}
 		ls.SetReplicaID(engine.ReplicaID)
 		host, id, err := r.openEngine(engine)
 		if err != nil {
@@ -93,7 +111,7 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 		}
 		pending.resolve(host)
 		ls.Identify(id)
-		r.start(&engine, id)
+		r.start(&engine, id, startup)
 		return nil
 	}
 	ls.Goroutines.Go(func() {
@@ -109,14 +127,16 @@ func (r *replicaRole) openEngine(engine replica.Config) (raft.Host, raft.Identit
 	return r.open(engine, r.local.Machines(), raft.Events{
 		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
 		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.roster.Admit, NoMajority: r.monitor.OnNoMajority,
+		Ready: r.local.Holder.IsReady,
 	})
 }
 
 // start starts the roles on an engine that runs.
-func (r *replicaRole) start(engine *replica.Config, id raft.Identity) {
+func (r *replicaRole) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
 	ls := r.local
 	r.fast.Identify(ls.Holder.ID())
-	ls.Start(id.Backup == "") // what is restored from a backup brings its own tokens
+	startup.FirstToken = id.Backup == "" // what is restored from a backup brings its own tokens
+	ls.Start(startup)
 	r.roster.Start(id, engine)
 	r.monitor.Start(r.server.BroadcastOutage, r.server.SetSlow)
 	ls.Goroutines.Go(r.server.IdentityLoop)
@@ -152,7 +172,7 @@ func (r *replicaRole) cannotHeal() bool {
 // newReplica wires the roles together. Nothing runs yet.
 func newReplica(c Config, engine *replica.Config) *replicaRole {
 	e := proc.New(c.Process)
-	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0}
+	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0, grace: c.Grace}
 	r.local = local.New(e, holder.Config{
 		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },

@@ -45,6 +45,7 @@ type Standing struct {
 	Confirmed string `json:"confirmed,omitempty"` // the founding that it has agreed to
 	Seen      string `json:"seen,omitempty"`      // the founding that its last round would make
 	Heard     bool   `json:"heard,omitempty"`     // of a cluster, so it only joins
+	Join      bool   `json:"join,omitempty"`      // its options forbid a bootstrap
 
 	// Of a replica.
 	Replica   uint64     `json:"replica,omitempty"`
@@ -55,6 +56,7 @@ type Standing struct {
 	Admits    bool       `json:"admits,omitempty"` // it has a list of addresses
 	Voters    []uint64   `json:"voters,omitempty"` // of the first group, as far as it has the log
 	Quorum    bool       `json:"quorum,omitempty"`
+	Ready     bool       `json:"ready,omitempty"` // it has a list of addresses, and may grant locks
 	Leads     bool       `json:"leads,omitempty"`
 	Admission *Admission `json:"admission,omitempty"`
 }

@@ -58,6 +58,9 @@ func SetTrust(o *quorumlock.Options, trust func() time.Duration) { *node.SeamsOf
 // SetFaults sets what the network does to a replica's messages.
 func SetFaults(o *quorumlock.Options, faults *peer.Faults) { *node.SeamsOf(o).Faults = faults }
 
+// SkipGrace has a cluster that is founded from Peers grant locks at once, for a test in which no former one has holders.
+func SkipGrace(o *quorumlock.Options) { *node.SeamsOf(o).Grace = time.Nanosecond }
+
 // SetOpener has Open start a replica's engines with open instead of Raft.
 func SetOpener(o *quorumlock.Options, open node.Opener) { *node.SeamsOf(o).Open = open }
 

@@ -74,6 +74,9 @@ type Host interface {
 	// for one without a list, or of an earlier release.
 	PeerLists(ctx context.Context) map[uint64][]string
 
+	// PeerReady asks the addresses in Options.Peers, and reports whether Events.Ready is true on another member.
+	PeerReady(ctx context.Context) bool
+
 	// Zone returns the zone that a replica said that it is in, or "".
 	Zone(replica uint64) string
 
@@ -176,6 +179,8 @@ type Events struct {
 	Connected func(from uint64, s Stream)
 	// Admit is asked to make an empty directory a member. It may block for up to a second, and call the Host.
 	Admit func(Applicant) Admission
+	// Ready is asked whether this replica may grant locks.
+	Ready func() bool
 	// NoMajority is called with advice when too few voters answer at the listed addresses, and with "" when that has ended.
 	NoMajority func(advice string)
 }

@@ -23,6 +23,7 @@ type Newcomer struct {
 	seen  string // see peer.Standing; dir.mu guards it
 
 	since  time.Time   // when it began to listen
+	empty  time.Time   // since when every round has found the same empty directories at all addresses; zero if the last did not
 	sought atomic.Bool // by a replica of a running cluster
 }
 
@@ -109,7 +110,7 @@ func (n *Newcomer) standing(peer.Query) peer.Standing {
 	defer n.dir.mu.Unlock()
 	f := &n.dir.discovery
 	s := n.cfg.standing(f.Storage)
-	s.Backup, s.Seen = n.cfg.Backup, n.seen
+	s.Backup, s.Seen, s.Join = n.cfg.Backup, n.seen, n.cfg.Join
 	if s.Heard = f.Heard; len(f.Founders) > 0 {
 		s.Confirmed = f.Founding
 	}
@@ -161,7 +162,7 @@ func (n *Newcomer) config(answers []answer) Config {
 	cfg, f := n.cfg, n.dir.discovery
 	cfg.ReplicaID = f.Replica
 	if len(f.Founders) > 0 {
-		cfg.Members = make(map[uint64]string)
+		cfg.Join, cfg.Members = false, make(map[uint64]string)
 		for i, other := range f.Founders {
 			cfg.Members[uint64(i+1)] = other.Address
 		}

@@ -14,7 +14,12 @@ import (
 // bootstrap takes a round in which nobody knows of a cluster. It confirms the set of storages if all have answered, and founds
 // the cluster if all had confirmed that set.
 func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
+	if n.cfg.Join {
+		return Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
+			"check Dir and its volume. Unset Join only to begin a new cluster", n.dir.path)}, nil
+	}
 	if obstacles := n.obstacles(answers); len(obstacles) > 0 {
+		n.empty = time.Time{}
 		return Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(n.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
@@ -34,7 +39,9 @@ func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 	slices.SortFunc(founders, func(a, b founder) int { return hostport.Compare(a.Address, b.Address) })
 	founding := n.founding(founders)
 	n.dir.mu.Lock()
-	n.seen = founding
+	if n.seen != founding || n.empty.IsZero() {
+		n.seen, n.empty = founding, time.Now()
+	}
 	n.dir.mu.Unlock()
 	unconfirmed := Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
 	switch {
@@ -50,6 +57,17 @@ func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 	return Wait{}, n.found()
 }
 
+// AllEmptyFor returns for how long no former cluster can have had a replica at a listed address. It is for after Run.
+func (n *Newcomer) AllEmptyFor() time.Duration {
+	switch {
+	case len(n.cfg.Peers) == 1:
+		return time.Since(n.since)
+	case n.empty.IsZero():
+		return 0
+	}
+	return time.Since(n.empty)
+}
+
 // obstacles says which addresses keep a cluster from being bootstrapped, and why.
 func (n *Newcomer) obstacles(answers []answer) (all []string) {
 	for _, a := range answers {
@@ -59,6 +77,8 @@ func (n *Newcomer) obstacles(answers []answer) (all []string) {
 			why = a.err.Error()
 		case !slices.EqualFunc(a.Peers, n.cfg.Peers, hostport.Same):
 			why = fmt.Sprintf("its Peers have %q in place of %q", lacking(a.Peers, n.cfg.Peers), lacking(n.cfg.Peers, a.Peers))
+		case a.Join:
+			why = "it has Join, which forbids a bootstrap"
 		case a.Groups != n.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, n.cfg.Groups)
 		case a.Backup != n.cfg.Backup && n.cfg.RestoreErr == nil:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/hostport"
@@ -20,7 +22,7 @@ func (c *Config) standing(storage peer.Storage) peer.Standing {
 func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 	s := cfg.standing(r.self.Storage)
 	r.mu.Lock()
-	running, takesPart, admit := r.running && !r.closed, r.bootstrap.done, r.events.Admit
+	running, takesPart, admit, ready := r.running && !r.closed, r.bootstrap.done, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
 	s.Replica, s.Founding, s.Dir = r.id, r.self.Founding, r.dir.path
 	s.Waits = !takesPart && !r.self.Bootstrapped && len(cfg.Peers) == 0
@@ -30,7 +32,7 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 	}
 	leader, _ := r.shards[0].Leader()
 	s.Admits, s.Quorum, s.Leads = len(cfg.Peers) > 0 && admit != nil, r.shards[0].Hears(), leader == r.id
-	s.Voters = ids(r.shards[0].Members())
+	s.Voters, s.Ready = ids(r.shards[0].Members()), s.Admits && ready != nil && ready()
 	if !s.Admits || q.Applicant == nil {
 		return s
 	}
@@ -94,6 +96,7 @@ func (r *Replica) reportNoMajority(advice string) {
 	}
 }
 
+// PeerLists implements raft.Host.
 func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	if !r.enter() {
 		return nil
@@ -106,6 +109,32 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 		}
 	}
 	return lists
+}
+
+// PeerReady implements raft.Host. It goes by storages, since another cluster at these addresses has the same name and ids.
+func (r *Replica) PeerReady(ctx context.Context) bool {
+	if !r.enter() {
+		return false
+	}
+	defer r.leave()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	_, paired := r.Storages()
+	var found atomic.Bool
+	var all sync.WaitGroup
+	for _, address := range r.where.listed {
+		if hostport.Same(address, r.self.Address) {
+			continue
+		}
+		all.Go(func() {
+			if a := ask(ctx, r.peers, address, peer.Query{}); a.Ready && paired[a.Replica] == a.Storage {
+				found.Store(true)
+				cancel()
+			}
+		})
+	}
+	all.Wait()
+	return found.Load()
 }
 
 // pairFounders binds the initial ids to the storages that all have confirmed, before the first greeting. So they need no log

@@ -179,7 +179,7 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 	})
 }
 
-// Slots leave out no token, and the counter is the maximum of their ceilings. Below advanceLevel they reserve by another command.
+// Slots leave out no token, and the counter is the maximum of their ceilings. Below wire.AdvanceLevel they reserve by another command.
 func TestFastTokensAreContiguous(t *testing.T) {
 	for _, level := range []byte{fast.FastLevel, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {

@@ -38,6 +38,9 @@ func (h host) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
 // PeerLists finds nobody, since a simulated log has no addresses to ask.
 func (h host) PeerLists(context.Context) map[uint64][]string { return nil }
 
+// PeerReady likewise finds nobody.
+func (h host) PeerReady(context.Context) bool { return false }
+
 func (h host) Zone(replica uint64) (zone string) {
 	h[0].sim.Peers.note(func(p *peers) { zone = p.zones[replica] })
 	return zone

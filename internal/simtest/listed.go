@@ -14,6 +14,7 @@ func (s *Sim) OpenListed(d simlog.Disk, address string, change func(*quorumlock.
 	for id := range s.Peers.InitialMembers {
 		o.Peers = append(o.Peers, simlog.Address(id+1))
 	}
+	probe.SkipGrace(&o)
 	change(&o)
 	probe.SetOpener(&o, s.opener)
 	s.Mount(d, address)

@@ -40,6 +40,7 @@ func NewListed(t testing.TB, change ...func(*quorumlock.Options)) *Listed {
 			ElectionTimeout: 300 * time.Millisecond, SessionTTL: SessionTTL,
 		}
 		ignoreLoad(&o)
+		probe.SkipGrace(&o)
 		for _, f := range change {
 			f(&o)
 		}

@@ -88,10 +88,13 @@ func (op Op) since() byte {
 	case op <= Reserve:
 		return 8
 	case op <= Advance:
-		return 9
+		return AdvanceLevel
 	}
 	return 10
 }
+
+// AdvanceLevel is the lowest feature level that knows Advance.
+const AdvanceLevel = 9
 
 // String returns the operation's name in lower case.
 func (op Op) String() string {
