@@ -59,12 +59,8 @@ func (g *Group) awaitGrace(end time.Duration) bool {
 	if left := end - ls.Age(); left > 0 && ls.graceEnd.Swap(int64(end)) == 0 {
 		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
-	for end = max(end, holder.TokenLead); !g.bootstrapped(); {
-		left := end - ls.Age().Truncate(time.Millisecond)
-		if left <= 0 {
-			break
-		}
-		if !ls.Sleep(min(left, ls.ElectionTimeout)) {
+	for end = max(end, holder.TokenLead); ls.Age() < end && !g.bootstrapped(); {
+		if !ls.Sleep(min(end-ls.Age().Truncate(time.Millisecond), ls.ElectionTimeout)) {
 			return false
 		}
 	}

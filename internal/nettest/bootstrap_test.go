@@ -75,10 +75,8 @@ func TestBootstrapCountsFromTheLastEmptyDirectory(t *testing.T) {
 		time.Sleep(quorumlock.DefaultSessionTTL)
 		former[0].requireLocks(10 * election)
 		renewed := time.Now()
-		for _, r := range former {
-			r.wipe()
-			r.start()
-		}
+		c.part(2).each((*replica).wipe)
+		c.part(2).each((*replica).start)
 		for _, heal := range heals {
 			heal()
 		}
