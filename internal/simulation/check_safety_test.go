@@ -104,6 +104,21 @@ func (k *checker) tokenOrder() {
 	})
 }
 
+// tokensPassAWrongDir: a cluster that ran in between began at the clock, so what is asked for and granted later is above that.
+func (k *checker) tokensPassAWrongDir() {
+	for _, f := range k.Faults {
+		if f.Kind != wrongDir {
+			continue
+		}
+		for _, c := range k.Claims {
+			if c.Granted != 0 && k.origin(c) > f.From && c.Mode != quorumlock.ModeShared && !k.mayInherit(c) && !c.Resumed &&
+				int64(c.Token) <= k.Start.Add(f.From).UnixMicro() {
+				k.report("%v follows a cluster that began above %d", c, k.Start.Add(f.From).UnixMicro())
+			}
+		}
+	}
+}
+
 // tokenLead is how far a token may be ahead of the wall clock: see docs/design/tokens-and-backup.md.
 const tokenLead = 100 * time.Millisecond
 

@@ -21,6 +21,7 @@ var checks = []struct {
 	{"forced holder is told", (*checker).forcedHolderIsTold},
 	{"holds are shown", (*checker).holdsAreShown},
 	{"token order", (*checker).tokenOrder},
+	{"tokens grow across a wrong Dir", (*checker).tokensPassAWrongDir},
 	{"tokens follow the clock", (*checker).tokensFollowTheClock},
 	{"arrival order", (*checker).arrivalOrder},
 	{"waits last", (*checker).waitsLast},

@@ -128,6 +128,18 @@ var badHistories = []struct {
 		s.fault(recreate, 2, 3)
 		return func() { a.Until = at(9) }
 	}},
+	{"exclusion", "a cluster that is founded from Peers waits for former holders", func(s sketch) func() {
+		s.hold(kindClient, "a", 1, 1, 9)
+		s.hold(kindReplica, "a", 2, 3, 30)
+		s.fault(recreate, 2, 3)
+		s.Plan.Features = append(s.Plan.Features, byPeers)
+		return func() { s.Plan.without(byPeers) }
+	}},
+	{"tokens grow across a wrong Dir", "the counter goes on where it was", func(s sketch) func() {
+		s.fault(wrongDir, 2, 3)
+		a := s.hold(kindReplica, "a", 1, 4, 5)
+		return func() { a.Token = fencing.Token(s.Start.Add(at(3)).UnixMicro()) }
+	}},
 	{"exclusion", "a late Release whose caller had gone", func(s sketch) func() {
 		late := s.request(s.hold(kindUnnumbered, "a", 1, 1, 2), "Release", 4)
 		late.HungUp = at(3.5)

@@ -228,8 +228,8 @@ func (w *world) replaceCluster(e Event, d dice) {
 	name := read(w, &w.cluster).name
 	w.bootstrap(pick(d, name, name+"-2"), backup)
 	first := d.fork()
-	w.busy.Go(func() { w.sampleToken(first, "sample", 4*w.TTL) })
-	w.finish(f, 2*w.longestTTL()+2*time.Second+w.Reconnect) // a restore waits for a TTL, and so do clients before they follow
+	w.busy.Go(func() { w.sampleToken(first, "sample", 4*w.TTL+w.grace()) })
+	w.finish(f, max(w.longestTTL(), w.grace())+w.longestTTL()+2*time.Second+w.Reconnect) // the cluster waits for a TTL, and so do clients before they follow
 }
 
 // sampleToken takes a lock for its token. The last one of a cluster and the first of the next are closest.

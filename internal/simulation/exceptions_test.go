@@ -64,10 +64,11 @@ func (k *checker) servedWith(c *Claim, waiting *Look) fencing.Token {
 }
 
 // outlives reports whether old, a claim in a cluster that was then replaced, may still be relied on at some moment: until its lease
-// ends. A restored cluster waits for that, unless the session's TTL is longer than any that it knows of.
+// ends. A cluster that is restored, or founded from Peers, waits for that, unless the session's TTL is longer than any that it knows of.
 func (k *checker) outlives(old *Claim, at moment) bool {
 	return slices.ContainsFunc(k.Faults, func(f *Fault) bool {
-		return (f.Kind == recreate || f.Kind == restore && old.TTL > k.Plan.TTL) && f.From <= at && at <= f.From+old.TTL && k.origin(old) <= f.From
+		unknown := f.Kind == recreate && old.TTL > k.Plan.grace() || f.Kind == restore && old.TTL > k.Plan.TTL
+		return unknown && f.From <= at && at <= f.From+old.TTL && k.origin(old) <= f.From
 	})
 }
 

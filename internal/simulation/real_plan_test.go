@@ -3,6 +3,8 @@ package simulation
 import (
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock"
 )
 
 // Conditions of real replicas that last for the whole run. They are no faults, so they excuse nothing.
@@ -32,6 +34,9 @@ const (
 	loseDisk     feature = "lose disk"
 	oldDisk      feature = "old disk" // a disk that was replaced, or one of a former cluster, is attached for a while
 	throttle     feature = "throttle"
+	damage       feature = "damaged directory"
+	resize       feature = "resize"    // from five replicas to three, and back
+	wrongDir     feature = "wrong Dir" // all replicas are deployed on empty directories, and rolled back
 )
 
 // realOdds are those of the simulated log, without the faults that only it has.
@@ -44,6 +49,7 @@ var realOdds = append(slices.DeleteFunc(slices.Clone(odds), func(o featureOdds) 
 
 	{badNames, .3, 3}, {swallow, .5, 3}, {reuseAddress, .25, 3}, {stuckDisk, .15, 2}, {loseDisk, .3, 3}, {oldDisk, .3, 3}, {throttle, .1, 2},
 	{congestion, .15, 2},
+	{damage, 0, 0}, {resize, 0, 0}, {wrongDir, 0, 0}, // see addMaintenance
 }...)
 
 // newRealPlan returns a plan for real replicas. The TTL is the default of ten election timeouts.
@@ -72,8 +78,37 @@ func newRealPlan(seed uint64) *Plan {
 	if p.has(groups) && p.has(manyGroups) {
 		p.Groups = 32
 	}
+	p.addMaintenance(newDice(seed, "maintenance"))
 	p.Prelude = 2 * p.recoveryTime()
 	return p
+}
+
+// addMaintenance adds what an operator may do to directories and options. It has dice of its own, so the rest of a seed's plan
+// stays the same.
+func (p *Plan) addMaintenance(d dice) {
+	listed := p.has(byPeers) && !p.has(upgrade) && !p.has(illReplicas)
+	for _, o := range []struct {
+		feature  feature
+		chance   float64
+		possible bool
+	}{
+		{damage, .25, !p.has(illReplicas)},
+		{resize, .5, listed && p.Replicas == 5},
+		{wrongDir, .12, listed && !p.has(wallJump)},
+	} {
+		if d.chance(o.chance) && o.possible {
+			p.Features = append(p.Features, o.feature)
+			p.Events = append(p.Events, Event{o.feature, p.WarmUp + d.upTo(p.Span-p.WarmUp), 0, d.Uint64()})
+		}
+	}
+}
+
+// grace is for how long a cluster that replaces another grants nothing, even without a backup.
+func (p *Plan) grace() time.Duration {
+	if p.has(byPeers) {
+		return max(p.TTL, quorumlock.DefaultSessionTTL)
+	}
+	return 0
 }
 
 // base is the unit of the transport's timeouts: see docs/design/network.md.

@@ -82,6 +82,9 @@ func (w *realPlatform) run(ctx context.Context, name string, o quorumlock.Option
 		lab.Tune(&o, probe.Level(o), 100)
 	}
 	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, name}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
+	if on.of.number <= 0 { // no cluster with callers came before it
+		probe.SkipGrace(&o)
+	}
 	probe.SetOpener(&o, w.opener(on.of))
 	node, err := quorumlock.Open(o)
 	if err == nil {
@@ -154,13 +157,17 @@ func (w *realPlatform) happen(e Event, d dice) {
 		w.moveLeader(d)
 	case badNames:
 		w.disturbNames(e, d)
+	case resize:
+		w.withAll(func(replicas []*process) { w.resize(d, replicas) })
+	case wrongDir:
+		w.withAll(func(replicas []*process) { w.useWrongDir(d, replicas) })
 	case reuseAddress:
 		<-w.neighborUp
 		w.withOne(d, func(p *process) { w.reuseAddress(e, d, p) }, kindReplica)
 	default:
 		disturb := map[feature]func(Event, dice, *process){
 			cut: w.partition, mute: w.partition, apart: w.partition, congestion: w.congest, swallow: w.swallow,
-			stuckDisk: w.stickDisk, loseDisk: w.loseDisk, oldDisk: w.attachOldDisk,
+			stuckDisk: w.stickDisk, loseDisk: w.loseDisk, oldDisk: w.attachOldDisk, damage: w.damageDirectory,
 		}[e.Kind]
 		w.withOne(d, func(p *process) { disturb(e, d, p) }, kindReplica)
 	}
