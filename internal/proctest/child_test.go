@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/probe"
 	"github.com/quorumlock/quorumlock/internal/raft"
 	"github.com/quorumlock/quorumlock/internal/testenv"
 )
@@ -103,6 +104,7 @@ func playRole(text string) int {
 	if r.Peers != nil {
 		options.ReplicaID, options.Peers, options.Listen, options.Groups = 0, r.Peers, r.Listen, r.Groups
 		options.Logger = trapLogger(r)
+		probe.SkipGrace(&options)
 	}
 	lab.Tune(&options, r.Level, r.Snapshots)
 	n, err := quorumlock.Open(options)
