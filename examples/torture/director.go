@@ -19,7 +19,8 @@ const (
 	// Workers 1 to replicas have a replica. The others are clients: see package remote.
 	replicas = 5
 	workers  = replicas + 2
-	// startLimit is how long it may take until all workers were granted a lock.
+	// startLimit is how long it may take until all workers were granted a lock. It allows for the 10 s
+	// in which a cluster that was founded from Options.Peers grants nothing.
 	startLimit = 30 * time.Second
 	// recoverLimit is how long that may take after a fault has ended. None may take
 	// forever; how long each took is in the table.
@@ -54,6 +55,7 @@ type director struct {
 	turn     int                // which group's leader is hit next
 	rates    map[uint64]float64 // of the workers' clocks; none: nobody has touched them
 	healings []time.Duration    // for each replacement, from the start on an empty directory until readiness
+	unlisted []uint64           // the workers that a resize has taken off the list
 
 	mu    sync.Mutex // guards what follows
 	seen  map[uint64]sight
@@ -173,7 +175,10 @@ func (d *director) start(id uint64) error {
 	d.lives++
 	cfg := workerConfig{ID: id, Life: life, Members: d.members, Web: d.web,
 		Store: filepath.Join(d.dir, "store"), Seed: d.seed, Begin: d.begin, Verbose: d.verbose, Rate: d.rates[id], Groups: d.groups,
-		Listed: d.listed(), ElectionTimeout: electionTimeout}
+		ElectionTimeout: electionTimeout}
+	if d.listed() {
+		cfg.Peers = d.peers()
+	}
 	if d.replacements > 0 {
 		cfg.ElectionTimeout = replacingTimeout
 	}
@@ -350,15 +355,20 @@ func (d *director) judgeBefore(asked int64, written time.Time) {
 // finish has the clients end their calls, and judges what is left.
 func (d *director) finish(ctx context.Context) error {
 	d.tell("that will do: the last calls end, and the rest is judged")
+	running := 0
 	for _, p := range d.crew {
+		if p.Doomed && ended(p) {
+			continue // a resize that failed has left it stopped
+		}
 		if err := p.Tell(order{Do: orderEnd}); err != nil {
 			return err
 		}
+		running++
 	}
 	if !d.until(ctx, endLimit, func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return len(d.idle) == workers
+		return len(d.idle) == running
 	}) && ctx.Err() == nil {
 		d.history.wrong("calls under way did not end within %v", endLimit)
 	}

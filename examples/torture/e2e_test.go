@@ -131,7 +131,7 @@ func TestOutputGone(t *testing.T) {
 
 func TestUsage(t *testing.T) {
 	for _, args := range [][]string{{"-x"}, {"now"}, {"-for", "0s"}, {"-faults", "rain"}, {"-groups", "0"}, {"-groups", "10"}, {"-loopback", "-faults", "loss"},
-		{"-faults", "wipe"}, {"-replacements", "-1"}, {"-replacements", "1", "-wipe"}} {
+		{"-faults", "wipe"}, {"-faults", "resize"}, {"-replacements", "-1"}, {"-replacements", "1", "-wipe"}} {
 		var stdout, stderr bytes.Buffer
 		if status := run(args, &stdout, &stderr); status != exitUsage || stdout.Len() > 0 || stderr.Len() == 0 {
 			t.Errorf("%v: status %d, output %q, error %q", args, status, stdout.String(), stderr.String())

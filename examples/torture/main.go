@@ -6,11 +6,16 @@
 //	go run ./examples/torture -faults stop  one kind of harm only
 //	go run ./examples/torture -seed 7       the same faults in the same order
 //	go run ./examples/torture -groups 3     the names are spread over three Raft groups
-//	go run ./examples/torture -wipe         disks are lost too, and must heal
+//	go run ./examples/torture -wipe         disks are lost and the list changes too
 //	go run ./examples/torture -replacements 300
 //
 // With -wipe or -replacements the replicas have Options.Peers, so their ids change, and a worker's number is only
 // its place. -replacements loses one disk after the other, each once the last has healed, and does no other harm.
+// A cluster that is founded from Peers grants nothing for 10 s, so these runs begin later.
+//
+// The fault resize, which needs -wipe, shortens Peers to three addresses and lengthens it to five again. Each half is
+// a rolling restart, before or after two processes stop or start on empty directories. Some restarts lose the disk
+// too, if the quorum survives that. After each half the voters must be exactly the listed addresses.
 //
 // Each worker is a process of its own. Five have a replica, and two are clients without one, over package
 // remote. Each also calls the lock service as a program in another language would. As root on
@@ -27,8 +32,8 @@
 // It ends with a table, and with status 0 only if nothing that is promised was broken.
 //
 // Where to read: client.go and service_claim.go are what is done with locks,
-// history.go and models.go how that is judged, nemesis.go, harm.go, starve.go and wipe.go what goes wrong,
-// store.go what the token is for.
+// history.go and models.go how that is judged, nemesis.go, harm.go, starve.go, wipe.go and resize.go what
+// goes wrong, store.go what the token is for.
 package main
 
 import (
@@ -62,7 +67,7 @@ type options struct {
 	isolated bool // network namespaces and disks
 	verbose  bool
 
-	wipe         bool // disks are lost too
+	wipe         bool // disks are lost and the list changes too
 	replacements int  // so many disks are lost in a row, in place of the faults
 }
 
@@ -85,7 +90,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.IntVar(&o.groups, "groups", 1, fmt.Sprintf("of Raft, over which the names are spread: 1 to %d", maxGroups))
 	list := flags.String("faults", "", "which faults, with commas between: "+strings.Join(faultNames(), ", ")+"; default: all that can be done here")
 	loopback := flags.Bool("loopback", false, "make no network namespaces and disks, even as root on Linux")
-	flags.BoolVar(&o.wipe, "wipe", false, "run the replicas with Options.Peers, and lose disks too")
+	flags.BoolVar(&o.wipe, "wipe", false, "run the replicas with Options.Peers, and also lose disks and change the list")
 	flags.IntVar(&o.replacements, "replacements", 0, "replace so many disks in a row and end, in place of the faults and of -for")
 	flags.BoolVar(&o.verbose, "v", false, "show the log lines of the library")
 	if status, ok := crew.ParseFlags(flags, args); !ok {

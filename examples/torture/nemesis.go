@@ -47,6 +47,7 @@ var allFaults = []fault{
 	{name: "wipe-kill", wipes: true, most: time.Second, begin: (*director).wipeKill},
 	{name: "wipe-cut", wipes: true, isolated: true, most: time.Second, begin: (*director).wipeCut},
 	{name: "old-disk", wipes: true, most: time.Second, begin: (*director).oldDisk},
+	{name: "resize", wipes: true, most: time.Millisecond, begin: (*director).resize},
 }
 
 // replacement is the only row of the table with -replacements: see replaceInTurn.

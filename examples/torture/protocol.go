@@ -28,7 +28,7 @@ type workerConfig struct {
 	Rate    float64 // of its clocks; 0 to leave them alone
 	Groups  int
 
-	Listed          bool // Members only gives the addresses: see Options.Peers
+	Peers           map[uint64]string // worker to address, for Options.Peers; nil for a replica with a fixed id
 	ElectionTimeout time.Duration
 }
 

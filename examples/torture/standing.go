@@ -16,12 +16,12 @@ const watchHealing, watchReady = 10 * time.Millisecond, 100 * time.Millisecond
 
 // open opens the replica: under the worker's number, or with the list of addresses.
 func (w *worker) open(o quorumlock.Options) (err error) {
-	if !w.cfg.Listed {
+	if w.cfg.Peers == nil {
 		o.ReplicaID, o.Members = w.cfg.ID, w.cfg.Members
 		w.node, err = quorumlock.Open(o)
 		return err
 	}
-	o.Peers = slices.Collect(maps.Values(w.cfg.Members))
+	o.Peers = slices.Collect(maps.Values(w.cfg.Peers))
 	if w.node, err = quorumlock.Open(o); err != nil {
 		w.tell(report{What: reportStanding, Standing: &standing{Life: w.cfg.Life, Removed: errors.Is(err, quorumlock.ErrRemoved), Err: err.Error()}})
 		return err

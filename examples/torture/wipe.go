@@ -51,18 +51,18 @@ func (d *director) standingOf(id uint64) standing {
 	return standing{}
 }
 
-// whole reports whether all replicas are ready, and each knows exactly these five as the voters.
+// whole reports whether all listed replicas are ready, and each knows exactly these as the voters.
 func (d *director) whole() bool {
-	voters := make(map[uint64]string)
-	for id, address := range d.members {
+	peers, voters := d.peers(), make(map[uint64]string)
+	for id, address := range peers {
 		voters[d.standingOf(id).Replica] = address
 	}
-	for id := range d.members {
+	for id := range peers {
 		if s := d.standingOf(id); !s.Ready || !maps.Equal(s.Voters, voters) {
 			return false
 		}
 	}
-	return len(voters) == replicas
+	return len(voters) == len(peers)
 }
 
 // awaitHealing waits for done. If that does not come, it notes the state of every replica as a violation.
@@ -123,7 +123,7 @@ func (d *director) heal(ctx context.Context, ids []uint64, meanwhile func() erro
 }
 
 func (d *director) awaitWhole(ctx context.Context) error {
-	return d.awaitHealing(ctx, "the replicas did not agree on five voters", d.whole)
+	return d.awaitHealing(ctx, fmt.Sprintf("the replicas did not agree on the %d listed voters", len(d.peers())), d.whole)
 }
 
 func (d *director) wipeOne() (string, func(context.Context) error, error) { return d.wipeSome(1) }
