@@ -189,9 +189,9 @@ type Options struct {
 	// It grants nothing, and Ready waits, until the leases of a former cluster have expired:
 	// for SessionTTL, and at least 10 s.
 	//
-	// One that starts with an empty directory beside a majority joins under a new id, and replaces
-	// the replica that had its address. Without a majority it waits, and Status says for what. With TLS,
-	// certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
+	// One that starts with an empty directory beside a majority joins under a new id, and
+	// replaces the replica that had its address. Without a majority it waits, and Status says
+	// for what. With TLS, certificates must name hosts. See docs/OPERATIONS.md, "a lost disk".
 	Peers []string
 
 	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS

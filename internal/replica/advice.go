@@ -27,7 +27,8 @@ func RecoveryAdvice(backup string) string {
 	}
 	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
 		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
-		"Options.Cluster (QUORUMLOCK_CLUSTER). With neither a disk nor a backup, wait for the longest session TTL and start without Options.Restore, which forgets claimed ticks: " +
+		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
+		"wait for the longest session TTL and start without Options.Restore, which forgets claimed ticks: " +
 		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
