@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type healer struct {
 
 	leaving  map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
 	unlisted []uint64        // the voters that the list has no place for, as of the last look
+	missing  error           // the step that is missing before there are any
 }
 
 // AwaitVote waits until this replica votes in every group, if it has a list of addresses.
@@ -95,7 +97,7 @@ func (h *healer) getVotes() error {
 	if err := proc.Parallel(h.groups, (*memberGroup).mayVote); err != nil {
 		return err
 	}
-	h.unlisted, _ = h.list.removable(all[0]) // Status.Warnings has the reason if there are none
+	h.unlisted, h.missing = h.list.removable(all[0])
 	if err := h.newChange().each(h.Ctx, h.nextForVote); err != nil {
 		return err
 	}
@@ -115,10 +117,14 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 	case m.Votes(id):
 		return nil, true, nil
 	case voters < limits.MaxVoters && (len(displaced) == 0 || voters%2 == 0): // with an odd number, another vote raises the quorum
+		var err error
 		if len(displaced) > 0 {
-			if err := h.zoneGain(m, displaced[0]); err != nil {
-				return nil, false, err
-			}
+			err = h.zoneGain(m, displaced[0])
+		} else if voters%2 == 1 {
+			err = h.mayRaiseQuorum(m.Voters())
+		}
+		if err != nil {
+			return nil, false, err
 		}
 		return &raft.Change{Kind: raft.PromoteMember, Replica: id}, false, nil
 	case len(displaced) == 0 || voters > limits.MaxVoters:
@@ -130,6 +136,20 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 		return nil, false, h.stillHeard(displaced[0])
 	}
 	return h.removal(m, displaced[i], alive)
+}
+
+// mayRaiseQuorum allows a vote that raises the quorum only if the cluster is to grow, and all voters run. Otherwise the quorum
+// would depend on this replica, at once or when the voter that it replaces stops.
+func (h *healer) mayRaiseQuorum(voters []uint64) error {
+	if len(voters) >= len(h.list.peers) {
+		return cmp.Or(h.missing, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
+	}
+	alive := h.local.Host.Alive(h.Ctx, voters)
+	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
+		return fmt.Errorf("another vote would raise the quorum while replica %d is silent: start it, with an empty directory if its disk is lost, "+
+			"or run `quorumlock members remove %[1]d`", voters[i])
+	}
+	return nil
 }
 
 // displaced returns the voters whose vote this replica may take: those at its own address, or else those whose removal is half

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/hostport"
 	"github.com/quorumlock/quorumlock/internal/peer"
@@ -95,10 +96,10 @@ func (l *peerList) shrink() error {
 
 // removable returns the voters whose addresses are not listed, or which step is missing before they may be removed.
 func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
-	for _, address := range l.peers { // an unlisted voter may be moving there with its disk
-		if len(membersAt([]raft.Membership{m}, address)) == 0 {
-			return nil, fmt.Errorf("no member has the address %s, which is in Peers: start a replica there, or shorten the list", address)
-		}
+	vacant := slices.DeleteFunc(slices.Clone(l.peers), func(address string) bool { return len(membersAt([]raft.Membership{m}, address)) > 0 })
+	if len(vacant) > 0 { // an unlisted voter may be moving there with its disk
+		return nil, fmt.Errorf("no member is at %s, which Peers lists: start a replica there, or shorten the list. If one runs, its health says "+
+			"what it waits for. One of another cluster needs an empty directory", strings.Join(vacant, ", "))
 	}
 	voters := m.Voters()
 	unlisted := slices.DeleteFunc(m.Voters(), func(id uint64) bool {

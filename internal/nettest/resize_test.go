@@ -105,6 +105,47 @@ func TestNewcomerDoesNotRaiseTheQuorum(t *testing.T) {
 	})
 }
 
+func TestGrowingWaitsForALostVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5)
+		c.list(c.replicas[:3]...)
+		c.part(3).up()
+		c.list(c.replicas...)
+		c.part(3).each((*replica).restart)
+		lost, newcomer := c.replicas[2], c.replicas[3]
+		lost.wipe()
+		time.Sleep(10 * election)
+		newcomer.start()
+		newcomer.awaitSummary("another vote would raise the quorum while replica 3 is silent")
+		newcomer.wipe()
+		c.replicas[0].requireLocks(10 * election)
+
+		for _, r := range c.replicas[2:] {
+			r.start()
+		}
+		c.awaitHealthy(time.Minute)
+	})
+}
+
+// A fourth vote beside the voter that leaves would make the successor ready, and the next lost disk fatal.
+func TestSuccessorWaitsForTheVoterThatItReplaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 4)
+		next, from, to := c.replicas[1], c.replicas[2], c.replicas[3]
+		c.list(c.replicas[:3]...)
+		c.part(3).up()
+		c.list(c.replicas[0], next, to)
+		c.part(2).each((*replica).restart)
+		to.start()
+		to.awaitSummary("still runs at " + from.options.Address + ": stop it")
+		from.stop()
+		require.NoError(t, to.Ready(to.within(30*election)))
+		require.Len(t, to.voters(), 3)
+		next.wipe()
+		next.restart()
+	})
+}
+
 func TestShrinkingWaitsForEveryList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, newNetwork(), "production", 5)

@@ -64,7 +64,8 @@ inline decide(a) {
 	}
 	if
 	:: !(voters & BIT(id[a])) && COUNT(voters) < N &&
-		(choice == NONE || (COUNT(voters) % 2 == 0 -> even_takes_vote_first : !odd_removes_first)) -> choice = id[a]
+		(choice == NONE -> COUNT(voters) % 2 == 0 || (voters & running) == voters :
+			(COUNT(voters) % 2 == 0 -> even_takes_vote_first : !odd_removes_first)) -> choice = id[a]
 	:: else
 	fi
 }
