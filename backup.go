@@ -25,8 +25,8 @@ type DirectoryInfo = replica.DirectoryInfo
 // A GroupInfo describes the log of one Raft group in a directory.
 type GroupInfo = replica.GroupInfo
 
-// InspectDirectory describes the directory of a stopped replica. It verifies the log and
-// the newest snapshot as a start would, and changes nothing but the lock file.
+// InspectDirectory describes the directory of a stopped replica. It verifies the files as a
+// start would, and changes nothing but the lock file. The directory may be read-only.
 //
 // It returns an error matching ErrDirectory if dir is not a replica's, is in use, or is
 // damaged.

@@ -1,6 +1,7 @@
 package nettest
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -214,5 +215,27 @@ func TestDiskOfAFormerClusterClaimsNoJoiner(t *testing.T) {
 		replacement := quorumlock.Replacement{Dead: 3, ID: 4, Address: joiner.options.Address}
 		require.NoError(t, member.Admin().ReplaceReplica(member.within(time.Minute), replacement))
 		c.awaitHealthy(5 * election)
+	})
+}
+
+func TestLogOfAnotherReplicaIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).up()
+		c.each((*replica).stop)
+		logOf := func(r *replica) string {
+			found, err := filepath.Glob(filepath.Join(r.options.Dir, "engine", "*", "*", "raftlog"))
+			require.NoError(t, err)
+			require.Len(t, found, 1)
+			return found[0]
+		}
+		r := c.replicas[0]
+		own := logOf(r)
+		require.NoError(t, os.RemoveAll(own))
+		require.NoError(t, os.CopyFS(own, os.DirFS(logOf(c.replicas[1]))))
+		_, inspected := quorumlock.InspectDirectory(r.options.Dir)
+		for _, err := range []error{inspected, r.open()} {
+			require.ErrorIs(t, err, quorumlock.ErrDirectory)
+			require.ErrorContains(t, err, "is that of replica 2, not 1")
+		}
 	})
 }

@@ -98,7 +98,7 @@ func record(t *testing.T, last, compacted uint64) (h history) {
 }
 
 // refused opens the files, to read and to write. They must give all of want, or an error that
-// names the file and the repair and leaves everything as it was.
+// names the file and leaves everything as it was.
 func (files image) refused(t *testing.T, want model, name, what string) bool {
 	t.Helper()
 	fs := files.disk(t)
@@ -114,7 +114,7 @@ func (files image) refused(t *testing.T, want model, name, what string) bool {
 	if faults[0] == nil {
 		return false
 	}
-	for _, part := range []string{"raftlog: /d/log", name, repair} {
+	for _, part := range []string{"raftlog: /d/log", name} {
 		require.ErrorContains(t, faults[0], part, what)
 	}
 	require.True(t, maps.EqualFunc(files, imageOf(t, fs), bytes.Equal), "%s %s: the refusal changed the files", name, what)

@@ -11,11 +11,6 @@ import (
 	"github.com/lni/vfs"
 )
 
-// repair is what an operator can do about a damaged log.
-const repair = "Stop using this directory: it may lack votes and entries. If it is an incomplete copy, copy the stopped original again. " +
-	"Otherwise empty the replica's whole directory: with Peers it heals, without them replace it by a replica with a new id (ReplaceReplica). " +
-	"If no majority is left, restore a backup"
-
 // Open reads the log in dir, or begins one. An error says what is wrong with which file:
 // nothing that was ever acknowledged is left out in silence. A log that is refused is not changed.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
@@ -39,13 +34,10 @@ func newStore(fs vfs.FS, dir string, f Factory, toRead bool) *Store {
 	return s
 }
 
-// opened opens s, and adds the directory and the repair to an error.
+// opened opens s, and adds the directory to an error.
 func (s *Store) opened() (*Store, error) {
 	if err := s.open(); err != nil {
 		_ = s.release()
-		if errors.Is(err, errDamaged) || errors.Is(err, errMalformed) {
-			err = fmt.Errorf("%w. %s", err, repair)
-		}
 		return nil, fmt.Errorf("raftlog: %s: %w", s.dir, err)
 	}
 	return s, nil

@@ -32,10 +32,13 @@ func testEachFileDamaged(t *testing.T) {
 	try := func(what, file string, damaged image, refuses bool) {
 		what = file + " " + what
 		damaged.put(t, h.dir)
+		_, inspected := InspectDirectory(h.dir)
 		if !refuses {
+			require.NoError(t, inspected, what)
 			h.opensWhole(what)
 			return
 		}
+		require.ErrorIs(t, inspected, ErrDirectory, what)
 		_, err := h.tryOpen(1)
 		if path.Base(file) == stampName && strings.HasSuffix(what, "older") {
 			require.ErrorIs(t, err, ErrWiped, what)

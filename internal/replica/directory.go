@@ -75,7 +75,7 @@ func claim(cfg Config, check func(*directory, Config) error) (*directory, error)
 	if id, used := claimed.by[path]; used {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d: close that Node first", ErrDirectory, path, id)
 	}
-	lock, err := lockDirectory(path)
+	lock, err := lockDirectory(path, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
@@ -114,9 +114,9 @@ func resolve(dir string) (string, error) {
 	return filepath.EvalSymlinks(abs)
 }
 
-func lockDirectory(path string) (*os.File, error) {
+func lockDirectory(path string, flag int) (*os.File, error) {
 	name := filepath.Join(path, lockName)
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := os.OpenFile(name, flag, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -132,7 +132,7 @@ func lockDirectory(path string) (*os.File, error) {
 	}
 	if !isAt(f, name) { // its last holder has removed it: see unlock
 		unlockFile(f)
-		return lockDirectory(path)
+		return lockDirectory(path, flag)
 	}
 	// The pid is for people who look; the lock is what counts.
 	_ = f.Truncate(0)
@@ -267,6 +267,9 @@ func (d *directory) removedError() error {
 
 // refusal adds the repair to what is wrong with a file. An older copy is no repair: it lacks what the replica has promised since.
 func (d *directory) refusal(damage error) error {
+	if errors.Is(damage, fs.ErrPermission) {
+		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
+	}
 	instead := "replace it by a replica with a new id (ReplaceReplica)"
 	if _, err := os.Stat(d.file(discoveryName)); d.heals || err == nil { // an inspection has no options to go by
 		instead = "set " + d.path + " aside and restart with an empty directory"

@@ -59,8 +59,7 @@ func (d *directory) readDiscovery() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if d.discovery, err = decodeDiscovery(raw); err != nil {
-		return fmt.Errorf("%w: %s: %w; restore the file from where it was lost, or give this replica up: empty the directory",
-			ErrDirectory, d.file(discoveryName), err)
+		return d.refusal(fmt.Errorf("%s: %w", d.file(discoveryName), err))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -36,8 +37,8 @@ type GroupInfo struct {
 	SnapshotFile string `json:"snapshotFile,omitempty"`
 }
 
-// InspectDirectory looks into the directory of a stopped replica. It verifies the log and
-// the newest snapshot as a start would, and changes nothing but the lock file.
+// InspectDirectory looks into the directory of a stopped replica. It verifies the files as a
+// start would, and changes nothing but the lock file.
 //
 // It returns an error matching ErrDirectory if dir is no replica's, is in use, or is
 // damaged.
@@ -58,6 +59,14 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	}
 	if err != nil && !errors.Is(err, ErrDirectory) {
 		err = d.refusal(err)
+	}
+	if err == nil {
+		err = d.readDiscovery()
+	}
+	if err == nil {
+		if _, err = d.readStarts(); errors.Is(err, ErrWiped) {
+			err = fmt.Errorf("%w: %w", ErrDirectory, err)
+		}
 	}
 	if err = errors.Join(err, s.Close()); err != nil {
 		return DirectoryInfo{}, err

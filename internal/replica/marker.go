@@ -66,8 +66,7 @@ func readMarker(dir string) (marker, error) {
 	}
 	m, err := decodeMarker(raw)
 	if err != nil {
-		return marker{}, fmt.Errorf("%w: %s: %w; restore the file from where it was lost, or give this replica up: "+
-			"empty the directory and start it under a new replica id", ErrDirectory, name, err)
+		return marker{}, (&directory{path: dir}).refusal(fmt.Errorf("%s: %w", name, err))
 	}
 	return m, nil
 }

@@ -39,6 +39,9 @@ func (d *directory) checkStored(disk vfs.FS) error {
 		return d.refusal(err)
 	}
 	defer func() { _ = log.Close() }() // it has written nothing
+	if _, err := d.shardsOf(log); err != nil {
+		return d.refusal(err)
+	}
 	for group := range max(d.marker.Groups, 1) {
 		node := raftio.NodeInfo{ShardID: shardOf(group), ReplicaID: d.marker.Replica}
 		_, file, err := d.recordedSnapshot(log, node)
@@ -53,6 +56,17 @@ func (d *directory) checkStored(disk vfs.FS) error {
 		}
 	}
 	return nil
+}
+
+// shardsOf returns the groups of a log, which must be this replica's.
+func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
+	shards, err := log.ListNodeInfo()
+	for _, node := range shards {
+		if node.ReplicaID != d.marker.Replica {
+			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(engineName), node.ReplicaID, d.marker.Replica)
+		}
+	}
+	return shards, err
 }
 
 // recordedSnapshot verifies the snapshot from which the engine would start a group, if there is one. The engine stops the

@@ -17,6 +17,7 @@ import (
 func init() {
 	childRoles["full-while-running"] = childFullWhileRunning
 	childRoles["full-at-start"] = childFullAtStart
+	childRoles["read-only"] = childReadOnly
 }
 
 // ownMounts is a child that may mount what nobody else sees, and that is gone with it.
@@ -129,5 +130,31 @@ func TestReplicaOpensOnAFullDisk(t *testing.T) {
 	require.Equal(t, "refused", line)
 	require.Equal(t, "refused", next())
 	require.Equal(t, "opened again", next())
+	require.Equal(t, "ended", next())
+}
+
+func childReadOnly(args []string) error {
+	if _, err := smallDisk(args[0]); err != nil {
+		return err
+	}
+	e, err := childReplica(args[0], args[1], newListMachine(), nil)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(childPropose(e, "x"), e.Close(), syscall.Mount("", args[0], "", syscall.MS_REMOUNT|syscall.MS_RDONLY, "")); err != nil {
+		return err
+	}
+	info, err := InspectDirectory(args[0])
+	fmt.Println("> replica", info.Replica, err)
+	return nil
+}
+
+func TestReadOnlyDiskCanBeInspected(t *testing.T) {
+	next, _ := childProcessIn(t, ownMounts(), "read-only", t.TempDir(), testenv.FreeAddresses(t, 1)[0])
+	line := next()
+	if strings.HasPrefix(line, "no disk") {
+		t.Skip(line)
+	}
+	require.Equal(t, "replica 1 <nil>", line)
 	require.Equal(t, "ended", next())
 }

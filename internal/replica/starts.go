@@ -72,8 +72,7 @@ func (d *directory) readStarts() (peer.Lineage, error) {
 	}
 	f, err := decodeStarts(raw)
 	if err != nil {
-		return peer.Lineage{}, fmt.Errorf("%w: %s: %w; restore the file from where it was lost, or give this replica up: "+
-			"start another one under a new replica id", ErrDirectory, d.file(startsName), err)
+		return peer.Lineage{}, d.refusal(fmt.Errorf("%s: %w", d.file(startsName), err))
 	}
 	latest := f.Starts[len(f.Starts)-1]
 	switch {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -35,11 +36,11 @@ func OpenStopped(dir string) (*Stopped, error) {
 	}
 	s := &Stopped{dir: d}
 	if s.log, err = d.stoppedLog(); err == nil {
-		s.shards, err = s.log.ListNodeInfo()
+		s.shards, err = d.shardsOf(s.log)
 	}
 	if err != nil {
 		_ = s.Close()
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, d.refusal(err)
 	}
 	return s, nil
 }
@@ -102,7 +103,7 @@ func claimStopped(dir string) (*directory, error) {
 		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
 	}
 	if d.marker, err = decodeMarker(raw); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDirectory, d.file(markerName), err)
+		return nil, d.refusal(fmt.Errorf("%s: %w", d.file(markerName), err))
 	}
 	if d.marker.State != stateBootstrapped {
 		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.marker.Replica, path)
@@ -112,7 +113,11 @@ func claimStopped(dir string) (*directory, error) {
 	if id, used := claimed.by[path]; used {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", ErrDirectory, path, id)
 	}
-	if d.lock, err = lockDirectory(path); err != nil {
+	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // a surviving disk may be mounted read-only
+		d.lock, err = lockDirectory(path, os.O_RDONLY)
+	}
+	if err != nil {
 		return nil, err
 	}
 	claimed.by[path] = d.marker.Replica
