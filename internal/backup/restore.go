@@ -167,9 +167,10 @@ func slicePart[T any](all []T, i uint64) []T {
 // Run restores the backup part by part in the groups that this replica leads. It
 // begins only when no holder of the lost cluster can believe in its lock any more, since
 // that cluster has committed nothing after this process began. sum identifies the backup that the directory was
-// bootstrapped with.
-func (r *Restoration) Run(ls *local.State, sum string) {
-	wait := max(r.grace, ls.SessionTTL)
+// bootstrapped with, and grace is the shortest wait.
+func (r *Restoration) Run(ls *local.State, sum string, grace time.Duration) {
+	wait := max(r.grace, ls.SessionTTL, grace)
+	ls.AnnounceGrace(wait)
 	ls.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)
 	shares := make([]*Restoration, len(ls.Groups))
 	for i, g := range ls.Groups {

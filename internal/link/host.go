@@ -62,7 +62,7 @@ func (h *Host) Connect(context.Context, uint64) (raft.Stream, error) {
 	return nil, h.NotReplica
 }
 func (h *Host) PeerLists(context.Context) map[uint64][]string { return nil }
-func (h *Host) PeerReady(context.Context) bool                { return false }
+func (h *Host) PeerReady(context.Context, func()) bool        { return false }
 func (h *Host) Zone(uint64) string                            { return "" }
 func (h *Host) Elections() map[uint64]time.Duration           { return nil }
 func (h *Host) Places() map[uint64]string                     { return nil }

@@ -2,6 +2,7 @@ package local
 
 import (
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -29,11 +30,29 @@ const OriginLevel = 3
 type Startup struct {
 	// FirstToken has it give a new cluster its first token.
 	FirstToken bool
-	// GraceEnd is the age of this process at which the leases of a former cluster have expired. A new cluster waits for it.
-	GraceEnd time.Duration
-	// PeerReady is closed if another replica is found ready, so that the cluster cannot have been replaced since this one
-	// stopped. Otherwise the token counter is raised to the clock. If it is nil, the counter is left alone.
-	PeerReady <-chan struct{}
+	// Grace is the longest lease that another cluster is assumed to have given.
+	Grace time.Duration
+	// Since is the age of this process from which no former cluster has renewed a lease, if its own is new.
+	Since time.Duration
+	// Survey is that of a replica that restarts with a list of addresses. Without one, the token counter is left alone.
+	Survey *Survey
+}
+
+// A Survey is what the listed addresses have answered so far.
+type Survey struct {
+	ready chan struct{} // closed if a member is ready, so that the cluster cannot have been replaced since this replica stopped
+	rival atomic.Bool   // another cluster runs at them
+}
+
+// SurveyPeers asks the listed addresses in the background, so that a dead one delays no start.
+func (ls *State) SurveyPeers() *Survey {
+	s := &Survey{ready: make(chan struct{})}
+	ls.Goroutines.Go(func() {
+		if ls.Host.PeerReady(ls.Ctx, func() { s.rival.Store(true) }) {
+			close(s.ready)
+		}
+	})
+	return s
 }
 
 // begin begins this incarnation in the log, and the cluster with it if nobody has begun one before.
@@ -41,11 +60,11 @@ func (g *Group) begin(s Startup) {
 	boot := wire.Command{Op: wire.Boot}
 	switch {
 	case s.FirstToken && g.bootstraps():
-		if g.awaitGrace(s.GraceEnd) {
+		if g.awaitGrace(s.Since + s.Grace) {
 			part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
 			g.Boot([]wire.Command{boot, {Op: wire.Restore, More: &wire.More{Part: part}}})
 		}
-	case s.PeerReady != nil && g.mustAdvance(s.PeerReady):
+	case s.Survey != nil && g.outwait(s.Survey, s.Grace) && g.canAdvance():
 		g.BootAbove(holder.TokenAt(g.local.Clock.Now()))
 	case g.local.Err() == nil: // a question above may have had no answer, and then a bare Boot is not safe
 		g.Boot([]wire.Command{boot})
@@ -56,7 +75,7 @@ func (g *Group) begin(s Startup) {
 // the log proves both, since it has waited itself. It reports false if the node ends first.
 func (g *Group) awaitGrace(end time.Duration) bool {
 	ls := g.local
-	if left := end - ls.Age(); left > 0 && ls.graceEnd.Swap(int64(end)) == 0 {
+	if left := end - ls.Age(); left > 0 && ls.AnnounceGrace(left) {
 		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
 	}
 	for end = max(end, holder.TokenLead); ls.Age() < end && !g.bootstrapped(); {
@@ -67,7 +86,12 @@ func (g *Group) awaitGrace(end time.Duration) bool {
 	return ls.Err() == nil
 }
 
-// GraceLeft returns for how long a new cluster still waits for the leases of a former one, or 0.
+// AnnounceGrace has Status count a grace period down, and reports whether it is the first.
+func (ls *State) AnnounceGrace(left time.Duration) bool {
+	return ls.graceEnd.Swap(int64(ls.Age()+left)) == 0
+}
+
+// GraceLeft returns for how long the cluster still waits for the leases of a former one, or 0.
 func (ls *State) GraceLeft() time.Duration {
 	if ls.Holder.IsReady() {
 		return 0
@@ -75,18 +99,28 @@ func (ls *State) GraceLeft() time.Duration {
 	return max(time.Duration(ls.graceEnd.Load())-ls.Age(), 0)
 }
 
-// mustAdvance reports whether another cluster may have granted tokens since this replica stopped. If so, that cluster has lost
-// its quorum, and the clock has passed its tokens.
-func (g *Group) mustAdvance(peerReady <-chan struct{}) bool {
+// outwait reports whether another cluster may have granted tokens since this replica stopped. If so, that cluster has lost
+// its quorum, and the clock has passed its tokens. If the survey has found it, its leases have expired too.
+func (g *Group) outwait(s *Survey, grace time.Duration) bool {
 	ls := g.local
-	if proc.IsClosed(peerReady) || g.Barrier(ls.Ctx) != nil || !ls.Sleep(holder.TokenLead, peerReady) || proc.IsClosed(peerReady) {
+	if proc.IsClosed(s.ready) || g.Barrier(ls.Ctx) != nil || !ls.Sleep(holder.TokenLead, s.ready) || proc.IsClosed(s.ready) {
 		return false
 	}
-	now, possible := ls.Clock.Now(), false
+	if !s.rival.Load() {
+		return true
+	}
+	if ls.AnnounceGrace(grace) {
+		ls.Log.Warn("another cluster has run at these addresses: locks are granted after a grace period", "ttl", grace)
+	}
+	return ls.Sleep(grace)
+}
+
+// canAdvance reports whether the token counter can be raised to the clock.
+func (g *Group) canAdvance() (possible bool) {
 	g.Machine.View(func(state lockfsm.View) { // without a token, a backup has yet to be restored, which any batch would prevent
 		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
 	})
-	return possible && now.Before(saneClock[1])
+	return possible && g.local.Clock.Now().Before(saneClock[1])
 }
 
 // bootstraps reports whether no incarnation of any process has begun in the group. An older version among

@@ -25,7 +25,7 @@ type State struct {
 	observer Observer
 	led      chan struct{} // has a token when this replica came to lead
 	indexes  listIndexes   // of names, while somebody lists
-	graceEnd atomic.Int64  // Startup.GraceEnd, while a new cluster waits for it
+	graceEnd atomic.Int64  // the age of this process at which a grace period ends; 0 without one
 }
 
 // New returns an empty state and its holder. The caller then calls Observe, starts an engine on Machines, and calls

@@ -210,7 +210,7 @@ func (mon *Monitor) explain(h *locktype.Health) {
 	case mon.blameDisk(h):
 	case grace > 0 && mon.local.Holder.HearsLeaders():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
-		h.Summary = fmt.Sprintf("a new cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
+		h.Summary = fmt.Sprintf("the cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
 		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
 	case w != nil && h.Voters == 0:

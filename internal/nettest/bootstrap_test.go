@@ -2,6 +2,8 @@ package nettest
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/link"
 )
 
 // withGrace has a bootstrap wait for former leases, as it does in production.
@@ -99,6 +102,21 @@ func TestRestartDoesNotEndTheGracePeriod(t *testing.T) {
 	})
 }
 
+// deployWrongDir founds another cluster at these addresses. Its result restarts a replica with its former directory.
+func (c *cluster) deployWrongDir() (rollBack func(*replica)) {
+	right := make(map[*replica]string)
+	c.each(func(r *replica) {
+		right[r] = r.options.Dir
+		r.wipe()
+	})
+	c.up()
+	return func(r *replica) {
+		r.stop()
+		r.options.Dir = right[r]
+		r.start()
+	}
+}
+
 func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 	for _, first := range []string{"Peers", "Members"} {
 		t.Run("bootstrapped from "+first, func(t *testing.T) {
@@ -110,19 +128,10 @@ func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 				}
 				c.up().each((*replica).stop)
 				c.list(c.replicas...)
-				right := make(map[*replica]string)
-				c.each(func(r *replica) {
-					r.options.ReplicaID, r.options.Members, right[r] = 0, nil, r.options.Dir
-					r.wipe()
-				})
-				c.up()
+				c.each(func(r *replica) { r.options.ReplicaID, r.options.Members = 0, nil })
+				rollBack := c.deployWrongDir()
 
 				// The rollback is rolling, so the wrong cluster grants until the right one has a quorum.
-				rollBack := func(r *replica) {
-					r.stop()
-					r.options.Dir = right[r]
-					r.start()
-				}
 				rollBack(c.replicas[0])
 				time.Sleep(2 * election)
 				names, between := []string{"a", "b", "c", "d", "fast/a"}, make(map[string]fencing.Token)
@@ -136,6 +145,38 @@ func TestTokensGrowAcrossAWrongDir(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The unlisted replicas run all the time, but keep no address from the bootstrap.
+func TestTokensGrowAcrossAWrongDirAndAShorterList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).up()
+		three := c.part(3).withGrace()
+		three.list(three.replicas...)
+		rollBack := three.deployWrongDir()
+		between := c.replicas[0].token("job")
+
+		three.each((*replica).stop)
+		c.list(c.replicas...)
+		three.each(rollBack)
+		c.awaitHealthy(time.Minute)
+		require.Greater(t, c.replicas[0].token("job"), between)
+	})
+}
+
+func TestRollbackWaitsForTheOtherClustersHolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5).up().withGrace()
+		rollBack, first := c.deployWrongDir(), c.replicas[0]
+		former := c.replicas[4].hold("job")
+		held, cancel := former.Context(t.Context())
+		defer cancel()
+		c.part(3).each(rollBack)
+		first.awaitSummary("until the leases of a former one have expired")
+		hold := first.hold("job")
+		require.Error(t, held.Err(), "both clusters hold the lock")
+		require.Greater(t, hold.Token(), former.Token())
+	})
 }
 
 // The clock of one replica, which may be wrong, does not move the counter of a cluster that has kept running.
@@ -166,5 +207,40 @@ func TestJoinForbidsABootstrap(t *testing.T) {
 		careful.wipe()
 		careful.restart()
 		c.awaitHealthy(time.Minute)
+	})
+}
+
+// Clients have the default TTL, whatever the backup has seen.
+func TestRestoreFromPeersWaitsForTheDefaultTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3)
+		c.each(func(r *replica) { r.options.SessionTTL = 5 * time.Second })
+		first, name := c.up().replicas[0], filepath.Join(t.TempDir(), "backup")
+		f, err := os.Create(name)
+		require.NoError(t, err)
+		require.NoError(t, first.Admin().Backup(first.within(time.Minute), f))
+		require.NoError(t, f.Close())
+		c.withGrace().each(func(r *replica) {
+			r.wipe()
+			r.options.Restore = name
+		})
+		started := time.Now()
+		c.each((*replica).start)
+		first.awaitSummary("until the leases of a former one have expired")
+		first.hold("job")
+		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
+	})
+}
+
+func TestHostedSessionWaitsForTheGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, started := newCluster(t, newNetwork(), "production", 3).withGrace(), time.Now()
+		c.each(func(r *replica) { r.options.Groups = 2 })
+		c.each((*replica).start)
+		r := c.replicas[0]
+		time.Sleep(3 * election)
+		_, _, err := link.HostSessions(r.Node, &link.Caller{MaxClients: 1}).Open(r.within(time.Minute), "worker", 10*time.Second)
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 	})
 }

@@ -56,7 +56,9 @@ func (h *pendingHost) PeerLists(ctx context.Context) map[uint64][]string {
 	return h.now().PeerLists(ctx)
 }
 
-func (h *pendingHost) PeerReady(ctx context.Context) bool { return h.now().PeerReady(ctx) }
+func (h *pendingHost) PeerReady(ctx context.Context, onRival func()) bool {
+	return h.now().PeerReady(ctx, onRival)
+}
 
 func (h *pendingHost) Connect(ctx context.Context, id uint64) (raft.Stream, error) {
 	return h.now().Connect(ctx, id)

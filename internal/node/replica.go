@@ -72,21 +72,10 @@ func (r *replicaRole) openNow(engine replica.Config) error {
 	r.local.Attach(host, id)
 	var startup local.Startup
 	if r.heals {
-		startup = local.Startup{GraceEnd: r.local.Age() + r.grace, PeerReady: r.findReadyPeer()}
+		startup = local.Startup{Grace: r.grace, Since: r.local.Age(), Survey: r.local.SurveyPeers()}
 	}
 	r.start(&engine, id, startup)
 	return nil
-}
-
-// findReadyPeer returns a channel that is closed if another replica says that it is ready.
-func (r *replicaRole) findReadyPeer() <-chan struct{} {
-	ls, found := r.local, make(chan struct{})
-	ls.Goroutines.Go(func() {
-		if ls.Host.PeerReady(ls.Ctx) {
-			close(found)
-		}
-	})
-	return found
 }
 
 // openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
@@ -103,7 +92,7 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 			return err
 		}
 		empty := newcomer.AllEmptyFor()
-		startup := local.Startup{GraceEnd: ls.Age() - empty + r.grace}
+		startup := local.Startup{Grace: r.grace, Since: ls.Age() - empty}
 		ls.SetReplicaID(engine.ReplicaID)
 		host, id, err := r.openEngine(engine)
 		if err != nil {
@@ -142,7 +131,7 @@ func (r *replicaRole) start(engine *replica.Config, id raft.Identity, startup lo
 	ls.Goroutines.Go(r.server.IdentityLoop)
 	ls.Goroutines.Go(r.warnIfAlone)
 	if id.Backup != "" && r.restore != nil {
-		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup) })
+		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup, startup.Grace) })
 	}
 	if r.cannotHeal() {
 		ls.Log.Warn("certificate", "risk", certificateRisk)

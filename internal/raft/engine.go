@@ -74,8 +74,9 @@ type Host interface {
 	// for one without a list, or of an earlier release.
 	PeerLists(ctx context.Context) map[uint64][]string
 
-	// PeerReady asks the addresses in Options.Peers, and reports whether Events.Ready is true on another member.
-	PeerReady(ctx context.Context) bool
+	// PeerReady asks the addresses in Options.Peers, and reports whether Events.Ready is true on another member that hears a leader.
+	// Meanwhile it calls onRival, possibly concurrently, for each replica of another cluster that lists this one's address.
+	PeerReady(ctx context.Context, onRival func()) bool
 
 	// Zone returns the zone that a replica said that it is in, or "".
 	Zone(replica uint64) string

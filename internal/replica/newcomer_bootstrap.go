@@ -16,7 +16,7 @@ import (
 func (n *Newcomer) bootstrap(answers []answer) (Wait, error) {
 	if n.cfg.Join {
 		return Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
-			"check Dir and its volume. Unset Join only to begin a new cluster", n.dir.path)}, nil
+			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", n.dir.path)}, nil
 	}
 	if obstacles := n.obstacles(answers); len(obstacles) > 0 {
 		n.empty = time.Time{}

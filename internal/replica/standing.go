@@ -112,7 +112,7 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 }
 
 // PeerReady implements raft.Host. It goes by storages, since another cluster at these addresses has the same name and ids.
-func (r *Replica) PeerReady(ctx context.Context) bool {
+func (r *Replica) PeerReady(ctx context.Context, onRival func()) bool {
 	if !r.enter() {
 		return false
 	}
@@ -127,9 +127,13 @@ func (r *Replica) PeerReady(ctx context.Context) bool {
 			continue
 		}
 		all.Go(func() {
-			if a := ask(ctx, r.peers, address, peer.Query{}); a.Ready && paired[a.Replica] == a.Storage {
+			switch a := ask(ctx, r.peers, address, peer.Query{}); {
+			case a.Ready && a.Quorum && paired[a.Replica] == a.Storage:
 				found.Store(true)
 				cancel()
+			case a.Founding != "" && a.Founding != r.self.Founding &&
+				slices.ContainsFunc(a.Peers, func(listed string) bool { return hostport.Same(listed, r.self.Address) }):
+				onRival()
 			}
 		})
 	}

@@ -39,7 +39,7 @@ func (h host) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
 func (h host) PeerLists(context.Context) map[uint64][]string { return nil }
 
 // PeerReady likewise finds nobody.
-func (h host) PeerReady(context.Context) bool { return false }
+func (h host) PeerReady(context.Context, func()) bool { return false }
 
 func (h host) Zone(replica uint64) (zone string) {
 	h[0].sim.Peers.note(func(p *peers) { zone = p.zones[replica] })
