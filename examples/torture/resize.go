@@ -42,9 +42,6 @@ func (d *director) resize() (string, func(context.Context) error, error) {
 	if !down.listFirst {
 		down.wiped = nil // three of five voters run, so a lost disk would end the quorum
 	}
-	if d.groups > 1 {
-		up.wiped = nil // Status.Voters is of the first group, and the others may still count the stopped voters
-	}
 	return fmt.Sprintf("%v leave: %v; they return: %v", leaving, down, up), func(ctx context.Context) error {
 		if err := d.shrink(ctx, leaving, down); err != nil {
 			return err

@@ -77,6 +77,7 @@ func (ro *Roster) ReplaceReplica(ctx context.Context, r locktype.Replacement) er
 // group is looked at once more when it is its turn (memberChange.run).
 type memberChange struct {
 	roster     *Roster
+	order      []*memberGroup           // in which the groups are changed
 	onStep     func(locktype.Step)      // or nil
 	told       map[uint64]locktype.Step // the last step of each
 	introduced bool                     // who is added
@@ -86,7 +87,7 @@ type memberChange struct {
 }
 
 func (ro *Roster) newChange() *memberChange {
-	return &memberChange{roster: ro, told: make(map[uint64]locktype.Step)}
+	return &memberChange{roster: ro, order: ro.groups, told: make(map[uint64]locktype.Step)}
 }
 
 // A plan says what is to be changed next in a group, or that nothing is, or that what is
@@ -95,7 +96,7 @@ type plan func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool,
 
 // each has a plan carried out in every group, one after the other.
 func (c *memberChange) each(ctx context.Context, p plan) error {
-	for _, g := range c.roster.groups {
+	for _, g := range c.order {
 		if err := c.run(ctx, g, p); err != nil {
 			return err
 		}
@@ -354,7 +355,7 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 		c.waiting = fmt.Sprintf("replica %d to be removed", id)
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 	}
-	for _, g := range c.roster.groups {
+	for _, g := range c.order {
 		switch err := c.run(ctx, g, out); {
 		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
 			continue // with the groups that it is still in

@@ -40,6 +40,15 @@ func (l *peerList) reconcileLoop() {
 	}
 }
 
+// newRemoval returns a change that reaches the first group last. Status shows that group, and nobody waits for this change
+// otherwise, so it must not report fewer voters while another group still counts a stopped one.
+func (l *peerList) newRemoval() *memberChange {
+	c := l.newChange()
+	c.order = slices.Clone(c.order)
+	slices.Reverse(c.order)
+	return c
+}
+
 // finishRemovals removes each member that is out of some group from the others. It can never be ready again, and learns that
 // only once it is out of all.
 func (l *peerList) finishRemovals() error {
@@ -62,7 +71,7 @@ func (l *peerList) finishRemovals() error {
 
 // finishRemoval leaves a silent voter in a group that already lacks another, so that two removals do not add up.
 func (l *peerList) finishRemoval(id uint64) error {
-	c, alive := l.newChange(), l.local.Host.Alive(l.Ctx, []uint64{id})[id]
+	c, alive := l.newRemoval(), l.local.Host.Alive(l.Ctx, []uint64{id})[id]
 	return c.each(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Votes(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
@@ -87,7 +96,7 @@ func (l *peerList) shrink() error {
 		if len(unlisted) == 0 || len(m.Voters()) <= len(l.peers) { // a successor checks the zones before it takes such a vote
 			return err
 		}
-		if err := l.newChange().remove(l.Ctx, unlisted[0]); err != nil {
+		if err := l.newRemoval().remove(l.Ctx, unlisted[0]); err != nil {
 			return fmt.Errorf("replica %d is not in Peers, and cannot be removed yet: %w", unlisted[0], err)
 		}
 	}

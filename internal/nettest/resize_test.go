@@ -162,11 +162,29 @@ func TestShrinkingWaitsForEveryList(t *testing.T) {
 
 		last.restart()
 		three.awaitHealthy(20 * election)
-		time.Sleep(election) // for the second group
 		last.stop()
 		for i := range 8 {
 			first.hold(fmt.Sprint(i))
 		}
+	})
+}
+
+// Status shows the first group, so its three voters must mean that no other group counts a stopped one.
+func TestShrinkingIsDoneWhenStatusSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 5)
+		c.each(func(r *replica) {
+			r.options.Groups = 4
+			r.host.SetRoundTrip(election / 10)
+		})
+		three, first := c.up().part(3), c.replicas[0]
+		c.list(three.replicas...)
+		three.each((*replica).restart)
+		c.replicas[3].stop()
+		c.replicas[4].stop()
+		require.Eventually(t, func() bool { return len(first.voters()) == 3 }, 60*election, election/100)
+		first.wipe()
+		first.restart()
 	})
 }
 

@@ -59,7 +59,7 @@ func hideSnapshot(on *disk, d dice) (what string, repair func() error, err error
 
 // cutLog shortens the newest segment. repair is nil if that has lost nothing, as in the unused part of a reused file.
 func cutLog(on *disk, d dice) (what string, repair func() error, err error) {
-	hosts, err := filepath.Glob(filepath.Join(on.dir, "*/*/0*"))
+	hosts, err := filepath.Glob(filepath.Join(on.dir, "*/*/[01]*"))
 	if len(hosts) != 1 {
 		return "the log is not found", nil, errors.Join(err, fmt.Errorf("the candidates are %q", hosts))
 	}
