@@ -175,3 +175,24 @@ func TestReasonsArePlain(t *testing.T) {
 		})
 	}
 }
+
+// Only the first group's leader tells its followers that it misses them.
+func TestUndialableLeaderOfAnotherGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, newNetwork(), "production", 3).byMembers()
+		c.each(func(r *replica) { r.options.Groups = 2 })
+		first, follower, moved := c.up().replicas[0], c.replicas[1], c.replicas[2]
+		require.NoError(t, first.Admin().TransferLeadership(first.within(10*election), 1, 0, 1))
+		follower.host.SetResolver(simnet.Resolver{Delay: time.Hour})
+		moved.stop()
+		c.net.SetName(moved.name, moved.host.Renumber())
+		moved.restart()
+		require.NoError(t, first.Admin().TransferLeadership(first.within(10*election), 3, 1))
+		await(t, 15*election, func() error {
+			if s := follower.Status(); s.Ready || s.Health.Level != quorumlock.HealthNoMajority {
+				return errors.New(s.Health.Summary)
+			}
+			return nil
+		})
+	})
+}

@@ -270,7 +270,8 @@ func (s *shard) Hears() bool {
 		return false // a leader that has stepped down keeps its term, and is still heard when it asks for votes
 	}
 	if leader != r.id {
-		return leader != 0 && r.hears(leader) && !r.missed(leader)
+		failing, err := r.peers.Undialable(leader) // only the first group's leader reports whom it misses
+		return leader != 0 && r.hears(leader) && !r.missed(leader) && (err == nil || failing <= r.try)
 	}
 	voters, there := s.Members(), 0
 	for id := range voters {
