@@ -123,6 +123,7 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		requireDirect := func(owner uint64) {
+			synctest.Wait() // the client may hear of its grant before every replica has applied who owns the slot
 			require.Equal(t, owner, simtest.SlotOwner(l.Node(order[4]), slot))
 			for _, id := range order {
 				l.Hold(id, id != owner)
