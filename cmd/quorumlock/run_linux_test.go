@@ -45,7 +45,7 @@ func TestRunOnATerminal(t *testing.T) {
 	p.Stdin, p.Stdout, p.Stderr = theirs, theirs, theirs
 	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	require.NoError(t, p.Start())
-	require.NoError(t, theirs.Close())
+	defer theirs.Close() // once nobody has it open, Linux may fail a read of our end before the last output
 	over := make(chan error, 1)
 	go func() { over <- p.Wait() }()
 	t.Cleanup(func() { _ = p.Process.Kill() })
