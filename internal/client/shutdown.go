@@ -10,7 +10,8 @@ import (
 )
 
 // Shutdown closes the sessions, and then the node. A client knows no voters, so it waits until its sessions have expired at most.
-func (u *Uplink) Shutdown(ctx context.Context) error {
+// leaveTier is as in holder.Holder.CloseSessions.
+func (u *Uplink) Shutdown(ctx context.Context, leaveTier func(context.Context) error) error {
 	_, err := u.Holder.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
 		for ctx.Err() == nil {
 			if lapsed() {
@@ -21,7 +22,7 @@ func (u *Uplink) Shutdown(ctx context.Context) error {
 			}
 		}
 		return false
-	})
+	}, leaveTier)
 	return errors.Join(err, u.Holder.Close())
 }
 

@@ -24,6 +24,7 @@ var (
 	ErrLost           = errors.New("quorumlock: lock lost")
 	ErrSessionExpired = errors.New("quorumlock: session expired")
 	ErrSessionClosed  = errors.New("quorumlock: session closed")
+	ErrRetired        = fmt.Errorf("%w: it held nothing, and its slot of the fast tier was no longer in use", ErrSessionClosed)
 	ErrRevoked        = errors.New("quorumlock: revoked")
 	ErrMaxHold        = errors.New("quorumlock: maximum hold time reached")
 )

@@ -6,8 +6,12 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
+
+	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -17,18 +21,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-func (o *ownedSlot) leave(ctx context.Context) {
-	for _, id := range o.t.order(o.slot) {
-		if id == o.t.local.ReplicaID() || ctx.Err() != nil {
-			continue
-		}
-		err := o.handOver(ctx, id)
-		if err == nil || o.hold.Err() != nil {
-			return
-		}
-		o.t.local.Log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)
-	}
-}
+// declined answers an offer to a replica that shuts down. Earlier releases take it for a malformed session id, and also move on.
+var declined = []byte("shutting down")
+
+var (
+	errDeclined    = errors.New("the replica is shutting down too")
+	errUnreachable = errors.New("the replica cannot be reached")
+)
 
 // rebalance hands the slot to a replica that comes before this one in the order of the slot, if that ran at the last look already. One
 // that was just started may be about to be stopped again. Slots are moved one at a time.
@@ -70,23 +69,10 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	s, err := ls.Host.Connect(some, to)
 	done()
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	defer s.Close()
-	inTime := context.AfterFunc(ctx, s.Close)
-	defer inTime()
-	var heir sessions.ID
-	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.delay))); err != nil {
-		return err
-	}
-	frame, err := s.Receive()
-	if err == nil {
-		err = json.Unmarshal(frame, &heir)
-	}
-	for err == nil && !o.awaits(heir) {
-		ls.Sleep(time.Millisecond, ctx.Done())
-		err = cmp.Or(ctx.Err(), ls.Ctx.Err())
-	}
+	heir, err := o.offer(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -94,20 +80,11 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 		return cmp.Or(o.hold.Err(), ctx.Err())
 	}
 	defer o.goOn()
-	if err := s.Send([]byte(o.table.Cluster)); err != nil {
+	if err := o.sendTable(ctx, s); err != nil {
 		return err
 	}
-	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: s}, ctx.Done()); err != nil {
-		return err
-	}
-	if err := s.Send(nil); err != nil {
-		return err
-	}
-	if err := o.checkQuorum(ctx); err != nil { // nobody could hand the lock over
-		return err
-	}
-	if !inTime() || !o.awaits(heir) {
-		return cmp.Or(ctx.Err(), errs.ErrNoWaiter)
+	if !o.awaits(heir) {
+		return errs.ErrNoWaiter
 	}
 	// From here on there is no way back. If the next owner is not told, all is lost: so there is time for as long as anybody relies on
 	// the slot.
@@ -122,6 +99,69 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	_, _ = s.Receive() // until the heir has heard it
 	return nil
+}
+
+// offer returns the session with which the other replica waits for the slot. That takes up to ten round trips, during which the
+// slot is served.
+func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (heir sessions.ID, err error) {
+	ls := o.t.local
+	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Allowance(handOverWaits))
+	defer cancel()
+	defer context.AfterFunc(ctx, s.Close)()
+	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.delay))); err != nil {
+		return heir, err
+	}
+	frame, err := s.Receive()
+	switch {
+	case err != nil:
+		return heir, err
+	case bytes.Equal(frame, declined):
+		return heir, errDeclined
+	}
+	for err = json.Unmarshal(frame, &heir); err == nil && !o.awaits(heir); err = cmp.Or(ctx.Err(), ls.Ctx.Err()) {
+		ls.Sleep(time.Millisecond, ctx.Done())
+	}
+	return heir, err
+}
+
+// sendTable sends the table of the paused slot, and checks that the log answers. It gives up after an election timeout without
+// progress, which the trust of the holders outlasts. The stream is still open if it returns nil.
+func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
+	ls := o.t.local
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := ls.ElectionTimeout + ls.Scheduling.Allowance(handOverWaits)
+	watched := watchedStream{Stream: s, timeout: timeout, stalled: ls.Clock.AfterFunc(timeout, cancel)}
+	defer watched.stalled.Stop()
+	inTime := context.AfterFunc(ctx, s.Close)
+	if err := watched.Send([]byte(o.table.Cluster)); err != nil {
+		return err
+	}
+	if err := o.table.Groups[0].Machine.Snapshot()(link.Writer{Stream: watched}, ctx.Done()); err != nil {
+		return err
+	}
+	if err := watched.Send(nil); err != nil {
+		return err
+	}
+	if err := o.checkQuorum(ctx); err != nil { // nobody could hand the lock over
+		return err
+	}
+	if !inTime() {
+		return ctx.Err()
+	}
+	return nil
+}
+
+// A watchedStream postpones a timer whenever it has sent a frame.
+type watchedStream struct {
+	link.Stream
+	stalled *clock.Timer
+	timeout time.Duration
+}
+
+func (s watchedStream) Send(frame []byte) error {
+	defer s.stalled.Reset(s.timeout)
+	return s.Stream.Send(frame)
 }
 
 // awaits reports whether a session waits for the slot.

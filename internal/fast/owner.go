@@ -42,14 +42,16 @@ type Owner struct {
 	trunks  trunks
 	likely  atomic.Pointer[likelyOwners]
 
-	mu      sync.Mutex // taken before Env.Mu
-	owned   [shard.Slots]*ownedSlot
-	leaving bool // this replica shuts down
+	mu         sync.Mutex // taken before Env.Mu
+	owned      [shard.Slots]*ownedSlot
+	staying    context.Context // ends, under mu, when this replica begins to shut down
+	beginLeave context.CancelFunc
 }
 
 // NewOwner returns the tier of a replica.
 func NewOwner(ls *local.State, mon *members.Monitor) *Owner {
 	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
+	t.staying, t.beginLeave = context.WithCancel(ls.Ctx)
 	t.Tier = NewTier(ls.Holder, ls, t.Dial)
 	t.binding = func() (sessions.ID, bool) { return t.self, t.binds.Load() }
 	return t
@@ -57,22 +59,6 @@ func NewOwner(ls *local.State, mon *members.Monitor) *Owner {
 
 // Identify says which incarnation this is. It is called before a slot is used.
 func (t *Owner) Identify(self sessions.ID) { t.self = self }
-
-// Leave gives back what this replica holds in the tier, and hands its slots over. It takes two election timeouts at most: a
-// hand-over needs up to ten round trips, and a slot that is not handed over is lost.
-func (t *Owner) Leave(ctx context.Context) {
-	ctx, cancel := t.local.Clock.WithTimeout(ctx, 2*t.local.ElectionTimeout)
-	defer cancel()
-	t.mu.Lock()
-	t.leaving = true
-	t.mu.Unlock()
-	t.Tier.Leave(ctx)
-	var all sync.WaitGroup
-	for _, o := range t.settled() {
-		all.Go(func() { o.leave(ctx) })
-	}
-	all.Wait()
-}
 
 // HandOverAll tries to hand each slot that this replica owns to another one.
 func (t *Owner) HandOverAll(ctx context.Context, to uint64) {
@@ -233,7 +219,10 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 	case protocol.FrameOffer:
 		if frame[1] < shard.Slots {
 			delay, _ := binary.Uvarint(frame[2:])
-			_, _ = t.own(int(frame[1]), func(o *ownedSlot) error { return o.inherit(s, time.Duration(delay)) })
+			_, err := t.own(int(frame[1]), func(o *ownedSlot) error { return o.inherit(s, time.Duration(delay)) })
+			if errors.Is(err, errs.ErrClosed) && s.Send(declined) == nil {
+				_, _ = s.Receive() // until the owner has read it
+			}
 		}
 	}
 }
@@ -259,7 +248,7 @@ func (t *Owner) serve(from uint64, h protocol.SlotHello, s link.Stream) {
 func (t *Owner) own(slot int, take func(*ownedSlot) error) (*ownedSlot, error) {
 	t.mu.Lock()
 	o := t.owned[slot]
-	if o == nil && !t.leaving {
+	if o == nil && t.staying.Err() == nil {
 		o = &ownedSlot{t: t, slot: slot, settled: make(chan struct{}), stopping: make(chan struct{}, 1)}
 		t.owned[slot] = o
 		if !t.local.Go(func() { o.run(take) }) {

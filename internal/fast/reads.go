@@ -159,12 +159,7 @@ func (t *Tier) watch(ctx context.Context, prefix string, yield func(locktype.Eve
 				}
 				return inner.Err() == nil
 			}
-			c, err := t.client(inner, slot)
-			if err != nil {
-				tell(told{err: err})
-				return
-			}
-			c.Watch(inner, prefix, func(e locktype.Event, err error) bool { return tell(told{e, err}) })
+			t.watchSlot(inner, slot, prefix, func(e locktype.Event, err error) bool { return tell(told{e, err}) })
 		})
 	}
 	for synced := 0; ; {
@@ -190,6 +185,24 @@ func (t *Tier) watch(ctx context.Context, prefix string, yield func(locktype.Eve
 		if e.Kind == locktype.EventMissed {
 			return true
 		}
+	}
+}
+
+// watchSlot is Watch for one slot. A client of the slot is retired during a long outage, and then the next one goes on.
+func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield func(locktype.Event, error) bool) {
+	begun := false
+	err := t.ask(ctx, slot, func(c *client.Uplink) (ended error) {
+		if begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
+			return nil
+		}
+		c.Watch(ctx, prefix, func(e locktype.Event, err error) bool {
+			ended, begun = err, begun || err == nil
+			return err == nil && yield(e, nil)
+		})
+		return ended
+	})
+	if err != nil {
+		yield(locktype.Event{}, err)
 	}
 }
 

@@ -447,8 +447,8 @@ func TestFastIsReleasedAfterMaxHold(t *testing.T) {
 // leaveFastTier takes the first step of Shutdown.
 func leaveFastTier(ctx context.Context, n *quorumlock.Node) {
 	if p := probe.Parts(n); p.Owner != nil {
-		p.Owner.Leave(ctx)
+		_ = p.Owner.Leave(ctx)
 	} else {
-		p.Tier.Leave(ctx)
+		_ = p.Tier.Leave(ctx)
 	}
 }

@@ -140,7 +140,7 @@ func (o *ownedSlot) idle() (idle bool) {
 // enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
 func (o *ownedSlot) enter(ctx context.Context) (r holder.Request, err error) {
 	so := o.t.local.Holder.SessionDefaults()
-	so.TTL, so.Remote = limits.TTLElections*o.t.local.ElectionTimeout, true
+	so.TTL, so.Remote, so.ClosesLast = limits.TTLElections*o.t.local.ElectionTimeout, true, true
 	so.FirstGroup = o.group().Group // else its end might be a close there, with no lock delay, after it has been granted the slot
 	o.session, err = o.t.local.Holder.OpenSessionWith(ctx, so)
 	o.delay = max(o.delay, sessions.Lease(so.TTL))
@@ -156,17 +156,20 @@ func (o *ownedSlot) take() (err error) {
 	}
 	ctx, cancel := o.t.local.Clock.WithTimeout(o.t.local.Ctx, 2*limits.TTLElections*o.t.local.ElectionTimeout)
 	defer cancel()
-	table, err := o.t.legacy.firstTable(ctx, o.slot)
+	waiting, stop := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
+	defer stop()
+	defer context.AfterFunc(o.t.staying, stop)()
+	table, err := o.t.legacy.firstTable(waiting, o.slot)
 	if err != nil {
 		return err
 	}
-	r, err := o.enter(ctx)
+	r, err := o.enter(waiting)
 	if err != nil {
 		return err
 	}
-	o.hold, _, err = o.session.AcquireIn(ctx, r, false)
+	o.hold, _, err = o.session.AcquireIn(waiting, r, false)
 	if held := (*locktype.HeldError)(nil); errors.As(err, &held) && len(held.Holders) == 0 {
-		o.hold, _, err = o.session.AcquireIn(ctx, r, true) // the former owner was lost, and its clients may not know
+		o.hold, _, err = o.session.AcquireIn(waiting, r, true) // the former owner was lost, and its clients may not know
 	}
 	if err != nil {
 		return err

@@ -80,7 +80,7 @@ func (t *Tier) acquireOnce(
 	ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool,
 ) (h *holder.Hold, queued bool, err error) {
 	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
-		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !errors.Is(err, errs.ErrClosed) {
+		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !clientEnded(err) {
 			return h, queued, err
 		}
 	}
@@ -110,11 +110,16 @@ func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.Uplink
 		if err != nil {
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, err)
 		}
-		if err = question(c); !errors.Is(err, errs.ErrClosed) || t.holder.Err() != nil || c.Holder.Err() == nil && !c.Holder.Retired() {
+		if err = question(c); !clientEnded(err) || t.holder.Err() != nil || c.Holder.Err() == nil && !c.Holder.Retired() {
 			return err
 		}
 		t.using[slot].CompareAndSwap(c, nil) // it ended since nobody used it, while this call began
 	}
+}
+
+// clientEnded reports whether err can be the end of a slot's client, which need not be the end of the node.
+func clientEnded(err error) bool {
+	return err != nil && (errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrRetired))
 }
 
 // client returns this process's client of a slot.
@@ -194,21 +199,7 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 	if err := hr.Err(); err != nil {
 		c.Holder.Fail(err)
 	}
-	_ = c.Shutdown(hr.Ctx)
-}
-
-// Leave gives back what this process holds in the tier. It takes an election timeout at most.
-func (t *Tier) Leave(ctx context.Context) {
-	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
-	defer cancel()
-	t.mu.Lock()
-	t.leaving = true
-	t.mu.Unlock()
-	var all sync.WaitGroup
-	for c := range t.clients {
-		all.Go(func() { _ = c.Shutdown(ctx) })
-	}
-	all.Wait()
+	_ = c.Shutdown(hr.Ctx, nil)
 }
 
 // LoseAll ends every session in the tier, since this client has left its cluster.

@@ -40,7 +40,7 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 		return nil, err
 	}
 	if parent := s.holder.cfg.parent; parent != nil { // it is of a slot, which must not be asked for the names of others
-		if err := s.Err(); err != nil {
+		if err := s.Err(); err != nil && err != errs.ErrRetired {
 			return nil, r.Refused(err)
 		}
 		return parent.router.Route(ctx, s.whole, r, wait)

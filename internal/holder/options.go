@@ -130,6 +130,7 @@ type SessionOptions struct {
 	Owner      string
 	MaxWaits   int // negative for any number
 	Remote     bool
+	ClosesLast bool   // at a shutdown, since it owns a slot of the fast tier that is to be handed over
 	FirstGroup *Group // where it is opened before anything is asked in it; nil for any
 }
 

@@ -28,9 +28,10 @@ type Session struct {
 	ttl    time.Duration
 	owner  string
 
-	maxWaits uint64   // places in queues that it may have
-	remote   bool     // its holder is not in this process
-	whole    *Session // of one in a slot of the fast tier: which it stands for; nil for the node's own
+	maxWaits   uint64   // places in queues that it may have
+	remote     bool     // its holder is not in this process
+	closesLast bool     // see SessionOptions
+	whole      *Session // of one in a slot of the fast tier: which it stands for; nil for the node's own
 
 	done    chan struct{}
 	settled chan struct{} // closed once the cluster has opened or refused it
@@ -164,7 +165,7 @@ func (hr *Holder) newSessionLocked(number uint64, o SessionOptions) *Session {
 		ended:    make(chan struct{}),
 		inGroups: make([]*groupSession, len(hr.groups)),
 
-		maxWaits: anyNumber, remote: o.Remote,
+		maxWaits: anyNumber, remote: o.Remote, closesLast: o.ClosesLast,
 		quota: hr.quotas.NewAccount(),
 	}
 	if o.MaxWaits >= 0 {
@@ -234,10 +235,17 @@ func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
+	return proc.Outlast(ctx, errs.ErrSessionClosed, s.close)
+}
+
+func (s *Session) close(ctx context.Context) error {
 	s.holder.Mu.Lock()
 	s.holder.endSessionLocked(s, errs.ErrSessionClosed)
-	inSlots := slices.Collect(maps.Values(s.inSlots))
+	inSlots, retired := slices.Collect(maps.Values(s.inSlots)), s.cause == errs.ErrRetired
 	s.holder.Mu.Unlock()
+	if retired { // it held nothing, and its holder may be closed
+		return nil
+	}
 	err := s.holder.await(ctx, s)
 	for _, own := range inSlots {
 		err = errors.Join(err, own.Close(ctx))

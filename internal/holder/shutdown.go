@@ -3,26 +3,23 @@ package holder
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
 )
 
-// CloseSessions closes every session and waits until the cluster has ended them, or none
-// is left that could. awaitDesertion returns true once that is so, and false when its ctx ends before. lapsed tells it
-// whether the sessions have expired meanwhile.
+// CloseSessions closes every session, and waits until the cluster has ended them or no quorum is left that could.
+//
+// awaitDesertion returns true once that is so, and false when its ctx ends first. lapsed tells it whether the sessions have
+// expired meanwhile. leaveTier, if not nil, runs once the program's sessions are closed and before those that own slots are, so
+// a slow slot delays no strict lock.
 func (hr *Holder) CloseSessions(
-	ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool,
+	ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool, leaveTier func(context.Context) error,
 ) (deserted bool, err error) {
-	hr.Mu.Lock()
-	hr.draining = true
-	var open []*Session
-	for _, s := range hr.sessions {
-		hr.endSessionLocked(s, errs.ErrClosed)
-		open = append(open, s)
-	}
-	hr.Mu.Unlock()
+	open := hr.drain(func(s *Session) bool { return !s.closesLast })
 	waiting, stop := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -33,17 +30,36 @@ func (hr *Holder) CloseSessions(
 			stop(errDeserted)
 		}
 	})
-	for _, s := range open {
-		if err := hr.await(waiting, s); err != nil {
-			if context.Cause(waiting) == errDeserted {
-				hr.Log.Warn("shutdown: no majority is left to free the locks of this node: "+
-					"they are free once replicas run again, at the latest after the TTL", "err", err)
-				return true, nil
-			}
-			return false, err
+	var tierErr error
+	if leaveTier != nil {
+		tierErr = leaveTier(waiting)
+	}
+	for _, s := range hr.drain(func(*Session) bool { return true }) {
+		if err = hr.await(waiting, s); err != nil {
+			break
 		}
 	}
-	return false, nil
+	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != errDeserted {
+		return false, err
+	}
+	if !hr.inSlot() {
+		hr.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
+			"they are free once replicas run again, at the latest after the TTL")
+	}
+	return true, nil
+}
+
+// drain refuses new sessions, and ends those that match. It returns all that the cluster has not ended.
+func (hr *Holder) drain(match func(*Session) bool) []*Session {
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	hr.draining = true
+	for _, s := range hr.sessions {
+		if match(s) {
+			hr.endSessionLocked(s, errs.ErrClosed)
+		}
+	}
+	return slices.Collect(maps.Values(hr.sessions))
 }
 
 var errDeserted = errors.New("quorumlock: no majority is left")

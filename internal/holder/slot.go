@@ -172,7 +172,7 @@ func (hr *Holder) Retire(busy func() bool) bool {
 	}
 	hr.draining = true
 	for _, s := range hr.sessions {
-		hr.endSessionLocked(s, errs.ErrClosed)
+		hr.endSessionLocked(s, errs.ErrRetired)
 	}
 	return true
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -65,8 +66,7 @@ func (r *clientRole) withQuorum(ctx context.Context) (context.Context, context.C
 }
 
 func (r *clientRole) shutdown(ctx context.Context) error {
-	r.fast.Leave(ctx)
-	return r.up.Shutdown(ctx)
+	return r.up.Shutdown(ctx, r.fast.Leave)
 }
 
 var errNotResumable = fmt.Errorf("%w: Detach is for clients with an identity", errs.ErrOptions)
@@ -75,8 +75,7 @@ func (r *clientRole) detach(ctx context.Context) error {
 	if !r.up.Resumable() {
 		return errNotResumable
 	}
-	r.fast.Leave(ctx)
-	return r.up.Detach(ctx)
+	return errors.Join(r.fast.Leave(ctx), r.up.Detach(ctx))
 }
 
 // noHosting refuses every call of a hosted session: only a replica can serve them.

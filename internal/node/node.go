@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -45,7 +46,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return n.role.shutdown(ctx)
+	return proc.Outlast(ctx, errs.ErrClosed, n.role.shutdown)
 }
 
 // Close implements quorumlock.Node.Close.
@@ -56,7 +57,7 @@ func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return n.role.detach(ctx)
+	return proc.Outlast(ctx, errs.ErrClosed, n.role.detach)
 }
 
 // Resumed implements quorumlock.Node.Resumed.

@@ -62,18 +62,17 @@ func receive(c <-chan error) error {
 	}
 }
 
-// leave gives up, in this order, the slots, the sessions and the leadership: each needs what comes after it.
+// leave gives up, in this order, the locks, the slots and the leadership: each step needs what the later ones give up.
 func (r *replicaRole) leave(ctx context.Context) error {
 	ls := r.local
-	r.fast.Leave(ctx)
-	deserted, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone)
+	deserted, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone, r.fast.Leave)
 	r.roster.DeclineLeadership(ctx)
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next
 		defer close(said)
 		ls.Host.Goodbye()
 	}()
-	if err == nil && !deserted {
+	if ctx.Err() == nil && ls.Err() == nil && !deserted {
 		r.roster.TransferAll(ctx)
 	}
 	select {

@@ -1,0 +1,200 @@
+package fast_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+)
+
+const electionTimeout = quorumlock.DefaultElectionTimeout
+
+// nameOfAnother returns a fast name whose slot goes to a replica that has no other part in the test.
+func (x *fastSim) nameOfAnother() (name string, owner uint64) {
+	for i := 0; owner != 2 && owner != 3; i++ {
+		name = fmt.Sprint("fast/other", i)
+		owner = simtest.SlotOrder(x.nodes[4], lab.SlotOf(name))[0]
+	}
+	return name, owner
+}
+
+// stillHeld checks that the hold outlasts the trust that any former owner has given.
+func (x *fastSim) stillHeld() {
+	x.t.Helper()
+	simtest.Elapse(limits.TTLElections * electionTimeout)
+	require.NoError(x.t, x.hold.Validate(x.ctx))
+}
+
+// shutDown begins the Shutdown of a replica, and returns its result.
+func (x *fastSim) shutDown(id uint64) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- x.nodes[id].Shutdown(x.ctx) }()
+	return result
+}
+
+// The replica that shuts down holds a lock of a dead owner. That delays neither its hand-over nor its strict locks.
+func TestShutdownBesideADeadOwner(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		orphan, dead := x.nameOfAnother()
+		for _, name := range []string{orphan, "strict"} {
+			_, err := x.nodes[1].Acquire(x.ctx, name)
+			require.NoError(t, err)
+		}
+		x.Cut(dead)
+		begun, result := time.Now(), x.shutDown(1)
+		_, err := x.nodes[5].Acquire(x.ctx, "strict")
+		require.NoError(t, err)
+		simtest.Elapse(electionTimeout / 2)
+		require.NotContains(t, []uint64{0, 1}, simtest.SlotOwner(x.nodes[5], x.slot))
+		require.Less(t, time.Since(begun), electionTimeout)
+		require.NoError(t, <-result)
+		require.LessOrEqual(t, time.Since(begun), limits.TTLElections*electionTimeout, "it waits for the expiry, not for the lock delay")
+		x.stillHeld()
+	})
+}
+
+// A replica begins to shut down while a slot is on its way to it.
+func TestShutdownOfAnHeir(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		o, handed := x.slotAt(1), make(chan error, 1)
+		require.True(t, o.Stop(x.ctx))
+		go func() { handed <- o.HandOver(x.ctx, 2) }()
+		simtest.Elapse(electionTimeout / 10) // the heir waits for the table
+		result := x.shutDown(2)
+		synctest.Wait()
+		o.GoOn()
+		require.NoError(t, <-handed)
+		require.NoError(t, <-result)
+		x.stillHeld()
+	})
+}
+
+func TestShutdownRetriesAHandOver(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		x.Alter(func() { x.Replicas[1].Apart = true })
+		result := x.shutDown(1)
+		simtest.Elapse(electionTimeout / 2)
+		x.Alter(func() { x.Replicas[1].Apart = false })
+		require.NoError(t, <-result)
+		x.stillHeld()
+	})
+}
+
+// The first heir accepts the offer, and then hears nothing of the log.
+func TestShutdownPassesOverAStuckHeir(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		stuck := simtest.SlotOrder(x.nodes[1], x.slot)[1]
+		x.Alter(func() { x.Replicas[stuck].Paused = true })
+		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
+		x.stillHeld()
+	})
+}
+
+func TestShutdownReportsLocksThatItCosts(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		for id := uint64(2); id <= 5; id++ {
+			x.Alter(func() { x.Replicas[id].Paused = true })
+		}
+		require.ErrorContains(t, x.nodes[1].Shutdown(x.ctx), "not handed over, so its locks are lost (1 in use)")
+	})
+}
+
+// Each replica holds a lock in a slot of another, and none has an heir.
+func TestShutdownOfAllOwners(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		for i := range 40 {
+			_, err := x.nodes[uint64(i%5+1)].Acquire(x.ctx, fmt.Sprint("fast/each", i))
+			require.NoError(t, err)
+		}
+		begun := time.Now()
+		var all sync.WaitGroup
+		for _, n := range x.nodes {
+			all.Go(func() { assert.NoError(t, n.Shutdown(x.ctx)) })
+		}
+		all.Wait()
+		require.LessOrEqual(t, time.Since(begun), 3*electionTimeout)
+	})
+}
+
+func TestShutdownOfAClientReleasesFastLocksOrSaysSo(t *testing.T) {
+	for _, timeout := range []time.Duration{time.Minute, 3 * electionTimeout / 2} {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+			ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+			c, err := simtest.OpenClient(ctx, quorumlock.Options{SessionTTL: time.Minute}, way.Dial)
+			require.NoError(t, err)
+			defer c.Close()
+			_, err = c.Acquire(ctx, "fast/job")
+			require.NoError(t, err)
+			way.Is(lab.Faults{Lose: [2]bool{true, true}})
+			defer time.AfterFunc(2*electionTimeout, func() { way.Is(lab.Faults{}); way.Cut() }).Stop()
+			bounded, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			if err := c.Shutdown(bounded); timeout < time.Minute {
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+			} else {
+				require.NoError(t, err)
+				_, err = other.TryAcquire(ctx, "fast/job")
+				require.NoError(t, err)
+			}
+		})
+	}
+}
+
+// These calls end the context of the hold that they were given.
+func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
+	for _, name := range []string{"job", "fast/job"} {
+		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+			ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+			c, err := simtest.OpenClient(ctx, quorumlock.Options{}, way.Dial)
+			require.NoError(t, err)
+			defer c.Close()
+			way.Is(lab.Faults{Delay: [2]time.Duration{10 * time.Millisecond, 0}})
+			free := func() {
+				h, err := other.TryAcquire(ctx, name)
+				require.NoError(t, err)
+				require.NoError(t, h.Release(ctx))
+			}
+
+			s, err := c.OpenSession(ctx)
+			require.NoError(t, err)
+			h, err := s.Acquire(ctx, name)
+			require.NoError(t, err)
+			held, cancel := h.Context(ctx)
+			defer cancel()
+			require.NoError(t, s.Close(held))
+			free()
+
+			err = c.Do(ctx, name, func(held context.Context, _ fencing.Token) error {
+				require.NoError(t, c.Shutdown(held))
+				return nil
+			})
+			require.ErrorIs(t, err, quorumlock.ErrClosed)
+			free()
+		})
+	}
+}
+
+func TestShutdownKeepsTheDeadlineOfItsOwnHold(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		ctx, cancel := context.WithTimeout(x.ctx, 2*electionTimeout)
+		defer cancel()
+		deadline, _ := ctx.Deadline()
+		_ = x.nodes[5].Do(ctx, "job", func(held context.Context, _ fencing.Token) error {
+			x.Cut(5)
+			require.ErrorIs(t, x.nodes[5].Shutdown(held), context.DeadlineExceeded)
+			return nil
+		})
+		require.WithinRange(t, time.Now(), deadline, deadline.Add(electionTimeout/4))
+	})
+}
