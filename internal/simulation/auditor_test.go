@@ -150,6 +150,7 @@ func (a *auditor) commitLocked(bundle []byte) {
 // A slotState is what the log says of the lock of a slot.
 type slotState struct {
 	owner   sessions.ID
+	life    string // of the owner
 	delayed bool
 }
 
@@ -161,6 +162,9 @@ func (a *auditor) noteSlot(slot int) {
 		now.delayed = len(q.Delays()) > 0
 		for c := range q.Holders() {
 			now.owner = c.Session
+			if s := a.fsm.View().Registry().Session(c.Session); s != nil {
+				now.life = s.Owner
+			}
 		}
 	}
 	w, was := a.w, a.slots[slot]
@@ -169,7 +173,7 @@ func (a *auditor) noteSlot(slot int) {
 	}
 	f := &Fault{Kind: slotMoved, From: w.now(), To: w.now() + w.Election, Slot: slot}
 	if now.delayed {
-		f.Kind, f.From, f.To = slotLost, w.now()-w.atMost(5*w.Election), w.now()+5*w.Election
+		f.Kind, f.From, f.To, f.Life = slotLost, w.now()-w.atMost(5*w.Election), w.now()+5*w.Election, was.life
 	}
 	w.note(func() { w.history.Faults = append(w.history.Faults, f) })
 }

@@ -66,7 +66,8 @@ func (k *checker) goDue(c *Claim) due {
 		return d
 	}
 	d = due{k.calmFor(c, life.Gone, k.Plan.atMost(c.TTL)), "free within the TTL"}
-	if life.Clean && !k.disturbed(c, life.Ended-c.TTL, life.Gone, newLeader, stopReplica, slotMoved) && !k.othersStop(life, c.TTL) {
+	harmless := []feature{newLeader, stopReplica, slotMoved, slotLost, breakLink, badLink}
+	if life.Clean && !k.disturbed(c, life.Ended-c.TTL, life.Gone, harmless...) && !k.deserted(life) {
 		return due{life.Gone, "free at once after Shutdown"}
 	}
 	for _, next := range k.Lives {
@@ -86,11 +87,15 @@ func (k *checker) goDue(c *Claim) due {
 	return d
 }
 
-// othersStop reports whether another replica stopped while a life ended, or shortly before.
-func (k *checker) othersStop(life *Life, before time.Duration) bool {
-	return slices.ContainsFunc(k.Lives, func(l *Life) bool {
-		return l != life && l.Kind == kindReplica && l.Gone >= life.Ended-before && l.Ended <= life.Gone
-	})
+// deserted reports whether no majority of the replicas ran throughout the end of a life, not counting its own.
+func (k *checker) deserted(life *Life) bool {
+	running := 0
+	for _, l := range k.Lives {
+		if l.Kind == kindReplica && (l == life || l.Begun <= life.Ended && (l.Ended == 0 || l.Ended > life.Gone)) {
+			running++
+		}
+	}
+	return 2*running <= k.Plan.Replicas
 }
 
 // hostedDue returns when a claim in a session of the lock service has to be gone.
@@ -142,14 +147,14 @@ func (k *checker) noRefusalWithoutHolder() {
 
 // noLossWithoutFault: a hold is lost, or arrives with its lease over, only after a fault. A new leader, a broken connection and
 // a failing name server are none, nor is the end of another replica for a replica's strict holds, nor are one or two ill replicas
-// for those of anybody else.
+// for those of anybody else. Nor is a clean Shutdown, while a majority remains.
 func (k *checker) noLossWithoutFault() {
 	for _, c := range k.Claims {
 		if c.Outcome != lost && c.Outcome != lapsed || k.forcedBy(c, c.Until) || k.hitByLateRelease(c) {
 			continue
 		}
 		harmless := []feature{newLeader, breakLink, slotMoved, moveSlots, wallJump, badNames}
-		if k.kind(c) == kindReplica && !c.fast() {
+		if k.kind(c) == kindReplica { // a slot that is lost with its owner is a fault of its own
 			harmless = append(harmless, stopReplica)
 		} else if !c.fast() {
 			harmless = append(harmless, illReplicas)
@@ -162,8 +167,34 @@ func (k *checker) noLossWithoutFault() {
 		if c.fast() && k.kind(c).hosted() { // its next call may go to a replica that has no link to the slot yet
 			since -= k.Plan.greetTime()
 		}
-		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.disturbed(c, since, c.Until, harmless...) {
+		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.excused(c, since, harmless) {
 			k.report("%v", c)
+		}
+	}
+}
+
+// excused is disturbed for the loss of a claim. A clean Shutdown is no fault, and neither is the loss of a slot that it causes.
+func (k *checker) excused(c *Claim, since moment, harmless []feature) bool {
+	return slices.ContainsFunc(k.Faults, func(f *Fault) bool {
+		from := f.From
+		if l := k.lives[f.Life]; l != nil && l.Ended != 0 && l.Ended <= c.Until {
+			if l.Clean {
+				return false
+			}
+			from = min(from, l.Ended) // an election may have delayed the expiry of the slot
+		}
+		return from <= c.Until && f.To >= since && k.concerns(f, c) && !slices.Contains(harmless, f.Kind)
+	})
+}
+
+// shutdownSucceeds: with enough time, Shutdown returns nil whichever replicas stop beside it.
+func (k *checker) shutdownSucceeds() {
+	for _, l := range k.Lives {
+		if !k.Plan.has(shutdowns) || l.Exit != byShutdown || l.Clean || l.Kind.hosted() {
+			continue
+		}
+		if !k.disturbed(&Claim{Life: l.Name}, l.Ended-k.Plan.TTL, l.Gone, newLeader, stopReplica, outage, moveSlots, breakLink) {
+			k.report("%s, from %v until %v: %s", l.Name, l.Ended, l.Gone, l.Err)
 		}
 	}
 }

@@ -31,6 +31,7 @@ var checks = []struct {
 	{"freed in time", (*checker).freedInTime},
 	{"no refusal without a holder", (*checker).noRefusalWithoutHolder},
 	{"no loss without a fault", (*checker).noLossWithoutFault},
+	{"Shutdown succeeds", (*checker).shutdownSucceeds},
 	{"a replica without a quorum says so", (*checker).cutOffReplicaSaysSo},
 	{"progress", (*checker).progress},
 	{"strangers do no harm", (*checker).strangersDoNoHarm},

@@ -219,6 +219,19 @@ var badHistories = []struct {
 		s.fault(illReplicas, 2, 12)
 		return func() { s.fault(outage, 3, 9) }
 	}},
+	{"no loss without a fault", "a Shutdown loses a slot", func(s sketch) func() {
+		s.hold(kindClient, "fast/a", 1, 1, 5).Outcome = lost
+		s.end(s.hold(kindReplica, "b", 1, 1, 2), byShutdown)
+		s.Faults = []*Fault{{Kind: slotLost, From: at(1), To: at(7), Life: string(kindReplica)}}
+		return func() { s.life(kindReplica).Clean = false }
+	}},
+	{"Shutdown succeeds", "it times out beside a crash", func(s sketch) func() {
+		s.Plan.Features = append(s.Plan.Features, shutdowns)
+		s.end(s.hold(kindReplica, "a", 1, 1, 2), byShutdown)
+		s.life(kindReplica).Clean = false
+		s.fault(stopReplica, 1, 2)
+		return func() { s.fault(cut, 1, 2) }
+	}},
 	{"a replica without a quorum says so", "a call waits", func(s sketch) func() {
 		r := s.request(s.hold(kindNumbered, "a", 1, 1, 9), "KeepAlive", 3)
 		r.Replica, r.Done = "replica", at(5)

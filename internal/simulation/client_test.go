@@ -188,6 +188,9 @@ func (w *world) stopClient(p *process, d dice) {
 	if how == byCrash {
 		l.client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
 	}
+	if d := newDice(w.Seed, "end of "+l.Name); how == byShutdown && w.has(badLink) && d.chance(.5) {
+		w.stallLink(l, d.upTo(2*w.Election))
+	}
 	w.closeNode(l, how)
 }
 

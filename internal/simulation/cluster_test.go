@@ -141,6 +141,7 @@ func (w *world) stopReplica(p *process, how exit) {
 	f := w.begin(stopReplica, "", p.name+": "+string(how))
 	w.endReplica(l, how)
 	w.finish(f, 0)
+	w.note(func() { f.Life = l.Name })
 }
 
 func (w *world) endReplica(l *life, how exit) {
@@ -154,7 +155,7 @@ func (w *world) endReplica(l *life, how exit) {
 
 // closeNode ends the node of a replica or a client.
 func (w *world) closeNode(l *life, how exit) {
-	ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
+	ctx, cancel := context.WithTimeout(w.ctx, w.shutdownTimeout())
 	defer cancel()
 	var err error
 	switch how {
@@ -165,7 +166,11 @@ func (w *world) closeNode(l *life, how exit) {
 	default:
 		err = l.node.Close()
 	}
-	w.note(func() { l.Gone, l.Clean = w.now(), how == byShutdown && err == nil })
+	w.note(func() {
+		if l.Gone, l.Clean = w.now(), how == byShutdown && err == nil; err != nil {
+			l.Err = err.Error()
+		}
+	})
 	l.stop()
 }
 

@@ -46,6 +46,13 @@ func (w *world) happen(e Event) {
 			w.platform.awaitRecovery()
 			pause(w.ctx, w.TTL/2+d.upTo(w.TTL/2)) // callers that met the last two are not to meet two others at once
 		}
+	case shutdowns:
+		for !w.over() {
+			w.shutDownTogether(d)
+			pause(w.ctx, d.upTo(pick(d, time.Millisecond, w.Election, 2*w.TTL)))
+		}
+	case longOutage:
+		w.withOne(d, func(p *process) { w.idleThroughOutage(e, d, p) }, kindClient)
 	case moveSlots:
 		if from, to := w.anyLiving(d, kindReplica), w.anyLiving(d, kindReplica); from != to && from != nil && to != nil {
 			ctx, cancel := context.WithTimeout(w.ctx, d.upTo(w.Election))

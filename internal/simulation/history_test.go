@@ -68,7 +68,8 @@ type Life struct {
 	Begun, Ready  moment
 	Ended, Gone   moment // when its end began, and when that call returned
 	Exit          exit
-	Clean         bool // Shutdown or CloseSession reported success
+	Clean         bool   // Shutdown or CloseSession reported success
+	Err           string `json:",omitempty"` // of Shutdown
 }
 
 // An outcome is the way in which a claim ended for its caller.
@@ -155,6 +156,7 @@ type Fault struct {
 	From, To moment
 	Process  string `json:",omitempty"` // if it disturbs only this one
 	Slot     int    // if it disturbs only this one; else -1
+	Life     string `json:",omitempty"` // of the replica that stopped, or that lost the slot
 	Note     string `json:",omitempty"`
 }
 

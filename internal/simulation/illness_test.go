@@ -16,8 +16,7 @@ func (p *Plan) addIllness(d dice) {
 	p.needOne(d, clients, identities)
 	p.needOne(d, strictTier)
 	if d.chance(.8) {
-		p.without(cut, mute, lag, apart, lagThenCut, freeze, suspend, badLog, stopReplica, changeMembers, recreate, restore,
-			congestion, swallow, reuseAddress, stuckDisk, loseDisk, oldDisk, throttle)
+		p.withoutClusterFaults()
 	}
 }
 

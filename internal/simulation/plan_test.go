@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/limits"
 )
 
 // A feature is a kind of caller, call or fault that a seed turns on or off. A run with all of them would hide faults:
@@ -73,6 +75,8 @@ const (
 	recreate      feature = "re-create"
 	restore       feature = "restore"
 	illReplicas   feature = "ill replicas" // one or two of five are dead, frozen or cut off
+	shutdowns     feature = "shutdowns"    // replicas shut down while others stop, start or crash
+	longOutage    feature = "long outage"  // a client that watches is cut off until its clients of slots are retired
 	starve        feature = "starve"       // the goroutines of a process wait long for a processor
 )
 
@@ -95,6 +99,8 @@ var odds = []featureOdds{
 	{strayAddress, .25, 0}, {stopHosted, .5, 4}, {badRequests, .65, 4}, {force, .25, 8}, {operate, .15, 8}, {hotLoop, .08, 1},
 	{moveSlots, .2, 6}, {takeOver, .3, 2}, {apart, .35, 3}, {recreate, .12, 2}, {restore, .08, 1}, {lagThenCut, .15, 3},
 	{illReplicas, 0, 0}, // see addIllness
+	{shutdowns, 0, 0},   // see addShutdowns
+	{longOutage, 0, 0},  // drawn last
 	{starve, 0, 0},      // see addStarvation
 	{naps, 0, 0},        // drawn last
 }
@@ -161,6 +167,7 @@ func (p *Plan) drawFeatures(d dice, odds []featureOdds) {
 	p.needOne(d, replicaCallers, clients, identities, numbered, unnumbered)
 	p.needOne(d, strictTier, fastTier)
 	p.addIllness(newDice(p.Seed, "illness"))
+	p.addShutdowns(newDice(p.Seed, "shutdowns"))
 	if p.has(recreate) || p.has(restore) {
 		// A new cluster takes its first token from the wall clock. Nor can it know which of two running processes had an identity last.
 		p.without(wallJump, changeMembers, takeOver)
@@ -171,6 +178,9 @@ func (p *Plan) drawEvents(d dice, odds []featureOdds) {
 	p.Span = p.WarmUp + 7*p.TTL
 	if p.has(illReplicas) {
 		p.Events = append(p.Events, Event{illReplicas, p.WarmUp + p.TTL/2, p.Span - p.WarmUp, d.Uint64()})
+	}
+	if p.has(shutdowns) {
+		p.Events = append(p.Events, Event{shutdowns, p.WarmUp + p.TTL/2, p.Span - p.WarmUp, d.Uint64()})
 	}
 	if p.has(groups) {
 		p.Groups = 3
@@ -197,6 +207,16 @@ func (p *Plan) drawEvents(d dice, odds []featureOdds) {
 	if p.has(clients) && p.has(fastTier) && newDice(p.Seed, "naps").chance(.4) {
 		p.Features = append(p.Features, naps)
 	}
+	if d := newDice(p.Seed, "long outage"); p.has(clients) && p.has(fastTier) && d.chance(.1) {
+		p.Features = append(p.Features, longOutage)
+		p.Events = append(p.Events, Event{longOutage, p.WarmUp + d.upTo(p.Span-p.WarmUp), (2*limits.FastIdle + 5) * p.Election, d.Uint64()})
+	}
+}
+
+// withoutClusterFaults turns off the faults that would excuse any loss.
+func (p *Plan) withoutClusterFaults() {
+	p.without(cut, mute, lag, apart, lagThenCut, freeze, suspend, badLog, stopReplica, changeMembers, recreate, restore,
+		congestion, swallow, reuseAddress, stuckDisk, loseDisk, oldDisk, throttle)
 }
 
 // without turns features off, and leaves the rest of the plan as it is.

@@ -135,8 +135,11 @@ func (k *worker) acquire(on locker, names []string, c *Claim) (*quorumlock.Hold,
 
 // expect records an error that no caller of this simulation should get.
 func (k *worker) expect(err error) {
-	usual := []error{context.DeadlineExceeded, context.Canceled, quorumlock.ErrHeld, quorumlock.ErrClosed, quorumlock.ErrSessionExpired,
+	usual := []error{context.DeadlineExceeded, context.Canceled, quorumlock.ErrHeld, quorumlock.ErrSessionExpired,
 		quorumlock.ErrSessionClosed, quorumlock.ErrRevoked}
+	if read(k.world, &k.life.Ended) != 0 {
+		usual = append(usual, quorumlock.ErrClosed)
+	}
 	if c := k.life.client; c != nil && read(k.world, &c.replaced) {
 		usual = append(usual, quorumlock.ErrTakenOver)
 	}
@@ -217,7 +220,7 @@ func (k *worker) release(h *quorumlock.Hold, claims []*Claim) {
 	switch {
 	case k.has(holdCalls) && k.dice.chance(.1) && k.handOver(ctx, h, claims):
 	case k.session != nil && k.dice.chance(.1) && !(k.has(maxHolds) && k.has(lockDelays)): // it would end an overdue hold without its delay
-		confirmed = k.session.Close(ctx) == nil && !claims[0].fast() // its part in a slot ends a moment later
+		confirmed = k.session.Close(ctx) == nil
 	default:
 		confirmed = h.Release(ctx) == nil && claims[0].Linger == 0
 	}
