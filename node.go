@@ -169,17 +169,24 @@ func (n *Node) Resumed() []*Hold {
 
 // Detach ends a client that has an identity (see remote.Options), and leaves its sessions and locks in the
 // cluster for the next process that connects with the identity. That process has them at once if it connects
-// within three quarters of their TTL. All holds are over for this process when Detach begins, and waits end.
+// within three quarters of their TTL. Fast locks cannot be resumed, so Detach first releases them as Shutdown does.
+// Then all holds are over for this process, and waits end.
 //
 // If ctx ends first, the error matches ctx's error. The next process then has to wait until this one cannot
 // rely on the locks any more, as after a crash. The node is closed in any case.
 func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
 
 // Shutdown ends the node cleanly. It closes every session, so that the next waiters get
-// their locks at once, transfers leadership, tells the other replicas that this one stops,
-// and then calls Close. If ctx ends before the cluster has confirmed the end of the
-// sessions, the node is closed all the same, and the error matches ctx's error (see
-// ErrNoQuorum): the locks are then free within the TTL.
+// their locks at once, hands over its slots of the fast tier and its leadership, tells the
+// other replicas that this one stops, and then calls Close. If ctx ends before the cluster
+// has confirmed the end of the sessions, in both tiers, the node is closed all the same, and
+// the error matches ctx's error (see ErrNoQuorum): the locks are then free within the TTL.
+// ctx may be the context of a hold of this node: then only its deadline counts, once
+// Shutdown has ended the hold.
+//
+// While a majority remains, Shutdown costs no other process a lock, or else it returns an
+// error. If it holds a fast lock whose owner has died, it waits until that owner has expired,
+// about five election timeouts.
 //
 // Shutdown does not wait for the impossible, and returns no error for it: when too many
 // replicas are down or have shut down for a majority, or when no majority was heard for the

@@ -47,7 +47,8 @@ func (s *Session) Done() <-chan struct{} { return s.impl().Done() }
 
 // Err returns nil while the session lives, and then an error that says why it ended:
 //
-//   - ErrSessionClosed: Close was called;
+//   - ErrSessionClosed: Close was called, or it is the session of a fast hold and was idle
+//     (see Hold.Session);
 //   - ErrSessionExpired: it was not renewed in time. The error matches ErrNoQuorum too if
 //     this process noticed that by its own clock;
 //   - a *RevokedError, which matches ErrRevoked: an operator called Admin.ForceClose;
@@ -61,5 +62,5 @@ func (s *Session) Err() error { return s.impl().Err() }
 // Close ends the session. It is over for this process at once and its holds are lost; Close
 // returns when the cluster has freed its locks for the next waiters. If ctx ends first, or
 // had ended before, Close continues in the background and returns an error matching ctx's
-// error: see ErrNoQuorum. Close is idempotent.
+// error: see ErrNoQuorum. ctx may be the context of one of its holds. Close is idempotent.
 func (s *Session) Close(ctx context.Context) error { return s.impl().Close(ctx) }
