@@ -56,7 +56,10 @@ func (w *realPlatform) deploy(c *cluster) {
 	pause(w.ctx, -w.now()) // the rest of the prelude
 	f := w.begin(healing, "", "bootstrap")
 	w.busy.Go(func() {
-		w.awaitOrGiveUp(func() bool { return w.isWhole(c.number) || read(w.world, &w.cluster).number > c.number })
+		w.awaitOrGiveUp(func() bool {
+			present := read(w.world, &w.cluster) // nil until the first deploy has returned
+			return w.isWhole(c.number) || present != nil && present.number > c.number
+		})
 		w.finish(f, 0)
 	})
 	if w.has(reuseAddress) && c.number == 0 {

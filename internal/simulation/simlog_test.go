@@ -25,12 +25,18 @@ func (w *logPlatform) present() *simlog.Sim { return read(w.world, &w.log) }
 func (w *logPlatform) deploy(c *cluster) {
 	log := simlog.New(w.Seed+uint64(c.number)<<32, w.Replicas)
 	for i, group := range log.All(w.Groups) {
+		group.Faults = w.usualFaults()
 		a := c.auditors[i]
 		group.Committed, group.Reached, group.Donor = a.commit, a.reached, a.donor
 		group.Led = func(r *simlog.Replica) { a.led(r.Id) }
 		group.Asked = func(r *simlog.Replica, entry []byte) { a.asked(r.Id, entry) }
 	}
 	w.note(func() { w.log = log })
+}
+
+// usualFaults are no faults for the checks. Commits take time among shutdowns, or no hand-over would overlap with anything.
+func (w *logPlatform) usualFaults() simlog.Faults {
+	return simlog.Faults{Delay: ifOn(w.Plan, shutdowns, w.Election/100, w.Election/20)}
 }
 
 func (w *logPlatform) open(l *life, o quorumlock.Options) (*quorumlock.Node, error) {
@@ -115,7 +121,7 @@ func (w *logPlatform) disturbLog(e Event, d dice, p *process) {
 			case on:
 				s.Faults = weather
 			default:
-				s.Faults = simlog.Faults{}
+				s.Faults = w.usualFaults()
 			}
 		})
 	}
