@@ -45,6 +45,7 @@ type Claim struct {
 	Value   string   // the value that its owner publishes
 	State   State
 
+	ticket     uint32 // of a waiter in a long queue: see ranks
 	queue      *Queue
 	prev, next *Claim
 	parts      []*Claim // of an acquisition of several names: all of them, in the order of names
@@ -76,7 +77,7 @@ func (c *Claim) Is(s State) bool { return c.State&s == s }
 func (c *Claim) Holds() bool { return !c.Token.IsZero() }
 
 // tries is 1 for a request that only tries, and 0 for any other.
-func (c *Claim) tries() int {
+func (c *Claim) tries() int32 {
 	if c.Is(Tries) {
 		return 1
 	}
@@ -127,7 +128,7 @@ func (c *Claim) ready() bool {
 	return true
 }
 
-// Leave removes c from its queue, whether it holds or waits, in constant time. The caller
+// Leave removes c from its queue, whether it holds or waits, in at most logarithmic time. The caller
 // then asks Next. Claims that are joined with c stay where they are.
 func (c *Claim) Leave() {
 	l := c.queue
@@ -149,14 +150,10 @@ func (c *Claim) Leave() {
 func (c *Claim) Downgrade() { c.Mode = Shared }
 
 // Ahead returns the number of waiters before c in its queue: 0 if it holds or is next. It
-// counts from the head, so it is for display.
+// takes at most logarithmic time.
 func (c *Claim) Ahead() int {
-	n := 0
 	if c.queue == nil || c.Holds() {
 		return 0
 	}
-	for w := c.queue.waiters.head; w != nil && w != c; w = w.next {
-		n++
-	}
-	return n
+	return c.queue.waiters.ahead(c)
 }

@@ -18,11 +18,11 @@ type Queue struct {
 	Name string
 
 	limit   uint32 // of permits, while the lock is a counted one
+	tries   int32  // how many of the waiters only try
 	holders list
-	waiters list
-	tries   int // how many of the waiters only try
+	waiters waiters
 	slots   slots
-	delays  []Delay
+	delays  *delays // nil for none
 }
 
 // A Delay keeps a free lock from being granted after it was lost: its former holder may not
@@ -55,7 +55,7 @@ func (l *Queue) Free(c *Claim) bool {
 // fits reports whether c may hold beside the present holders.
 func (l *Queue) fits(c *Claim) bool {
 	switch {
-	case len(l.delays) > 0:
+	case l.Delayed():
 		return false
 	case c.Mode == Counted:
 		return l.slots.taken+c.Permits <= l.limit
@@ -131,18 +131,36 @@ func (l *Queue) Next() *Claim {
 }
 
 // AddDelay keeps the lock from being granted until EndDelay.
-func (l *Queue) AddDelay(b Delay) { l.delays = append(l.delays, b) }
+func (l *Queue) AddDelay(b Delay) {
+	if l.delays == nil {
+		l.delays = new(delays)
+	}
+	l.delays.add(b)
+}
 
 // EndDelay removes a lock delay. The caller then asks Next.
 func (l *Queue) EndDelay(id uint64) {
-	l.delays = slices.DeleteFunc(l.delays, func(b Delay) bool { return b.ID == id })
+	if l.delays == nil {
+		return
+	}
+	if l.delays.end(id); l.delays.running == 0 {
+		l.delays = nil
+	}
 }
 
 // Delays returns the lock delays, the oldest first.
-func (l *Queue) Delays() []Delay { return l.delays }
+func (l *Queue) Delays() []Delay {
+	if l.delays == nil {
+		return nil
+	}
+	return l.delays.list()
+}
+
+// Delayed reports whether there is a lock delay, in constant time.
+func (l *Queue) Delayed() bool { return l.delays != nil }
 
 // Empty reports whether there is no holder, waiter or delay: the queue can be forgotten.
-func (l *Queue) Empty() bool { return !l.InUse() && len(l.delays) == 0 }
+func (l *Queue) Empty() bool { return !l.InUse() && !l.Delayed() }
 
 // Holders yields the holders in the order in which they were granted.
 func (l *Queue) Holders() iter.Seq[*Claim] { return l.holders.all }
@@ -157,7 +175,7 @@ func (l *Queue) Holding() int { return l.holders.n }
 func (l *Queue) Waiting() int { return l.waiters.n }
 
 // Trying returns how many of those who wait only try.
-func (l *Queue) Trying() int { return l.tries }
+func (l *Queue) Trying() int { return int(l.tries) }
 
 // Lingering returns the holder whose process may have the lock lie idle, or nil.
 func (l *Queue) Lingering() *Claim {
@@ -171,7 +189,7 @@ func (l *Queue) Lingering() *Claim {
 // waits for is the word of a process that may have a lock idle.
 func (l *Queue) Hopeful() bool {
 	switch {
-	case len(l.delays) > 0:
+	case l.Delayed():
 		return false
 	case l.holders.n > 0:
 		return l.Lingering() != nil
@@ -182,7 +200,7 @@ func (l *Queue) Hopeful() bool {
 // Alone returns the claim that holds the lock if it is a plain one and there is no other
 // holder, waiter or delay, and nil otherwise.
 func (l *Queue) Alone() *Claim {
-	if c := l.holders.head; l.holders.n == 1 && l.waiters.n == 0 && len(l.delays) == 0 && c.Plain() {
+	if c := l.holders.head; l.holders.n == 1 && l.waiters.n == 0 && !l.Delayed() && c.Plain() {
 		return c
 	}
 	return nil

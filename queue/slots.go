@@ -2,47 +2,74 @@ package queue
 
 import "math/bits"
 
-// slots tells which permits of a counted lock are taken: a bit for each.
+// slots tells which permits of a counted lock are taken.
 type slots struct {
-	words []uint64
+	used  bitmap // a bit for each slot
+	full  bitmap // a bit for each word of used without a free slot, so that a grant skips 4,096 holders at a time
 	taken uint32
 }
 
 // take returns the n lowest free slots and marks them as taken.
 func (s *slots) take(n uint32) []uint32 {
-	got := make([]uint32, 0, n)
-	for i := 0; uint32(len(got)) < n; i++ {
-		if i == len(s.words) {
-			s.words = append(s.words, 0)
-		}
-		for uint32(len(got)) < n && s.words[i] != ^uint64(0) {
-			bit := bits.TrailingZeros64(^s.words[i])
-			s.words[i] |= 1 << bit
-			got = append(got, uint32(i*64+bit))
-		}
+	got := make([]uint32, n)
+	for k := range got {
+		got[k] = s.used.firstZero(s.full.firstZero(0))
+		s.set(got[k])
 	}
-	s.taken += n
 	return got
 }
 
 // mark marks these as taken and reports whether they were free.
 func (s *slots) mark(which []uint32) bool {
 	for _, k := range which {
-		for int(k/64) >= len(s.words) {
-			s.words = append(s.words, 0)
-		}
-		if s.words[k/64]&(1<<(k%64)) != 0 {
+		if s.used.has(k) {
 			return false
 		}
-		s.words[k/64] |= 1 << (k % 64)
-		s.taken++
+		s.set(k)
 	}
 	return true
 }
 
+func (s *slots) set(k uint32) {
+	s.used.set(k)
+	if s.used[k/64] == ^uint64(0) {
+		s.full.set(k / 64)
+	}
+	s.taken++
+}
+
 func (s *slots) free(which []uint32) {
 	for _, k := range which {
-		s.words[k/64] &^= 1 << (k % 64)
+		s.used.clear(k)
+		s.full.clear(k / 64)
 	}
 	s.taken -= uint32(len(which))
+}
+
+// A bitmap grows as bits are set. Bits beyond its end are zero.
+type bitmap []uint64
+
+func (b bitmap) has(k uint32) bool { return int(k/64) < len(b) && b[k/64]&(1<<(k%64)) != 0 }
+
+func (b *bitmap) set(k uint32) {
+	for int(k/64) >= len(*b) {
+		*b = append(*b, 0)
+	}
+	(*b)[k/64] |= 1 << (k % 64)
+}
+
+func (b bitmap) clear(k uint32) {
+	if int(k/64) < len(b) {
+		b[k/64] &^= 1 << (k % 64)
+	}
+}
+
+// firstZero returns the lowest zero bit in this word or a later one.
+func (b bitmap) firstZero(word uint32) uint32 {
+	for ; int(word) < len(b); word++ {
+		if b[word] != ^uint64(0) {
+			return word*64 + uint32(bits.TrailingZeros64(^b[word]))
+		}
+	}
+	return word * 64
 }
