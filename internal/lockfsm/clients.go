@@ -120,6 +120,7 @@ func (f *FSM) renewTokens(p *sessions.Process) {
 			for _, part := range c.Parts() {
 				f.table.touchQueue(part.Queue())
 				part.Token = f.token
+				delete(f.table.indexes, part.Queue()) // it has the former token
 			}
 		}
 		if f.watched {

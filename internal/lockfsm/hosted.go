@@ -121,7 +121,10 @@ func (f *FSM) await(c *queue.Claim) {
 }
 
 // of returns the claim that a hosted session has on a name, for a look, or nil.
-func (t *table) of(id sessions.ID, name string) *queue.Claim {
+func (t *table) of(id sessions.ID, name string) *queue.Claim { return t.ofUsing(id, name, t.search) }
+
+// ofUsing is of with the caller's way to get an index: a reader may not build one.
+func (t *table) ofUsing(id sessions.ID, name string, index func(*queue.Queue) *queueIndex) *queue.Claim {
 	m, s := t.byID[id], t.seek(Hash(name), name)
 	switch {
 	case m == 0 || s.free():
@@ -135,13 +138,10 @@ func (t *table) of(id sessions.ID, name string) *queue.Claim {
 		c.Token = x.token
 		return &c
 	}
-	for _, c := range t.members[m].claims {
-		if c.Queue() == s.queue {
-			return c
-		}
-	}
-	return nil
+	return hostedClaim(s.queue, &t.members[m], index)
 }
 
 // Hosted returns the claim of a hosted session on a name, or nil.
-func (v View) Hosted(id sessions.ID, name string) *queue.Claim { return v.f.table.of(id, name) }
+func (v View) Hosted(id sessions.ID, name string) *queue.Claim {
+	return v.f.table.ofUsing(id, name, v.f.table.built)
+}

@@ -81,6 +81,9 @@ func (f *FSM) turnAway(l *queue.Queue) (others []*queue.Queue, any bool) {
 		return nil, false
 	}
 	for c := range l.Waiters() {
+		if l.Trying() == 0 {
+			break
+		}
 		if !c.Is(queue.Tries) {
 			continue
 		}

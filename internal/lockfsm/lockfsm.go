@@ -367,6 +367,9 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	}
 	f.table.served(c)
 	l.Hold(c, token)
+	if x := f.table.built(l); x != nil {
+		x.granted(c)
+	}
 	if l.Waiting() > 0 {
 		c.State &^= queue.Lingers // others want it: it is to be released to them
 	}

@@ -26,6 +26,7 @@ type table struct {
 	captures []*Capture
 	trackers []*Tracker
 	tracked  int // how many names they hold
+	indexes  map[*queue.Queue]*queueIndex
 
 	members []member // of sessions; the first is nobody
 	queued  int      // how many claims they have in queues
@@ -155,6 +156,9 @@ func (t *table) wait(l *queue.Queue, c *queue.Claim) {
 // place is wait for a claim that is indexed together with others.
 func (t *table) place(l *queue.Queue, c *queue.Claim) {
 	l.Wait(c)
+	if x := t.built(l); x != nil {
+		x.add(c)
+	}
 	t.members[t.member(c.Session)].places++
 }
 
@@ -324,6 +328,7 @@ func (t *table) removeQueue(i int, l *queue.Queue) {
 // settle puts a queue that has changed where it belongs: a queue that nobody holds is
 // forgotten, and one that is held alone becomes a record again.
 func (t *table) settle(l *queue.Queue) {
+	t.trimIndex(l)
 	s := spotOf(Hash(l.Name), l.Name)
 	c := l.Alone()
 	if c == nil && !l.Empty() {

@@ -1,7 +1,6 @@
 package lockfsm
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -188,13 +187,11 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	l := f.table.edit(s)
 	l.SetLimit(uint32(c.More.Of))
 	f.emit(Effect{Kind: Resized, Name: l.Name, N: c.More.Of})
-	for w := range l.Waiters() {
-		if w.Permits > l.Limit() {
-			f.stop(w)
-			f.table.leave(w)
-			f.table.unindex(w)
-			f.emit(Effect{Kind: Refused, Session: w.Session, Hold: w.Seq, Name: l.Name, Cause: CausePermits, N: 1})
-		}
+	for _, w := range f.table.waitersOverLimit(l) {
+		f.stop(w)
+		f.table.leave(w)
+		f.table.unindex(w)
+		f.emit(Effect{Kind: Refused, Session: w.Session, Hold: w.Seq, Name: l.Name, Cause: CausePermits, N: 1})
 	}
 	f.promote(l, at)
 	return 0
@@ -241,14 +238,13 @@ func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 
 // prefer puts a session's first wait for nothing but this lock before all others.
 func (f *FSM) prefer(l *queue.Queue, who sessions.ID) Cause {
-	for w := range l.Waiters() {
-		if w.Session == who && !w.Joint() {
-			f.table.touchQueue(l)
-			l.Prefer(w)
-			return 0
-		}
+	w := f.table.firstWait(l, who)
+	if w == nil {
+		return CauseNoWaiter
 	}
-	return CauseNoWaiter
+	f.table.touchQueue(l)
+	l.Prefer(w)
+	return 0
 }
 
 // ownQueue is own with a claim that is held alone put into a queue.
@@ -274,7 +270,7 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 		return CauseGone
 	}
 	l := f.table.edit(s)
-	holders := slices.DeleteFunc(slices.Collect(l.Holders()), func(h *queue.Claim) bool { return !has(h, c.More.Token) })
+	holders := f.table.holdersWith(l, c.More.Token)
 	if len(holders) == 0 {
 		return CauseGone
 	}
