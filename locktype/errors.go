@@ -110,6 +110,9 @@ func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 
 // A HeldError says who holds a lock that was not granted. It matches ErrHeld with
 // errors.Is, and ctx's error too if ctx ended the wait.
+//
+// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or
+// changing it. On a client and in the fast tier, Holders has only the first 16.
 type HeldError struct {
 	Name    string     // the lock; of several, the first that was not free
 	Mode    queue.Mode // of the holders; zero if there are none

@@ -178,7 +178,7 @@ func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause) {
 			c.refuseLocked(g.heldLocked())
 			return
 		}
-		c.refuseLocked(machine.HeldError(state, c.inLog(state), name))
+		c.refuseLocked(g.Machine.RefusalLocked(c.inLog(state), name))
 	case lockfsm.CauseMode, lockfsm.CauseLimit:
 		if g.told != nil {
 			held := g.heldLocked()

@@ -57,12 +57,14 @@ func (ls *State) Holds(ctx context.Context, c holder.ClaimRef) (held bool, err e
 }
 
 // Blocker implements holder.Backend.
-func (ls *State) Blocker(c holder.ClaimRef) (held *locktype.HeldError) {
-	ls.GroupOf(c.Name).Machine.View(func(state lockfsm.View) {
-		own := state.Claim(c.Session, c.Name, c.Seq)
-		held = machine.HeldError(state, own, firstBusy(own, c.Name))
+func (ls *State) Blocker(c holder.ClaimRef) *locktype.HeldError {
+	var refusal *machine.Refusal
+	m := ls.GroupOf(c.Name).Machine
+	m.Update(func() {
+		own := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
+		refusal = m.RefusalLocked(own, firstBusy(own, c.Name))
 	})
-	return held
+	return refusal.HeldError()
 }
 
 // firstBusy returns which of a wait's names is in its way: the first one that
@@ -72,7 +74,7 @@ func firstBusy(own *queue.Claim, first string) string {
 		return first
 	}
 	for _, p := range own.Parts() {
-		if l := p.Queue(); l.Holding() > 0 || len(l.Delays()) > 0 || p.Ahead() > 0 {
+		if l := p.Queue(); l.Holding() > 0 || l.Delayed() || p.Ahead() > 0 {
 			return l.Name
 		}
 	}

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // Describe shows a lock without its times.
 func Describe(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
 	info := locktype.LockInfo{
-		Name: strings.Clone(l.Name), Mode: ModeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l),
+		Name: strings.Clone(l.Name), Mode: ModeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l, l.Holding()),
 	}
 	for c := range l.Waiters() {
 		info.Waiters = append(info.Waiters, locktype.Waiter{
@@ -26,20 +25,31 @@ func Describe(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
 	return info
 }
 
-func holders(state lockfsm.View, l *queue.Queue) (all []locktype.Holder) {
-	for c := range l.Holders() {
-		h := locktype.Holder{
-			Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
-			Token: c.Token, Value: strings.Clone(c.Value), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
-			Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
-		}
-		h.Slots = Permits(c.Slots)
-		if t := c.Terms; t != nil {
-			h.MaxHold, h.MinHold, h.LockDelay = t.MaxHold, t.MinHold, t.Delay
-		}
-		all = append(all, h)
+// holders returns the first holders of l, at most so many.
+func holders(state lockfsm.View, l *queue.Queue, most int) []locktype.Holder {
+	most = min(most, l.Holding())
+	if most == 0 {
+		return nil
 	}
-	return all
+	first := make([]locktype.Holder, 0, most)
+	for c := range l.Holders() {
+		if first = append(first, holderOf(state, c)); len(first) == most {
+			break
+		}
+	}
+	return first
+}
+
+func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
+	h := locktype.Holder{
+		Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
+		Token: c.Token, Value: strings.Clone(c.Value), Slots: Permits(c.Slots), Names: namesOf(c), AcquiredAt: time.UnixMilli(c.At),
+		Released: c.Is(queue.Leaving), Lingers: c.Is(queue.Lingers),
+	}
+	if t := c.Terms; t != nil {
+		h.MaxHold, h.MinHold, h.LockDelay = t.MaxHold, t.MinHold, t.Delay
+	}
+	return h
 }
 
 // ModeOf returns the mode of a line's holders, or of who waits first.
@@ -78,31 +88,6 @@ func Permits(slots []uint32) (ints []int) {
 		ints = append(ints, int(slot))
 	}
 	return ints
-}
-
-// HeldError tells why a name that is asked for cannot be had now. It does not look at
-// those who wait: whoever is refused a long line would cost as much as the line is long.
-// own is the claim that asks, if the log has it.
-func HeldError(state lockfsm.View, own *queue.Claim, name string) *locktype.HeldError {
-	e := &locktype.HeldError{Name: strings.Clone(name)}
-	if l := state.Queue(name); l != nil {
-		e.Holders, e.Limit, e.Taken, e.Delayed = holders(state, l), int(l.Limit()), int(l.Taken()), len(l.Delays()) > 0
-		e.Ahead = l.Waiting()
-		if len(e.Holders) > 0 {
-			e.Mode = e.Holders[0].Mode
-		}
-	}
-	if own != nil {
-		e.Ahead = 0
-		for _, p := range own.Parts() {
-			if l := p.Queue(); l != nil && l.Name == name {
-				e.Ahead = p.Ahead()
-			}
-		}
-		// It may have been granted since its caller gave up: that is no other's hold.
-		e.Holders = slices.DeleteFunc(e.Holders, func(x locktype.Holder) bool { return x.Session == own.Session && x.Hold == own.Seq })
-	}
-	return e
 }
 
 // JobInfo shows a job.

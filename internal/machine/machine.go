@@ -29,6 +29,7 @@ type Machine struct {
 	rules   *lockfsm.FSM
 	applied uint64    // index of the last entry applied
 	saved   time.Time // when a snapshot was last written or loaded
+	lists   holderLists
 
 	stopwatch *stopwatch // nil while nobody has asked for stats
 }
@@ -53,7 +54,7 @@ func (m *Machine) Apply(entries []raft.Entry) {
 	defer m.stopwatch.end(m.stopwatch.begin())
 	for _, e := range entries {
 		m.applied = e.Index
-		m.rules.ApplyAll(e.Cmd, m.onEffects)
+		m.rules.ApplyAll(e.Cmd, m.tell)
 	}
 }
 
@@ -64,8 +65,16 @@ func (m *Machine) ApplyDecoded(index uint64, e *wire.Entry) {
 	defer m.stopwatch.end(m.stopwatch.begin())
 	m.applied = index
 	if effects := m.rules.ApplyDecoded(e); len(effects) > 0 {
-		m.onEffects(effects)
+		m.tell(effects)
 	}
+}
+
+// tell passes on the effects of an entry. The lists follow first, since the listener may ask for a refusal.
+func (m *Machine) tell(effects []lockfsm.Effect) {
+	if m.lists.byName != nil {
+		m.lists.follow(m.rules.View(), effects)
+	}
+	m.onEffects(effects)
 }
 
 // Pairs implements raft.StateMachine.
@@ -164,7 +173,7 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 		return err
 	}
 	rules.SetWatched(m.rules.IsWatched())
-	m.rules, m.applied, m.saved = rules, index, time.Now()
+	m.rules, m.applied, m.saved, m.lists = rules, index, time.Now(), holderLists{}
 	m.restored()
 	return nil
 }

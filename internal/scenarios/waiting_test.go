@@ -388,9 +388,7 @@ func TestRefusalCostsNoMoreInALongQueue(t *testing.T) {
 			simtest.Elapse(time.Second)
 			synctest.Wait() // what others do at this moment would be counted too
 			probe.View(nodes[2], 0, func(state lockfsm.View) {
-				for own := range state.Queue("job").Holders() {
-					n = testing.AllocsPerRun(10, func() { machine.HeldError(state, own, "job") })
-				}
+				n = testing.AllocsPerRun(10, func() { machine.HeldError(state, "job", 1) })
 			})
 			return n
 		}

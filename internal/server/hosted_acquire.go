@@ -300,7 +300,7 @@ func (x *hostedCall) refused(err error) error {
 		case lockfsm.CauseEnded:
 			err = errClaimEnded(name, x.number)
 		case lockfsm.CauseHeld:
-			err = machine.HeldError(state, nil, name)
+			err = machine.HeldError(state, name, maxTold)
 		case lockfsm.CauseMode, lockfsm.CauseLimit:
 			if l := state.Queue(name); l != nil {
 				err = &locktype.ModeError{

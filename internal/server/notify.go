@@ -1,7 +1,6 @@
 package server
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -168,11 +167,10 @@ func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *locktype.HeldError {
 	held := g.blockers[name]
 	if held == nil {
-		held = machine.HeldError(state, nil, name)
+		held = machine.HeldError(state, name, maxTold)
 		if l := state.Queue(name); l != nil {
 			held.Mode = machine.ModeOf(l)
 		}
-		held.Holders = slices.Clone(held.Holders[:min(len(held.Holders), maxTold)])
 		if g.blockers == nil {
 			g.blockers = make(map[string]*locktype.HeldError)
 		}
