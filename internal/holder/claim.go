@@ -117,6 +117,9 @@ func (c *claim) answer() (queued bool, refusal error) {
 	if c.token.IsZero() {
 		refusal = c.over()
 	}
+	if r, ok := refusal.(*machine.Refusal); ok {
+		refusal = r.HeldError() // here, since the apply loop must not list the holders
+	}
 	return c.waited, refusal
 }
 
