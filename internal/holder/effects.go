@@ -99,16 +99,35 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
 }
 
 func (g *Group) acknowledgedLocked(e *lockfsm.Effect) {
-	if g.heartbeat.ack(e.N) {
-		g.heartbeat.span = Trusted(time.Duration(e.Hold) * time.Millisecond)
-		for _, p := range g.sessions {
-			if p.former {
-				g.confirmLocked(p)
-			}
-			g.holder.extendLocked(p)
-		}
-		g.renewedAwakeLocked()
+	h := &g.heartbeat
+	if !h.ack(e.N) {
+		return
 	}
+	h.span = Trusted(time.Duration(e.Hold) * time.Millisecond)
+	if h.since >= h.extendFrom {
+		g.extendAllLocked()
+	}
+	g.renewedAwakeLocked()
+}
+
+// extendGap is the least gain in trust, for each session, that is worth extending them all.
+const extendGap = 2 * time.Microsecond
+
+// extendAllLocked extends the trust in all sessions. Every batch is a renewal, so a process with thousands of sessions skips
+// those that follow closely. That only shortens its trust, by at most a twentieth of an election timeout.
+func (g *Group) extendAllLocked() {
+	gap := min(time.Duration(len(g.sessions))*extendGap, g.holder.ElectionTimeout/20)
+	if g.holder.inSlot() { // few of its batches are renewals, and each brings a new span
+		gap = 0
+	}
+	for _, p := range g.sessions {
+		if p.former && !p.opened {
+			g.confirmLocked(p)
+			gap = 0 // it may have to wait for the next renewal
+		}
+		g.holder.extendLocked(p)
+	}
+	g.heartbeat.extendFrom = g.heartbeat.since + gap
 }
 
 // batchAppliedLocked ends the sending of a batch that was applied, now or before. One that came

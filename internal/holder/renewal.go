@@ -19,6 +19,8 @@ type heartbeat struct {
 	pushed time.Duration // of such a client: when a batch was a renewal last, as Env.Age counts,
 	wall   int64         // and in Unix milliseconds, since to read that clock each time takes long
 	news   chan struct{} // closed, and made anew, at each acknowledgement
+
+	extendFrom time.Duration // a renewal that was sent earlier extends no session: see extendAllLocked
 }
 
 type renewal struct {
