@@ -17,6 +17,8 @@ const (
 	// MaxKept is how many locks that linger a process keeps at most: beyond that, those go first
 	// that have been idle for longest.
 	MaxKept = 1 << 14
+	// maxInUse is how many locks in use a grant passes in its search for an idle one.
+	maxInUse = 64
 	// keptBuckets is how many lists they are in, by the hash of their names.
 	keptBuckets = 1 << 13
 	// LingerLevel is the lowest feature level that knows locks that linger.
@@ -111,12 +113,20 @@ func (l *keptLocks) find(name string) *keptLock {
 	return nil
 }
 
-// makeRoomLocked gives back the lock that has been idle for longest: if none is, the new one is not kept.
+// makeRoomLocked gives back the lock that has been idle for longest. If it finds none, the new one is not kept. It runs
+// for each grant, so it takes what it has passed off the front: the next call begins behind that.
 func (l *keptLocks) makeRoomLocked(added *keptLock) {
-	for _, k := range l.order {
-		if last := k.last.Load(); last != nil && last.state() == claimReturned {
+	for inUse := 0; inUse < maxInUse; {
+		k := l.order[0]
+		l.order[0], l.order = nil, l.order[1:]
+		switch last := k.last.Load(); {
+		case last == nil:
+		case last.state() == claimReturned:
 			k.settleLocked()
 			return
+		default:
+			l.order = append(l.order, k)
+			inUse++
 		}
 	}
 	added.settleLocked()
