@@ -159,6 +159,12 @@ func (v View) Abandoned(id sessions.ID, hold uint64) bool {
 	return l.Abandoned
 }
 
+// LapsingName returns the name of a hosted client's claim for which a lapse runs, or "".
+func (v View) LapsingName(client, hold uint64) string {
+	l, _ := v.f.lapse(hostedID(client), hold)
+	return l.Name
+}
+
 // Lost returns the holds of a hosted session that were forced out and not released yet.
 func (v View) Lost(id sessions.ID) []wire.LostHold {
 	if h := v.f.hosted[id]; h != nil {

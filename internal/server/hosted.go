@@ -128,7 +128,7 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 		g := srv.guestLocked(h.caller)
 		u = srv.hosted[s.id.Replica]
 		if first = u == nil && state.Registry().Session(s.id) != nil; first {
-			u = &hostedUse{tally: g.newTally(), opened: isNew, calls: make(map[string][]*hostedCall)}
+			u = &hostedUse{tally: g.newTally(), opened: isNew, calls: make(map[link.Claim][]*hostedCall)}
 			if srv.hosted == nil {
 				srv.hosted = make(map[uint64]*hostedUse)
 			}

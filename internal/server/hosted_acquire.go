@@ -112,23 +112,23 @@ func (x *hostedCall) listen() {
 	x.news = make(chan struct{}, 1)
 	x.srv.Mu.Lock()
 	defer x.srv.Mu.Unlock()
-	x.use.calls[x.request.Name] = append(x.use.calls[x.request.Name], x)
+	x.use.calls[x.claim()] = append(x.use.calls[x.claim()], x)
 }
 
 func (x *hostedCall) leave() {
 	x.srv.Mu.Lock()
 	defer x.srv.Mu.Unlock()
 	x.uncountLocked()
-	rest := slices.DeleteFunc(x.use.calls[x.request.Name], func(other *hostedCall) bool { return other == x })
-	if x.use.calls[x.request.Name] = rest; len(rest) == 0 {
-		delete(x.use.calls, x.request.Name)
+	rest := slices.DeleteFunc(x.use.calls[x.claim()], func(other *hostedCall) bool { return other == x })
+	if x.use.calls[x.claim()] = rest; len(rest) == 0 {
+		delete(x.use.calls, x.claim())
 	}
 	x.srv.forgetHostedLocked(x.session.id.Replica)
 }
 
-func (x *hostedCall) look() hostedClaim {
-	return x.group.hosted(x.session, link.Claim{Name: x.request.Name, Number: x.number})
-}
+func (x *hostedCall) claim() link.Claim { return link.Claim{Name: x.request.Name, Number: x.number} }
+
+func (x *hostedCall) look() hostedClaim { return x.group.hosted(x.session, x.claim()) }
 
 // acquire asks for the lock once, and looks in the state machine for what comes of it. If the claim ends, so does the call:
 // the caller may have had its answer from another replica, and have released the lock.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -14,9 +15,9 @@ import (
 // A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. Env.Mu guards all of it.
 type hostedUse struct {
 	tally
-	opened bool                     // here
-	over   bool                     // it has ended
-	calls  map[string][]*hostedCall // that are under way here, by the name that they want
+	opened bool                         // here
+	over   bool                         // it has ended
+	calls  map[link.Claim][]*hostedCall // that are under way here, by the name that they want and their number, if any
 }
 
 // wakeLocked has all calls of the session look again. Env.Mu is held.
@@ -85,14 +86,17 @@ func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
 	if u == nil {
 		return
 	}
-	for _, x := range u.calls[e.Name] {
-		proc.Signal(x.news)
-		if (e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued) && (x.number == 0 || x.number == e.Hold) { // and so counts from now on as what it is
-			x.uncountLocked()
-		}
-	}
+	name := e.Name
 	if e.Kind == lockfsm.Timed && e.What == lockfsm.Grace { // a call that still waits is to rejoin the claim
-		u.wakeLocked()
+		name = g.Machine.ViewLocked().LapsingName(e.Session.Replica, e.Hold)
+	}
+	for _, number := range [...]uint64{0, e.Hold} {
+		for _, x := range u.calls[link.Claim{Name: name, Number: number}] {
+			proc.Signal(x.news)
+			if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // and so counts from now on as what it is
+				x.uncountLocked()
+			}
+		}
 	}
 	u.follow(g.Index, e)
 	if e.Kind == lockfsm.Ended {

@@ -1,0 +1,38 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/local"
+	"github.com/quorumlock/quorumlock/internal/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
+	m := machine.New(wire.Version)
+	g := &serverGroup{srv: newTestServer(), Group: &local.Group{Group: &holder.Group{Machine: m}}}
+	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.HostedEpoch, Seq: 1}
+	u := &hostedUse{calls: make(map[link.Claim][]*hostedCall)}
+	g.srv.hosted = map[uint64]*hostedUse{id.Replica: u}
+	var calls []*hostedCall
+	for number := range uint64(100) {
+		x := &hostedCall{srv: g.srv, use: u, request: holder.Request{Name: "a"}, number: number + 1}
+		x.listen()
+		calls = append(calls, x)
+	}
+	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, Hold: 7, Name: "a"})
+	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.Timed, What: lockfsm.Grace, Session: id, Hold: 200})
+	var woken []uint64
+	for _, x := range calls {
+		if len(x.news) > 0 {
+			woken = append(woken, x.number)
+		}
+	}
+	require.Equal(t, []uint64{7}, woken)
+}
