@@ -14,14 +14,24 @@ import (
 // A tally is what a client has that counts for the quotas of its guest. Env.Mu guards it, and its methods need that.
 type tally struct {
 	guest   *guest
-	quotas  *quota.Set    // nil if there are none
-	account quota.Account // has the use of those that are for each client
-	claims  map[protocol.RequestID]*charge
-	fresh   []protocol.RequestID // of which nothing was heard
-	applied map[int]uint64       // by group: the last batch whose effects were followed
+	quotas  *quota.Set                          // nil if there are none
+	account quota.Account                       // has the use of those that are for each client
+	claims  map[tallySession]map[uint64]*charge // by session first, whose end must not look at the claims of others
+	fresh   []protocol.RequestID                // of which nothing was heard
+	applied map[int]uint64                      // by group: the last batch whose effects were followed
 
 	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
 }
+
+// A tallySession is a client's session in one group.
+type tallySession struct {
+	group int
+	seq   uint64
+}
+
+func sessionOf(id protocol.RequestID) tallySession { return tallySession{id.Group, id.Session} }
+
+func (t *tally) find(id protocol.RequestID) *charge { return t.claims[sessionOf(id)][id.Hold] }
 
 // newCharge returns the charge of a request for some names, which is not counted yet.
 func (t *tally) newCharge(names []string, wait bool) *charge {
@@ -34,7 +44,7 @@ func (t *tally) admit(id protocol.RequestID, batch uint64, names []string, wait 
 	if batch <= t.applied[id.Group] { // it has no effect
 		return nil
 	}
-	if c := t.claims[id]; c != nil {
+	if c := t.find(id); c != nil {
 		if had := c.ticket.Names; c.batch != batch || had[0] != names[0] || c.wait != wait || len(names) > 1 && !slices.Equal(had, names) {
 			return errNumberReused
 		}
@@ -52,22 +62,36 @@ func (t *tally) admit(id protocol.RequestID, batch uint64, names []string, wait 
 
 func (t *tally) note(id protocol.RequestID, c *charge) {
 	if t.claims == nil {
-		t.claims = make(map[protocol.RequestID]*charge)
+		t.claims = make(map[tallySession]map[uint64]*charge)
 	}
-	t.claims[id] = c
+	s := sessionOf(id)
+	if t.claims[s] == nil {
+		t.claims[s] = make(map[uint64]*charge)
+	}
+	t.claims[s][id.Hold] = c
 }
 
 // drop gives back what a claim counted for.
 func (t *tally) drop(id protocol.RequestID) {
-	if c := t.claims[id]; c != nil {
+	if c := t.find(id); c != nil {
 		t.quotas.Release(c.ticket, c.waiting())
-		delete(t.claims, id)
+		s := sessionOf(id)
+		if delete(t.claims[s], id.Hold); len(t.claims[s]) == 0 {
+			delete(t.claims, s)
+		}
 	}
 }
 
+func (t *tally) dropSession(s tallySession) {
+	for _, c := range t.claims[s] {
+		t.quotas.Release(c.ticket, c.waiting())
+	}
+	delete(t.claims, s)
+}
+
 func (t *tally) clear() {
-	for id := range t.claims {
-		t.drop(id)
+	for s := range t.claims {
+		t.dropSession(s)
 	}
 }
 
@@ -77,7 +101,7 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 		return
 	}
 	id := protocol.RequestID{Group: group, Session: e.Session.Seq, Hold: e.Hold}
-	switch c := t.claims[id]; e.Kind {
+	switch c := t.find(id); e.Kind {
 	case lockfsm.Granted, lockfsm.Queued:
 		if c == nil { // another replica let it pass
 			c = t.newCharge([]string{strings.Clone(e.Name)}, true)
@@ -103,18 +127,14 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 	case lockfsm.Released, lockfsm.Lost, lockfsm.Left, lockfsm.Kept: // not Gone, which ends nothing
 		t.drop(id)
 	case lockfsm.Ended:
-		for other := range t.claims {
-			if other.Group == group && other.Session == id.Session {
-				t.drop(other)
-			}
-		}
+		t.dropSession(sessionOf(id))
 	case lockfsm.Batch: // all is known of those before
 		if e.Cause != 0 { // it was not applied
 			return
 		}
 		t.applied[group] = e.N
 		t.fresh = slices.DeleteFunc(t.fresh, func(other protocol.RequestID) bool {
-			c := t.claims[other]
+			c := t.find(other)
 			switch {
 			case c == nil || c.state != chargeSent:
 				return true
@@ -133,15 +153,15 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 		return
 	}
 	t.applied[group] = p.Batch
-	for id := range t.claims {
-		if id.Group == group {
-			t.drop(id)
+	for s := range t.claims {
+		if s.group == group {
+			t.dropSession(s)
 		}
 	}
 	for own := range p.Sessions() {
 		state.Claims(own.ID, func(x *queue.Claim, name string) {
 			id := protocol.RequestID{Group: group, Session: own.ID.Seq, Hold: x.Seq}
-			if c := t.claims[id]; c != nil {
+			if c := t.find(id); c != nil {
 				c.ticket.Names = append(c.ticket.Names, strings.Clone(name))
 				return
 			}
@@ -152,8 +172,11 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 			t.note(id, c)
 		})
 	}
-	for id, c := range t.claims {
-		if id.Group == group {
+	for s, own := range t.claims {
+		if s.group != group {
+			continue
+		}
+		for _, c := range own {
 			t.quotas.Charge(c.ticket, c.waiting())
 		}
 	}
