@@ -42,7 +42,7 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 	if err != nil {
 		return Leader{}, err
 	}
-	l := leaderIn(info)
+	l, _ := leaderIn(info)
 	if l.None() {
 		return Leader{}, fmt.Errorf("%w: %q", ErrNoLeader, name)
 	}
@@ -50,14 +50,15 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 }
 
 // leaderIn returns who leads by what is known of the lock: whoever holds it alone. One
-// that has released it, and is only kept from others by a MinHold, leads no more.
-func leaderIn(info quorumlock.LockInfo) Leader {
+// that has released it, and is only kept from others by a MinHold, leads no more. hold is
+// the number of the leader's hold.
+func leaderIn(info quorumlock.LockInfo) (l Leader, hold uint64) {
 	for _, h := range info.Holders {
 		if h.Mode == quorumlock.ModeExclusive && !h.Released {
-			return Leader{Session: h.Session, Owner: h.Owner, Replica: h.Replica, Token: h.Token, Value: h.Value}
+			return Leader{Session: h.Session, Owner: h.Owner, Replica: h.Replica, Token: h.Token, Value: h.Value}, h.Hold
 		}
 	}
-	return Leader{}
+	return Leader{}, 0
 }
 
 // Candidates returns the waiting candidates in the order in which they will lead, without
@@ -78,7 +79,8 @@ func Candidates(ctx context.Context, node *quorumlock.Node, name string) ([]Cand
 
 // Observe yields the current leader, and then each change in order, as this node's own
 // replica learns of it: a new leader, no leader, or another value of the same leader.
-// Between two leaders it always yields the zero Leader.
+// Between two leaders it always yields the zero Leader. A leader whose process was resumed
+// (see package remote) has a new token, and so counts as a new leader.
 //
 // A reader that falls far behind, and one whose replica received a snapshot, continues with
 // the leader at that time; changes in between are left out. The sequence ends, with an
@@ -96,7 +98,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 				yield(Leader{}, err)
 				return
 			}
-			if o.note(e) && !yield(o.now, nil) {
+			if o.note(e); !o.report(yield) {
 				return
 			}
 		}
@@ -107,17 +109,17 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 type observer struct {
 	name   string
 	now    Leader
+	hold   uint64 // with the session, it identifies the leader's hold, whose token may change
 	synced bool
 	told   *Leader // what was yielded last
 }
 
-// note notes an event, and reports whether there is another leader to tell.
-func (o *observer) note(e quorumlock.Event) (changed bool) {
+func (o *observer) note(e quorumlock.Event) {
 	switch e.Kind {
 	case quorumlock.EventSnapshot:
 		for _, l := range e.Locks {
 			if l.Name == o.name {
-				o.now = leaderIn(l)
+				o.now, o.hold = leaderIn(l)
 			}
 		}
 	case quorumlock.EventSynced:
@@ -129,27 +131,35 @@ func (o *observer) note(e quorumlock.Event) (changed bool) {
 			o.change(e)
 		}
 	}
-	if !o.synced || o.told != nil && *o.told == o.now {
-		return false
-	}
-	told := o.now
-	o.told = &told
-	return true
 }
 
 func (o *observer) change(e quorumlock.Event) {
-	switch e.Kind {
-	case quorumlock.EventGranted:
-		if e.Mode == quorumlock.ModeExclusive {
-			o.now = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}
-		}
-	case quorumlock.EventReleased, quorumlock.EventKept, quorumlock.EventLost, quorumlock.EventDowngraded:
-		if e.Token == o.now.Token {
-			o.now = Leader{}
-		}
-	case quorumlock.EventValue:
-		if e.Token == o.now.Token {
-			o.now.Value = e.Value
-		}
+	if e.Kind == quorumlock.EventGranted && e.Mode == quorumlock.ModeExclusive {
+		o.now, o.hold = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}, e.Hold
+		return
 	}
+	if e.Session != o.now.Session || e.Hold != o.hold {
+		return
+	}
+	switch e.Kind {
+	case quorumlock.EventReleased, quorumlock.EventKept, quorumlock.EventLost, quorumlock.EventDowngraded:
+		o.now = Leader{}
+	case quorumlock.EventSettled:
+		o.now.Token = e.Token
+	case quorumlock.EventValue:
+		o.now.Value = e.Value
+	}
+}
+
+// report yields the leader if it has changed, and returns false once the reader has stopped.
+func (o *observer) report(yield func(Leader, error) bool) bool {
+	if !o.synced || o.told != nil && *o.told == o.now {
+		return true
+	}
+	succeeds := o.told != nil && !o.told.None() && !o.now.None() && o.told.Token != o.now.Token
+	o.told = new(o.now)
+	if succeeds && !yield(Leader{}, nil) {
+		return false
+	}
+	return yield(o.now, nil)
 }
