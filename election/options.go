@@ -72,8 +72,9 @@ func Logger(log *slog.Logger) Option {
 // and then at this interval, also while the replica waits. If it returns an error, or does
 // not return within the interval, when its ctx ends, the replica leaves the queue or
 // resigns: the term's context ends with ErrUnhealthy as its cause, and the lock is released
-// when the function has returned. The replica campaigns again when check succeeds. There is
-// one call at a time, and Run waits for it before it returns. A nil check is ignored.
+// when the function has returned. The replica campaigns again when check succeeds in time.
+// There is one call at a time, and Run waits for it before it returns. A nil check is
+// ignored.
 func Health(check func(ctx context.Context) error, every time.Duration) Option {
 	return func(c *config) { c.health, c.every = check, max(every, time.Millisecond) }
 }

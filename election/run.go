@@ -230,15 +230,25 @@ func (r *runner) pause(ctx context.Context, failed bool, lasted time.Duration) e
 	}
 }
 
+// checkHealth calls the check once. A late answer is a failure, whatever it says.
+func (r *runner) checkHealth(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, r.every)
+	defer cancel()
+	if err := r.health(bounded); err != nil || bounded.Err() == nil {
+		return err
+	}
+	return r.errLate()
+}
+
+func (r *runner) errLate() error { return fmt.Errorf("no answer within %v", r.every) }
+
 // awaitHealth waits until the check succeeds. It returns an error when ctx ends.
 func (r *runner) awaitHealth(ctx context.Context) error {
 	if r.health == nil {
 		return nil
 	}
 	for told := false; ; told = true {
-		bounded, cancel := context.WithTimeout(ctx, r.every)
-		err := r.health(bounded)
-		cancel()
+		err := r.checkHealth(ctx)
 		if ctx.Err() != nil {
 			return withCtxError(ctx, ctx.Err())
 		}
@@ -260,17 +270,16 @@ func (r *runner) watchHealth(life context.Context, end context.CancelCauseFunc) 
 	if r.health == nil {
 		return func() { end(nil) }
 	}
+	fail := func(err error) { end(fmt.Errorf("%w: %w", ErrUnhealthy, err)) } // the first cause stays
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
 		for sleep(life, r.every) == nil {
-			bounded, cancel := context.WithTimeout(life, r.every)
-			late := time.AfterFunc(r.every, func() { end(fmt.Errorf("%w: no answer within %v", ErrUnhealthy, r.every)) })
-			err := r.health(bounded)
+			late := time.AfterFunc(r.every, func() { fail(r.errLate()) }) // the check may never return
+			err := r.checkHealth(life)
 			late.Stop()
-			cancel()
 			if err != nil {
-				end(fmt.Errorf("%w: %w", ErrUnhealthy, err)) // unless it has ended already
+				fail(err)
 			}
 		}
 	}()
