@@ -46,6 +46,7 @@ var mayImport = map[string][]string{
 	"internal/replica":             {"internal/hostport", "internal/errs", "internal/lab", "internal/logqueue", "internal/peer", "internal/raft", "internal/raftlog"},
 	"internal/logqueue":            {},
 	"internal/boottime":            {},
+	"internal/holdctx":             {"internal/errs"},
 	"internal/typed":               {},
 	"internal/hostport":            {},
 	"internal/topk":                {},
@@ -66,8 +67,8 @@ var mayImport = map[string][]string{
 	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                                                                                                                                                                        // for tests only
 	"internal/simtest":             {".", "fencing", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/lockfsm", "internal/probe", "internal/protocol", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/simlog", "internal/testenv", "internal/wire", "sessions"}, // for tests only
 	".":                            {"internal/hostport", "fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
-	"election":                     {".", "sessions", "fencing", "internal/logqueue"},       // only what any user has, and what keeps log lines from delaying it
-	"app":                          {"internal/hostport", ".", "fencing", "internal/typed"}, // only what any user has
+	"election":                     {".", "sessions", "fencing", "internal/holdctx", "internal/logqueue"}, // what any user has, contexts as those of holds, and a log that never blocks
+	"app":                          {"internal/hostport", ".", "fencing", "internal/typed"},               // only what any user has
 	"locktest":                     {".", "internal/lab", "internal/link", "sessions", "fencing"},
 	"dashboard":                    {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/api":                {}, // what the pages say as JSON: for programs that link no Raft
@@ -76,8 +77,8 @@ var mayImport = map[string][]string{
 	"examples/torture":             {".", "remote", "fencing", "fencing/...", "internal/harm", "examples/internal/...", "internal/ports"},
 	"bench":                        {".", "remote", "fencing", "internal/lab", "internal/ports"},
 	"adapters/...":                 {".", "fencing", "adapters/internal/...", "internal/ports"},
-	"adapters/redistier":           {".", "fencing", "internal/boottime"}, // its own locks, and a holder's clock as ours
-	"metrics":                      {"."},                                 // only what any user has
+	"adapters/redistier":           {".", "fencing", "internal/boottime", "internal/holdctx"}, // its own locks, and a holder's clock as ours
+	"metrics":                      {"."},                                                     // only what any user has
 	"metrics/...":                  {".", "metrics", "locktest", "fencing"},
 	"cmd/...":                      {"internal/hostport", ".", "dashboard/api", "internal/typed"},
 	"tracing":                      {"."}, // only what any user has
@@ -97,14 +98,14 @@ var mayImport = map[string][]string{
 	"internal/protocol":  {"fencing", "internal/errs", "internal/link", "internal/lockfsm", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/quota":     {"internal/errs", "internal/limits", "internal/shard", "internal/wire", "locktype", "sessions"},
 	"internal/health":    {"internal/peer", "internal/proc", "locktype"},
-	"internal/holder":    {"fencing", "internal/admission", "internal/check", "internal/errs", "internal/histogram", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/holder":    {"fencing", "internal/admission", "internal/check", "internal/errs", "internal/histogram", "internal/holdctx", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/topk", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/local":     {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/lockfsm", "internal/machine", "internal/proc", "internal/protocol", "internal/raft", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/members":   {"internal/hostport", "internal/check", "internal/errs", "internal/health", "internal/limits", "internal/local", "internal/lockfsm", "internal/peer", "internal/proc", "internal/protocol", "internal/raft", "internal/replica", "internal/wire", "locktype", "sessions"},
 	"internal/backup":    {"fencing", "internal/errs", "internal/holder", "internal/limits", "internal/local", "internal/lockfsm", "internal/machine", "internal/peer", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue"},
 	"internal/client":    {"internal/check", "internal/errs", "internal/health", "internal/holder", "internal/limits", "internal/link", "internal/lockfsm", "internal/machine", "internal/mux", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "sessions"},
 	"internal/server":    {"fencing", "internal/check", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/memlog", "internal/mux", "internal/proc", "internal/protocol", "internal/quota", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/fast":      {"fencing", "internal/check", "internal/client", "internal/errs", "internal/holder", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/machine", "internal/members", "internal/memlog", "internal/mux", "internal/proc", "internal/protocol", "internal/raft", "internal/server", "internal/shard", "internal/topk", "internal/wire", "locktype", "sessions"},
-	"internal/node":      {"fencing", "internal/backup", "internal/check", "internal/client", "internal/errs", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
+	"internal/node":      {"fencing", "internal/backup", "internal/check", "internal/client", "internal/errs", "internal/fast", "internal/holdctx", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/local", "internal/lockfsm", "internal/members", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
 	"internal/probe":     {".", "internal/holder", "internal/lockfsm", "internal/node", "internal/peer", "internal/raft", "sessions"}, // for tests only
 }
 
