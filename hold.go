@@ -50,8 +50,9 @@ func (h *Hold) Remaining() time.Duration { return h.impl().Remaining() }
 
 // Context returns a copy of parent that ends when the hold does. context.Cause then returns
 // a *LostError, or ErrNotHeld after Release. Its Err checks the clock as Hold.Err does, so
-// it is right before Done is closed. Call cancel when the context is no longer needed. With
-// a nil parent the copy has ended, with a cause matching ErrInvalid.
+// it is right before Done is closed. If parent derives from the context of another hold, Err
+// checks that hold too. Call cancel when the context is no longer needed. With a nil parent the
+// copy has ended, with a cause matching ErrInvalid.
 func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	return h.impl().Context(parent)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -85,8 +86,8 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	// The end of a context asks its parent, which may be a type of the program's that
 	// blocks: there is one of ours in between, so that over waits for nobody.
 	between, letGo := context.WithCancel(parent)
-	inner, end := context.WithCancelCause(between)
-	context.AfterFunc(inner, letGo)
+	ctx, end := holdctx.With(between, t)
+	context.AfterFunc(ctx, letGo)
 	t.mu.Lock()
 	if t.others == nil {
 		t.others = make(map[*context.CancelCauseFunc]struct{})
@@ -98,22 +99,19 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 		delete(t.others, &end)
 		t.mu.Unlock()
 		end(err)
-		return inner, func() {}
+		return ctx, func() {}
 	}
 	stop := context.AfterFunc(t.ctx, func() { end(context.Cause(t.ctx)) })
-	ctx, release := t.hold.Context(inner)
 	return ctx, func() {
 		t.mu.Lock()
 		delete(t.others, &end)
 		t.mu.Unlock()
-		release()
 		stop()
 		end(context.Canceled)
 	}
 }
 
-// over ends the term for this process, and its contexts before the hold ends them with
-// a cause that says less.
+// over ends the term for this process. Its contexts have ended when over returns.
 func (t *Term) over(cause error) {
 	t.end(cause)
 	t.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 )
 
 // A hold is a lock that is held, or a claim to it.
@@ -48,25 +49,12 @@ func (h *hold) Remaining() time.Duration {
 func (h *hold) left() time.Duration { return time.Duration(h.until.Load()) - boottime.Now() }
 
 func (h *hold) Context(parent context.Context) (context.Context, context.CancelFunc) {
-	ctx, end := context.WithCancelCause(parent)
+	ctx, end := holdctx.With(parent, h)
 	stop := context.AfterFunc(h.ctx, func() { end(context.Cause(h.ctx)) })
-	return holdContext{ctx, h}, func() {
+	return ctx, func() {
 		stop()
 		end(context.Canceled)
 	}
-}
-
-// A holdContext is right before any timer has run, in a process that was stopped.
-type holdContext struct {
-	context.Context
-	h *hold
-}
-
-func (c holdContext) Err() error {
-	if c.Context.Err() == nil && c.h.Err() != nil {
-		<-c.Done()
-	}
-	return c.Context.Err()
 }
 
 func (h *hold) Release(ctx context.Context) error {

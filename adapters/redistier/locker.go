@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 )
 
 const minTTL = 100 * time.Millisecond
@@ -123,7 +124,7 @@ func (l *Locker) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	defer func() {
 		cancel()
 		if lost := h.Release(ctx); errors.Is(lost, quorumlock.ErrLost) {
-			err = errors.Join(err, lost)
+			err = holdctx.JoinLoss(ctx, err, lost)
 		}
 	}()
 	return fn(held, h.Token())

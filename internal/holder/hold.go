@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
@@ -77,13 +78,13 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 		end(check.Nil("ctx"))
 		return ended, func() {}
 	}
-	inner, end := context.WithCancelCause(parent)
-	hc := &holdContext{Context: inner, h: h, end: end}
+	ctx, end := holdctx.With(parent, h)
+	hc := &holdContext{end}
 	if err := h.follows(hc); err != nil {
 		end(err)
-		return hc, func() {}
+		return ctx, func() {}
 	}
-	return hc, func() {
+	return ctx, func() {
 		hr := h.session.holder
 		hr.Mu.Lock()
 		delete(h.asides.contexts, hc)
@@ -379,19 +380,5 @@ func (h *Hold) changeParts(ctx context.Context, c wire.Command) error {
 	return h.Err()
 }
 
-// A holdContext is a context whose Err does not wait for a timer.
-type holdContext struct {
-	context.Context
-	h   *Hold
-	end context.CancelCauseFunc
-}
-
-func (c *holdContext) Err() error {
-	if c.Context.Err() == nil {
-		if err := c.h.Err(); err != nil {
-			go c.end(err) // which asks the parent, once the context has ended
-			<-c.Done()
-		}
-	}
-	return c.Context.Err()
-}
+// A holdContext stands for a context that is to end with the hold.
+type holdContext struct{ end context.CancelCauseFunc }

@@ -2,10 +2,10 @@ package node
 
 import (
 	"context"
-	"errors"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/queue"
 )
@@ -37,7 +37,7 @@ func (n *Node) Do(
 		cancel()
 		_ = h.Release(ctx)
 		if lost != nil {
-			err = errors.Join(err, lost)
+			err = holdctx.JoinLoss(ctx, err, lost)
 		}
 	}()
 	return fn(held, h.Token())
