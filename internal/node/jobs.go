@@ -28,6 +28,7 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if err != nil || won {
 		return won, err
 	}
+	now = n.holder.Clock.Now() // others may have claimed later runs while this claim waited
 	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
 		return false, &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}
