@@ -59,6 +59,9 @@ var (
 	// is unknown whether the call took effect, but it leaves nothing behind: a lock that it
 	// took is released, and a request that was not sent yet never is. errors.As finds a
 	// *NoQuorumError, which says who cannot be reached, and why. A client finds it once its replica has told it.
+	//
+	// On a client, ClaimTick, ClaimTime and the calls of Admin may return ErrNoQuorum before ctx ends, if
+	// the answer was lost and cannot be recovered. It is then unknown whether the call took effect.
 	ErrNoQuorum = errs.ErrNoQuorum
 	// ErrBusy is returned at once when the node's send queue is full: one for acquires, one
 	// for other calls. Calls whose ctx has ended do not count. An acquire of a client also gets it if
@@ -147,7 +150,8 @@ var (
 //     *QuotaError says how long to wait;
 //   - a lost hold or session: ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired and
 //     ErrSessionClosed. Node's own methods continue on a new session, but a *Session that
-//     has ended stays ended;
+//     has ended stays ended. This includes a Do whose function returned context.Canceled
+//     because of the loss, unless the caller's ctx was canceled too;
 //   - a passed deadline: retry with a ctx that has a later one.
 //
 // It returns false for everything else: nil, a closed or removed node, although that ends

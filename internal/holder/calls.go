@@ -57,12 +57,42 @@ func (c *calls) settle(applied uint64, outcome func(wire.Command) lockfsm.Cause)
 	}
 }
 
+// restart ends the calls of an incarnation that the cluster has forgotten, and of which it applies nothing any more. Exchange
+// repeats those that cannot undo what others did in between: see docs/design/elections-and-jobs.md.
+func (c *calls) restart() {
+	for number, x := range c.under {
+		switch op := x.command.Op; {
+		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // their hold has ended
+			c.answer(number, Reply{Cause: lockfsm.CauseExpired})
+		case x.batch != 0 && (op == wire.Resize || op == wire.Forget):
+			c.refuse(x, errDoubt)
+		default:
+			c.refuse(x, errRepeat)
+		}
+	}
+}
+
+// abandon fails all calls, since the client has left its cluster. The next one may not know what was done in the former.
+func (c *calls) abandon() {
+	for _, x := range c.under {
+		c.refuse(x, errDoubt)
+	}
+}
+
+func (c *calls) refuse(x *pendingCall, why error) {
+	x.refused = why
+	c.answer(x.command.More.Call, Reply{})
+}
+
+// errRepeat makes Exchange repeat a call. No caller sees it.
+var errRepeat = errors.New("quorumlock: the call must be repeated")
+
 // A pendingCall was asked, and has had no answer yet.
 type pendingCall struct {
 	command wire.Command
 	batch   uint64     // the batch that carries it; 0 until it is sent
 	answer  chan Reply // has room for the one answer; nil for a hosted session's call whose caller has gone
-	refused error      // by a replica, before it came into the log
+	refused error      // why the log gives no answer
 }
 
 func (x *pendingCall) answered(r Reply, name string) (Reply, error) {
@@ -95,14 +125,22 @@ func (g *Group) ask(ctx context.Context, name string, c wire.Command) (lockfsm.C
 }
 
 // Exchange is ask for the whole answer.
-func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (r Reply, err error) {
-	g.holder.Mu.Lock()
-	x, err := g.sayCallLocked(name, c)
-	g.holder.Mu.Unlock()
-	if err != nil {
-		return r, err
+func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (Reply, error) {
+	for {
+		g.holder.Mu.Lock()
+		x, err := g.sayCallLocked(name, c)
+		g.holder.Mu.Unlock()
+		if err != nil {
+			return Reply{}, err
+		}
+		if r, err := g.hearAnswer(ctx, name, x); !errors.Is(err, errRepeat) {
+			return r, err
+		}
+		if ctx.Err() != nil {
+			return Reply{}, fmt.Errorf("%s %q: %w", c.Op, name, g.NoAnswer(ctx.Err()))
+		}
+		c.More = new(*c.More) // the call gets another number, and a sender may still encode the former one
 	}
-	return g.hearAnswer(ctx, name, x)
 }
 
 // sayCallLocked queues a call. Env.Mu is held.
@@ -145,7 +183,7 @@ func (g *Group) hearAnswer(ctx context.Context, name string, x *pendingCall) (r 
 func (g *Group) withdraw(x *pendingCall) bool {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
-	if g.calls.under[x.command.More.Call] == nil {
+	if g.calls.under[x.command.More.Call] != x { // a new incarnation may use the number again
 		return false
 	}
 	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenHosted || x.command.Op == wire.OpenNumbered) {

@@ -2,6 +2,7 @@ package holder
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -12,11 +13,17 @@ import (
 
 // ClaimTick claims a tick, and tells of a lost claim what was claimed last.
 func (hr *Holder) ClaimTick(ctx context.Context, job string, tick int64) (won bool, last locktype.JobInfo, err error) {
-	if won, err = hr.claim(ctx, job, tick); err == nil && !won {
-		last = hr.backend.LastTick(ctx, job)
-		hr.warnOfTick(last)
+	self := hr.ID()
+	if won, err = hr.claim(ctx, job, tick); err != nil || won {
+		return won, last, err
 	}
-	return won, last, err
+	last = hr.backend.LastTick(ctx, job)
+	if last.Tick == tick && last.Replica == self.Replica && hr.ID() != self {
+		// The incarnation that the cluster has forgotten won, by this call or by another. A yes could be the second one.
+		return false, last, fmt.Errorf("%s %q: %w", wire.Claim, job, errDoubt)
+	}
+	hr.warnOfTick(last)
+	return false, last, nil
 }
 
 func (hr *Holder) claim(ctx context.Context, job string, tick int64) (bool, error) {
