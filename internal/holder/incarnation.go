@@ -28,9 +28,7 @@ func (hr *Holder) BeginIncarnation(client sessions.ID, first uint64) {
 		s.eachLocked(func(p *groupSession) { hr.forgetPartLocked(p, errAnew) })
 	}
 	for _, g := range hr.groups {
-		for number := range g.calls.under {
-			g.calls.answer(number, Reply{Cause: lockfsm.CauseExpired})
-		}
+		g.calls.restart()
 		s := &g.proposer
 		for number := range s.sent {
 			s.settle(number)
@@ -47,7 +45,7 @@ func (hr *Holder) BeginIncarnation(client sessions.ID, first uint64) {
 	hr.CountFromLocked(first)
 }
 
-// LoseAll ends every open session, since the client has left its cluster.
+// LoseAll ends every open session and every call, since the client has left its cluster.
 func (hr *Holder) LoseAll() {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
@@ -55,6 +53,9 @@ func (hr *Holder) LoseAll() {
 		if s.state == sessionOpen {
 			hr.endSessionLocked(s, errAnew)
 		}
+	}
+	for _, g := range hr.groups {
+		g.calls.abandon()
 	}
 }
 
