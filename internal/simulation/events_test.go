@@ -94,6 +94,8 @@ func (w *world) happen(e Event) {
 		w.force(d)
 	case operate:
 		w.operate(d)
+	case observeLeader, nestedDo, outageClaim:
+		w.checkContract(e, d)
 	case hotLoop:
 		for i := range 1 + d.IntN(3) {
 			loop := d.fork()

@@ -103,6 +103,8 @@ var odds = []featureOdds{
 	{longOutage, 0, 0},  // drawn last
 	{starve, 0, 0},      // see addStarvation
 	{naps, 0, 0},        // drawn last
+
+	{observeLeader, 0, 0}, {nestedDo, 0, 0}, {outageClaim, 0, 0}, // see addContracts
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -143,6 +145,7 @@ func newPlan(seed uint64) *Plan {
 		p.WarmUp = time.Second
 	}
 	p.drawEvents(d, odds)
+	p.addContracts(newDice(seed, "contracts"))
 	return p
 }
 
