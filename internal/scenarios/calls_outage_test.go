@@ -53,6 +53,7 @@ func TestCallsOutlastAForgottenClient(t *testing.T) {
 			require.True(t, won)
 		}
 		claim("obsolete")
+		require.NoError(t, c.Ready(simtest.Soon(t))) // until then it sends nothing
 		l.Cut()
 		forget := started(t, func(ctx context.Context) error { return c.Admin().ForgetJob(ctx, "obsolete") })
 		free, taken := startedClaim(t, c, "free", planned), startedClaim(t, c, "taken", planned)
@@ -124,6 +125,7 @@ func TestClaimIsNotRepeatedInAnotherCluster(t *testing.T) {
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, b.way.Dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
+		require.NoError(t, c.Ready(simtest.Soon(t)))
 		b.lead()
 		planned := time.Now()
 		pending := startedClaim(t, c, "job", planned)
@@ -144,7 +146,10 @@ func TestClaimIsNotRepeatedInAnotherCluster(t *testing.T) {
 func TestForceOutlastsTheOwnerOfASlot(t *testing.T) {
 	simtest.RunService(t, 1, func(s *simtest.Service) {
 		const name = "fast/forced"
+		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
+		synctest.Wait() // until all replicas know the owner of the slot
 		holder, owner := s.HoldFast(name)
+		require.NotZero(s.T, owner)
 		n := s.Nodes[holder]
 		info, err := n.Describe(simtest.Soon(s.T), name)
 		require.NoError(s.T, err)
