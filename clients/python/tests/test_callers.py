@@ -1,38 +1,35 @@
-"""Tasks and forked processes."""
+"""Tasks, threads, finalizers and signal handlers."""
 
 import asyncio
+import contextlib
+import copy
 import gc
-import os
+import itertools
+import pickle
+import signal
+import sys
 import threading
-import warnings
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from quorumlock import ClosedError, InvalidError, LostError
+from quorumlock import Client, ClosedError, InvalidError, LostError
 from service import GRANT, LEASE, PATIENCE, ServiceTest
 
 
-class CallerTest(ServiceTest):
-    def test_forked_process_shares_neither_holds_nor_numbers(self):
-        warnings.filterwarnings("ignore", "This process .* is multi-threaded")
-        inherited = self.client.lock("a")
-        with inherited as hold:
-            if (child := os.fork()) == 0:
-                status = 1
-                try:
-                    self.assertRaisesRegex(LostError, "forked", hold.check)
-                    self.assertRaises(LostError, inherited.__exit__, None, None, None)
-                    self.use()
-                    self.client.close()
-                    status = 0
-                finally:
-                    os._exit(status)
-            self.assertEqual(os.waitpid(child, 0)[1], 0)
-            hold.check()
-        self.assertEqual(self.sent("Acquire", "session_id"), ["s1", "s2"])
-        self.assertEqual(self.sent("Release", "session_id"), ["s2", "s1"])
-        self.assertEqual(self.sent("CloseSession", "session_id"), ["s2"])
+def no_threads() -> contextlib.AbstractContextManager[object]:
+    """Puts the client at its limit of threads."""
+    start = threading.Thread.start
 
+    def limited(thread: threading.Thread) -> None:
+        if thread.name.startswith("quorumlock"):
+            raise RuntimeError("can't start new thread")
+        start(thread)
+
+    return mock.patch("threading.Thread.start", limited)
+
+
+class CallerTest(ServiceTest):
     def test_waiting_tasks_block_neither_the_loop_nor_a_release(self):
         tasks, released = 40, threading.Event()  # more than the default executor has threads
         self.script["Acquire"] = [GRANT] + [lambda: released.wait(PATIENCE) and GRANT] * 1000
@@ -74,7 +71,8 @@ class CallerTest(ServiceTest):
         self.suspend(LEASE * 0.4)
         self.await_renewal()
         hold.check()
-        del hold
+        with self.assertWarnsRegex(RuntimeWarning, "'a' is being released"):
+            del hold
         self.suspend(LEASE * 0.4)
         self.await_calls("Release")
         self.assertEqual(self.sent("Release"), [1])
@@ -103,19 +101,125 @@ class CallerTest(ServiceTest):
         self.assertEqual(checks, [None])
 
     def test_renewal_needs_no_further_thread(self):
-        start = threading.Thread.start
-
-        def limited(thread):
-            if thread.name == "quorumlock renewal":
-                raise RuntimeError("can't start new thread")
-            start(thread)
-
-        with mock.patch("threading.Thread.start", limited), self.client.lock("a"):
+        with self.client.lock("a"), no_threads():
             self.suspend(LEASE / 2)
             self.await_calls("KeepAlive")
 
+    def test_fast_hold_needs_no_further_thread(self) -> None:
+        self.use()
+        with no_threads(), self.client.lock("fast/a"):
+            self.suspend(LEASE / 2)
+            self.await_calls("Acquire", 3)
+        self.assertEqual(self.sent("Acquire")[:3], [1, 2, 2])
+
+    def test_tasks_release_their_claims_at_the_thread_limit(self) -> None:
+        self.script["Acquire"] = [GRANT, lambda: self.await_calls("Release", 2) or GRANT]
+
+        async def wait() -> None:
+            async with self.client.lock("a"):
+                self.fail("it was cancelled")
+
+        async def main(limit: contextlib.ExitStack) -> None:
+            async with self.client.lock("a"):
+                task = asyncio.create_task(wait())
+                await asyncio.to_thread(self.await_calls, "Acquire", 2)
+                limit.enter_context(no_threads())
+            task.cancel()
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+
+        with contextlib.ExitStack() as limit:
+            asyncio.run(main(limit))
+            self.await_calls("Release", 2)
+        self.assertEqual(self.sent("Release")[:2], [1, 2])
+
+    def test_other_event_loop_starts_nothing(self) -> None:
+        with mock.patch("threading.Thread.start") as start:
+            self.assertRaisesRegex(RuntimeError, "no running event loop", self.client.lock("a").__aenter__().send, None)
+        start.assert_not_called()
+
+    def test_async_with_closes_the_client_beside_the_loop(self) -> None:
+        loop_ran = threading.Event()
+
+        async def main() -> None:
+            loop = asyncio.get_running_loop()
+            self.script["CloseSession"] = [lambda: loop.call_soon_threadsafe(loop_ran.set) and loop_ran.wait(PATIENCE) and {}]
+            async with self.client as client, client.lock("a"):
+                pass
+            self.assertTrue(loop_ran.is_set())
+
+        asyncio.run(main())
+        self.assertRaises(ClosedError, self.use)
+
+    def test_finalizer_may_use_the_client_at_any_line(self) -> None:
+        """From Python 3.12 on, the collector can close a generator between any two lines of the client."""
+
+        def rows(client: Client) -> Iterator[None]:
+            with client.lock("fast/rows"):
+                yield
+
+        def interrupted_at(line: int) -> bool:
+            generator, lines = rows(self.client), itertools.count()
+            next(generator)
+
+            def trace(frame, event, _):
+                if event == "line" and next(lines) == line:
+                    generator.close()
+                return trace if frame.f_globals["__name__"].rpartition(".")[2] in ("_session", "_claim", "_lease", "_alarm") else None
+
+            sys.settrace(trace)
+            try:
+                self.use("fast/a")
+            finally:
+                sys.settrace(None)
+            generator.close()
+            return next(lines) > line
+
+        done = []
+        thread = threading.Thread(target=lambda: done.extend(itertools.takewhile(interrupted_at, itertools.count())), daemon=True)
+        thread.start()
+        thread.join(PATIENCE)
+        self.assertFalse(thread.is_alive(), "deadlock")
+        self.assertGreater(len(done), 20)
+        self.assertEqual(set(self.sent("Release")), set(self.sent("Acquire")))
+
+    def test_finalizer_may_take_a_lock_while_the_session_opens(self) -> None:
+        names = ["inner"]
+
+        def bearer_token() -> str:
+            if names:
+                self.use(names.pop(), timeout=0)
+            return "token"
+
+        self.client = self.new_client(bearer_token=bearer_token)
+        self.use("outer")
+        self.client.close()
+        self.assertEqual(self.sent("Acquire", "name"), ["inner", "outer"])
+        self.assertEqual(sorted(self.sent("CloseSession", "session_id")), ["s1", "s2"])
+
+    def test_error_of_a_signal_handler_ends_a_wait(self) -> None:
+        def interrupt() -> dict[str, object]:
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            self.await_calls("Release")
+            return GRANT
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
+        for error in TimeoutError("time is up"), ConnectionResetError("shutting down"):
+            with self.subTest(error):
+                self.calls.clear()
+                self.script["Acquire"] = [interrupt]
+                signal.signal(signal.SIGUSR1, mock.Mock(side_effect=error))
+                self.assertRaisesRegex(type(error), str(error), self.use)
+                self.await_calls("Release")
+
+    def test_pickle_says_what_to_do(self) -> None:
+        client = self.new_client(bearer_token="secret")
+        self.assertRaisesRegex(TypeError, "create a Client in each process", pickle.dumps, client)
+        with copy.copy(client).lock("a") as hold:
+            hold.check()
+
     def test_close_ends_a_wait_beside_a_block(self):
-        self.script["Acquire"] = [GRANT, lambda: self.await_calls("Release") or {}]
+        self.script["Acquire"] = [GRANT, lambda: self.await_calls("Release") or {"granted": False}]
         with ThreadPoolExecutor(2) as pool, self.loses("closed"), self.client.lock("a"):
             wait = pool.submit(self.use)
             self.await_calls("Acquire", 2)

@@ -4,6 +4,7 @@ import math
 import pickle
 import ssl
 from datetime import datetime, timedelta, timezone
+from unittest import mock
 
 from quorumlock import Client, DeniedError, HeldError, InvalidError, RefusedError, UnavailableError
 from service import HANG_UP, NO_SESSION, ServiceTest, refusal
@@ -41,11 +42,11 @@ class ErrorTest(ServiceTest):
 
     def test_refusals(self):
         for answer, kind, message, fields in [
-            ({"holder": "other", "waiters": 2}, HeldError, "held by 'other'", {"holder": "other", "waiters": 2}),
+            ({"granted": False, "holder": "other", "waiters": 2}, HeldError, "held by 'other'", {"holder": "other", "waiters": 2}),
             (refusal(400, "invalid_argument", "INVALID"), InvalidError, "the cause", {"reason": "INVALID"}),
             (refusal(403, "permission_denied", "DENIED"), DeniedError, "the cause", {"reason": "DENIED"}),
             (refusal(400, "failed_precondition", "MODE"), RefusedError, "the cause", {"reason": "MODE"}),
-            (refusal(429, "resource_exhausted", "QUOTA", retryAfterMs=1500), RefusedError, "the cause", {"retry_after": 1.5}),
+            (refusal(429, "resource_exhausted", "QUOTA", b"\x10\xdc\x0b"), RefusedError, "the cause", {"retry_after": 1.5}),
             ((401, {"details": "expired"}), DeniedError, "HTTP 401", {}),
             ((404, "404 page not found"), UnavailableError, self.url + "/0: HTTP 404", {}),
             ((200, "<html>"), UnavailableError, "HTTP 200: <html>", {}),
@@ -59,13 +60,14 @@ class ErrorTest(ServiceTest):
 
     def test_transient_failures_keep_the_number(self):
         busy, ended = refusal(429, "resource_exhausted", "BUSY"), refusal(400, "failed_precondition", "CLAIM_ENDED")
-        self.script["Acquire"] = [HANG_UP, (502, "bad gateway"), busy, {"waiting": True}, ended]
+        self.script["Acquire"] = [HANG_UP, (502, "bad gateway"), busy, {"granted": False, "waiting": True}, ended]
         self.use()
         self.assertEqual(self.sent("Acquire"), [1, 1, 1, 1, 1, 2])
 
     def test_claim_of_unknown_outcome_is_released(self):
-        self.script["Acquire"] = [lambda: self.suspend(104, refusal(503, "unavailable", "NO_QUORUM"))]
-        self.assertRaisesRegex(UnavailableError, "HTTP 503: the cause", self.use, timeout=100)
+        self.script["Acquire"] = [refusal(503, "unavailable", "NO_QUORUM")]
+        with mock.patch("quorumlock._transport.sleep", lambda _: self.suspend(104)):
+            self.assertRaisesRegex(UnavailableError, "HTTP 503: the cause", self.use, timeout=100)
         self.await_calls("Release")
         self.assertEqual(self.sent("Release"), [1])
 

@@ -1,8 +1,10 @@
 """When a hold ends, and what is sent then."""
 
 import threading
+import time
+from unittest import mock
 
-from quorumlock import ClosedError, LostError
+from quorumlock import ClosedError, LostError, _clock
 from service import GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, PATIENCE, TOKEN, ServiceTest, refusal
 
 DENIED = refusal(403, "permission_denied", "DENIED")
@@ -27,6 +29,40 @@ class LeaseTest(ServiceTest):
         self.use()
         self.assertEqual(self.sent("Acquire", "session_id"), ["s1", "s2"])
         self.assertEqual(self.sent("Release", "session_id"), ["s2"])  # the first must expire, for its lock delay
+
+    def test_clock_includes_suspend(self) -> None:
+        self.doCleanups()
+        self.assertEqual(_clock._read.args, (time.CLOCK_BOOTTIME,))
+
+    def test_clock_that_goes_back_is_a_loss(self) -> None:
+        with self.loses("clock went back"), self.client.lock("a") as hold:
+            self.suspend(-LEASE)
+            self.assertRaises(LostError, hold.check)
+
+    def test_frozen_time_module_does_not_extend_a_lease(self) -> None:
+        self.script["OpenSession"] = [{"session_id": "s1", "numbered": True, "lease_ms": 500}] * 100
+        self.script["KeepAlive"] = [DENIED] * 1000
+        program = """
+            import sys, threading
+            from unittest import mock
+            mock.patch.multiple("time", clock_gettime=lambda _: 1.0, monotonic=lambda: 1.0, time=lambda: 1.0).start()
+            import quorumlock
+            try:
+                with quorumlock.Client(sys.argv[1]).lock("a") as hold:
+                    while not threading.Event().wait(0.01):
+                        hold.check()
+            except quorumlock.LostError as error:
+                print(error)
+        """
+        self.assertIn("the lease ran out", self.run_program(program))
+
+    def test_short_fast_lease_wakes_the_session(self) -> None:
+        with mock.patch("quorumlock._session.MAX_SLEEP", LEASE):
+            self.use()
+            self.script["Acquire"] = [lambda: self.suspend(LEASE / 25, {**GRANT, "lease_ms": LEASE * 100})]
+            with self.client.lock("fast/a"):
+                self.await_calls("Acquire", 3)
+        self.assertEqual(self.sent("Acquire")[:3], [1, 2, 2])
 
     def test_lease_counts_from_before_the_request(self):
         self.script["KeepAlive"] = [lambda: self.suspend(LEASE * 0.4, {"lease_ms": LEASE * 1000})] + [DENIED] * 1000

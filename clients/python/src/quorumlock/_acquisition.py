@@ -1,20 +1,18 @@
 """The block in which a lock is held."""
 
 import asyncio
-import concurrent.futures
 import threading
 import warnings
 from collections.abc import Callable
 from types import TracebackType
-from typing import TypeVar
 
 from ._claim import NumberedClaim
 from ._clock import now
 from ._errors import ClosedError, HeldError, InvalidError, LostError
 from ._keeper import SessionKeeper
-from ._transport import CALL_TIMEOUT, FAILOVER_TIME, Json
-
-T = TypeVar("T")
+from ._protocol import Json
+from ._threads import clean_up, in_thread
+from ._transport import CALL_TIMEOUT, FAILOVER_TIME
 
 GRACE = 1.0  # for the release of a wait that was given up
 
@@ -66,7 +64,7 @@ class Acquisition:
     async def __aenter__(self) -> Hold:
         self._enter_once()
         try:
-            hold = await _in_thread(self._acquire)
+            hold = await in_thread(self._acquire)
         except (asyncio.CancelledError, GeneratorExit):
             self._cancelled = True  # before the claim is read: _acquire sets that first, and then reads this
             if self._claim:
@@ -77,12 +75,15 @@ class Acquisition:
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         self._in_task = False
-        await _in_thread(lambda: self.__exit__(kind, error, traceback))
+        await clean_up(lambda: self.__exit__(kind, error, traceback))
 
     def __del__(self) -> None:
         # An exception from a signal handler can strike just outside the block, where no handler of ours would see it.
         if self._claim and self._claim.in_use and not self._in_task:
             self._claim.orphaned = True
+            if not self._claim.loss():  # not a ResourceWarning, which Python hides by default
+                message = f"lock {self._claim.name!r} is being released, since nothing refers to it: use `with`, or keep its Hold"
+                warnings.warn(message, RuntimeWarning, stacklevel=2)
         if not self._entered.locked():
             warnings.warn(f"lock {self._request['name']!r} was never acquired: use `with` or `async with`", RuntimeWarning, stacklevel=2)
 
@@ -110,20 +111,6 @@ class Acquisition:
             except LostError:
                 claim.abandon()
             except BaseException:
-                claim.abandon().join(max(min(deadline - now(), GRACE), 0))  # the error may end the process
+                if release := claim.abandon():
+                    release.join(max(min(deadline - now(), GRACE), 0))  # the error may end the process
                 raise
-
-
-def _in_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
-    """Starts a thread of its own. In a pool, waits could take all threads and starve the release that they wait for."""
-    future: concurrent.futures.Future[T] = concurrent.futures.Future()
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except BaseException as error:  # noqa: BLE001 (the task raises it)
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="quorumlock call", daemon=True).start()
-    return asyncio.wrap_future(future)

@@ -2,16 +2,16 @@
 
 import contextlib
 import math
-import os
 import threading
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from ._clock import now
+from ._clock import now, sleep
 from ._errors import HeldError, LostError, QuorumlockError
 from ._lease import Lease
-from ._transport import CALL_TIMEOUT, FAILOVER_TIME, Answer, Hedge, Json
+from ._protocol import Json
+from ._threads import try_start
+from ._transport import CALL_TIMEOUT, FAILOVER_TIME, Answer, Hedge
 
 if TYPE_CHECKING:
     from ._session import Session
@@ -28,23 +28,23 @@ class NumberedClaim:
         self.number = number
         self.in_use = False
         self.orphaned = False  # no block can release it any more
+        self.unreleased = False  # it was given up, but no thread could be started for its release
+        self.fast_lease: Lease | None = None
         self._fast = self.name.startswith("fast/")
         self._session = session
         self._transport = session.transport
         self._request = {**request, "session_id": session.id, "number": number}
-        self._fast_lease: Lease | None = None
+        self._token = ""
         self._cause = ""
 
     def end(self, cause: str) -> None:
         self._cause = self._cause or cause
-        if self._fast_lease:
-            self._fast_lease.end(cause)
+        if self.fast_lease:
+            self.fast_lease.end(cause)
 
     def loss(self) -> str:
         """Returns why the claim is over, or an empty string."""
-        if os.getpid() != self._session.pid:
-            return "it belongs to the process that forked this one"
-        return self._cause or self._session.lease.loss() or (self._fast_lease.loss() if self._fast_lease else "")
+        return self._cause or self._session.lease.loss() or (self.fast_lease.loss() if self.fast_lease else "")
 
     def _ask(self, until: float, deadline: float, check: Callable[[], None], hedge: Hedge | None = None) -> Answer:
         def request() -> Json:
@@ -74,39 +74,35 @@ class NumberedClaim:
             if not grant.get("granted"):
                 self._session.forget(self)
                 if answer.reason or now() < until:
-                    time.sleep(PAUSE)
+                    sleep(PAUSE)
                     raise LostError("the wait has ended")
                 holder, waiters = grant.get("holder", ""), grant.get("waiters", 0)
                 state = f"held by {holder!r}" if holder else "not free: a lock delay or an earlier waiter comes first"
                 raise HeldError(f"lock {self.name!r} is {state}", holder, waiters)
             if self._fast:
-                lease = Lease(answer)
+                lease = Lease(answer, self._transport.pid, self._renew)
                 if lease.expires - now() <= lease.length / 2:
-                    time.sleep(PAUSE)
+                    sleep(PAUSE)
                     continue  # too little is left for a renewal with failover
-                self._fast_lease = lease
-                self._keep_fast(lease, grant["token"])
+                self._token, self.fast_lease = grant["token"], lease
+                self._session.alarm.wake_by(lease.due)
             self.in_use = True  # before the check: Session.close ends the lease first, and then reads this
             if cause := self.loss():
                 raise LostError(cause)
             return grant
 
-    def _keep_fast(self, lease: Lease, token: str) -> None:
-        def renew(hedge: Hedge) -> Answer:
-            answer = self._ask(0, lease.expires, lease.check, hedge)
-            if not answer.body.get("granted") or answer.body["token"] != token:
-                raise LostError(self.loss() or f"its fast-tier slot was lost, or {FORCED_OUT}")
-            return answer
-
-        lease.keep(renew)
+    def _renew(self, deadline: float, hedge: Hedge) -> Answer:
+        answer = self._ask(0, deadline, lambda: None, hedge)
+        if not answer.body.get("granted") or answer.body["token"] != self._token:
+            raise LostError(self.loss() or f"its fast-tier slot was lost, or {FORCED_OUT}")
+        return answer
 
     def leave(self) -> str:
         """Ends the hold. Returns why it had been lost, or an empty string."""
-        cause = self.loss()
-        if os.getpid() != self._session.pid:
-            return cause
+        cause, lease, fast_lease = self.loss(), self._session.lease, self.fast_lease
         self.end("its block was left")
-        lease = min(self._session.lease, self._fast_lease or self._session.lease, key=lambda lease: lease.expires)
+        if fast_lease and fast_lease.expires < lease.expires:
+            lease = fast_lease
         if now() >= lease.expires:  # the hold expires too, so that its lock delay applies
             lease.end("the lease ran out")
             self._session.must_expire = True
@@ -136,20 +132,24 @@ class NumberedClaim:
         self._session.forget(self)
         return answer
 
-    def abandon(self) -> threading.Thread:
+    def abandon(self) -> threading.Thread | None:
         """Releases a claim that no block uses, in the background. It would last as long as the session."""
 
         def run() -> None:
-            while True:
-                with contextlib.suppress(QuorumlockError):
-                    self._release(CALL_TIMEOUT)
-                    return
-                if self._session.lease.loss():
-                    return
-                time.sleep(0.1)
+            while not self.try_release(CALL_TIMEOUT) and not self._session.lease.loss():
+                sleep(0.1)
 
         self.end("it was given up")
         self.in_use = self.orphaned = False
-        thread = threading.Thread(target=run, name="quorumlock release", daemon=True)
-        thread.start()
+        thread = None
+        try:
+            thread = try_start("release", run)
+        finally:  # also if a signal handler raises
+            self.unreleased = thread is None
         return thread
+
+    def try_release(self, timeout: float) -> bool:
+        with contextlib.suppress(QuorumlockError):
+            self._release(timeout)
+            return True
+        return False

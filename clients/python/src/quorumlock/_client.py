@@ -14,7 +14,9 @@ from ._clock import now
 from ._description import Lock, lock_of
 from ._errors import UnavailableError
 from ._keeper import SessionKeeper
-from ._transport import CALL_TIMEOUT, Answer, Json, Transport
+from ._protocol import Json
+from ._threads import clean_up
+from ._transport import CALL_TIMEOUT, PROBE, Answer, Transport
 
 
 class Client:
@@ -34,6 +36,7 @@ class Client:
         bearer_token: str | Callable[[], str] | None = None,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
+        self._keepers: dict[int, SessionKeeper] = {}  # by pid; the first attribute, so that pickle reports its error
         if not isinstance(replicas, Sequence) or not replicas:
             raise invalid("replicas", replicas, "must be a list of one or more URLs")
         self._urls = list(dict.fromkeys(map(_arguments.address, [replicas] if isinstance(replicas, str) else replicas)))
@@ -50,17 +53,22 @@ class Client:
         self._ttl_ms = 0 if ttl is None else _arguments.milliseconds("ttl", ttl)
         self._bearer_token = (lambda: bearer_token) if isinstance(bearer_token, str) else bearer_token
         self._ssl_context = ssl_context
-        self._current = self._new_keeper()
-
-    def _new_keeper(self) -> SessionKeeper:
-        request = {"client": self._name or f"{socket.gethostname()}/{os.getpid()}", "ttl_ms": self._ttl_ms, "numbered": True}
-        return SessionKeeper(Transport(self._urls, self._bearer_token, self._ssl_context), request)
+        self._keeper()
 
     def _keeper(self) -> SessionKeeper:
-        if self._current.pid != os.getpid():
-            self._current.check_open()
-            self._current = self._new_keeper()
-        return self._current
+        """Takes no mutex, which a fork could leave locked."""
+        pid = os.getpid()
+        if keeper := self._keepers.get(pid):
+            return keeper
+        request = {"client": self._name or f"{socket.gethostname()}/{pid}", "ttl_ms": self._ttl_ms, "numbered": True}
+        keeper = SessionKeeper(Transport(self._urls, self._bearer_token, self._ssl_context), request)
+        known = self._keepers.copy()
+        keeper.closed = any(other.closed for other in known.values())
+        keeper = self._keepers.setdefault(pid, keeper)  # all threads of a child must get the same one
+        for ancestor in known.keys() - {pid}:  # a descendant may get that pid
+            self._keepers.pop(ancestor, None)
+            known[ancestor].transport.close()
+        return keeper
 
     def lock(
         self,
@@ -112,7 +120,7 @@ class Client:
         request = {"job": _arguments.text("job", job, MAX_NAME), "planned": planned.astimezone(timezone.utc).isoformat()}
         deadline = now() + CALL_TIMEOUT
         # A lost answer loses the run, so first find a replica that has a quorum: only that one says that a session is unknown.
-        self._call("KeepAlive", {"session_id": "probe of a client"}, deadline, expect=("SESSION",))
+        self._call("KeepAlive", PROBE, deadline, expect=("SESSION",))
         answer = self._call("ClaimTick", request, deadline, patience=CALL_TIMEOUT / 3)
         claimed = answer.body.get("claimed") is True
         if answer.repeated and not claimed:
@@ -133,12 +141,16 @@ class Client:
 
         Their locks are lost at once, and freed when they are left or expire.
         """
-        if self._current.pid == os.getpid():
-            self._current.close()
-        self._current.closed = True
+        self._keeper().close()
 
     def __enter__(self) -> "Client":  # noqa: PYI034 (Self needs Python 3.11)
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    async def __aenter__(self) -> "Client":  # noqa: PYI034 (Self needs Python 3.11)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await clean_up(self.close)

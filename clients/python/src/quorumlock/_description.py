@@ -2,9 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Literal
-
-from ._transport import Json
+from typing import Any, Literal
 
 
 @dataclass(frozen=True)
@@ -31,12 +29,12 @@ class Lock:
     omitted_waiters: int
 
 
-def lock_of(fields: Json) -> Lock:
+def lock_of(fields: dict[str, Any]) -> Lock:
     holders, waiters = (tuple(map(_claim_of, fields[key])) for key in ("holders", "waiters"))
     return Lock(fields["name"], fields["limit"], holders, waiters, fields.get("omitted_holders", 0), fields.get("omitted_waiters", 0))
 
 
-def _claim_of(fields: Json) -> Claim:
+def _claim_of(fields: dict[str, Any]) -> Claim:
     whole, _, fraction = fields["since"].removesuffix("Z").partition(".")  # Python 3.10 parses neither Z nor nanoseconds
     since = datetime.fromisoformat(whole).replace(microsecond=int(fraction[:6].ljust(6, "0")), tzinfo=timezone.utc)
     mode = fields["mode"].removeprefix("MODE_").lower()

@@ -1,14 +1,16 @@
 """The current session of a process."""
 
 import math
-import os
 import threading
 from collections.abc import Callable
+from typing import NoReturn
 
 from ._clock import now
 from ._errors import ClosedError, RefusedError
+from ._protocol import Json
 from ._session import Session
-from ._transport import CALL_TIMEOUT, Json, Transport
+from ._socket import check_owner
+from ._transport import CALL_TIMEOUT, Transport
 
 
 class SessionKeeper:
@@ -16,13 +18,16 @@ class SessionKeeper:
 
     def __init__(self, transport: Transport, request: Json) -> None:
         self.transport = transport
-        self.pid = os.getpid()
         self.closed = False
         self._request = request
-        self._opening = threading.Lock()
+        self._opening = threading.RLock()  # a finalizer or a signal handler may take a lock meanwhile
         self._session: Session | None = None
 
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle a quorumlock.Client: pass the URLs of the replicas, and create a Client in each process")
+
     def check_open(self) -> None:
+        check_owner(self.transport.pid)  # another thread may have held the mutex at the fork
         if self.closed:
             raise ClosedError("the client was closed")
 
@@ -38,7 +43,11 @@ class SessionKeeper:
             if self._opening.acquire(timeout=0.1):
                 try:
                     if self._session is session:
-                        self._session = self._open(deadline, check)
+                        opened = self._open(deadline, check)
+                        if self._session is session:
+                            self._session = opened
+                        else:
+                            opened.close()
                 finally:
                     self._opening.release()
 

@@ -1,33 +1,31 @@
 """Calls of the lock service, as JSON over HTTP/1.1, with failover."""
 
-import contextlib
-import http.client
 import json
 import math
+import os
 import random
 import ssl
-import time
-from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import NamedTuple
 from urllib.parse import SplitResult
 
 from . import _arguments
-from ._clock import now
-from ._errors import DeniedError, InvalidError, QuorumlockError, RefusedError, UnavailableError
-
-Json = dict[str, Any]
+from ._clock import now, sleep
+from ._errors import DeniedError, QuorumlockError, UnavailableError
+from ._protocol import Failure, Json, decode
+from ._replica import Replica
+from ._reserve import ExhaustedError, Reserve
+from ._socket import NetworkError
 
 CALL_TIMEOUT = 15.0  # outlasts an election and the loss of a fast-tier owner, with the default options
 DEFAULT_LEASE = 7.0
 FAILOVER_TIME = DEFAULT_LEASE / 2  # for three attempts
-MAX_IDLE_CONNECTIONS = 32
-REFUSALS = ("failed_precondition", "not_found", "resource_exhausted")
+PROBE = {"session_id": "probe of a client"}  # a KeepAlive that only a replica with a quorum refuses with REASON_SESSION
+RELEASES = ("Release", "CloseSession")
 
 
-@dataclass(frozen=True)
-class Answer:
+class Answer(NamedTuple):
     body: Json
     reason: str  # of a refusal that the caller expected
     sent: float  # before the attempt that was answered
@@ -42,65 +40,13 @@ class Hedge:
     pending: list[int]  # the replicas at which their attempts are under way
 
 
-class Replica:
-    """An address and its idle connections."""
-
-    def __init__(self, url: SplitResult, ssl_context: ssl.SSLContext | None) -> None:
-        self.url = url
-        self.failure = ""  # of the latest attempt
-        self._ssl_context = ssl_context
-        self._idle: deque[http.client.HTTPConnection] = deque()
-
-    def post(self, method: str, request: Json, headers: dict[str, str], deadline: float) -> tuple[int, bytes]:
-        try:
-            connection = self._idle.pop()
-        except IndexError:
-            connection = self._new_connection(deadline)
-        try:
-            if connection.sock is None:
-                connection.connect()
-            connection.sock.settimeout(_left(deadline))
-            connection.request("POST", f"{self.url.path}/quorumlock.v1.LockService/{method}", json.dumps(request).encode(), headers)
-            with connection.getresponse() as response:
-                status, body = response.status, response.read()
-        except BaseException:
-            connection.close()
-            self.disconnect()  # the idle ones are likely to be dead too
-            raise
-        if connection.sock is not None and len(self._idle) < MAX_IDLE_CONNECTIONS:
-            self._idle.append(connection)
-        else:
-            connection.close()
-        return status, body
-
-    def _new_connection(self, deadline: float) -> http.client.HTTPConnection:
-        if self.url.scheme == "https":
-            return http.client.HTTPSConnection(self.url.netloc, timeout=_left(deadline), context=self._ssl_context)
-        return http.client.HTTPConnection(self.url.netloc, timeout=_left(deadline))
-
-    def disconnect(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self._idle.pop().close()
-
-
-def _left(deadline: float) -> float:
-    return max(deadline - now(), 0.001)  # 0 would make the socket non-blocking
-
-
-class Failure(Exception):
-    """An attempt that another replica may serve. A permanent one points to a mistake in the configuration."""
-
-    def __init__(self, message: str, permanent: type[QuorumlockError] | None = None) -> None:
-        super().__init__(message)
-        self.permanent = permanent
-
-
 class Transport:
-    """Stays with one replica until an attempt fails there."""
+    """Stays with one replica until an attempt fails there. In a forked child, its calls raise ClosedError."""
 
     def __init__(self, urls: Sequence[SplitResult], bearer_token: Callable[[], str] | None, ssl_context: ssl.SSLContext | None) -> None:
-        self._replicas = [Replica(url, ssl_context) for url in urls]
+        self.pid = os.getpid()
+        self._reserve = Reserve(min(len(urls), 5) + 1)  # a hedged renewal at each replica, and a release
+        self._replicas = [Replica(url, ssl_context, self._reserve, self.pid) for url in urls]
         self._bearer_token = bearer_token
         self._current = random.SystemRandom().randrange(len(urls))  # forked workers may share the state of the default generator
         self._closed = False
@@ -123,21 +69,29 @@ class Transport:
         repeated, timeouts, size = False, 0, len(self._replicas)
         failures: dict[int, Failure] = {}  # in this pass over the replicas
         pending = hedge.pending if hedge else []
+        allowance = self._reserve.size if hedge else int(method in RELEASES)
         while True:
             fields, sent = request(), now()
             if sent >= deadline or (hedge and sent >= hedge.until):
                 raise self.unavailable()
-            first = self._current
-            index = min((i % size for i in range(first, first + size) if i % size not in failures), key=pending.count)
+            index = self._current
+            if failures or pending:
+                index = min((i % size for i in range(index, index + size) if i % size not in failures), key=pending.count)
             replica = self._replicas[index]
+            if pending:  # the late attempt may be on a dead connection, and then the idle ones are dead too
+                replica.disconnect()
             # Two timeouts may be two frozen replicas. More mean that all are slow.
             timeout = patience * 2 ** min(timeouts // 2, 2) + min(fields.get("wait_ms", 0) / 1000, longest_wait)
             pending.append(index)
             try:
-                body, reason = self._attempt(replica, method, fields, deadline if hedge else min(sent + timeout, deadline), expect)
+                until = deadline if hedge else min(sent + timeout, deadline)
+                if method in RELEASES and not replica.verified:  # their answer is empty, so any service could give it
+                    self._probe(replica, until, allowance)
+                body, reason = self._attempt(replica, method, fields, until, expect, allowance)
             except Failure as failure:
                 failures[index], replica.failure = failure, str(failure)
-                repeated = repeated or not (failure.permanent or isinstance(failure.__cause__, ConnectionRefusedError))
+                repeated = repeated or failure.may_have_effect
+                replica.verified = replica.verified and not failure.permanent
                 timeouts += now() - sent > timeout * 0.8  # the replica's own deadline comes first
                 if self._current == index:
                     self._current = (index + 1) % size
@@ -154,24 +108,41 @@ class Transport:
             if len(permanent) > size / 2:
                 raise self.unavailable(permanent[-1])
             if len(failures) == size:
+                # Many waits that retry quickly would keep the renewals from the GIL.
+                exhausted = not allowance and isinstance(failures[index].__cause__, ExhaustedError)
                 failures.clear()
-                time.sleep(random.uniform(0.05, 0.15))
+                sleep(min(random.uniform(0.05, 0.15) * (10 if exhausted else 1), deadline - now()))
 
-    def _attempt(self, replica: Replica, method: str, fields: Json, deadline: float, expect: Container[str]) -> tuple[Json, str]:
-        left = _left(deadline) * 1000
+    def _probe(self, replica: Replica, deadline: float, allowance: int) -> None:
+        try:
+            self._attempt(replica, "KeepAlive", PROBE, deadline, ("SESSION",), allowance)
+        except Failure as failure:
+            failure.may_have_effect = False
+            raise
+
+    def _attempt(
+        self, replica: Replica, method: str, fields: Json, deadline: float, expect: Container[str], allowance: int
+    ) -> tuple[Json, str]:
+        left = max(deadline - now(), 0.001) * 1000
         early = math.ceil(left - min(left / 10, 100))  # so that the replica can still say why it failed
-        headers = {"Content-Type": "application/json", "Connect-Timeout-Ms": str(early)}
+        headers = f"Content-Type: application/json\r\nConnect-Protocol-Version: 1\r\nConnect-Timeout-Ms: {early}\r\n"
+        headers += "Accept-Encoding: identity\r\n"
         if self._bearer_token:
             try:
-                headers["Authorization"] = _arguments.bearer(self._bearer_token())
+                headers += f"Authorization: {_arguments.bearer(self._bearer_token())}\r\n"
             except Exception as error:
                 raise DeniedError(f"the bearer_token function failed: {error!r}") from error
+        connection = None
         try:
-            status, raw = replica.post(method, fields, headers, deadline)
-        except (OSError, http.client.HTTPException) as error:
-            handshake = isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL and "EOF" not in str(error)
-            raise Failure(str(error) or type(error).__name__, UnavailableError if handshake else None) from error
-        return _decode(status, raw, expect)
+            connection = replica.connection(deadline, allowance)
+            response = replica.post(connection, method, headers, json.dumps(fields), deadline)
+        except NetworkError as error:
+            cause = error.__cause__
+            handshake = isinstance(cause, ssl.SSLError) and cause.errno == ssl.SSL_ERROR_SSL and "EOF" not in str(cause)
+            raise Failure(str(error), UnavailableError if handshake else None, sent=connection is not None) from error
+        answer = decode(method, response.status, response.body, expect, replica.verified)
+        replica.verified = True
+        return answer
 
     def unavailable(self, kind: type[QuorumlockError] = UnavailableError) -> QuorumlockError:
         causes = "; ".join(f"{replica.url.geturl()}: {replica.failure}" for replica in self._replicas if replica.failure)
@@ -180,35 +151,6 @@ class Transport:
     def close(self) -> None:
         """Closes the idle connections. Releases may still follow."""
         self._closed = True
+        self._reserve.close()
         for replica in self._replicas:
             replica.disconnect()
-
-
-def _decode(status: int, raw: bytes, expect: Container[str]) -> tuple[Json, str]:
-    """Returns the body of an answer, or the reason of an expected refusal."""
-    try:
-        body = json.loads(raw)
-    except ValueError:
-        body = None
-    if not isinstance(body, dict):
-        body = {"message": raw[:200].decode(errors="replace").strip()}
-    elif status == 200:
-        return body, ""
-    detail: Json = {}
-    with contextlib.suppress(LookupError, TypeError):  # a gateway's errors have another form
-        detail = {d["type"]: d for d in body["details"]}["quorumlock.v1.Failure"]["debug"]
-    reason, code, message = detail.get("reason", "").removeprefix("REASON_"), body.get("code"), body.get("message", "")
-    if code == "invalid_argument":
-        reason = "INVALID"  # a request that cannot be decoded has no details
-    if reason in expect:
-        return {}, reason
-    if reason == "INVALID":
-        raise InvalidError(message, reason)
-    if reason == "DENIED":
-        raise DeniedError(message, reason)
-    if status in (401, 403):
-        raise Failure(f"HTTP {status}: {message}", DeniedError)
-    if code in REFUSALS and reason != "BUSY":
-        raise RefusedError(message, reason, detail.get("retryAfterMs", 0) / 1000)
-    transient = reason or status >= 500 or status in (408, 429, 499)
-    raise Failure(f"HTTP {status}: {message}", None if transient else UnavailableError)
