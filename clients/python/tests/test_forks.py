@@ -45,7 +45,9 @@ class ForkTest(ServiceTest):
             if child := os.fork():
                 forked.set()
                 statuses.append(os.waitpid(child, 0)[1])
-            elif child_raises:
+                return
+            signal.alarm(PATIENCE)  # so that a child that hangs does not outlive the test
+            if child_raises:
                 raise SystemExit
 
         def grant() -> dict[str, object]:
@@ -104,7 +106,7 @@ class GeventTest(ServiceTest):
             from gevent import monkey
             waitpid, fork = monkey.get_original("os", ["waitpid", "fork"])
             monkey.patch_all()
-            import datetime, os, sys, threading, gevent, quorumlock
+            import datetime, os, signal, sys, threading, gevent, quorumlock
             from quorumlock import _clock
 
             def use(name):
@@ -120,6 +122,7 @@ class GeventTest(ServiceTest):
                 jobs = [gevent.spawn(use, name) for name in "ab"]
                 client.describe("both have asked")
                 if (child := fork()) == 0:
+                    signal.alarm(60)
                     gevent.reinit()
                     client.claim_time("lets the wait be granted", datetime.datetime.now(datetime.timezone.utc))
                     real = _clock._read

@@ -38,6 +38,7 @@ class LeaseTest(ServiceTest):
         with self.loses("clock went back"), self.client.lock("a") as hold:
             self.suspend(-LEASE)
             self.assertRaises(LostError, hold.check)
+            self.suspend(LEASE)
 
     def test_frozen_time_module_does_not_extend_a_lease(self) -> None:
         self.script["OpenSession"] = [{"session_id": "s1", "numbered": True, "lease_ms": 500}] * 100
