@@ -1,6 +1,8 @@
 package apicheck
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,7 +48,10 @@ var (
 // nodeNames returns the exported types with their bases and members. It reads the declarations, which .ci/clients checks
 // against the code.
 func nodeNames(t *testing.T, client string) (names []string) {
-	text, err := os.ReadFile(filepath.Join(client, "index.d.ts"))
+	text, err := os.ReadFile(filepath.Join(client, "index.d.cts"))
+	if errors.Is(err, fs.ErrNotExist) { // 0652077 has only an ES module
+		text, err = os.ReadFile(filepath.Join(client, "index.d.ts"))
+	}
 	require.NoError(t, err)
 	var export string
 	for line := range strings.Lines(string(text)) {

@@ -1,2 +1,13 @@
-export { Client } from "./client.js";
-export * from "./errors.js";
+// The entry point for import. It shares its classes with require, so that instanceof works across both.
+
+export {
+  Client,
+  ClosedError,
+  DeniedError,
+  HeldError,
+  InvalidError,
+  LostError,
+  QuorumlockError,
+  RefusedError,
+  UnavailableError,
+} from "./index.cjs";

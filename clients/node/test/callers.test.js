@@ -1,12 +1,13 @@
 // Tasks and the life of the process.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { getEventListeners } from "node:events";
+import { spawn } from "node:child_process";
+import { getEventListeners, once } from "node:events";
+import { createRequire } from "node:module";
 import { test } from "node:test";
-import { promisify } from "node:util";
-import { ClosedError } from "quorumlock";
-import { GRANT, NO_SESSION, serve } from "./service.js";
+import "./clock.cjs";
+import * as imported from "quorumlock";
+import { GRANT, HERE, never, NO_SESSION, node, serve } from "./service.js";
 
 test("tasks share a session, and no number", async (t) => {
   const { sent, use } = await serve(t);
@@ -30,8 +31,8 @@ test("an aborted wait releases its claim", async (t) => {
 
 test("close ends a wait", async (t) => {
   const { client, script, called, use } = await serve(t);
-  script.Acquire = [() => new Promise(() => {})];
-  const ended = assert.rejects(use(), ClosedError);
+  script.Acquire = [never];
+  const ended = assert.rejects(use(), imported.ClosedError);
   await called("Acquire");
   await Promise.all([client.close(), ended]);
 });
@@ -46,6 +47,50 @@ test("a hold keeps the process alive, and an open client does not", async (t) =>
     const client = new Client(process.argv[1]);
     await client.lock("a", ({ signal }) => once(signal, "abort")).catch((error) => console.log(error.name));
     await client.lock("a", () => console.log("granted"));`;
-  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program, url], { signal: t.signal });
-  assert.equal(stdout, "LostError\ngranted\n");
+  assert.equal(await node(t, ["--input-type=module", "-e", program, url]), "LostError\ngranted\n");
+});
+
+test("waits share one listener on a signal", async (t) => {
+  const { script, called, use } = await serve(t);
+  const [controller, reason] = [new AbortController(), new imported.LostError("of another lock")];
+  const { signal } = controller;
+  script.Acquire = Array(20).fill(never);
+  const aborted = Array.from({ length: 20 }, () => assert.rejects(use("a", { signal }), reason));
+  await called("Acquire", 20);
+  await use("b", { signal }); // its end must not unsubscribe the others
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  controller.abort(reason);
+  await Promise.all(aborted);
+  assert.deepEqual(getEventListeners(signal, "abort"), []);
+});
+
+test("a hold is a plain object", async (t) => {
+  const { client } = await serve(t);
+  await client.lock("a", (hold) => {
+    assert.deepEqual(Object.keys(hold), ["name", "token", "slots", "signal", "check"]);
+    assert.equal({ ...hold }.signal, hold.signal);
+  });
+});
+
+test("a hold that nothing refers to is still renewed", async (t) => {
+  const { url, sent, called } = await serve(t);
+  const program = `
+    const { suspend } = require("./clock.cjs");
+    const { Client } = require("quorumlock");
+    new Client(process.argv[1]).lock("fast/a", () => {
+      setImmediate(() => suspend(${GRANT.lease_ms / 2}, gc()));
+      return new Promise(() => {});
+    });
+    process.stdin.on("end", () => process.exit()).resume().unref();`;
+  const child = spawn(process.execPath, ["--expose-gc", "-e", program, url], { cwd: HERE, stdio: ["pipe", "inherit", "inherit"] });
+  const exited = once(child, "exit");
+  const renewed = Promise.all([called("KeepAlive"), called("Acquire", 2)]);
+  assert.equal(await Promise.race([renewed.then(() => "renewed"), exited]), "renewed");
+  child.stdin.end();
+  await exited;
+  assert.deepEqual(sent("Release"), []);
+});
+
+test("import and require have the same classes", () => {
+  assert.deepEqual({ ...imported }, createRequire(import.meta.url)("quorumlock"));
 });

@@ -1,4 +1,4 @@
-// tsc fails here if the sources differ from what index.d.ts declares.
+// tsc fails here if the sources differ from what index.d.cts declares.
 
 import * as sources from "../src/index.js";
 

@@ -2,8 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { suspend } from "./clock.cjs";
 import { Client } from "quorumlock";
-import { HANG_UP, NO_SESSION, refusal, serve, suspend } from "./service.js";
+import { failure, GRANT, HANG_UP, NO_SESSION, NOT_GRANTED, refusal, serve } from "./service.js";
+
+/** One of each wire type. */
+const UNKNOWN_FIELDS = [0x18, 0x80, 1, 0x21, ...Array(8).fill(8), 0x2a, 2, 8, 1, 0x35, 8, 8, 8, 8];
 
 test("bad arguments send nothing", async (t) => {
   const { client, url, calls, use } = await serve(t);
@@ -31,6 +35,8 @@ test("bad arguments send nothing", async (t) => {
     [/lone surrogates/, () => use("\ud800")],
     [/work .*: must be the function/, () => client.lock("a", { timeout: 5 })],
     [/precede the function/, () => client.lock("a", () => {}, { timeout: 5 })],
+    [/work \[GeneratorFunction.*after the release/, () => client.lock("a", function* () {})],
+    [/work \[AsyncGeneratorFunction.*after the release/, () => client.lock("a", {}, async function* () {})],
     [/must be a valid Date/, () => client.claimTime("job", Date.now())],
   ]) {
     await assert.rejects(async () => call(), { name: "InvalidError", message });
@@ -42,13 +48,18 @@ test("refusals", async (t) => {
   const { script, url, use } = await serve(t);
   for (const [answer, error] of [
     [
-      { holder: "other", waiters: 2 },
+      { ...NOT_GRANTED, holder: "other", waiters: 2 },
       { name: "HeldError", message: /held by "other"/, holder: "other", waiters: 2 },
     ],
     [refusal(400, "invalid_argument", "INVALID"), { name: "InvalidError", message: "the cause", reason: "INVALID" }],
     [refusal(403, "permission_denied", "DENIED"), { name: "DeniedError", message: "the cause", reason: "DENIED" }],
     [refusal(400, "failed_precondition", "MODE"), { name: "RefusedError", message: "the cause", reason: "MODE" }],
-    [refusal(429, "resource_exhausted", "QUOTA", { retryAfterMs: 1500 }), { name: "RefusedError", retryAfter: 1500 }],
+    [failure(429, "resource_exhausted", [8, 6, 16, 0xdc, 0x0b]), { name: "RefusedError", reason: "QUOTA", retryAfter: 1500 }],
+    [failure(400, "failed_precondition", [8, 4], { reason: "REASON_JOBS" }), { name: "RefusedError", reason: "MODE" }],
+    [failure(400, "failed_precondition", [8, 99]), { name: "RefusedError", reason: "" }],
+    [failure(400, "failed_precondition", [...UNKNOWN_FIELDS, 8, 4]), { name: "RefusedError", reason: "MODE" }],
+    [failure(400, "failed_precondition", [8, 0x84]), { name: "UnavailableError", message: /HTTP 400/ }],
+    [[404, { code: "not_found", message: "no such route" }], { name: "UnavailableError", message: /HTTP 404: no such route/ }],
     [[401, { details: "expired" }], { name: "DeniedError", message: /HTTP 401/ }],
     [[404, "404 page not found"], { name: "UnavailableError", message: new RegExp(`${url}/0: HTTP 404`) }],
     [[200, "<html>"], { name: "UnavailableError", message: /HTTP 200: <html>/ }],
@@ -61,7 +72,7 @@ test("refusals", async (t) => {
 test("transient failures keep the number", async (t) => {
   const { script, sent, use } = await serve(t);
   const [busy, ended] = [refusal(429, "resource_exhausted", "BUSY"), refusal(400, "failed_precondition", "CLAIM_ENDED")];
-  script.Acquire = [HANG_UP, [502, "bad gateway"], busy, { waiting: true }, ended];
+  script.Acquire = [HANG_UP, [502, "bad gateway"], busy, { ...NOT_GRANTED, waiting: true }, ended];
   await use();
   assert.deepEqual(sent("Acquire"), [1, 1, 1, 1, 1, 2]);
 });
@@ -98,7 +109,7 @@ test("the bearer token rotates", async (t) => {
   const { client, calls } = await serve(t, { bearerToken: () => tokens.at(-1) });
   await client.lock("a", () => tokens.push("second"));
   assert.deepEqual(
-    calls.map((call) => call.authorization),
+    calls.map((call) => call.headers.authorization),
     ["Bearer first", "Bearer first", "Bearer second"],
   );
   tokens.push(undefined);
@@ -114,4 +125,50 @@ test("a run whose answer was lost", async (t) => {
   assert.equal(await client.claimTime("job", planned), true);
   await assert.rejects(client.claimTime("job", planned), { name: "UnavailableError", message: /answer was lost/ });
   assert.deepEqual(new Set(sent("ClaimTick", "planned")), new Set(["2026-12-21T00:00:00.000Z"]));
+});
+
+test("work that returns a generator is refused, and its lock released", async (t) => {
+  const { client, sent } = await serve(t);
+  for (const rows of [function* () {}, async function* () {}]) {
+    await assert.rejects(
+      client.lock("a", async () => rows()),
+      { name: "InvalidError", message: /result of work .*after the release/ },
+    );
+  }
+  assert.deepEqual(sent("Release"), [1, 2]);
+});
+
+test("the JSON of another service is no answer", async (t) => {
+  for (const foreign of [{}, { status: "ok" }, { granted: true, lock: {}, claimed: "no", lease_ms: "soon" }]) {
+    const { client, script, sent, use } = await serve(t, { replicas: 3 });
+    const lock = { limit: 3, holders: [], waiters: [] };
+    Object.assign(script, { OpenSession: [foreign], Acquire: [foreign], Describe: [foreign, { lock }], KeepAlive: [foreign, NO_SESSION] });
+    script.ClaimTick = [foreign, { claimed: true }];
+    assert.equal(await client.claimTime("job", new Date(0)), true);
+    assert.equal((await client.describe("a")).limit, 3);
+    await use("a", { timeout: 0 });
+    for (const method of ["OpenSession", "Acquire", "Describe", "ClaimTick"])
+      assert.equal(new Set(sent(method, "replica")).size, 2, method);
+  }
+});
+
+test("the JSON of another service is no release", async (t) => {
+  for (const foreign of [{}, { status: "ok" }]) {
+    const { script, sent, use } = await serve(t, { replicas: 3 });
+    script.Release = [HANG_UP, foreign];
+    script.KeepAlive = "status" in foreign ? [] : [foreign];
+    await use();
+    assert.equal(new Set(sent("Release", "replica")).size, 3);
+  }
+});
+
+test("the JSON of another service is no renewal", async (t) => {
+  const { client, script, called } = await serve(t, { replicas: 3 });
+  script.Acquire = [GRANT, { status: "ok" }];
+  script.KeepAlive = [{ status: "ok" }];
+  await client.lock("fast/a", async ({ check }) => {
+    suspend(GRANT.lease_ms / 2);
+    await Promise.all([called("Acquire", 3), called("KeepAlive", 2)]);
+    check();
+  });
 });

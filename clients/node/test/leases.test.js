@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { suspend } from "./clock.cjs";
 import { ClosedError, LostError } from "quorumlock";
-import { GRANT, HANG_UP, LEASE, NO_SESSION, NOT_HELD, refusal, serve, suspend, TOKEN } from "./service.js";
+import { GRANT, HANG_UP, LEASE, never, NO_SESSION, NOT_HELD, refusal, serve, TOKEN } from "./service.js";
 
 const DENIED = refusal(403, "permission_denied", "DENIED");
 /** The release of the unknown claim shows that the client has read this answer. */
@@ -69,7 +70,7 @@ test("a lease counts from before the request", async (t) => {
 
 test("a late renewal stays open while others begin", async (t) => {
   const { client, script, sent, called } = await serve(t, { replicas: 5 });
-  script.KeepAlive = [() => called("KeepAlive", 4).then(() => RENEWED), ...Array(1000).fill(() => new Promise(() => {}))];
+  script.KeepAlive = [() => called("KeepAlive", 4).then(() => RENEWED), ...Array(1000).fill(never)];
   await client.lock("a", async ({ check }) => {
     suspend(LEASE * 0.2);
     for (const count of [1, 2, 3, 4]) await suspend(LEASE * 0.15, called("KeepAlive", count));

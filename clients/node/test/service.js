@@ -1,9 +1,12 @@
-// A scripted lock service and a clock to move, for orders of events that real replicas seldom produce.
+// A scripted lock service, for orders of events that real replicas seldom produce.
 
+import { execFile } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import http from "node:http";
-import os from "node:os";
 import { json } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import "./clock.cjs";
 import { Client } from "quorumlock";
 
 /** It ends only when a test moves the clock. */
@@ -11,23 +14,20 @@ export const LEASE = 600_000;
 export const TOKEN = 2n ** 63n + 1n;
 export const GRANT = { granted: true, token: String(TOKEN), lease_ms: LEASE };
 export const HANG_UP = Symbol();
+export const HERE = fileURLToPath(new URL(".", import.meta.url));
+export const NOT_GRANTED = { granted: false };
+export const never = () => new Promise(() => {});
 
-export const refusal = (status, code, reason, debug) => [
-  status,
-  { code, message: "the cause", details: [{ type: "quorumlock.v1.Failure", debug: { reason: `REASON_${reason}`, ...debug } }] },
-];
+const REASONS = { INVALID: 1, SESSION: 2, NOT_HELD: 3, MODE: 4, QUOTA: 6, BUSY: 7, NO_QUORUM: 8, DENIED: 10, CLAIM_ENDED: 13 };
+
+/** An error whose detail has these protobuf bytes, in base64 without padding. */
+export function failure(status, code, bytes, debug) {
+  const value = Buffer.from(bytes).toString("base64").replaceAll("=", "");
+  return [status, { code, message: "the cause", details: [{ type: "quorumlock.v1.Failure", value, debug }] }];
+}
+export const refusal = (status, code, reason) => failure(status, code, [8, REASONS[reason]]);
 export const NO_SESSION = refusal(404, "not_found", "SESSION");
 export const NOT_HELD = refusal(400, "failed_precondition", "NOT_HELD");
-
-let suspended = 0;
-const { uptime } = os;
-os.uptime = () => uptime() + suspended / 1000;
-
-/** Moves the uptime, by more than its resolution beyond the given time, and returns then. */
-export function suspend(milliseconds, then) {
-  suspended += milliseconds + 20;
-  return then;
-}
 
 /** script[method] lists the next answers, or functions that return them. After those, every call succeeds. */
 export async function serve(t, { replicas = 1, ...options } = {}) {
@@ -35,17 +35,20 @@ export async function serve(t, { replicas = 1, ...options } = {}) {
   const sent = (method, field = "number") => calls.filter((call) => call.method === method).map((call) => call[field]);
   const server = http.createServer(async (request, response) => {
     const method = request.url.split("/").at(-1);
-    calls.push({
+    const call = {
       method,
       replica: request.url.split("/")[1],
-      authorization: request.headers.authorization,
+      headers: request.headers,
+      socket: request.socket,
       ...(await json(request).catch(() => {})),
-    });
+    };
+    calls.push(call);
     const session = { session_id: `s${sent("OpenSession").length}`, numbered: true, lease_ms: LEASE };
     let answer = script[method]?.shift() ?? { OpenSession: session, KeepAlive: { lease_ms: LEASE }, Acquire: GRANT }[method] ?? {};
     events.emit("call");
-    if (typeof answer === "function") answer = await answer();
+    if (typeof answer === "function") answer = await answer(call);
     if (answer === HANG_UP) return response.destroy();
+    if (answer === undefined) return; // the script has written to the socket
     const [status, body] = Array.isArray(answer) ? answer : [200, answer];
     response.writeHead(status).end(typeof body === "string" ? body : JSON.stringify(body));
   });
@@ -65,4 +68,9 @@ export async function serve(t, { replicas = 1, ...options } = {}) {
   };
   const use = (name = "a", options = {}) => client.lock(name, options, (hold) => hold);
   return { client, url, script, calls, sent, called, use };
+}
+
+/** Runs Node with the arguments, and returns its output. */
+export async function node(t, args, options) {
+  return (await promisify(execFile)(process.execPath, args, { cwd: HERE, signal: t.signal, ...options })).stdout;
 }

@@ -1,21 +1,24 @@
 // A numbered session.
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { NumberedClaim, FORCED_OUT, SESSION_ENDED } from "./claim.js";
-import { now } from "./clock.js";
-import { LostError } from "./errors.js";
-import { Lease } from "./lease.js";
-import { FAILOVER_TIME } from "./transport.js";
+"use strict";
 
-/** @import { Answer, Hedge, Json, Transport } from "./transport.js" */
+const { Cancellation } = require("./cancellation.cjs");
+const { NumberedClaim, FORCED_OUT, SESSION_ENDED } = require("./claim.cjs");
+const { now, nowAtLeast } = require("./clock.cjs");
+const { LostError } = require("./errors.cjs");
+const { Lease } = require("./lease.cjs");
+const { sleep } = require("./timer.cjs");
+const { FAILOVER_TIME } = require("./transport.cjs");
+
+/** @import { Answer, Hedge, Json, Transport } from "./transport.cjs" */
 
 /** Renews itself until it is lost, closed, or has been idle for a lease. */
-export class Session {
+class Session {
   /** Closing it would skip the lock delay of a lost hold. */
   mustExpire = false;
   /** @type {Map<number, NumberedClaim>} */
   #claims = new Map();
-  #ended = new AbortController();
+  #ended = new Cancellation();
   #lastNumber = 0;
   #used = now();
 
@@ -26,7 +29,7 @@ export class Session {
     this.id = opened.body.session_id;
     this.lease = new Lease(opened, (cause) => {
       this.#claims.forEach((claim) => claim.end(cause));
-      this.#ended.abort(new LostError(cause)); // a renewal that is still connecting would keep the process alive
+      this.#ended.cancel(() => new LostError(cause)); // a renewal that is still connecting would keep the process alive
     });
     this.patience = transport.patience(this.lease.length);
     this.lease.keep((hedge) => this.#renew(hedge));
@@ -42,7 +45,7 @@ export class Session {
   /** @param {NumberedClaim} claim */
   forget(claim) {
     this.#claims.delete(claim.number);
-    this.#used = now();
+    this.#used = nowAtLeast();
   }
 
   /** @param {Hedge} hedge */
@@ -57,7 +60,7 @@ export class Session {
       deadline: lease.expires,
       patience,
       hedge,
-      signal: this.#ended.signal,
+      cancellation: this.#ended,
       expect: ["SESSION"],
     });
     if (answer.reason) throw new LostError(SESSION_ENDED);
@@ -81,3 +84,5 @@ export class Session {
     await this.transport.call("CloseSession", () => ({ session_id: this.id }), options).catch(() => {}); // it expires instead
   }
 }
+
+module.exports = { Session };

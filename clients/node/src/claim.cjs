@@ -1,31 +1,35 @@
 // One wait for a lock, and the hold that it becomes.
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { now, POLL } from "./clock.js";
-import { HeldError, LostError } from "./errors.js";
-import { Lease } from "./lease.js";
-import { CALL_TIMEOUT, FAILOVER_TIME } from "./transport.js";
+"use strict";
 
-/** @import { Session } from "./session.js" */
-/** @import { Answer, Hedge, Json } from "./transport.js" */
+const { Cancellation } = require("./cancellation.cjs");
+const { now, nowAtLeast } = require("./clock.cjs");
+const { HeldError, LostError } = require("./errors.cjs");
+const { Lease } = require("./lease.cjs");
+const { POLL, sleep, Timer } = require("./timer.cjs");
+const { CALL_TIMEOUT, FAILOVER_TIME } = require("./transport.cjs");
+const { EVICTED, waits } = require("./waits.cjs");
 
-export const SESSION_ENDED = "the cluster no longer has the session: it expired, an operator closed it, or the cluster was re-created";
-export const FORCED_OUT = "an operator released it by force";
+/** @import { Session } from "./session.cjs" */
+/** @import { Answer, Hedge, Json } from "./transport.cjs" */
+
+const SESSION_ENDED = "the cluster no longer has the session: it expired, an operator closed it, or the cluster was re-created";
+const FORCED_OUT = "an operator released it by force";
 /** Before asking again after an answer that was of no use. */
 const PAUSE = 20;
 /** Each repeat of Acquire counts anew. */
 const MAX_WAIT = 3_600_000;
 
-export class NumberedClaim {
+class NumberedClaim {
   inUse = false;
+  ended = new Cancellation();
   #session;
   #request;
   #fast;
-  #ended = new AbortController();
   #cause = "";
   /** @type {Lease | undefined} */
   #fastLease;
-  /** @type {NodeJS.Timeout | undefined} */
+  /** @type {Timer | undefined} */
   #watchdog;
 
   /** @param {Session} session @param {Json} request @param {number} number */
@@ -33,24 +37,23 @@ export class NumberedClaim {
     /** @type {string} */
     this.name = request.name;
     this.number = number;
-    this.signal = this.#ended.signal;
     this.#fast = this.name.startsWith("fast/");
     this.#session = session;
-    this.#request = { ...request, session_id: session.id, number };
+    this.#request = Object.assign({ session_id: session.id, number, wait_ms: 0 }, request);
   }
 
   /** @param {string} cause */
   end(cause) {
     if (this.#cause) return;
     this.#cause = cause;
-    clearTimeout(this.#watchdog);
+    this.#watchdog?.cancel();
     this.#fastLease?.end(cause);
-    this.#ended.abort(this.lost(cause));
+    this.ended.cancel(() => this.lost(cause));
   }
 
   /** Returns why the claim is over, or an empty string. */
-  loss() {
-    const cause = this.#cause || this.#session.lease.loss() || this.#fastLease?.loss();
+  loss(at = now()) {
+    const cause = this.#cause || this.#session.lease.loss(at) || this.#fastLease?.loss(at);
     if (cause) this.end(cause);
     return this.#cause;
   }
@@ -60,8 +63,8 @@ export class NumberedClaim {
     return new LostError(`lock ${JSON.stringify(this.name)} is lost: ${cause}`, options);
   }
 
-  check() {
-    if (this.loss()) throw this.signal.reason;
+  check(at = now()) {
+    if (this.loss(at)) throw this.ended.reason;
   }
 
   #shorterLease() {
@@ -70,29 +73,47 @@ export class NumberedClaim {
   }
 
   /** Aborts the signal when the lease runs out, whatever a renewal is doing. Its timer also keeps the process alive. */
-  #watch() {
-    if (this.loss()) return;
-    const { expires } = this.#shorterLease();
-    this.#watchdog = setTimeout(() => this.#watch(), Math.min(Math.max(expires - now(), 1), POLL));
+  #watch(at = now()) {
+    if (this.loss(at)) return;
+    this.#watchdog = new Timer(Math.min(this.#shorterLease().expires - at, POLL), () => this.#watch());
   }
 
-  /** @param {number} until @param {number} deadline @param {Hedge} [hedge] */
-  async #ask(until, deadline, hedge) {
+  /** @param {number} until @param {number} deadline @param {Cancellation} cancellation @param {Hedge} [hedge] */
+  async #ask(until, deadline, cancellation, hedge) {
     const request = () => {
-      this.check();
-      return { ...this.#request, wait_ms: Math.ceil(Math.min(Math.max(until - now(), 0), MAX_WAIT)) };
+      const at = nowAtLeast();
+      this.check(at);
+      return { ...this.#request, wait_ms: Math.ceil(Math.min(Math.max(until - at, 0), MAX_WAIT)) };
     };
     const { transport, patience } = this.#session;
     const answer = await transport.call("Acquire", request, {
       deadline,
       patience,
       hedge,
-      signal: this.signal,
+      cancellation,
       expect: ["SESSION", "CLAIM_ENDED"],
       longestWait: this.#session.lease.length / 0.7 / 4, // a quarter of the TTL
     });
     this.#notice(answer);
     return answer;
+  }
+
+  /**
+   * Asks once the limit on waiting calls allows it. Returns nothing if the call had to give up its connection.
+   * @param {number} until @param {number} deadline
+   */
+  async #wait(until, deadline) {
+    const call = new Cancellation();
+    const unfollow = call.follow(this.ended);
+    try {
+      await waits.enter(call, until - nowAtLeast());
+      return await this.#ask(until, deadline, call);
+    } catch (error) {
+      if (error !== EVICTED) throw error;
+    } finally {
+      unfollow();
+      waits.leave(call);
+    }
   }
 
   /** @param {Answer} answer */
@@ -109,28 +130,32 @@ export class NumberedClaim {
    */
   async acquire(until, deadline) {
     for (;;) {
-      const answer = await this.#ask(until, deadline);
-      const { waiting, granted, token, holder = "", waiters = 0, lease_ms: length } = answer.body;
-      if (waiting) continue;
+      const answer = await this.#wait(until, deadline);
+      const at = now();
+      if (!answer || answer.body.waiting) continue;
+      const { granted, token, holder = "", waiters = 0, lease_ms: length } = answer.body;
       if (!granted) {
         this.#session.forget(this);
-        if (answer.reason || now() < until) throw await sleep(PAUSE, new LostError("the wait has ended"));
+        if (answer.reason || at < until) {
+          await sleep(PAUSE);
+          throw new LostError("the wait has ended");
+        }
         const state = holder ? `held by ${JSON.stringify(holder)}` : "not free: a lock delay or an earlier waiter comes first";
         throw Object.assign(new HeldError(`lock ${JSON.stringify(this.name)} is ${state}`), {
           holder,
           waiters,
         });
       }
-      this.check();
+      this.check(at);
       if (this.#fast) {
-        if (!(now() - answer.sent < length / 2)) {
+        if (!(at - answer.sent < length / 2)) {
           await sleep(PAUSE);
           continue; // too little is left for a renewal with failover
         }
         this.#keepFast(new Lease(answer, (cause) => this.end(cause)), token);
       }
       this.inUse = true;
-      this.#watch();
+      this.#watch(at);
       return answer.body;
     }
   }
@@ -139,7 +164,7 @@ export class NumberedClaim {
   #keepFast(lease, token) {
     this.#fastLease = lease;
     lease.keep(async (hedge) => {
-      const answer = await this.#ask(0, lease.expires, hedge);
+      const answer = await this.#ask(0, lease.expires, this.ended, hedge);
       if (!answer.body.granted || answer.body.token !== token) throw new LostError(`its fast-tier slot was lost, or ${FORCED_OUT}`);
       return answer;
     });
@@ -147,9 +172,10 @@ export class NumberedClaim {
 
   /** Ends the hold. Returns why it had been lost, or an empty string. */
   async leave() {
-    const cause = this.loss();
+    const at = now();
+    const cause = this.loss(at);
     const lease = this.#shorterLease();
-    const expired = now() >= lease.expires;
+    const expired = at >= lease.expires;
     this.end(expired ? "the lease ran out" : "its work has returned");
     if (expired) {
       // The hold expires too, so that its lock delay applies.
@@ -166,9 +192,10 @@ export class NumberedClaim {
   /** @param {number} timeout */
   async #release(timeout) {
     const { id, lease, transport, patience } = this.#session;
-    const [begun, deadline] = [now(), now() + timeout];
+    const begun = nowAtLeast();
+    const deadline = begun + timeout;
     const request = () => {
-      if (now() - begun > FAILOVER_TIME) lease.check(); // the claim expires with its session
+      if (nowAtLeast() - begun > FAILOVER_TIME) lease.check(); // the claim expires with its session
       return { session_id: id, name: this.name, number: this.number };
     };
     const answer = await transport.call("Release", request, { deadline, patience, expect: ["SESSION", "NOT_HELD", "INVALID"] });
@@ -181,6 +208,8 @@ export class NumberedClaim {
   async abandon() {
     this.end("it was given up");
     this.inUse = false;
-    await this.#release(CALL_TIMEOUT).catch(() => setTimeout(() => this.#session.lease.loss() || this.abandon(), 100).unref());
+    await this.#release(CALL_TIMEOUT).catch(() => new Timer(100, () => this.#session.lease.loss() || this.abandon(), { ref: false }));
   }
 }
+
+module.exports = { SESSION_ENDED, FORCED_OUT, NumberedClaim };

@@ -1,19 +1,24 @@
 // Leases and their renewal. docs/design/clients.md has the safety argument.
 
-import { now, POLL } from "./clock.js";
-import { LostError } from "./errors.js";
+"use strict";
 
-/** @import { Answer, Hedge } from "./transport.js" */
+const { now, nowAtLeast } = require("./clock.cjs");
+const { LostError } = require("./errors.cjs");
+const { POLL, Timer } = require("./timer.cjs");
+
+/** @import { Answer, Hedge } from "./transport.cjs" */
+
+const UNEXPLAINED = "no renewal was answered in time, the process or its event loop was paused, or the clock went back";
 
 /** For how long a session or a fast lock may be relied on. Once it is over, no renewal revives it. */
-export class Lease {
+class Lease {
   expires = -Infinity;
   length = 0;
   #due = -Infinity;
   #cause = "";
   /** Of the renewal under way. */
   #failure = "";
-  /** @type {NodeJS.Timeout | undefined} */
+  /** @type {Timer | undefined} */
   #timer;
   #onEnd;
 
@@ -39,15 +44,13 @@ export class Lease {
   end(cause) {
     if (this.#cause) return;
     this.#cause = cause;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#onEnd(cause);
   }
 
   /** Returns why the lease is over, or an empty string. */
-  loss() {
-    if (now() >= this.expires) {
-      this.end(`the lease ran out (${this.#failure || "no renewal was answered in time, or the process or its event loop was paused"})`);
-    }
+  loss(at = now()) {
+    if (at >= this.expires) this.end(`the lease ran out (${this.#failure || UNEXPLAINED})`);
     return this.#cause;
   }
 
@@ -75,10 +78,12 @@ export class Lease {
         else this.#failure = /** @type {Error} */ (error).message;
       }
     };
-    const step = () => {
-      if (now() >= Math.max(this.#due, earliest)) attempt();
-      if (!this.loss()) this.#timer = setTimeout(step, Math.min(Math.max(this.#due - now(), earliest - now(), 1), POLL)).unref();
+    const step = (at = now()) => {
+      if (at >= Math.max(this.#due, earliest)) attempt();
+      if (!this.loss(at)) this.#timer = new Timer(Math.min(Math.max(this.#due, earliest) - at, POLL), step, { ref: false });
     };
-    step();
+    step(nowAtLeast());
   }
 }
+
+module.exports = { Lease };

@@ -1,18 +1,21 @@
 // Checks of arguments. The replicas check the limits that depend on them.
 
-import { Buffer } from "node:buffer";
-import { inspect } from "node:util";
-import { InvalidError } from "./errors.js";
+"use strict";
+
+const { Buffer, util } = require("./builtins.cjs");
+const { InvalidError } = require("./errors.cjs");
 
 const UINT32_MAX = 2 ** 32 - 1;
 /** In bytes. */
-export const [MAX_NAME, MAX_CLIENT, MAX_VALUE] = [512, 256, 1024];
+const MAX_NAME = 512;
+const MAX_CLIENT = 256;
+const MAX_VALUE = 1024;
 
 /** @type {(what: string, value: unknown, rule: string) => InvalidError} */
-export const invalid = (what, value, rule) => new InvalidError(`invalid ${what} ${inspect(value, { depth: -1 }).slice(0, 80)}: ${rule}`);
+const invalid = (what, value, rule) => new InvalidError(`invalid ${what} ${util.inspect(value, { depth: -1 }).slice(0, 80)}: ${rule}`);
 
 /** @param {string} what @param {unknown} value @param {number} maxBytes */
-export function text(what, value, maxBytes) {
+function text(what, value, maxBytes) {
   if (typeof value !== "string" || /\p{Surrogate}/u.test(value) || Buffer.byteLength(value) > maxBytes) {
     throw invalid(what, value, `must be a string of at most ${maxBytes} bytes of UTF-8, without lone surrogates`);
   }
@@ -20,7 +23,7 @@ export function text(what, value, maxBytes) {
 }
 
 /** @param {string} what @param {unknown} value */
-export function count(what, value) {
+function count(what, value) {
   if (typeof value !== "number" || !Number.isInteger(value) || value < 1 || value > UINT32_MAX) {
     throw invalid(what, value, "must be an integer from 1 to 2**32 - 1");
   }
@@ -28,7 +31,7 @@ export function count(what, value) {
 }
 
 /** @param {string} what @param {unknown} value */
-export function milliseconds(what, value, max = UINT32_MAX) {
+function milliseconds(what, value, max = UINT32_MAX) {
   if (typeof value !== "number" || !(value >= 0)) throw invalid(what, value, "must be a number of milliseconds, 0 or more");
   if (value > max) throw invalid(what, value, "must be less than 49 days, in milliseconds");
   return Math.ceil(value);
@@ -38,14 +41,14 @@ export function milliseconds(what, value, max = UINT32_MAX) {
  * Refuses unknown options: a misspelled `timeout` would wait forever.
  * @param {unknown} options @param {string[]} names
  */
-export function knownOptions(options, names) {
+function knownOptions(options, names) {
   if (typeof options !== "object" || options === null) throw invalid("options", options, "must be an object");
   const unknown = Object.keys(options).find((key) => !names.includes(key));
   if (unknown !== undefined) throw invalid("option", unknown, `must be one of ${names.join(", ")}`);
 }
 
 /** @param {unknown} token */
-export function bearer(token) {
+function bearer(token) {
   if (typeof token !== "string" || !/^[!-~]+$/.test(token.trim())) {
     throw new InvalidError(
       "invalid bearerToken: must be visible ASCII without a 'Bearer ' prefix, as a string or from a synchronous function",
@@ -55,7 +58,7 @@ export function bearer(token) {
 }
 
 /** @param {unknown} value */
-export function address(value) {
+function address(value) {
   const given = typeof value === "string" ? value.trim() : "";
   if (given.includes("@")) throw new InvalidError("invalid replica: the URL must have no user or password: use bearerToken");
   if (!/^https?:\/\/[^\s?#,]+$/i.test(given) || !URL.canParse(given)) {
@@ -63,3 +66,5 @@ export function address(value) {
   }
   return new URL(given).href.replace(/\/+$/, "");
 }
+
+module.exports = { MAX_NAME, MAX_CLIENT, MAX_VALUE, invalid, text, count, milliseconds, knownOptions, bearer, address };

@@ -1,23 +1,30 @@
-// The client. index.d.ts documents it.
+// The client. index.d.cts documents it.
 
-import { setMaxListeners } from "node:events";
-import os from "node:os";
-import { createSecureContext } from "node:tls";
-import { isDate } from "node:util/types";
-import { address, bearer, count, invalid, knownOptions, MAX_CLIENT, MAX_NAME, MAX_VALUE, milliseconds, text } from "./arguments.js";
-import { now } from "./clock.js";
-import { ClosedError, InvalidError, UnavailableError } from "./errors.js";
-import { SessionKeeper } from "./keeper.js";
-import { CALL_TIMEOUT, Transport } from "./transport.js";
+"use strict";
 
-/** @import * as api from "../index.js" */
-/** @import { CallOptions, Json } from "./transport.js" */
+const { address, bearer, count, invalid, knownOptions, MAX_CLIENT, MAX_NAME, MAX_VALUE, milliseconds, text } = require("./arguments.cjs");
+const {
+  os,
+  tls: { createSecureContext },
+  util,
+} = require("./builtins.cjs");
+const { Cancellation, onAbort } = require("./cancellation.cjs");
+const { now, nowAtLeast } = require("./clock.cjs");
+const { ClosedError, InvalidError, UnavailableError } = require("./errors.cjs");
+const { SessionKeeper } = require("./keeper.cjs");
+const { CALL_TIMEOUT, PROBE, Transport } = require("./transport.cjs");
+
+/** @import * as api from "../index.cjs" */
+/** @import { NumberedClaim } from "./claim.cjs" */
+/** @import { CallOptions, Json } from "./transport.cjs" */
 /** @template T @typedef {(hold: api.Hold) => T | Promise<T>} Work */
 
-export class Client {
+const NO_GENERATOR = "a generator would run after the release: iterate over it inside the function";
+
+class Client {
   #transport;
   #keeper;
-  #closed = new AbortController();
+  #closed = new Cancellation();
   /** @type {Promise<void> | undefined} */
   #closing;
 
@@ -32,7 +39,6 @@ export class Client {
     this.#transport = new Transport(urls, typeof bearerToken === "string" ? () => bearerToken : bearerToken, tlsOptions(tls, urls));
     const client = text("name", name ?? "", MAX_CLIENT) || `${os.hostname()}/${process.pid}`;
     this.#keeper = new SessionKeeper(this.#transport, { client, ttl_ms: milliseconds("ttl", ttl), numbered: true });
-    setMaxListeners(0, this.#closed.signal);
   }
 
   /**
@@ -46,19 +52,19 @@ export class Client {
       [options, work] = [{}, options];
     }
     if (typeof work !== "function") throw invalid("work", work ?? options, "must be the function to run under the lock");
+    if (util.types.isGeneratorFunction(work)) throw invalid("work", work, NO_GENERATOR);
     const { claim, grant } = await this.#acquire(name, options);
     let outcome;
     try {
-      claim.check();
-      outcome = {
-        value: await work({ name, token: BigInt(grant.token), slots: grant.slots ?? [], signal: claim.signal, check: () => claim.check() }),
-      };
+      claim.check(nowAtLeast());
+      const value = await work(holdOf(claim, grant));
+      if (util.types.isGeneratorObject(value)) throw invalid("result of work", value, NO_GENERATOR);
+      outcome = { value };
     } catch (cause) {
       outcome = { cause };
     }
     const loss = await claim.leave();
-    if ("cause" in outcome)
-      throw loss && outcome.cause !== claim.signal.reason ? claim.lost(loss, { cause: outcome.cause }) : outcome.cause;
+    if ("cause" in outcome) throw loss && outcome.cause !== claim.ended.reason ? claim.lost(loss, { cause: outcome.cause }) : outcome.cause;
     if (loss) throw claim.lost(loss);
     return outcome.value;
   }
@@ -68,18 +74,15 @@ export class Client {
     const request = acquireRequest(name, options);
     const { timeout = Infinity, signal } = options;
     if (signal !== undefined && !(signal instanceof AbortSignal)) throw invalid("signal", signal, "must be an AbortSignal");
-    // AbortSignal.any leaks memory in Node 20 if a source lives long.
-    const either = new AbortController();
-    const sources = signal ? [signal, this.#closed.signal] : [this.#closed.signal];
-    const abort = () => either.abort(sources.find((source) => source.aborted)?.reason);
+    signal?.throwIfAborted();
+    const cancellation = new Cancellation();
+    const unfollow = cancellation.follow(this.#closed);
+    const unsubscribe = signal && onAbort(signal, () => cancellation.cancel(() => signal.reason));
     try {
-      for (const source of sources) {
-        source.throwIfAborted();
-        source.addEventListener("abort", abort);
-      }
-      return await this.#keeper.acquire(request, milliseconds("timeout", timeout, Infinity), either.signal);
+      return await this.#keeper.acquire(request, milliseconds("timeout", timeout, Infinity), cancellation);
     } finally {
-      for (const source of sources) source.removeEventListener("abort", abort);
+      unfollow();
+      unsubscribe?.();
     }
   }
 
@@ -99,31 +102,32 @@ export class Client {
 
   /** @param {string} job @param {Date} planned */
   async claimTime(job, planned) {
-    if (!isDate(planned) || Number.isNaN(planned.getTime())) throw invalid("planned", planned, "must be a valid Date");
+    if (!util.types.isDate(planned) || Number.isNaN(planned.getTime())) throw invalid("planned", planned, "must be a valid Date");
     const request = { job: text("job", job, MAX_NAME), planned: planned.toISOString() };
     const deadline = now() + CALL_TIMEOUT;
     // A lost answer loses the run, so first find a replica that has a quorum: only that one says that a session is unknown.
-    await this.#call("KeepAlive", { session_id: "probe of a client" }, { deadline, expect: ["SESSION"], signal: this.#closed.signal });
+    await this.#call("KeepAlive", PROBE, { deadline, expect: ["SESSION"], cancellation: this.#closed });
     const { body, repeated } = await this.#call("ClaimTick", request, { deadline, patience: CALL_TIMEOUT / 3 });
-    if (repeated && body.claimed !== true) {
+    if (repeated && !body.claimed) {
       throw new UnavailableError(
         `job ${JSON.stringify(job)}: the run is claimed, perhaps by an attempt of this call whose answer was lost`,
       );
     }
-    return body.claimed === true;
+    return body.claimed;
   }
 
   /** @param {string} method @param {Json} fields @param {Partial<CallOptions>} [options] */
   #call(method, fields, options) {
     const request = () => {
-      this.#closed.signal.throwIfAborted();
+      this.#closed.throwIfCancelled();
       return fields;
     };
     return this.#transport.call(method, request, { deadline: now() + CALL_TIMEOUT, patience: this.#transport.patience(), ...options });
   }
 
   close() {
-    this.#closed.abort(new ClosedError("the client was closed"));
+    const reason = new ClosedError("the client was closed");
+    this.#closed.cancel(() => reason);
     return (this.#closing ??= this.#keeper.close());
   }
 }
@@ -152,19 +156,41 @@ function acquireRequest(name, options) {
   const { shared = false, limit, permits, lockDelay = 0, value = "" } = options;
   const request = {
     name: text("name", name, MAX_NAME),
+    mode: shared ? "MODE_SHARED" : "MODE_EXCLUSIVE",
     lock_delay_ms: milliseconds("lockDelay", lockDelay),
     value: text("value", value, MAX_VALUE),
   };
   if (typeof shared !== "boolean") throw invalid("shared", shared, "must be a boolean");
   if (limit === undefined) {
     if (permits !== undefined) throw invalid("permits", permits, "needs a limit");
-    return { ...request, mode: shared ? "MODE_SHARED" : "MODE_EXCLUSIVE" };
+    return request;
   }
   if (shared) throw invalid("limit", limit, "a lock is either shared or counted");
   return { ...request, mode: "MODE_COUNTED", limit: count("limit", limit), permits: count("permits", permits ?? 1) };
+}
+
+/** @param {NumberedClaim} claim @param {Json} grant @returns {api.Hold} */
+function holdOf(claim, grant) {
+  /** @type {AbortSignal | undefined} */
+  let signal;
+  return {
+    name: claim.name,
+    token: BigInt(grant.token),
+    slots: grant.slots ?? [],
+    // A signal and its error are costly, and short work seldom reads them.
+    get signal() {
+      return (signal ??= claim.ended.toSignal());
+    },
+    set signal(replacement) {
+      signal = replacement;
+    },
+    check: () => claim.check(),
+  };
 }
 
 /** @param {Json} fields @returns {api.Claim} */
 function claimOf({ client, token, mode, slots, value, since }) {
   return { client, token: BigInt(token), mode: mode.replace("MODE_", "").toLowerCase(), slots, value, since: new Date(since) };
 }
+
+module.exports = { Client };
