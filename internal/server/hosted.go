@@ -73,6 +73,11 @@ func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.
 // open opens a session in every group: in the first, which gives the client its number, and then in the others at once. If one
 // of them fails, nothing is left in the others.
 func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err error) {
+	defer func() {
+		if errors.Is(err, errs.ErrSessionExpired) {
+			err = errOpenDelayed
+		}
+	}()
 	groups := h.srv.groups
 	if err := groups[0].openHosted(ctx, c); err != nil {
 		return s, err
@@ -96,6 +101,10 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 	}
 	return hostedSession{}, err
 }
+
+// errOpenDelayed is the error of a session that expired before this replica saw it in a group, or whose number a group refuses
+// because it has forgotten a higher one. The caller has no session yet, so it is told to retry.
+var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", errs.ErrNoQuorum)
 
 // openHosted opens a session in one group, under a new client number if c has none.
 func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
