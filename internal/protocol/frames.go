@@ -47,7 +47,7 @@ func JSONFrame(kind byte, v any) []byte {
 // ReadJSON decodes what JSONFrame has encoded.
 func ReadJSON(frame []byte, v any) error {
 	if err := json.Unmarshal(frame[1:], v); err != nil {
-		return fmt.Errorf("%w: %w", ErrMalformed, err)
+		return fmt.Errorf("%w: %.256v", ErrMalformed, err) // json quotes a number of any length, and this is logged
 	}
 	return nil
 }
