@@ -219,7 +219,7 @@ func mediaType(r *http.Request) string {
 func positive(fields map[string]string, key string) (uint64, error) {
 	n, err := strconv.ParseUint(fields[key], 10, 64)
 	if err != nil || n == 0 {
-		return 0, badRequest("%s must be a positive number, not %q.", key, fields[key])
+		return 0, badRequest("%s must be a positive number, not %.64q.", key, fields[key])
 	}
 	return n, nil
 }
@@ -228,7 +228,7 @@ func positive(fields map[string]string, key string) (uint64, error) {
 func (h *handler) group(text string) ([]int, error) {
 	i, err := strconv.Atoi(text)
 	if most := len(h.node.Status().Groups) - 1; err != nil || i < 0 || i > most {
-		return nil, badRequest("group must be a whole number from 0 to %d, not %q.", most, text)
+		return nil, badRequest("group must be a whole number from 0 to %d, not %.64q.", most, text)
 	}
 	return []int{i}, nil
 }
@@ -236,11 +236,11 @@ func (h *handler) group(text string) ([]int, error) {
 func decode(body io.Reader, fields *map[string]string) error {
 	raw, err := io.ReadAll(body)
 	if err != nil {
-		return badRequest("The body cannot be read: %v.", err)
+		return badRequest("The body cannot be read: %.256v.", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(typed.Text(raw)))
 	if err := d.Decode(fields); err != nil {
-		return badRequest("The body must be a JSON object of strings: %v.", err)
+		return badRequest("The body must be a JSON object of strings: %.256v.", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return badRequest("Unexpected data after the JSON object.")
@@ -252,11 +252,11 @@ func decode(body io.Reader, fields *map[string]string) error {
 // field: browsers change line ends in fields.
 func (h *handler) readForm(r *http.Request, fields map[string]string) error {
 	if err := r.ParseForm(); err != nil {
-		return badRequest("The form cannot be read: %v.", err)
+		return badRequest("The form cannot be read: %.256v.", err)
 	}
 	for key, values := range r.Form {
 		if len(values) > 1 {
-			return badRequest("%q is given %d times.", key, len(values))
+			return badRequest("%.64q is given %d times.", key, len(values))
 		}
 		fields[key] = values[0]
 	}

@@ -131,7 +131,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	reply := &reply{h: h, w: w, r: r, json: wantsJSON, at: name}
 	if !h.hostAllowed(r.Host) {
-		reply.fail(&failure{http.StatusMisdirectedRequest, fmt.Sprintf("The host %q is not allowed. "+
+		reply.fail(&failure{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
 			"To allow it, add it to dashboard.Options.AllowedHosts.", r.Host)})
 		return
 	}

@@ -97,7 +97,7 @@ func (h *handler) locks(ctx context.Context, r *http.Request) (any, error) {
 	v := api.Locks{Stale: stale(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
 	key := orders[v.Order]
 	if key == nil && v.Order != "" {
-		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %q.", v.Order)
+		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
 	if _, v.InUse, err = inUse(ctx, h.node); err != nil {
 		return nil, err

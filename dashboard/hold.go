@@ -65,10 +65,10 @@ func (h *handler) mayHold(p *reply, c *client) error {
 		return &failure{http.StatusUnsupportedMediaType, "Content-Type must be " + api.HoldType + "."}
 	}
 	if !c.lines.Scan() {
-		return badRequest("The first line cannot be read: %v.", c.lines.Err())
+		return badRequest("The first line cannot be read: %.256v.", c.lines.Err())
 	}
 	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.ask); err != nil {
-		return badRequest("The first line is not a valid request: %v.", err)
+		return badRequest("The first line is not a valid request: %.256v.", err)
 	}
 	a := Action{Kind: TakeLock, Name: c.ask.Name, Audit: quorumlock.Audit{By: c.ask.By}}
 	c.owner = c.ask.By

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
@@ -55,4 +57,28 @@ func TestEveryRouteBoundsTheBody(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestErrorsDoNotEchoLongInput(t *testing.T) {
+	h := New(nodes[0], Options{Authorize: allowAll})
+	long := strings.Repeat("7", maxBody/2)
+	short := func(what string, w *httptest.ResponseRecorder) {
+		assert.GreaterOrEqual(t, w.Code, http.StatusBadRequest, what)
+		assert.Less(t, w.Body.Len(), 1<<10, what)
+	}
+	for _, page := range []string{"locks.json?limit=", "locks.json?order=", "locks.json?prefix=", "lock.json?name=", "session.json?id=", "clients.json?after=", "locks.json?" + long + "&"} {
+		short(page[:min(len(page), 32)], ask(h, http.MethodGet, "/"+page+long, ""))
+	}
+	for route, kind := range kinds {
+		for _, field := range map[Kind][]string{ForceRelease: {"name", "token", "reason"}, ForceClose: {"session"}, Transfer: {"replica", "group"}, ForgetJob: {"name"}}[kind] {
+			fields := map[string]string{"by": "anna", "reason": "r", "name": "a", "token": "1", "replica": "1"}
+			fields[field] = long
+			body, err := json.Marshal(fields)
+			require.NoError(t, err)
+			short(route+" "+field, ask(h, http.MethodPost, "/"+route, string(body), "Content-Type", "application/json"))
+		}
+	}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://x"+long+"/cluster.json", nil))
+	short("host", w)
 }

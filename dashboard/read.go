@@ -33,11 +33,11 @@ func quote(n uint64) string { return strconv.FormatUint(n, 10) }
 func query(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badRequest("The query string cannot be parsed: %v.", err)
+		return nil, badRequest("The query string cannot be parsed: %.256v.", err)
 	}
 	for key, values := range q {
 		if len(values) > 1 {
-			return nil, badRequest("%q is given %d times.", key, len(values))
+			return nil, badRequest("%.64q is given %d times.", key, len(values))
 		}
 	}
 	return q, nil
@@ -50,7 +50,7 @@ func number(q url.Values, key string, otherwise, least, most int) (int, error) {
 	}
 	n, err := strconv.Atoi(q.Get(key))
 	if err != nil || n < least || n > most {
-		return 0, badRequest("%s must be a whole number from %d to %d, not %q.", key, least, most, q.Get(key))
+		return 0, badRequest("%s must be a whole number from %d to %d, not %.64q.", key, least, most, q.Get(key))
 	}
 	return n, nil
 }
@@ -291,7 +291,7 @@ func (h *handler) clientList(ctx context.Context, r *http.Request) (any, error) 
 	var last uint64
 	if after != "" {
 		if last, err = strconv.ParseUint(after, 10, 64); err != nil {
-			return nil, badRequest("A client ID must be a number, not %q.", after)
+			return nil, badRequest("A client ID must be a number, not %.64q.", after)
 		}
 	}
 	all, err := h.node.Clients(ctx)
@@ -409,5 +409,5 @@ func sessionID(s string) (id sessions.ID, err error) {
 			return id, nil
 		}
 	}
-	return sessions.ID{}, badRequest("A session ID must look like 3.1.2, not %q.", s)
+	return sessions.ID{}, badRequest("A session ID must look like 3.1.2, not %.64q.", s)
 }

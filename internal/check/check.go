@@ -131,7 +131,7 @@ func Quote(text string) string {
 // Process reports the faults in the options that replicas and clients share.
 func Process(fault func(string, ...any), owner string, ttl, election time.Duration) {
 	if len(owner) > wire.MaxOwner || !utf8.ValidString(owner) {
-		fault("Owner %q: must be UTF-8 of at most %d bytes", owner, wire.MaxOwner)
+		fault("Owner %s: must be UTF-8 of at most %d bytes", Quote(owner), wire.MaxOwner)
 	}
 	if election < limits.MinElectionTimeout {
 		fault("ElectionTimeout is %v: must be at least %v", election, limits.MinElectionTimeout)
