@@ -61,6 +61,9 @@ const (
 // Links end with the node, and not with the server. Whoever can reach the handler can do what Authorize allows, so put it behind TLS with client
 // certificates, or in a network that only the clients can reach.
 //
+// A request fails if its body stalls for the server's ReadTimeout, or for 15 seconds without one. Neither ReadTimeout nor
+// WriteTimeout ends a call that waits. Set ReadHeaderTimeout too: the handler cannot bound a header that stalls.
+//
 // NewHandler panics if Quotas are invalid.
 func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	if o.MaxClients <= 0 {
@@ -69,16 +72,23 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	if err := link.CheckQuotas(o.Quotas); err != nil {
 		panic(err)
 	}
-	h := &handler{node: node, options: o}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+path, h.serveLink)
-	h.mount(mux)
-	return guardWaits(mux)
+	h := &handler{node: node, options: o, mux: http.NewServeMux()}
+	h.mux.HandleFunc("GET "+path, h.serveLink)
+	h.mount(h.mux)
+	return guardWaits(h)
 }
 
 type handler struct {
 	node    *quorumlock.Node
 	options HandlerOptions
+	mux     *http.ServeMux
+	memory  memoryLimit
+}
+
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r, finish := limitBody(w, r, &h.memory)
+	defer finish()
+	h.mux.ServeHTTP(w, r)
 }
 
 // caller returns who has sent a request, and refuses a certificate that cannot be understood.

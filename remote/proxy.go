@@ -29,16 +29,21 @@ import (
 // Replicas see the certificate of the proxy, and not that of its caller. They get the caller's headers, but credentials in a URL
 // take the place of its Authorization. conf is not changed.
 //
+// Request bodies are bounded as in NewHandler.
+//
 // Invalid URLs are an error matching quorumlock.ErrOptions.
 func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	urls, err := parse(replicas, conf)
 	if err != nil {
 		return nil, err
 	}
-	return guardWaits(&proxy{newReplicaPool(urls, conf)}), nil
+	return guardWaits(&proxy{pool: newReplicaPool(urls, conf)}), nil
 }
 
-type proxy struct{ pool *replicaPool }
+type proxy struct {
+	pool   *replicaPool
+	memory memoryLimit
+}
 
 // procedure matches the paths of what mount serves. The server of a replica may have more, such as a dashboard.
 var procedure = regexp.MustCompile(`^/?(quorumlock\.v1\.LockService|grpc\.(health|reflection)\.[\w.]+)/\w+$`)
@@ -77,6 +82,8 @@ func policyOf(path string) policy {
 const lateAnswer = 250 * time.Millisecond
 
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r, finish := limitBody(w, r, &p.memory)
+	defer finish()
 	if !procedure.MatchString(r.URL.Path) {
 		http.NotFound(w, r)
 		return
@@ -99,10 +106,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	// The server's own deadlines are for requests that end soon.
-	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Time{})
-	_ = control.SetWriteDeadline(time.Time{})
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the server's is for calls that end soon
 	(&httputil.ReverseProxy{Transport: c, Rewrite: rewrite, ErrorHandler: refuse}).ServeHTTP(w, r.WithContext(ctx))
 }
 
@@ -117,6 +121,9 @@ func rewrite(r *httputil.ProxyRequest) {
 func proxyError(err error) error {
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return fail(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_INVALID, fmt.Errorf("the request is larger than %d bytes", maxRequest))
+	}
+	if refusal, ok := errors.AsType[*connect.Error](err); ok { // of a requestBody
+		return refusal
 	}
 	if err == context.DeadlineExceeded { // of the call, and not of a dial
 		return fail(connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED, errors.New("no replica answered the proxy before the deadline"))

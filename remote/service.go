@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -27,16 +26,17 @@ import (
 func (h *handler) mount(mux *http.ServeMux) {
 	handle := func(path string, next http.Handler) { mux.Handle(path, checkHTTP(next)) }
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
-		readLimit(maxRequest),
+		readLimit(maxRequest, &h.memory),
 		connect.WithCodec(jsonCodec("json")),
 		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // or connect would use its own, with other keys
 		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline), needQuorum{h.node}),
 	)
 	handle(path, h.withCaller(service))
-	handle(grpchealth.NewHandler(health{h.node}, readLimit(maxProbe)))
+	probeLimit := readLimit(maxProbe, &h.memory)
+	handle(grpchealth.NewHandler(health{h.node}, probeLimit))
 	reflector := grpcreflect.NewStaticReflector(quorumlockv1connect.LockServiceName, grpchealth.HealthV1ServiceName)
-	handle(grpcreflect.NewHandlerV1(reflector, readLimit(maxProbe)))
-	handle(grpcreflect.NewHandlerV1Alpha(reflector, readLimit(maxProbe)))
+	handle(grpcreflect.NewHandlerV1(reflector, probeLimit))
+	handle(grpcreflect.NewHandlerV1Alpha(reflector, probeLimit))
 }
 
 // withCaller puts the caller into the context of a call.
@@ -46,10 +46,7 @@ func (h *handler) withCaller(service http.Handler) http.Handler {
 		if caller == nil {
 			return
 		}
-		c := http.NewResponseController(w)
-		// The server's own deadlines are for requests that end soon.
-		_ = c.SetReadDeadline(time.Time{})
-		_ = c.SetWriteDeadline(time.Time{})
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the server's is for calls that end soon
 		service.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
 	})
 }
@@ -77,7 +74,7 @@ type health struct{ node *quorumlock.Node }
 
 func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	if r.Service != "" && r.Service != quorumlockv1connect.LockServiceName {
-		return nil, connect.NewError(connect.CodeNotFound, errors.New("no such service: "+r.Service))
+		return nil, connect.NewError(connect.CodeNotFound, fmt.Errorf("no such service: %.128s", r.Service))
 	}
 	s := h.node.Status()
 	serving := s.Ready && s.Err == nil
@@ -192,8 +189,8 @@ func checkTier(tier, name string) error {
 	if tier == "" || strings.EqualFold(tier, is) {
 		return nil
 	}
-	return &quorumlock.InvalidError{What: "tier", Value: strconv.Quote(tier),
-		Rule: fmt.Sprintf("must be %q for %q: names that begin with %q are of the fast tier, and all others of the strict one", is, name, quorumlock.FastPrefix)}
+	return &quorumlock.InvalidError{What: "tier", Value: fmt.Sprintf("%.64q", tier),
+		Rule: fmt.Sprintf("must be %q for %.64q: names that begin with %q are of the fast tier, and all others of the strict one", is, name, quorumlock.FastPrefix)}
 }
 
 func (s *service) Release(ctx context.Context, r *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error) {
@@ -229,6 +226,8 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 	if _, err := s.allowed(ctx, VerbList, r.Prefix); err != nil {
 		return err
 	}
+	// The request lives as long as the stream. A prefix that is longer than any name matches none, however long it is.
+	r.Prefix = strings.Clone(r.Prefix[:min(len(r.Prefix), quorumlock.MaxNameLen+1)])
 	for e, err := range s.node.Watch(ctx, r.Prefix) {
 		if err != nil {
 			return failure(err)
@@ -312,7 +311,7 @@ func failure(err error) error {
 }
 
 func fail(code connect.Code, reason quorumlockv1.Failure_Reason, err error) error {
-	e := connect.NewError(code, err)
+	e := connect.NewError(code, abbreviate(err))
 	f := &quorumlockv1.Failure{Reason: reason}
 	if q := new(quorumlock.QuotaError); errors.As(err, &q) {
 		f.RetryAfterMs = millis(q.RetryAfter + time.Millisecond)

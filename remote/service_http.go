@@ -43,11 +43,15 @@ var routes = func() map[string]route {
 	return all
 }()
 
+// isReflection reports whether a path is of the reflection service, the only one whose requests are streams.
+func isReflection(path string) bool { return strings.HasSuffix(path, "/ServerReflectionInfo") }
+
 // checkHTTP bounds a request and brings it into a form that connect knows. What connect would refuse with an empty
 // response, it refuses with the same status and an explanation.
 func checkHTTP(next http.Handler) http.Handler {
 	return http.MaxBytesHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		route, known := routes[r.URL.Path]
+		truncateSettings(r.Header, quotedHeaders)
 		ok := true
 		switch {
 		case !known: // next answers 404
@@ -112,6 +116,8 @@ func checkGet(w http.ResponseWriter, r *http.Request) bool {
 	case r.ContentLength > 0:
 		return refuse(w, http.StatusUnsupportedMediaType, "a GET has no body: put the fields into the query, or use POST")
 	case query.Has("message") && slices.Contains([]string{"json", "json" + charsetUTF8, "proto"}, query.Get("encoding")):
+		truncateSettings(query, quotedParameters)
+		setQuery(r, query)
 		return true
 	case query.Has("message"):
 		return refuse(w, http.StatusUnsupportedMediaType, "encoding %.16q: a query with a message needs encoding=json or encoding=proto", query.Get("encoding"))
@@ -126,10 +132,14 @@ func checkGet(w http.ResponseWriter, r *http.Request) bool {
 		fields[key] = values[0]
 	}
 	message, _ := json.Marshal(fields) // strings cannot fail
-	u := *r.URL
-	u.RawQuery = url.Values{"encoding": {"json"}, "message": {string(message)}}.Encode()
-	r.URL = &u
+	setQuery(r, url.Values{"encoding": {"json"}, "message": {string(message)}})
 	return true
+}
+
+func setQuery(r *http.Request, query url.Values) {
+	u := *r.URL
+	u.RawQuery = query.Encode()
+	r.URL = &u
 }
 
 // refuse writes an error in the form of the Connect protocol, and returns false.

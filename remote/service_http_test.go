@@ -45,7 +45,7 @@ func TestServiceOverHTTP(t *testing.T) {
 	t.Cleanup(c.server.Close)
 	for name, test := range map[string]func(*testing.T){
 		"modes": c.testModes, "unknown enums": c.testUnknownEnums, "ticks": c.testTicks, "GET": c.testGet, "refusals": c.testRefusals,
-		"content types": c.testContentTypes, "limits": c.testLimits, "endless body": c.testEndlessBody,
+		"content types": c.testContentTypes, "limits": c.testLimits, "endless body": c.testEndlessBody, "short errors": c.testErrorsAreShort,
 	} {
 		t.Run(name, test)
 	}

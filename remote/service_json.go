@@ -36,7 +36,7 @@ func (jsonCodec) Unmarshal(b []byte, m any) error {
 		return nil
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, request); err != nil {
-		return explainTime(b, request.ProtoReflect(), err)
+		return explainTime(b, request.ProtoReflect(), abbreviate(err))
 	}
 	return readDiscarded(b, request.ProtoReflect())
 }
