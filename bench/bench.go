@@ -60,6 +60,7 @@ var jobs = []job{
 	{listingJob, (*bench).listing, false},
 	{processesJob, (*bench).processes, false},
 	{slotsJob, (*bench).slots, false},
+	{thinJob, (*bench).thin, false},
 	{returnJob, (*bench).returns, false},
 	{healingJob, (*bench).healing, false},
 	{serviceJob, (*bench).service, false},

@@ -29,6 +29,7 @@ type order struct {
 	TLS     string            `json:",omitempty"` // the directory with a replica's certificate
 	Where   string            `json:",omitempty"`
 	Name    string            `json:",omitempty"`
+	Names   []string          `json:",omitempty"`
 	Callers int               `json:",omitempty"`
 	Locks   int               `json:",omitempty"`
 	Groups  int               `json:",omitempty"`
@@ -79,6 +80,11 @@ type child struct {
 func startChild(program, log string) (*child, error) {
 	cmd := exec.Command(program)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
+	return startCommand(cmd, log)
+}
+
+// startCommand starts any program that answers orders.
+func startCommand(cmd *exec.Cmd, log string) (*child, error) {
 	apart(cmd)
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

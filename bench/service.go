@@ -101,15 +101,10 @@ func (b *bench) redisConnections(ctx context.Context) {
 		return
 	}
 	measure := func() error {
-		web, err := initialMembers(1)
+		c, err := b.startRedisServer(ctx)
 		if err != nil {
 			return err
 		}
-		server, err := b.launch(ctx, redisServerName, redisServerName, order{Web: web[1]})
-		if err != nil {
-			return err
-		}
-		c := &cluster{web: web, child: map[uint64]*child{1: server}}
 		defer c.end()
 		clients, err := b.gather(ctx, c, connectionsName, connectionsName, b.plan.clients)
 		if err != nil {
@@ -128,17 +123,35 @@ func (b *bench) redisConnections(ctx context.Context) {
 	}
 }
 
+// startRedisServer starts a Redis for callers in other processes.
+func (b *bench) startRedisServer(ctx context.Context) (*cluster, error) {
+	web, err := initialMembers(1)
+	if err != nil {
+		return nil, err
+	}
+	server, err := b.launch(ctx, redisServerName, redisServerName, order{Web: web[1]})
+	if err != nil {
+		return nil, err
+	}
+	return &cluster{web: web, child: map[uint64]*child{1: server}}, nil
+}
+
+// startServingCluster starts replicas for callers in other processes.
+func (b *bench) startServingCluster(ctx context.Context, name string) (*cluster, error) {
+	web, err := initialMembers(replicas)
+	if err != nil {
+		return nil, err
+	}
+	return b.startCluster(ctx, name, web)
+}
+
 // servicePhase runs a part of the job on a new cluster. A used one may have collapsed, and frees the locks of its
 // former clients between a baseline and the next reading, which makes costs negative.
 func (b *bench) servicePhase(ctx context.Context, name string, run func(context.Context, *cluster) error) {
 	const limit = 5 * time.Minute
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", limit))
 	defer cancel()
-	var c *cluster
-	web, err := initialMembers(replicas)
-	if err == nil {
-		c, err = b.startCluster(ctx, serviceJob+"-"+name, web)
-	}
+	c, err := b.startServingCluster(ctx, serviceJob+"-"+name)
 	if err == nil {
 		defer c.end()
 		err = run(ctx, c)
