@@ -101,6 +101,8 @@ type inquiry struct {
 	stream  link.Stream
 	number  uint64
 	answers chan protocol.Answer // closed when the link ends
+
+	ended bool // the replica has sent its last answer
 }
 
 // pose sends a question that has so many answers at once, at most. It returns nil if there is no link.
@@ -227,7 +229,9 @@ func Stream[T any](ctx context.Context, u *Uplink, next func() *protocol.Questio
 		}
 		if i := u.pose(*q, protocol.StreamWindow); i != nil {
 			err = followAnswers(ctx, i, each)
-			i.followUp(protocol.Question{What: protocol.AskEnd})
+			if !i.ended {
+				i.followUp(protocol.Question{What: protocol.AskEnd})
+			}
 			i.drop()
 		}
 		switch {
@@ -251,6 +255,7 @@ var errOver = errors.New("over")
 func followAnswers[T any](ctx context.Context, i *inquiry, each func(T) bool) error {
 	for {
 		a, ok := i.nextAnswer(ctx)
+		i.ended = a.Last
 		if err := a.Err(); !ok || a.Failed || err != nil {
 			return err
 		}

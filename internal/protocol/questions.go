@@ -27,10 +27,10 @@ const (
 type Question struct {
 	Number uint64
 	What   string
-	Group  int
-	Name   string
-	Prefix string
-	After  string          // the last name that was read
+	Group  int             `json:",omitzero"`
+	Name   string          `json:",omitzero"`
+	Prefix string          `json:",omitzero"`
+	After  string          `json:",omitzero"` // the last name that was read
 	Hosted *HostedQuestion `json:",omitempty"`
 }
 
@@ -63,8 +63,9 @@ const (
 // An Answer to a question. A watch has many.
 type Answer struct {
 	Number  uint64
-	Failed  bool // the replica could not tell in time: another one may
-	Unknown bool // it does not know the question
+	Failed  bool `json:",omitzero"` // the replica could not tell in time: another one may
+	Unknown bool `json:",omitzero"` // it does not know the question
+	Last    bool `json:",omitzero"` // the replica has forgotten the question, and needs no AskEnd
 	Refusal
 	Body json.RawMessage
 }
@@ -87,25 +88,25 @@ type SentEvent struct {
 // A HostedQuestion is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
 // for it, and keeps nothing of it: the next call may come to another replica.
 type HostedQuestion struct {
-	Op                        wire.Op // Take, Release or Close
-	Session                   string  // by which the owner knows it
-	Owner, Guest, Lock, Value string
-	Token                     fencing.Token // to be released
-	TTL, Wait, Delay          time.Duration
-	Mode                      queue.Mode
-	Permits, Limit            int
-	MaxQueue                  uint32
-	Quotas                    []locktype.Quota // which the owner counts for each slot by itself
+	Op                        wire.Op          // Take, Release or Close
+	Session                   string           // by which the owner knows it
+	Owner, Guest, Lock, Value string           `json:",omitzero"`
+	Token                     fencing.Token    `json:",omitzero"` // to be released
+	TTL, Wait, Delay          time.Duration    `json:",omitzero"`
+	Mode                      queue.Mode       `json:",omitzero"`
+	Permits, Limit            int              `json:",omitzero"`
+	MaxQueue                  uint32           `json:",omitzero"`
+	Quotas                    []locktype.Quota `json:",omitzero"` // which the owner counts for each slot by itself
 
 	Number uint64        // of the claim, in a numbered session
 	Age    time.Duration // for how long the asking replica has had the request
-	Rejoin bool          // it has asked before, and the caller may have released the lock since
+	Rejoin bool          `json:",omitzero"` // it has asked before, and the caller may have released the lock since
 }
 
 // A HostedAnswer is the answer to a HostedQuestion.
 type HostedAnswer struct {
-	Grant link.Grant
-	Why   lockfsm.Cause
+	Grant link.Grant           `json:",omitzero"`
+	Why   lockfsm.Cause        `json:",omitzero"`
 	Held  *locktype.HeldError  `json:",omitempty"`
 	Mode  *locktype.ModeError  `json:",omitempty"`
 	Quota *locktype.QuotaError `json:",omitempty"`

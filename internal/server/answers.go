@@ -36,6 +36,22 @@ func (s *served) hearQuestion(q protocol.Question) error {
 
 func (s *served) reply(a protocol.Answer) { s.put(protocol.JSONFrame(protocol.FrameAnswer, a)) }
 
+// replyLast sends the last answer of a stream and forgets the stream, so that the client need not end it. It writes in the
+// calling goroutine unless another one is writing.
+func (s *served) replyLast(a protocol.Answer) {
+	a.Last = true
+	frame := protocol.JSONFrame(protocol.FrameAnswer, a)
+	s.srv.Mu.Lock()
+	delete(s.streams, a.Number)
+	writes := !s.writing
+	s.writing = true
+	s.putLocked(outgoing{frame: frame})
+	s.srv.Mu.Unlock()
+	if writes {
+		s.write()
+	}
+}
+
 // answerTo answers a question, if the client may ask it.
 func (s *served) answerTo(ctx context.Context, q protocol.Question) protocol.Answer {
 	a := protocol.Answer{Number: q.Number}
@@ -110,6 +126,8 @@ func (srv *Server) readFor(ctx context.Context, q protocol.Question) (any, error
 
 // hearOfStream begins a stream of answers, ends it, or goes on with it. What has ended already is of no interest.
 func (s *served) hearOfStream(q protocol.Question) error {
+	s.srv.Mu.Lock()
+	defer s.srv.Mu.Unlock()
 	w := s.streams[q.Number]
 	switch q.What {
 	case protocol.AskWatch, protocol.AskLocks, protocol.AskHosted:
@@ -119,7 +137,8 @@ func (s *served) hearOfStream(q protocol.Question) error {
 		case q.What == protocol.AskHosted && q.Hosted == nil, q.Hosted != nil && !s.caller.Replica:
 			return fmt.Errorf("%w: no replica asks", protocol.ErrMalformed)
 		case len(s.streams) >= maxStreams && !s.caller.Replica:
-			s.reply(protocol.Answer{Number: q.Number, Refusal: protocol.Refusal{Busy: "too many watches and lists at once"}})
+			busy := protocol.Answer{Number: q.Number, Refusal: protocol.Refusal{Busy: "too many watches and lists at once"}}
+			s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameAnswer, busy)})
 			return nil
 		}
 		w = &answering{s: s, question: q, room: make(chan struct{}, protocol.StreamWindow)}
@@ -166,7 +185,7 @@ func (w *answering) run() {
 	case w.question.What == protocol.AskWatch:
 		w.tellEvents()
 	case w.question.What == protocol.AskHosted:
-		w.s.reply(w.s.answerHosted(w.ctx, w.question))
+		w.s.replyLast(w.s.answerHosted(w.ctx, w.question))
 	default:
 		w.tellLocks()
 	}

@@ -31,13 +31,12 @@ type served struct {
 	ahead     chan []byte // gets the frame after the hello; nil unless that is being read
 	ctx       context.Context
 	end       context.CancelCauseFunc
-	under     chan struct{}         // has a token for each proposal under way
-	questions chan struct{}         // and for each question
-	late      chan struct{}         // and for each request that waits for a decision
-	streams   map[uint64]*answering // questions with many answers, by number; of who reads alone, as the next one
-	passed    time.Duration         // when a renewal was passed on last
-	listing   sync.Mutex            // held while a list is read for it
-	entries   proc.Broadcast        // signals each entry that it sends to a slot
+	under     chan struct{}  // has a token for each proposal under way
+	questions chan struct{}  // and for each question
+	late      chan struct{}  // and for each request that waits for a decision
+	passed    time.Duration  // when a renewal was passed on last; of who reads alone
+	listing   sync.Mutex     // held while a list is read for it
+	entries   proc.Broadcast // signals each entry that it sends to a slot
 	work      sync.WaitGroup
 	body      []byte     // of whoever sends: room for notices
 	near      bool       // it is in this process
@@ -58,6 +57,7 @@ type served struct {
 	active   []int64         // by group: see pacer.count
 	idle     int             // how many of its batches had no effect since the last one that had
 	reprieve reprieve
+	streams  map[uint64]*answering // questions with many answers, by number
 	tally
 }
 

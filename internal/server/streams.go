@@ -90,9 +90,15 @@ func (s *served) carry() error {
 	}
 }
 
-// hearInline is hear in the goroutine that reads the connection of a stream, and must not wait. It leaves questions to the
-// link's own goroutine, and entries that the slot cannot apply now: it is paused, or short of tokens.
+// hearInline is hear in the goroutine that reads the connection of a stream, and must not wait. It leaves to the link's own
+// goroutine the questions of clients, which are rate-limited, and entries that the slot cannot apply now: it is paused, or short of tokens.
 func (s *served) hearInline(frame []byte) bool {
+	if s.caller.Replica && len(frame) > 0 && frame[0] == protocol.FrameQuestion {
+		if err := s.hear(frame); err != nil {
+			s.end(err)
+		}
+		return true
+	}
 	if len(frame) < 2 || frame[0] != protocol.FrameEntry || frame[1] != 0 {
 		return false
 	}

@@ -1,0 +1,31 @@
+package server_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/wire"
+)
+
+// A relay sends no AskEnd after the last answer, so an owner that kept the question would leak it. It would also refuse the number.
+func TestOwnerForgetsAnAnsweredQuestion(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		const name = quorumlock.FastPrefix + "a"
+		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
+		relay, owner := s.Bystander(name)
+		f := simtest.ForgeInSlot(s.T, s.Nodes[relay], owner, lab.SlotOf(name))
+		defer f.Close()
+		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
+		for range 2 {
+			a := f.Ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q})
+			require.False(s.T, a.Failed)
+			require.True(s.T, a.Last)
+		}
+	})
+}
