@@ -86,9 +86,10 @@ type handler struct {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r, finish := limitBody(w, r, &h.memory)
+	limited, finish := limitBody(w, r, &h.memory)
 	defer finish()
-	h.mux.ServeHTTP(w, r)
+	h.mux.ServeHTTP(w, limited)
+	r.Pattern = limited.Pattern // middleware labels its metrics and spans with it
 }
 
 // caller returns who has sent a request, and refuses a certificate that cannot be understood.
