@@ -95,7 +95,7 @@ func (b *bench) startScript(ctx context.Context, name string, servers *cluster) 
 
 // python returns the interpreter of both Python callers. Debian's python3-redis is only for Debian's own.
 func python(ctx context.Context) string {
-	for _, path := range []string{"python3", "/usr/bin/python3"} {
+	for _, path := range []string{"/usr/bin/python3", "python3"} {
 		if exec.CommandContext(ctx, path, "-c", "import redis").Run() == nil {
 			return path
 		}
