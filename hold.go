@@ -30,7 +30,8 @@ func (h *Hold) Token() fencing.Token { return h.impl().Token() }
 
 // Session returns the session that the hold belongs to. For a lock of the fast tier it is one
 // in the lock's slot, with an id of its own. What is acquired through that one belongs to the
-// session, or the node, that was asked for the lock.
+// session, or the node, that was asked for the lock. Once the process has not used the slot for
+// a while, that one ends with ErrSessionClosed, and its acquires still work.
 func (h *Hold) Session() *Session { return (*Session)(h.impl().Session()) }
 
 // Done returns a channel that is closed when the hold is released or lost. If the process

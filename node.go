@@ -74,9 +74,10 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOptio
 // fn ends when the lock is lost. The token is for the stores that fn writes to.
 //
 // Do returns fn's error. If the lock was lost before fn returned, the error matches ErrLost
-// too, even when fn returned nil: its last steps may have run without the lock. With a nil
-// fn, Do returns an error matching ErrInvalid and does not ask for the lock. A release that
-// could not be confirmed is not an error: it continues in the background.
+// too, even when fn returned nil: its last steps may have run without the lock. Retryable
+// is then true even if fn returned the error of its context, unless ctx was canceled or the
+// node has ended. With a nil fn, Do returns an error matching ErrInvalid and does not ask for
+// the lock. A release that could not be confirmed is not an error: it continues in the background.
 func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
 	return n.impl().Do(ctx, name, fn, opts...)
 }
@@ -124,8 +125,10 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // a wrong clock: a tick that is far too large blocks all later ones (see Admin.ForgetJob).
 //
 // A tick runs at most once: if the caller that claimed it dies, it does not run. After an
-// error matching ctx's error (see ErrNoQuorum), the tick may be claimed although no caller
-// was told. Other errors match ErrInvalid, ErrTooManyJobs, ErrBusy and ErrClosed.
+// error matching ctx's error or ErrNoQuorum, the tick may be claimed although no caller was
+// told. A client returns ErrNoQuorum before ctx ends if the answer was lost in a long outage,
+// or if another cluster has replaced its own. Other errors match ErrInvalid, ErrTooManyJobs,
+// ErrBusy and ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
 	return n.impl().ClaimTick(ctx, job, tick)
 }

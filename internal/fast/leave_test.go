@@ -175,6 +175,19 @@ func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
 			require.NoError(t, s.Close(held))
 			free()
 
+			h, err = c.Acquire(ctx, name)
+			require.NoError(t, err)
+			heir, err := other.OpenSession(ctx)
+			require.NoError(t, err)
+			go func() { _, _ = heir.Acquire(ctx, name) }()
+			simtest.Elapse(electionTimeout)
+			info, err := c.Describe(ctx, name)
+			require.NoError(t, err)
+			held, cancel = h.Context(ctx)
+			defer cancel()
+			require.NoError(t, h.HandOver(held, info.Waiters[0].Session))
+			require.NoError(t, heir.Close(ctx))
+
 			err = c.Do(ctx, name, func(held context.Context, _ fencing.Token) error {
 				require.NoError(t, c.Shutdown(held))
 				return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/holdctx"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
@@ -298,7 +299,7 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	if !slices.ContainsFunc(info.Waiters, func(w locktype.Waiter) bool { return w.Session == to }) {
 		return fmt.Errorf("hand over %q to %s: %w", h.name, to, errs.ErrNoWaiter)
 	}
-	return h.HandOverTo(ctx, to)
+	return proc.Outlast(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
 }
 
 // HandOverTo is HandOver to a session that waits.

@@ -78,7 +78,7 @@ func (hr *Holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Sess
 		return nil, fmt.Errorf("%w: TTL is %w", errs.ErrOptions, err)
 	}
 	if !wire.ValidText(o.Owner, wire.MaxOwner) {
-		return nil, fmt.Errorf("%w: owner %q: must be UTF-8 of at most %d bytes", errs.ErrOptions, o.Owner, wire.MaxOwner)
+		return nil, fmt.Errorf("%w: owner %s: must be UTF-8 of at most %d bytes", errs.ErrOptions, check.Quote(o.Owner), wire.MaxOwner)
 	}
 	return hr.OpenSessionWith(ctx, o)
 }
