@@ -8,18 +8,21 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Propose implements holder.Backend. It sends the entry if there is a link, and waits for nothing. What is lost is sent again
-// by whoever misses its effect.
-func (u *Uplink) Propose(_ context.Context, group int, entry []byte) {
-	if stream := u.Current(); stream != nil {
-		u.sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
+// Propose implements holder.Backend. It sends the entry if there is a link, and does not wait for its effect. What is lost is
+// sent again by whoever misses that.
+func (u *Uplink) Propose(ctx context.Context, group int, entry []byte) {
+	stream := u.Current()
+	if stream == nil {
+		return
+	}
+	if u.inSlot || outboxOf(stream).awaitRoom(ctx) { // a slot gets only renewals this way
+		sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
 	}
 }
 
@@ -33,15 +36,31 @@ func (u *Uplink) push(group int, e wire.Entry) {
 		owner.ApplyEntry(group, e)
 		return
 	}
-	if !u.inSlot && proc.IsLocked(&u.sending) { // by a long write, perhaps to a frozen replica
-		frame := wire.AppendEntry([]byte{protocol.FrameEntry, byte(group)}, &e)
-		u.Holder.Go(func() { u.sendOver(stream, frame) })
-		return
+	if out := outboxOf(stream); out != nil {
+		u.ackPushed(out, group, e.Batch)
 	}
 	room := frameRoom.Get().(*[]byte)
 	*room = wire.AppendEntry(append((*room)[:0], protocol.FrameEntry, byte(group)), &e)
-	u.sendOver(stream, *room)
+	sendOver(stream, *room)
 	frameRoom.Put(room)
+}
+
+// A pushedBatch is the last batch that push has sent in a group.
+type pushedBatch struct {
+	out    *outbox
+	number uint64
+	offset uint64 // of out, before the batch
+}
+
+// ackPushed tells an outbox how far its peer has read. A batch is pushed only once all earlier ones of its group were applied.
+func (u *Uplink) ackPushed(out *outbox, group int, number uint64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	last := &u.pushed[group]
+	if last.out == out && last.number < number {
+		out.ack(last.offset)
+	}
+	*last = pushedBatch{out: out, number: number, offset: out.offset()}
 }
 
 // Barrier implements holder.Backend.

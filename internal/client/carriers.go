@@ -25,6 +25,7 @@ const maxMisses = 3
 // A carrier is a connection to a replica that carries links to slots: the client's own link, or one made for that purpose.
 type carrier struct {
 	*mux.Conn
+	out     *outbox
 	replica uint64
 }
 
@@ -52,11 +53,14 @@ type slotRoute struct {
 	moved    time.Duration // when a link was last closed for a better way; 0 for never
 }
 
-// add has a connection carry links from now on. The caller reads it, and closes the carrier when it ends.
-func (cs *carriers) add(replica uint64, cfg mux.Config) *carrier {
-	cfg.MaxUnread = math.MaxInt // an excerpt may have any size
-	cfg.Go = func(f func()) bool { return cs.u.Holder.Go(f) }
-	c := &carrier{replica: replica, Conn: mux.New(cfg)}
+// add has a connection carry links from now on. The caller reads it, and closes the carrier when it ends. idleTimeout is as in
+// mux.Config.
+func (cs *carriers) add(replica uint64, out *outbox, idleTimeout time.Duration) *carrier {
+	c := &carrier{replica: replica, out: out, Conn: mux.New(mux.Config{
+		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
+		Go:        func(f func()) bool { return cs.u.Holder.Go(f) },
+		MaxUnread: math.MaxInt, // an excerpt may have any size
+	})}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.all = slices.Insert(slices.DeleteFunc(cs.all, (*carrier).Closed), 0, c)
@@ -251,11 +255,10 @@ func (cs *carriers) dial() error {
 		s.Close()
 		return err
 	}
-	s = u.metered.Stream(s)
-	c := cs.add(v.Replica, mux.Config{Send: s.Send, Close: s.Close, IdleTimeout: limits.FastIdle * hr.ElectionTimeout})
+	c := cs.add(v.Replica, newOutbox(u.metered.Stream(s)), limits.FastIdle*hr.ElectionTimeout)
 	if !hr.Go(func() {
 		defer context.AfterFunc(r.left, c.Close)()
-		c.Serve(hr.Ctx, s.Receive)
+		c.Serve(hr.Ctx, c.out.Receive)
 	}) {
 		c.Close()
 	}

@@ -116,7 +116,7 @@ func (u *Uplink) open(ctx context.Context, cfg Config) (*protocol.Welcome, *proc
 func (u *Uplink) assemble(e *proc.Env, w *protocol.Welcome, cfg holder.Config) {
 	cfg.Groups, cfg.ProcessTTL, cfg.MaxSessions, cfg.Resumable = w.Groups, u.hello.TTL, limits.MaxClientSessions, u.Resumable()
 	cfg.RetryPause = e.ElectionTimeout // an entry was only sent: what came of it is not known yet
-	cfg.Push = u.push
+	cfg.Push, u.pushed = u.push, make([]pushedBatch, w.Groups)
 	u.Holder = holder.New(e, cfg, u)
 	e.Mu.Lock()
 	defer e.Mu.Unlock()

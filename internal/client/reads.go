@@ -87,7 +87,7 @@ func (u *Uplink) ask(ctx context.Context, q protocol.Question, v any) error {
 
 // try asks once.
 func (u *Uplink) try(ctx context.Context, q protocol.Question) (a protocol.Answer, ok bool) {
-	i := u.pose(q, 1)
+	i := u.pose(ctx, q, 1)
 	if i == nil {
 		return a, false
 	}
@@ -100,13 +100,18 @@ type inquiry struct {
 	u       *Uplink
 	stream  link.Stream
 	number  uint64
+	offset  uint64               // of the link's outbox, before the question
 	answers chan protocol.Answer // closed when the link ends
 
 	ended bool // the replica has sent its last answer
 }
 
-// pose sends a question that has so many answers at once, at most. It returns nil if there is no link.
-func (u *Uplink) pose(q protocol.Question, answers int) *inquiry {
+// pose sends a question that has so many answers at once, at most. It returns nil if there is no link, or if ctx ends while the
+// link is full.
+func (u *Uplink) pose(ctx context.Context, q protocol.Question, answers int) *inquiry {
+	if !outboxOf(u.Current()).awaitRoom(ctx) {
+		return nil
+	}
 	u.mu.Lock()
 	i := &inquiry{u: u, stream: u.Current(), answers: make(chan protocol.Answer, answers)}
 	if i.stream == nil {
@@ -120,19 +125,23 @@ func (u *Uplink) pose(q protocol.Question, answers int) *inquiry {
 	if u.inSlot {
 		u.Holder.Wake()
 	}
+	i.offset = outboxOf(i.stream).offset()
 	i.followUp(q)
 	return i
 }
 
 func (i *inquiry) followUp(q protocol.Question) {
 	q.Number = i.number
-	i.u.sendOver(i.stream, protocol.JSONFrame(protocol.FrameQuestion, q))
+	sendOver(i.stream, protocol.JSONFrame(protocol.FrameQuestion, q))
 }
 
 // nextAnswer returns the next answer, unless the link, ctx or the node ends.
 func (i *inquiry) nextAnswer(ctx context.Context) (a protocol.Answer, ok bool) {
 	select {
 	case a, ok = <-i.answers:
+		if ok {
+			outboxOf(i.stream).ack(i.offset)
+		}
 	case <-ctx.Done():
 	case <-i.u.Holder.Ctx.Done():
 	}
@@ -227,7 +236,7 @@ func Stream[T any](ctx context.Context, u *Uplink, next func() *protocol.Questio
 		if q == nil {
 			return nil
 		}
-		if i := u.pose(*q, protocol.StreamWindow); i != nil {
+		if i := u.pose(ctx, *q, protocol.StreamWindow); i != nil {
 			err = followAnswers(ctx, i, each)
 			if !i.ended {
 				i.followUp(protocol.Question{What: protocol.AskEnd})

@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/mux"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -82,6 +81,7 @@ func (u *Uplink) use(stream link.Stream) {
 	defer u.mu.Unlock()
 	u.since = u.Holder.Trust()
 	u.stream.Store(nil)
+	clear(u.pushed)
 	u.departure.wanted.Store(false)
 	if stream != nil {
 		u.stream.Store(&stream)
@@ -204,8 +204,11 @@ func (u *Uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 		return stream, w, err
 	}
 	if !u.inSlot {
-		stream = u.metered.Stream(stream)
-		u.carry(stream, &w)
+		out := newOutbox(u.metered.Stream(stream))
+		u.carry(out, &w)
+		stream = out
+	} else if outboxOf(stream) == nil && carried(stream) == nil && !link.IsDirect(stream) { // to an owner of an older version
+		stream = newOutbox(stream)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -214,14 +217,11 @@ func (u *Uplink) greet(ctx context.Context, timeout time.Duration) (link.Stream,
 }
 
 // carry has a new link carry those to slots too, if its replica can do that.
-func (u *Uplink) carry(stream link.Stream, w *protocol.Welcome) {
+func (u *Uplink) carry(out *outbox, w *protocol.Welcome) {
 	u.multiplexes.Store(w.Streams)
 	u.carriers.noteOwners(w.Owners)
 	if u.carrier = nil; w.Streams {
-		u.carrier = u.carriers.add(w.Replica, mux.Config{
-			Send: func(frame []byte) error { return u.transmit(stream, frame) }, Close: stream.Close,
-			Contended: func() bool { return proc.IsLocked(&u.sending) },
-		})
+		u.carrier = u.carriers.add(w.Replica, out, 0)
 	}
 }
 

@@ -25,8 +25,8 @@ func (u *Uplink) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link
 	l := &slotLink{ways: &u.carriers, slot: hello.Slot, over: u.carriers.choose(hello.Slot)}
 	if l.over != nil {
 		l.Stream, err = l.over.Open(false)
-	} else {
-		l.Stream, err = u.home.dialSlots(ctx)
+	} else if l.Stream, err = u.home.dialSlots(ctx); err == nil {
+		l.Stream = newOutbox(l.Stream)
 	}
 	if err != nil {
 		return nil, err

@@ -32,7 +32,6 @@ type Uplink struct {
 	onMove  func()      // is called when it follows another cluster
 	release func()      // gives its identity free; may be nil
 	metered link.Meter
-	sending sync.Mutex // held while a frame is sent
 
 	assumedElection time.Duration         // the cluster's election timeout, until the first welcome says it
 	scheduling      *proc.SchedulingMeter // of the node
@@ -50,6 +49,7 @@ type Uplink struct {
 	greeted   time.Duration               // how long it took to make the link
 	spared    bool                        // the other end lets a client of a slot be dormant
 	since     time.Duration
+	pushed    []pushedBatch // by group
 	asked     uint64
 	questions map[uint64]chan protocol.Answer
 }
@@ -78,18 +78,11 @@ func (u *Uplink) Current() link.Stream {
 	return nil
 }
 
-func (u *Uplink) sendOver(stream link.Stream, frame []byte) {
-	if u.transmit(stream, frame) != nil {
+// sendOver does not block: a link is an outbox, a multiplexed stream or a pipe.
+func sendOver(stream link.Stream, frame []byte) {
+	if stream.Send(frame) != nil {
 		stream.Close()
 	}
-}
-
-func (u *Uplink) transmit(stream link.Stream, frame []byte) error {
-	if !link.IsDirect(stream) && carried(stream) == nil { // either may lead back to here
-		u.sending.Lock()
-		defer u.sending.Unlock()
-	}
-	return stream.Send(frame)
 }
 
 // hear acts on a frame of the replica.
