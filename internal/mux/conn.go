@@ -167,6 +167,7 @@ func (c *Conn) deliverLocked(r record) error {
 			s.endLocked()
 		}
 	case recordAck:
+		c.window.ack()
 	default:
 		return errRecord
 	}

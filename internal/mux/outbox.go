@@ -24,6 +24,7 @@ type outbox struct {
 	unanswered int       // bytes queued since the other end was heard
 	crowd      int       // frames until the link is crowded no more
 	writing    bool      // somebody writes until frames is empty
+	window     window    // of the dialling end
 	corked     bool      // Deliver runs, and flushes afterwards
 	room       sync.Cond // signals that a frame was written, or a stream has ended
 }
@@ -39,6 +40,9 @@ func (c *Conn) queueLocked(r record) {
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
 	c.unanswered += len(r.payload) + 4
+	if c.dials() && c.window.count(r) {
+		c.queueLocked(ping)
+	}
 }
 
 // congestedLocked reports whether a full frame waits behind the write that is under way.
@@ -57,7 +61,7 @@ func (c *Conn) flushLocked() {
 	switch {
 	case c.writing || len(c.frames) == 0:
 		return
-	case c.unanswered > maxUnanswered:
+	case c.unanswered > maxUnanswered, c.dials() && c.window.unacked() > maxUnanswered:
 	case c.corked:
 		return
 	case c.cfg.Contended != nil && c.cfg.Contended():
