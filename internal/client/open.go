@@ -42,7 +42,7 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error)
 	}
 	u.home.since = e.Trust()
 	u.assemble(e, w, holder.Config{
-		Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
+		Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy, Lane: holder.StrictLane,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	})
 	return u, nil
@@ -74,7 +74,9 @@ func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (s
 	if err != nil {
 		return nil, err
 	}
-	u.assemble(e, w, parent.SlotConfig(binding, u.mayRest))
+	own := parent.SlotConfig(binding, u.mayRest)
+	own.Lane = slot
+	u.assemble(e, w, own)
 	u.run()
 	return u, nil
 }

@@ -2,14 +2,10 @@ package holder
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
-	"github.com/quorumlock/quorumlock/internal/admission"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/quota"
-	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -48,32 +44,6 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 	return s.holder.router.Route(ctx, s, r, wait)
 }
 
-// Admit waits until an overloaded cluster can take an acquire of a client. The caller ends the turn when it has its answer.
-func (hr *Holder) Admit(ctx context.Context, r *Request) (*admission.Turn, error) {
-	if !hr.gate.Congested() || r.Options.Linger > 0 { // which may be granted from memory
-		return nil, nil
-	}
-	lane := shard.Slots // of the strict tier
-	if r.IsFast() {
-		lane = shard.SlotOf(r.Name)
-	}
-	turn, err := hr.gate.Enter(ctx, lane)
-	if err == nil {
-		return turn, nil
-	}
-	refusal := locktype.RefusalBusy
-	if !errors.Is(err, errs.ErrBusy) {
-		refusal, err = locktype.RefusalGaveUp, hr.NoAnswer(err)
-	}
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	hr.stats.refused(refusal)
-	return nil, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
-}
-
-// CongestedRoundTrip returns how long a client's batches take while its cluster is overloaded, and otherwise 0.
-func (hr *Holder) CongestedRoundTrip() time.Duration { return hr.gate.RoundTrip() }
-
 // Acquire takes what is asked for, for a session or, if that is nil, the node's own. It
 // also tells whether a claim waited in the queue.
 func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool) (h *Hold, queued bool, err error) {
@@ -89,6 +59,7 @@ func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool)
 	}
 	if len(r.Names) > 0 && len(hr.groups) > 1 {
 		if byGroup := hr.split(r); len(byGroup) > 1 {
+			byGroup[0].Ticket = r.Ticket
 			return s.acquireSet(ctx, r, byGroup, wait)
 		}
 	}
@@ -98,7 +69,11 @@ func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool)
 // AcquireIn claims what is asked for of one group and waits for the answer.
 func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold, queued bool, err error) {
 	hr := s.holder
+	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
+		return nil, false, hr.notAdmitted(&r, err)
+	}
 	h, answer, next, err := hr.beginClaim(s, r, wait)
+	r.Ticket.Enqueued()
 	if err != nil {
 		hr.answers.Put(answer) // nobody knows of it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)

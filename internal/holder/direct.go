@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/wire"
 )
 
-// maxDirect is how many commands a caller sends itself, at most. So little fits into the buffer of a link with nothing in flight.
+// maxDirect is how many commands a caller sends itself, at most.
 const maxDirect = 2
 
 // A directBatch is one that a caller of a client has sent itself, which saves two hand-overs. A sender takes it over if it
@@ -60,8 +60,8 @@ func (g *Group) windowLocked() int {
 
 // settledLocked is told of each batch that is known to have been applied.
 func (g *Group) settledLocked(b *batch) {
-	if gate := g.holder.gate; gate != nil {
-		gate.Observe(g.holder.Age() - b.made)
+	if hr := g.holder; hr.measures {
+		hr.gate.Observe(hr.cfg.Lane, hr.Age()-b.made)
 	}
 	g.settleReadyLocked()
 	if g.direct.batch != b {

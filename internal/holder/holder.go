@@ -22,13 +22,14 @@ import (
 // A Holder has the sessions, claims and holds of one process in one cluster, or in one slot of the fast tier.
 type Holder struct {
 	*proc.Env
-	cfg     Config
-	backend Backend
-	router  Router
-	groups  []*Group
-	quotas  *quota.Set // nil if there are none
-	pacer   tokenPacer
-	gate    *admission.Gate // of a client, and shared with its holders in slots; nil in a replica
+	cfg      Config
+	backend  Backend
+	router   Router
+	groups   []*Group
+	quotas   *quota.Set // nil if there are none
+	pacer    tokenPacer
+	gate     *admission.Gate // shared with the node's holders in slots
+	measures bool            // it reports round trips to the gate, which only clients do
 
 	// Every call reads these, and none takes the mutex for it.
 	own      atomic.Pointer[Session]                // the node's own
@@ -67,6 +68,7 @@ type Config struct {
 	ProcessTTL  time.Duration // after which the cluster forgets a process that is not renewed; 0 for never
 	MaxSessions int           // 0 for any number
 	RetryPause  time.Duration // before a proposal is repeated; 0 for an exponential backoff
+	Lane        int           // of a client, or a client of a slot: see StrictLane
 	Resumable   bool          // the next incarnation takes over the sessions
 
 	// Push sends an entry over the link of a client, in its caller's goroutine. It takes a value, since a pointer would escape
@@ -93,9 +95,9 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 		resting:  limits.Window,
 	}
 	if cfg.parent != nil {
-		hr.gate = cfg.parent.gate
-	} else if cfg.Push != nil {
-		hr.gate = admission.New(e)
+		hr.gate, hr.measures = cfg.parent.gate, cfg.parent.measures
+	} else {
+		hr.gate, hr.measures = admission.New(e, StrictLane+1), cfg.Push != nil
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))

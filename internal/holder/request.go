@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/quorumlock/quorumlock/internal/admission"
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/shard"
@@ -19,6 +20,7 @@ type Request struct {
 	Name    string   // the only name, or the first
 	Names   []string // all, if there are several
 	Options AcquireOptions
+	Ticket  *admission.Ticket // nil if the call has nothing to wait for
 }
 
 // Quoted names the locks, for errors.

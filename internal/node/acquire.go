@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
@@ -86,13 +87,23 @@ func (n *Node) Route(ctx context.Context, s *holder.Session, r holder.Request, w
 }
 
 func (n *Node) acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
-	turn, err := n.holder.Admit(ctx, &r)
-	if err != nil {
-		return nil, false, err
+	if r.Options.Linger == 0 { // a lingering lock may be granted from memory
+		err := n.admit(ctx, s, &r)
+		defer r.Ticket.Release()
+		if err != nil {
+			return nil, false, err
+		}
 	}
-	defer turn.End()
 	if r.IsFast() {
 		return n.tier.Acquire(ctx, s, r, wait)
 	}
 	return n.holder.Acquire(ctx, s, r, wait)
+}
+
+func (n *Node) admit(ctx context.Context, s *holder.Session, r *holder.Request) error {
+	if !r.IsFast() {
+		return n.holder.Admit(ctx, r, holder.StrictLane, n.holder.HasSession(s))
+	}
+	slot := shard.SlotOf(r.Name)
+	return n.holder.Admit(ctx, r, slot, n.tier.HasSession(slot, s))
 }

@@ -24,12 +24,13 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c := client()
 		c.Stats() // which starts the counting
-		releaseAll(t, holdInEachSlot(t, c))
+		releaseAll(t, append(holdInEachSlot(t, c), simtest.Acquired(t, c, "first")))
 		l.Way.Is(simtest.Slow(trip))
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
-		_, err = c.Acquire(simtest.Soon(t), "second")
-		require.NoError(t, err)
+		for _, name := range []string{"second", nameInSlot(0, 0), nameInSlot(1, 0), nameInSlot(2, 0)} {
+			require.NoError(t, simtest.Acquired(t, c, name).Release(simtest.Soon(t))) // two round trips in its lane
+		}
 
 		began := time.Now()
 		var callers sync.WaitGroup
