@@ -30,8 +30,8 @@ type Options struct {
 	// TLS is for URLs with https. Default: the authorities of the system, and no client certificate. It is not changed.
 	TLS *tls.Config
 	// Token returns the bearer token for the Authorization header. It is called for each new link, from several goroutines at
-	// once, so the token can rotate. It must return when ctx ends. After an error the client tries again. It excludes
-	// credentials in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
+	// once, so the token can rotate. It must return when ctx ends, and may close the client. After an error the client tries
+	// again. It excludes credentials in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
 	// IdentityFile makes the client resumable: if its process ends without Shutdown, the next one with the same file takes

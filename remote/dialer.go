@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"sync"
@@ -131,6 +132,8 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 	if err := d.authenticate(r); err != nil {
 		return nil, err
 	}
+	var socket net.Conn
+	r = r.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { socket = c.Conn }}))
 	transport := d.transport(address)
 	defer transport.CloseIdleConnections() // that of a refusal, or of a TLS handshake that is still under way
 	answer, err := transport.RoundTrip(r)
@@ -145,7 +148,9 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 		defer answer.Body.Close()
 		return nil, fmt.Errorf("%s at %s: %w", public(replica), address, linkRefusal(r, answer))
 	}
-	return newStream(conn, maxAnswer), nil
+	s := newStream(conn, maxAnswer)
+	s.socket = socketOf(socket)
+	return s, nil
 }
 
 func (d *dialer) authenticate(r *http.Request) error {
@@ -153,7 +158,7 @@ func (d *dialer) authenticate(r *http.Request) error {
 		setBasicAuth(r)
 		return nil
 	}
-	token, err := d.token(r.Context())
+	token, err := d.fetchToken(r.Context())
 	if err != nil {
 		return fmt.Errorf("remote: Token: %w", err)
 	}
@@ -162,6 +167,23 @@ func (d *dialer) authenticate(r *http.Request) error {
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
 	return nil
+}
+
+// fetchToken calls Token in a goroutine that the node does not wait for, so that Token may close the node.
+func (d *dialer) fetchToken(ctx context.Context) (string, error) {
+	var token string
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		token, err = d.token(ctx)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return token, err
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
 }
 
 // linkRefusal returns the error for an answer that is no link.

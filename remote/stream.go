@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -23,15 +24,25 @@ const (
 
 // A stream has one end of a link.
 type stream struct {
-	conn io.ReadWriteCloser
-	r    *bufio.Reader
-	max  uint32
-	head [4]byte // of the frame that is read
-	out  []byte  // room for the frame that is written
+	conn   io.Writer
+	socket io.Closer
+	r      *bufio.Reader
+	max    uint32
+	head   [4]byte // of the frame that is read
+	out    []byte  // room for the frame that is written
 }
 
 func newStream(conn io.ReadWriteCloser, max uint32) *stream {
-	return &stream{conn: conn, r: bufio.NewReaderSize(conn, readAhead), max: max}
+	return &stream{conn: conn, socket: socketOf(conn), r: bufio.NewReaderSize(conn, readAhead), max: max}
+}
+
+// socketOf returns the connection below TLS. Closing TLS itself writes an alert, which waits five seconds for a frozen peer. A link
+// needs none, since frames have lengths.
+func socketOf(conn io.Closer) io.Closer {
+	if secure, ok := conn.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return conn
 }
 
 func (s *stream) Send(frame []byte) error {
@@ -69,4 +80,4 @@ func appendFull(b []byte, r io.Reader, n int) ([]byte, error) {
 	return b, nil
 }
 
-func (s *stream) Close() { _ = s.conn.Close() }
+func (s *stream) Close() { _ = s.socket.Close() }
