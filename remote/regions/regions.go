@@ -58,6 +58,7 @@ type Regions struct {
 	home       func(first string) string
 	nodes      sync.Map // by region, once there is one
 	connecting singleflight.Group
+	attempts   sync.Map // the regions whose Cluster is being called
 	open       context.Context
 	end        context.CancelFunc
 }
@@ -143,6 +144,8 @@ func (r *Regions) connect(region string) (any, error) {
 	if n, ok := r.nodes.Load(region); ok {
 		return n, nil
 	}
+	r.attempts.Store(region, nil)
+	defer r.attempts.Delete(region)
 	ctx, cancel := context.WithTimeout(r.open, connectTime)
 	defer cancel()
 	n, err := r.clusters[region](context.WithValue(ctx, openKey{}, r.open))
@@ -271,19 +274,36 @@ func (r *Regions) list(ctx context.Context, region, prefix string, found chan<- 
 }
 
 // Shutdown is quorumlock.Node.Shutdown of the nodes of all regions at once, those given to New included. A region
-// that does not answer delays no other, and is named in the error.
+// that does not answer delays no other, and is named in the error. If ctx ends while the Cluster of a region is still running, the
+// node that it returns is closed in the background.
 func (r *Regions) Shutdown(ctx context.Context) error {
 	if err := checkCtx(ctx); err != nil {
 		return err
 	}
 	r.end()
-	return each(slices.Sorted(maps.Keys(r.clusters)), func(region string) error {
-		n, err := r.node(context.WithoutCancel(ctx), region) // which does not wait any more
+	return each(slices.Sorted(maps.Keys(r.clusters)), func(region string) error { return r.shutdown(ctx, region) })
+}
+
+func (r *Regions) shutdown(ctx context.Context, region string) error {
+	var giveUp <-chan struct{}
+	if _, connecting := r.attempts.Load(region); connecting { // its Cluster may be slow to return, or be the caller
+		giveUp = ctx.Done()
+	}
+	done := make(chan error, 1)
+	go func() {
+		n, err := r.node(context.WithoutCancel(ctx), region) // a new attempt gets a ctx that has ended
 		if err != nil {
-			return nil // there never was one
+			done <- nil // there never was a node
+			return
 		}
-		return n.Shutdown(ctx)
-	})
+		done <- n.Shutdown(ctx)
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-giveUp:
+		return fmt.Errorf("still connecting: %w", ctx.Err())
+	}
 }
 
 // each does something in all regions at once, and names those where it fails.
