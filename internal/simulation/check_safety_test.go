@@ -139,6 +139,7 @@ func (k *checker) tokensFollowTheClock() {
 
 // arrivalOrder: a waiter is not overtaken by one that stood behind it, or that asked after it was seen to wait.
 func (k *checker) arrivalOrder() {
+	k.orderWithinAProcess()
 	for _, look := range k.Looks {
 		queue := k.waiting(look)
 		for i, a := range queue {

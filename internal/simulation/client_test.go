@@ -14,11 +14,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/simtest"
 )
 
 // A client is what the life of a Go client has beside its node.
 type client struct {
 	way      *lab.Way
+	buffers  simtest.Backpressure
 	replaced bool // another life has connected with its identity; the world's mutex guards it
 
 	mu    sync.Mutex // held while it dials
@@ -151,7 +153,7 @@ func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error
 	defer c.mu.Unlock()
 	c.way.Reach(w.nextAddress(l, turn))
 	c.turns[turn]++
-	return c.way.Dial(ctx)
+	return c.buffers.Wrap(c.way.Dial)(ctx)
 }
 
 // nextAddress returns where the next link of a client goes. The client's mutex is held.

@@ -74,6 +74,8 @@ func (w *world) happen(e Event) {
 		w.withOne(d, func(p *process) { w.takeOver(e, d, p) }, kindIdentity)
 	case breakLink, badLink:
 		w.withOne(d, func(p *process) { w.disturbLinks(e, d, p) }, kindClient, kindIdentity)
+	case fullLink:
+		w.withOne(d, func(p *process) { w.fillLink(e, d, p) }, kindClient)
 	case stopHosted:
 		w.withOne(d, func(p *process) {
 			w.awaitHold(p, d)

@@ -102,6 +102,7 @@ var odds = []featureOdds{
 	{shutdowns, 0, 0},   // see addShutdowns
 	{longOutage, 0, 0},  // drawn last
 	{starve, 0, 0},      // see addStarvation
+	{fullLink, 0, 0},    // see addFullLinks
 	{naps, 0, 0},        // drawn last
 
 	{observeLeader, 0, 0}, {nestedDo, 0, 0}, {outageClaim, 0, 0}, // see addContracts
@@ -146,6 +147,7 @@ func newPlan(seed uint64) *Plan {
 	}
 	p.drawEvents(d, odds)
 	p.addContracts(newDice(seed, "contracts"))
+	p.addFullLinks(newDice(seed, "full links"))
 	return p
 }
 
