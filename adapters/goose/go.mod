@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261229001313-4a82622905dc
+	github.com/quorumlock/quorumlock v0.0.0-20261229030356-7cade5fdd7df
 	github.com/stretchr/testify v1.12.1
 )
 
