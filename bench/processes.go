@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func (b *bench) startCluster(ctx context.Context, name string, web map[uint64]st
 
 // startClusterWith is startCluster for replicas that are opened with something: see openNode.
 func (b *bench) startClusterWith(ctx context.Context, name, with string, web map[uint64]string) (*cluster, error) {
-	members, err := initialMembers(replicas)
+	members, err := initialMembers(cmp.Or(len(web), replicas))
 	if err != nil {
 		return nil, err
 	}

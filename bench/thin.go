@@ -24,16 +24,23 @@ const (
 	redisPyName = "redis-py"
 )
 
+// The thin clients call five replicas, which mostly relay to the owner of a slot, and a lone one, which is one process like Redis.
+const (
+	viaFive = "five replicas"
+	viaOne  = "one replica"
+)
+
 // A scriptCaller is a caller in another language, and the servers that it calls.
 type scriptCaller struct {
 	name    string
+	where   string
 	process *child
 	servers *cluster
 }
 
 func (b *bench) thin(ctx context.Context) {
 	var callers []scriptCaller
-	join := func(start func() (*cluster, error), names ...string) (end func()) {
+	join := func(where string, start func() (*cluster, error), names ...string) (end func()) {
 		servers, err := start()
 		if err != nil {
 			b.miss(thinJob, strings.Join(names, ", "), err)
@@ -43,16 +50,18 @@ func (b *bench) thin(ctx context.Context) {
 			if c, err := b.startScript(ctx, name, servers); err != nil {
 				b.miss(thinJob, name, err)
 			} else {
+				c.where = where
 				callers = append(callers, c)
 			}
 		}
 		return servers.end
 	}
 	if b.has(quorumlockName) {
-		defer join(func() (*cluster, error) { return b.startServingCluster(ctx, thinJob) }, pythonName, nodeName)()
+		defer join(viaOne, func() (*cluster, error) { return b.startLoneReplica(ctx) }, pythonName, nodeName)()
+		defer join(viaFive, func() (*cluster, error) { return b.startServingCluster(ctx, thinJob) }, pythonName, nodeName)()
 	}
 	if b.has(rueidisName) || b.has(goredisName) {
-		defer join(func() (*cluster, error) { return b.startRedisServer(ctx) }, redisPyName)()
+		defer join("", func() (*cluster, error) { return b.startRedisServer(ctx) }, redisPyName)()
 	}
 	for _, c := range callers {
 		defer c.process.end()
@@ -60,9 +69,17 @@ func (b *bench) thin(ctx context.Context) {
 	for round := range b.plan.rounds {
 		for _, c := range callers {
 			values, err := b.scriptTurn(ctx, c, round)
-			b.note(row{Job: thinJob, System: c.name, Callers: 1, Values: values}, err)
+			b.note(row{Job: thinJob, System: c.name, Callers: 1, Where: c.where, Values: values}, err)
 		}
 	}
+}
+
+func (b *bench) startLoneReplica(ctx context.Context) (*cluster, error) {
+	web, err := initialMembers(1)
+	if err != nil {
+		return nil, err
+	}
+	return b.startCluster(ctx, thinJob+"-lone", web)
 }
 
 // startScript starts a caller, and has it lock each of its names once, so that every slot of the fast tier has an owner.
@@ -118,7 +135,7 @@ func (b *bench) scriptTurn(ctx context.Context, c scriptCaller, round int) (map[
 	}
 	burden := order{Do: "burden", For: b.plan.turn}
 	if b.profiles != "" && c.name != redisPyName {
-		burden.Profile = filepath.Join(b.profiles, fmt.Sprintf("%s-%s-round%d.pprof", thinJob, c.name, round+1))
+		burden.Profile = filepath.Join(b.profiles, fmt.Sprintf("%s-%s-of%d-round%d.pprof", thinJob, c.name, len(c.servers.members), round+1))
 	}
 	var servers map[string]float64
 	metered := make(chan error, 1)
@@ -138,9 +155,12 @@ func (b *bench) scriptTurn(ctx context.Context, c scriptCaller, round int) (map[
 }
 
 func (rs *rows) thinFigures() (fs []figure) {
-	for _, name := range []string{pythonName, nodeName} {
-		rs.over(&fs, "thin_"+name+"_vs_redis_py", "pairs/s of the fast tier, one caller in "+name+", to "+redisPyName,
-			key{thinJob, name, 1, 0, ""}, "pairs_per_s", key{thinJob, redisPyName, 1, 0, ""}, "pairs_per_s", least(0.5))
+	for _, where := range []string{viaOne, viaFive} {
+		for _, name := range []string{pythonName, nodeName} {
+			rs.over(&fs, fmt.Sprintf("thin_%s_%s_vs_redis_py", name, strings.Fields(where)[0]),
+				fmt.Sprintf("fast pairs/s, one caller in %s and %s, to %s", name, where, redisPyName),
+				key{thinJob, name, 1, 0, where}, "pairs_per_s", key{thinJob, redisPyName, 1, 0, ""}, "pairs_per_s", least(0.5))
+		}
 	}
 	return fs
 }

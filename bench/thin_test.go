@@ -13,7 +13,7 @@ func TestThinSmoke(t *testing.T) {
 	if os.Getenv("QUORUMLOCK_TEST_FOREIGN") == "" {
 		t.Skip("QUORUMLOCK_TEST_FOREIGN is not set: the test needs Python and Node")
 	}
-	systems, want := []string{quorumlockName}, []string{pythonName, nodeName}
+	systems, want := []string{quorumlockName}, []string{pythonName, nodeName, pythonName, nodeName}
 	if _, err := exec.LookPath("redis-server"); err == nil && exec.Command(python(t.Context()), "-c", "import redis").Run() == nil {
 		systems, want = append(systems, rueidisName), append(want, redisPyName)
 	}
@@ -31,5 +31,5 @@ func TestThinSmoke(t *testing.T) {
 		measured = append(measured, r.System)
 	}
 	require.Equal(t, want, measured)
-	require.Len(t, b.rows.thinFigures(), 2*(len(systems)-1), "each client has a ratio if redis-py took part")
+	require.Len(t, b.rows.thinFigures(), 4*(len(systems)-1), "each client has a ratio if redis-py took part")
 }

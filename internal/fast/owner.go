@@ -62,21 +62,21 @@ func (t *Owner) Identify(self sessions.ID) { t.self = self }
 
 // HandOverAll tries to hand each slot that this replica owns to another one.
 func (t *Owner) HandOverAll(ctx context.Context, to uint64) {
-	for _, o := range t.settled() {
-		_ = o.handOver(ctx, to)
+	for slot := range shard.Slots {
+		if o := t.owning(slot); o != nil {
+			_ = o.handOver(ctx, to)
+		}
 	}
 }
 
-// settled returns the slots that this replica owns.
-func (t *Owner) settled() (owned []*ownedSlot) {
+// owning returns a slot that this replica owns, or nil.
+func (t *Owner) owning(slot int) *ownedSlot {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, o := range t.owned {
-		if o != nil && proc.IsClosed(o.settled) && o.err == nil {
-			owned = append(owned, o)
-		}
+	if o := t.owned[slot]; o != nil && proc.IsClosed(o.settled) && o.err == nil {
+		return o
 	}
-	return owned
+	return nil
 }
 
 // AddStats adds the counters of the tier.
@@ -104,9 +104,17 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.CompactFunc(all, func(a, b locktype.SessionInfo) bool { return a.ID == b.ID }), nil
 }
 
-// Forward implements server.Slots.
+// Forward implements server.Slots. Even a call that needs no link opens one, which keeps the slot from being released as idle.
 func (t *Owner) Forward(ctx context.Context, slot int, call server.SlotCall) error {
 	return t.ask(ctx, slot, func(c *client.Uplink) error {
+		if o := t.owning(slot); o != nil {
+			if call.AskDirectly(ctx, o.server) {
+				return nil
+			}
+			if ctx.Err() != nil {
+				return c.Holder.NoAnswer(ctx.Err())
+			}
+		}
 		return client.Stream(ctx, c, func() *protocol.Question { return call.Next(c.Linked()) }, call.Answer)
 	})
 }

@@ -32,6 +32,8 @@ var (
 var foreignNames = map[string]bool{
 	// the engine's
 	"NewNodeHost": true, "OrderedConfigChange": true,
+	// Node's and sinon's
+	"process.nextTick": true, "process.uptime": true, "toFake": true,
 	// Kubernetes'
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true,

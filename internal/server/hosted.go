@@ -32,7 +32,7 @@ const HostedLevel = 7
 type hosting struct {
 	srv    *Server
 	caller *link.Caller
-	relay  *proc.Broadcast // in a slot, signals each entry of the replica that relays the calls; otherwise nil
+	relay  *proc.Broadcast // in a slot, signals each entry of the replica that relays the calls; nil if none does
 }
 
 // Hosting returns the hosted sessions of a caller.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/machine"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -59,11 +61,29 @@ func (c *slotCall) Answer(a protocol.HostedAnswer) bool {
 	return false
 }
 
+// AskDirectly implements SlotCall.
+func (c *slotCall) AskDirectly(ctx context.Context, owner *Server) bool {
+	if !owner.Enter() {
+		return false
+	}
+	defer owner.Goroutines.Done()
+	q := c.Next(true)
+	if q == nil {
+		return true
+	}
+	a, ok := owner.answerHosted(ctx, q.Hosted, nil)
+	if ok {
+		c.told = &a
+	}
+	return ok
+}
+
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
 func (h hosting) askSlot(
 	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion,
 ) (link.Grant, error) {
-	q.Session, q.Owner, q.TTL, q.Guest = fmt.Sprintf("%x", h.key(secret)), s.owner, s.ttl, h.caller.Guest()
+	key := h.key(secret)
+	q.Session, q.Owner, q.TTL, q.Guest = hex.EncodeToString(key[:]), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
 	c := &slotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
 	err := h.srv.cfg.Slots.Forward(ctx, slot, c)
@@ -116,12 +136,22 @@ func (h hosting) closeInSlots(ctx context.Context, secret string) error {
 	return all.Wait()
 }
 
-// answerHosted answers as the owner of the slot.
+// answerHosted answers a question of the replica at the other end of the link.
 func (s *served) answerHosted(ctx context.Context, q protocol.Question) protocol.Answer {
-	var a protocol.HostedAnswer
+	a, ok := s.srv.answerHosted(ctx, q.Hosted, &s.entries)
+	if !ok {
+		return protocol.Answer{Number: q.Number, Failed: true}
+	}
+	body, err := json.Marshal(a)
+	return protocol.Answer{Number: q.Number, Failed: err != nil, Body: body}
+}
+
+// answerHosted answers as the owner of the slot. It reports false for a failure that is not about the lock, after which the next
+// owner is to be asked. relay is as in hosting.
+func (srv *Server) answerHosted(ctx context.Context, q *protocol.HostedQuestion, relay *proc.Broadcast) (a protocol.HostedAnswer, ok bool) {
 	var err error
-	h := hosting{s.srv, &link.Caller{Host: "hosted, " + q.Hosted.Guest, Quotas: q.Hosted.Quotas, MaxClients: math.MaxInt}, &s.entries}
-	a.Grant, err = h.inSlot(ctx, q.Hosted)
+	h := hosting{srv, &link.Caller{Host: "hosted, " + q.Guest, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
+	a.Grant, err = h.inSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
 	case err == ErrDelayed:
@@ -130,13 +160,12 @@ func (s *served) answerHosted(ctx context.Context, q protocol.Question) protocol
 		a.Why = lockfsm.CauseEnded
 	default:
 		for a.Why = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(a.Why)); a.Why++ {
-			if a.Why == lockfsm.CauseNoWaiter { // it is not about the lock, and the next owner may know
-				return protocol.Answer{Number: q.Number, Failed: true}
+			if a.Why == lockfsm.CauseNoWaiter {
+				return a, false
 			}
 		}
 	}
-	body, err := json.Marshal(a)
-	return protocol.Answer{Number: q.Number, Failed: err != nil, Body: body}
+	return a, true
 }
 
 // inSlot serves a question with the code for strict names.

@@ -67,6 +67,8 @@ type SlotCall interface {
 	Next(linked bool) *protocol.Question
 	// Answer takes an answer, and reports whether it wants more.
 	Answer(a protocol.HostedAnswer) bool
+	// AskDirectly asks the server of a slot in this process, in the calling goroutine. It reports whether that has answered.
+	AskDirectly(ctx context.Context, owner *Server) bool
 }
 
 // A serverGroup is a group with what is under way in it for clients.
