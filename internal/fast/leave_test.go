@@ -151,6 +151,37 @@ func TestShutdownOfAClientReleasesFastLocksOrSaysSo(t *testing.T) {
 	}
 }
 
+// A strict session with a short TTL lapses first. That says nothing about the fast lock, which has a longer one.
+func TestShutdownOutlastsAShortSession(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+		c, err := simtest.OpenClient(ctx, quorumlock.Options{SessionTTL: 20 * electionTimeout}, way.Dial)
+		require.NoError(t, err)
+		defer c.Close()
+		_, err = c.Acquire(ctx, "fast/job")
+		require.NoError(t, err)
+		_, err = c.OpenSession(ctx, quorumlock.TTL(limits.TTLElections*electionTimeout))
+		require.NoError(t, err)
+		way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		require.NoError(t, c.Shutdown(ctx))
+		_, err = other.TryAcquire(ctx, "fast/job")
+		require.NoError(t, err)
+	})
+}
+
+// The same on a replica that is cut off, where the short session is the one that owns a slot.
+func TestShutdownOutlastsTheSessionOfASlot(t *testing.T) {
+	inFastSim(t, func(o *quorumlock.Options) { o.SessionTTL = 20 * electionTimeout }, func(x *fastSim) {
+		name, _ := x.nameOfAnother()
+		_, err := x.nodes[1].Acquire(x.ctx, name)
+		require.NoError(t, err)
+		x.Cut(1)
+		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
+		_, err = x.nodes[5].TryAcquire(x.ctx, name)
+		require.NoError(t, err)
+	})
+}
+
 // These calls end the context of the hold that they were given.
 func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
 	for _, name := range []string{"job", "fast/job"} {

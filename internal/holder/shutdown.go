@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/errs"
@@ -24,15 +25,17 @@ func (hr *Holder) CloseSessions(
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer stop(nil)
+	var tierLeft atomic.Bool // sessions in slots may have a longer TTL than these, and leaveTier waits for their lapse itself
 	watch.Go(func() {
 		begun := hr.Trust()
-		if awaitDesertion(waiting, func() bool { return hr.lapsed(open, begun) }) {
+		if awaitDesertion(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && hr.lapsed(open, begun) }) {
 			stop(errDeserted)
 		}
 	})
 	var tierErr error
 	if leaveTier != nil {
 		tierErr = leaveTier(waiting)
+		tierLeft.Store(true)
 	}
 	for _, s := range hr.drain(func(*Session) bool { return true }) {
 		if err = hr.await(waiting, s); err != nil {
