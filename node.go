@@ -184,8 +184,8 @@ func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
 // other replicas that this one stops, and then calls Close. If ctx ends before the cluster
 // has confirmed the end of the sessions, in both tiers, the node is closed all the same, and
 // the error matches ctx's error (see ErrNoQuorum): the locks are then free within the TTL.
-// ctx may be the context of a hold of this node: then only its deadline counts, once
-// Shutdown has ended the hold.
+// ctx may be the context of a hold of this node: the end of that hold does not cut Shutdown
+// short.
 //
 // While a majority remains, Shutdown costs no other process a lock, or else it returns an
 // error. If it holds a fast lock whose owner has died, it waits until that owner has expired,

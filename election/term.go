@@ -85,9 +85,9 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	}
 	// The end of a context asks its parent, which may be a type of the program's that
 	// blocks: there is one of ours in between, so that over waits for nobody.
-	between, letGo := context.WithCancel(parent)
+	between, letGo := context.WithCancelCause(parent)
 	ctx, end := holdctx.With(between, t)
-	context.AfterFunc(ctx, letGo)
+	context.AfterFunc(ctx, func() { letGo(context.Cause(ctx)) }) // with the cause, for holdctx.Outlast
 	t.mu.Lock()
 	if t.others == nil {
 		t.others = make(map[*context.CancelCauseFunc]struct{})

@@ -26,6 +26,7 @@ var declined = []byte("shutting down")
 
 var (
 	errDeclined    = errors.New("the replica is shutting down too")
+	errUnconfirmed = errors.New("the slot was given up, but its heir was not told")
 	errUnreachable = errors.New("the replica cannot be reached")
 )
 
@@ -91,11 +92,11 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Allowance(proposalWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := o.hold.HandOverTo(ctx, heir); err != nil {
-		return err
+	if err = o.hold.HandOverTo(ctx, heir); err == nil {
+		err = s.Send([]byte{protocol.FrameOffer})
 	}
-	if err := s.Send([]byte{protocol.FrameOffer}); err != nil {
-		return err
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
 	_, _ = s.Receive() // until the heir has heard it
 	return nil

@@ -104,7 +104,6 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 	err := o.findHeir(ctx)
 	if o.hold.Err() != nil {
 		o.stop(ctx) // fails, but only once a concurrent hand-over has sent its confirmation
-		return nil
 	}
 	locks := 0
 	o.table.Groups[0].Machine.View(func(state lockfsm.View) { locks = state.Locks() })
@@ -115,7 +114,7 @@ func (o *ownedSlot) leave(ctx context.Context) error {
 }
 
 // findHeir offers the slot to the other replicas in turn, round after round: one may be starting, or the log without a leader. It
-// returns nil without an heir if the slot is lost, or if it would be, since no majority remains.
+// returns nil without an heir if a fault has lost the slot, or if it would be, since no majority remains.
 func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
 	ls := o.t.local
 	for begun := ls.Age(); ; ls.Sleep(ls.ElectionTimeout/8, ctx.Done(), o.hold.Done()) {
@@ -124,7 +123,10 @@ func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
 			if id == ls.ReplicaID() {
 				continue
 			}
-			if err = o.handOver(ctx, id); err == nil || o.hold.Err() != nil {
+			switch err = o.handOver(ctx, id); {
+			case errors.Is(err, errUnconfirmed) && o.hold.Err() != nil:
+				return fmt.Errorf("replica %d: %w", id, err)
+			case err == nil, o.hold.Err() != nil:
 				return nil
 			}
 			ls.Log.Debug("slot not handed over", "slot", o.slot, "to", id, "err", err)

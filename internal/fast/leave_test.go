@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/lab"
 	"github.com/quorumlock/quorumlock/internal/limits"
@@ -229,16 +230,35 @@ func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
 	}
 }
 
-func TestShutdownKeepsTheDeadlineOfItsOwnHold(t *testing.T) {
-	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		ctx, cancel := context.WithTimeout(x.ctx, 2*electionTimeout)
-		defer cancel()
-		deadline, _ := ctx.Deadline()
-		_ = x.nodes[5].Do(ctx, "job", func(held context.Context, _ fencing.Token) error {
-			x.Cut(5)
-			require.ErrorIs(t, x.nodes[5].Shutdown(held), context.DeadlineExceeded)
-			return nil
+func TestShutdownEndsWithTheParentOfItsOwnHold(t *testing.T) {
+	for _, want := range []error{context.DeadlineExceeded, context.Canceled} {
+		inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+			ctx, cancel := context.WithTimeout(x.ctx, 2*electionTimeout)
+			defer cancel()
+			end, _ := ctx.Deadline()
+			if want == context.Canceled {
+				end = end.Add(-electionTimeout)
+				time.AfterFunc(time.Until(end), cancel)
+			}
+			_ = x.nodes[5].Do(ctx, "outer", func(outer context.Context, _ fencing.Token) error {
+				return x.nodes[5].Do(outer, "inner", func(held context.Context, _ fencing.Token) error {
+					x.Cut(5)
+					require.ErrorIs(t, x.nodes[5].Shutdown(held), want)
+					return nil
+				})
+			})
+			require.WithinRange(t, time.Now(), end, end.Add(electionTimeout/4))
 		})
-		require.WithinRange(t, time.Now(), deadline, deadline.Add(electionTimeout/4))
+	}
+}
+
+func TestShutdownOutlastsTheContextOfItsOwnTerm(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		term, err := election.Campaign(x.ctx, x.nodes[5], "leader")
+		require.NoError(t, err)
+		leading, cancel := term.Context(x.ctx)
+		defer cancel()
+		x.Alter(func() { x.Faults.Delay = electionTimeout / 10 })
+		require.NoError(t, x.nodes[5].Shutdown(leading))
 	})
 }

@@ -16,7 +16,7 @@ type Hold interface{ Err() error }
 // Done is closed even if nobody calls Err.
 func With(parent context.Context, h Hold) (ctx context.Context, end context.CancelCauseFunc) {
 	inner, end := context.WithCancelCause(parent)
-	return &holdContext{Context: inner, hold: h, end: end, outer: nearest(parent)}, end
+	return &holdContext{Context: inner, parent: parent, hold: h, end: end, outer: nearest(parent)}, end
 }
 
 // JoinLoss returns the error of a Do whose lock was lost. ctx is the caller's, and err the function's. If the caller has not canceled
@@ -31,9 +31,10 @@ func JoinLoss(ctx context.Context, err, lost error) error {
 
 type holdContext struct {
 	context.Context
-	hold  Hold
-	end   context.CancelCauseFunc
-	outer *holdContext // the nearest ancestor, or nil
+	parent context.Context
+	hold   Hold
+	end    context.CancelCauseFunc
+	outer  *holdContext // the nearest ancestor, or nil
 }
 
 type key struct{}

@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/holdctx"
-	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
@@ -299,7 +298,7 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	if !slices.ContainsFunc(info.Waiters, func(w locktype.Waiter) bool { return w.Session == to }) {
 		return fmt.Errorf("hand over %q to %s: %w", h.name, to, errs.ErrNoWaiter)
 	}
-	return proc.Outlast(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
+	return holdctx.Outlast(ctx, errs.ErrNotHeld, func(ctx context.Context) error { return h.HandOverTo(ctx, to) })
 }
 
 // HandOverTo is HandOver to a session that waits.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/quota"
 	"github.com/quorumlock/quorumlock/internal/wire"
@@ -235,7 +236,7 @@ func (s *Session) Close(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return proc.Outlast(ctx, errs.ErrSessionClosed, s.close)
+	return holdctx.Outlast(ctx, errs.ErrSessionClosed, s.close)
 }
 
 func (s *Session) close(ctx context.Context) error {

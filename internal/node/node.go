@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -46,7 +47,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return proc.Outlast(ctx, errs.ErrClosed, n.role.shutdown)
+	return holdctx.Outlast(ctx, errs.ErrClosed, n.role.shutdown)
 }
 
 // Close implements quorumlock.Node.Close.
@@ -57,7 +58,7 @@ func (n *Node) Detach(ctx context.Context) error {
 	if ctx == nil {
 		return check.Nil("ctx")
 	}
-	return proc.Outlast(ctx, errs.ErrClosed, n.role.detach)
+	return holdctx.Outlast(ctx, errs.ErrClosed, n.role.detach)
 }
 
 // Resumed implements quorumlock.Node.Resumed.

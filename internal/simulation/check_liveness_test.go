@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -187,13 +188,16 @@ func (k *checker) excused(c *Claim, since moment, harmless []feature) bool {
 	})
 }
 
-// shutdownSucceeds: with enough time, Shutdown returns nil whichever replicas stop beside it.
+// shutdownSucceeds: with enough time, Shutdown returns nil whichever replicas stop beside it, unless an heir crashes with a slot.
 func (k *checker) shutdownSucceeds() {
 	for _, l := range k.Lives {
 		if !k.Plan.has(shutdowns) || l.Exit != byShutdown || l.Clean || l.Kind.hosted() {
 			continue
 		}
-		if !k.disturbed(&Claim{Life: l.Name}, l.Ended-k.Plan.TTL, l.Gone, newLeader, stopReplica, outage, moveSlots, breakLink) {
+		heirCrashed := strings.Contains(l.Err, "its heir was not told") && slices.ContainsFunc(k.Lives, func(other *Life) bool {
+			return other.Kind == kindReplica && other.Exit != byShutdown && l.Ended <= other.Ended && other.Ended <= l.Gone
+		})
+		if !heirCrashed && !k.disturbed(&Claim{Life: l.Name}, l.Ended-k.Plan.TTL, l.Gone, newLeader, stopReplica, outage, moveSlots, breakLink) {
 			k.report("%s, from %v until %v: %s", l.Name, l.Ended, l.Gone, l.Err)
 		}
 	}

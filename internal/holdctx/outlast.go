@@ -1,4 +1,4 @@
-package proc
+package holdctx
 
 import (
 	"context"
@@ -7,7 +7,8 @@ import (
 )
 
 // Outlast runs a call that ends holds with the given cause. Its caller may pass the context of one of these holds, which must not
-// cut the call short. So the call ignores a cancellation with that cause, but keeps the deadline.
+// cut the call short. So the call ignores a cancellation with that cause, and goes on until the deadline or the end of that
+// context's parent.
 func Outlast(ctx context.Context, cause error, call func(context.Context) error) error {
 	if ctx.Done() == nil || ctx.Err() != nil {
 		return call(ctx)
@@ -16,26 +17,32 @@ func Outlast(ctx context.Context, cause error, call func(context.Context) error)
 	returned := make(chan struct{})
 	defer close(returned)
 	defer context.AfterFunc(ctx, func() {
-		if c.err = ctx.Err(); errors.Is(context.Cause(ctx), cause) {
-			c.err = awaitDeadline(ctx, returned)
-		}
+		c.err = awaitOtherEnd(ctx, cause, returned)
 		close(c.done)
 	})()
 	return call(c)
 }
 
-// awaitDeadline waits for the deadline of a context that was cancelled before it, or until returned is closed.
-func awaitDeadline(ctx context.Context, returned <-chan struct{}) error {
+// awaitOtherEnd waits until a context that has ended would have done so without cause, or until returned is closed.
+func awaitOtherEnd(ctx context.Context, cause error, returned <-chan struct{}) error {
 	var expired <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok {
 		expired = time.After(time.Until(deadline))
 	}
-	select {
-	case <-expired:
-		return context.DeadlineExceeded
-	case <-returned:
-		return context.Canceled
+	for errors.Is(context.Cause(ctx), cause) {
+		var parentDone <-chan struct{}
+		if c := nearest(ctx); c != nil {
+			ctx, parentDone = c.parent, c.parent.Done()
+		}
+		select {
+		case <-parentDone:
+		case <-expired:
+			return context.DeadlineExceeded
+		case <-returned:
+			return context.Canceled
+		}
 	}
+	return ctx.Err()
 }
 
 // An outlasting context can end with any error, which those of package context cannot.
@@ -48,8 +55,10 @@ type outlasting struct {
 func (c *outlasting) Done() <-chan struct{} { return c.done }
 
 func (c *outlasting) Err() error {
-	if IsClosed(c.done) {
+	select {
+	case <-c.done:
 		return c.err
+	default:
+		return nil
 	}
-	return nil
 }
