@@ -194,7 +194,8 @@ func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
 // Shutdown does not wait for the impossible, and returns no error for it: when too many
 // replicas are down or have shut down for a majority, or when no majority was heard for the
 // TTL, after which the locks are free anyway. So all replicas can be stopped at the same
-// time. Their locks are free once they run again, at the latest after the TTL.
+// time. Their locks are free once they run again, at the latest after the TTL. A client cannot
+// tell stopped replicas from a partition, so it waits for the TTL or for ctx.
 //
 // A disk that hangs does not keep Shutdown from returning when ctx ends. The error then
 // matches ctx's error, and the replica is still stopping in the background: its holds are

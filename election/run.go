@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/logqueue"
 )
 
@@ -26,9 +27,10 @@ const releaseLimit = 5 * time.Second
 //
 // The context given to lead ends with the term: when the leadership is lost, resigned or
 // handed over, when ctx ends, or when the replica is unhealthy. Run releases the lock only
-// after lead has returned, and waits up to 5 s for the release even if ctx has ended. So a
-// clean stop hands over as fast as lead returns. OnIgnored reports a lead that ignores its
-// context. If lead panics, the lock is released and the panic continues.
+// after lead has returned, and waits up to 5 s for the release even if ctx has ended, unless
+// its replica finds that it has no quorum. So a clean stop hands over as fast as lead returns.
+// OnIgnored reports a lead that ignores its context. If lead panics, the lock is released and
+// the panic continues.
 //
 // The result of lead decides what follows:
 //
@@ -133,6 +135,8 @@ func (r *runner) serve(ctx context.Context, t *Term) (verdict, error) {
 		t.over(ErrResigned)
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
 		defer cancel()
+		detached, stop := link.WithQuorum(detached, r.node) // or the last replicas to stop would wait in vain
+		defer stop()
 		err := t.giveUp(detached)
 		r.log.Info("term ended", "token", t.Token(), "cause", context.Cause(t.ctx), "release", err)
 		watched.Wait()

@@ -110,7 +110,13 @@ func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.Uplink
 		if err != nil {
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, err)
 		}
-		if err = question(c); !clientEnded(err) || t.holder.Err() != nil || c.Holder.Err() == nil && !c.Holder.Retired() {
+		if err = question(c); !clientEnded(err) {
+			return err
+		}
+		switch failed := t.holder.Err(); {
+		case failed != nil && !errors.Is(err, failed): // why the node has ended says more
+			return fmt.Errorf("slot %d of the fast tier: %w", slot, failed)
+		case failed != nil, c.Holder.Err() == nil && !c.Holder.Retired():
 			return err
 		}
 		t.using[slot].CompareAndSwap(c, nil) // it ended since nobody used it, while this call began

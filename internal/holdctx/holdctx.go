@@ -22,6 +22,9 @@ func With(parent context.Context, h Hold) (ctx context.Context, end context.Canc
 // JoinLoss returns the error of a Do whose lock was lost. ctx is the caller's, and err the function's. If the caller has not canceled
 // ctx, a context.Canceled in err comes from the loss, and does not keep the call from being retried.
 func JoinLoss(ctx context.Context, err, lost error) error {
+	if errors.Is(err, lost) { // the function has returned the cause of its context
+		return err
+	}
 	nearest(ctx).refresh()
 	if errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled) {
 		return errs.CanceledByLoss(err, lost)

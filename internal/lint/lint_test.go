@@ -67,8 +67,8 @@ var mayImport = map[string][]string{
 	"internal/simlog":              {"internal/raft", "internal/testenv", "internal/lockfsm", "internal/wire"},                                                                                                                                                                                                                                        // for tests only
 	"internal/simtest":             {".", "fencing", "internal/fast", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/lockfsm", "internal/probe", "internal/protocol", "internal/raft", "internal/replica", "internal/server", "internal/shard", "internal/simlog", "internal/testenv", "internal/wire", "sessions"}, // for tests only
 	".":                            {"internal/hostport", "fencing", "internal/backup", "internal/boottime", "internal/check", "internal/errs", "internal/holder", "internal/lab", "internal/limits", "internal/link", "internal/logqueue", "internal/node", "internal/peer", "internal/proc", "internal/protocol", "internal/quota", "internal/raft", "internal/replica", "internal/shard", "internal/wire", "locktype", "queue", "sessions"},
-	"election":                     {".", "sessions", "fencing", "internal/holdctx", "internal/logqueue"}, // what any user has, contexts as those of holds, and a log that never blocks
-	"app":                          {"internal/hostport", ".", "fencing", "internal/typed"},               // only what any user has
+	"election":                     {".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/logqueue"}, // what any user has, contexts as those of holds, the loss of the quorum, and a log that never blocks
+	"app":                          {"internal/hostport", ".", "fencing", "internal/typed"},                                // only what any user has
 	"locktest":                     {".", "internal/lab", "internal/link", "sessions", "fencing"},
 	"dashboard":                    {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/api":                {}, // what the pages say as JSON: for programs that link no Raft
