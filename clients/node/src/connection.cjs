@@ -26,10 +26,12 @@ class Connection {
     const host = url.hostname.replace(/^\[|\]$/g, "");
     const port = Number(url.port || (secure ? 443 : 80));
     const options = { host, port, onread: { buffer, callback: (/** @type {number} */ size) => this.#read(size) } };
-    this.#socket = secure ? tls.connect({ servername: net.isIP(host) ? "" : host, ...tlsOptions, ...options }) : connectTCP(options);
+    const servername = tlsOptions?.servername ?? (net.isIP(host) ? "" : host);
+    this.#socket = secure ? tls.connect({ ...tlsOptions, servername, ...options }) : connectTCP(options);
     this.#socket.unref();
     this.#socket.on("connect", () => {
       this.connected = true;
+      this.#socket.unref(); // for each further address of a name, Node makes a new handle, which is referenced
       this.#socket.setNoDelay().setKeepAlive(true, 1000);
     });
     this.#socket.on("error", (error) => this.close(error));

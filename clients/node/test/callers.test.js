@@ -50,6 +50,14 @@ test("a hold keeps the process alive, and an open client does not", async (t) =>
   assert.equal(await node(t, ["--input-type=module", "-e", program, url]), "LostError\ngranted\n");
 });
 
+test("a connection to the second address of a name does not keep the process alive", async (t) => {
+  const { url } = await serve(t);
+  const program = `
+    require("node:dns").lookup = (host, options, done) => done(null, [{ address: "::1", family: 6 }, { address: "127.0.0.1", family: 4 }]);
+    new (require("quorumlock").Client)(process.argv[1]).lock("a", () => console.log("granted"));`;
+  assert.equal(await node(t, ["-e", program, url.replace("127.0.0.1", "localhost")], { timeout: 30_000 }), "granted\n");
+});
+
 test("waits share one listener on a signal", async (t) => {
   const { script, called, use } = await serve(t);
   const [controller, reason] = [new AbortController(), new imported.LostError("of another lock")];

@@ -6,7 +6,9 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import tls from "node:tls";
 import { advance, suspend } from "./clock.cjs";
+import { Client } from "quorumlock";
 import { GRANT, HERE, LEASE, never, serve } from "./service.js";
 
 const BODY = JSON.stringify({ lock: { holders: [{ client: "zoë", token: "1", mode: "MODE_SHARED" }], waiters: [] } });
@@ -48,6 +50,18 @@ for (const [name, response, reused, end] of [
     assert.equal(new Set(sent("Describe", "socket")).size, reused ? 1 : 2);
   });
 }
+
+test("the host is the default server name for TLS", async (t) => {
+  const names = [];
+  const server = tls.createServer({ SNICallback: (name, done) => done(null, void names.push(name)) });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  for (const servername of [undefined, "", "other"]) {
+    const client = new Client(`https://localhost:${server.address().port}`, { tls: { servername } });
+    await assert.rejects(client.describe("a"), { name: "UnavailableError" }); // the server has no certificate
+  }
+  assert.deepEqual(names, ["localhost", "other"]);
+});
 
 test("a response larger than one read", async (t) => {
   const { client, script } = await serve(t);

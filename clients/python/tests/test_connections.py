@@ -146,6 +146,21 @@ class ConnectionTest(ServiceTest):
         with Client(url, ssl_context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as client:
             self.assertRaisesRegex(UnavailableError, "CERTIFICATE_VERIFY_FAILED", client.describe, "a")
 
+    def test_next_address_does_not_hide_a_tls_error(self) -> None:
+        with socket.socket() as refusing:
+            refusing.bind(("127.0.0.1", 0))
+            found = [
+                (socket.AF_INET, socket.SOCK_STREAM, 0, "", address) for address in (self.server.server_address, refusing.getsockname())
+            ]
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, "CERTIFICATE_VERIFY_FAILED")
+            with (
+                mock.patch("socket.getaddrinfo", return_value=found),
+                mock.patch.object(context, "wrap_socket", side_effect=error),
+                Client("https://localhost", ssl_context=context) as client,
+            ):
+                self.assertRaisesRegex(UnavailableError, "CERTIFICATE_VERIFY_FAILED", client.describe, "a")
+
     def test_silent_peer_ends_the_handshake(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as silent, mock.patch("quorumlock._client.CALL_TIMEOUT", 0.2):
             client = Client(f"https://127.0.0.1:{silent.getsockname()[1]}", ssl_context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))

@@ -45,8 +45,11 @@ class Replica:
             connection.close()
         *others, last = self._resolve()
         for tried, (family, *_, address) in enumerate(others):
-            with contextlib.suppress(NetworkError):
+            try:
                 return self._connect(family, address, now() + (deadline - now()) / (len(others) + 1 - tried), deadline, allowance)
+            except NetworkError as error:
+                if isinstance(error.__cause__, ssl.SSLError):  # a refusal at the next address would hide a wrong certificate
+                    raise
         return self._connect(last[0], last[-1], deadline, deadline, allowance)
 
     def _resolve(self) -> Sequence[tuple[Any, ...]]:
