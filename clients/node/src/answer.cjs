@@ -21,8 +21,8 @@ const isLease = (value) => typeof value === "number" && value >= 0 && value < 2 
 const isListOf = (list, test) => Array.isArray(list) && list.every(test);
 /** @type {(claim: Json | null) => boolean} */
 const isClaim = (claim) => isUint64(claim?.token) && isString(claim?.mode);
-/** @type {(body: Json) => boolean} */
-const isEmpty = (body) => Object.keys(body).length === 0;
+/** The answer has no fields yet, but a later server may add some. */
+const isAny = () => true;
 
 /**
  * Tells each method's answer from the JSON of another service. Replicas also send the fields that have their default value.
@@ -34,19 +34,19 @@ const IS_ANSWER = {
   Acquire: (body) => body.granted === false || (body.granted === true && isUint64(body.token) && isLease(body.lease_ms)),
   Describe: ({ lock }) => isListOf(lock?.holders, isClaim) && isListOf(lock.waiters, isClaim),
   ClaimTick: (body) => typeof body.claimed === "boolean",
-  Release: isEmpty,
-  CloseSession: isEmpty,
+  Release: isAny,
+  CloseSession: isAny,
 };
 
 /** @param {string} method */
-const hasEmptyAnswer = (method) => IS_ANSWER[method] === isEmpty;
+const hasEmptyAnswer = (method) => IS_ANSWER[method] === isAny;
 
 /**
  * Returns the body of an answer, or the reason of an expected refusal.
- * @param {string} method @param {Response} response @param {string[]} expect
+ * @param {string} method @param {Response} response @param {string[]} expect @param {boolean} verified the address is known as a lock service
  * @returns {{body: Json, reason: string}}
  */
-function decode(method, response, expect) {
+function decode(method, response, expect, verified) {
   const [status, raw] = [response.status, response.text()];
   const body = parseObject(raw);
   if (status === 200) {
@@ -56,8 +56,8 @@ function decode(method, response, expect) {
   }
   const message = isString(body?.message) ? body.message : excerpt(raw);
   const detail = findDetail(body?.details);
-  // A request that cannot be decoded has no details.
-  const reason = body?.code === "invalid_argument" ? "INVALID" : (detail?.reason ?? "");
+  // A request that cannot be decoded has no details, but other services have the same code.
+  const reason = body?.code === "invalid_argument" && (verified || detail) ? "INVALID" : (detail?.reason ?? "");
   if (expect.includes(reason)) return { body: {}, reason };
   if (reason === "INVALID") throw new InvalidError(message);
   if (reason === "DENIED") throw Object.assign(new DeniedError(message), { reason });

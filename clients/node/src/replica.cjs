@@ -20,6 +20,8 @@ class Replica {
   failure = "";
   /** It has given an answer that only the lock service gives. */
   verified = false;
+  /** @type {Set<string>} Fields of its answers to releases, which a probe has shown to come from the lock service. */
+  releaseFields = new Set();
   #target;
   #tls;
   #path;

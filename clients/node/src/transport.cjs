@@ -87,7 +87,7 @@ class Transport {
       try {
         const end = Math.min(sent + timeout, deadline);
         const { body, reason } = await this.#attempt(replica, method, fields, end, options);
-        if (!replica.verified && !reason && hasEmptyAnswer(method)) await this.#verify(replica, end, options);
+        if (!reason && hasEmptyAnswer(method)) await this.#verify(replica, Object.keys(body), end, options);
         replica.verified = true;
         replica.failure = "";
         if (!hedge || now() < hedge.until) this.#current = index; // else a quicker one may have answered
@@ -97,6 +97,7 @@ class Transport {
         failures.set(index, failure);
         replica.failure = failure.message;
         repeated ||= failure.delivered;
+        if (failure.permanent) replica.verified = false;
         if (now() - sent > timeout * 0.8) timeouts++; // the replica's own deadline comes first
         if (this.#current === index) this.#current = (index + 1) % size;
       } finally {
@@ -128,20 +129,23 @@ class Transport {
   async #attempt(replica, method, fields, end, { cancellation, expect = [], hedge }) {
     const timeout = Math.max(Math.ceil(end - nowAtLeast()), 1);
     const response = await replica.post(method, JSON.stringify(fields), this.#headers(timeout), { timeout, cancellation, ref: !hedge });
-    return decode(method, response, expect);
+    return decode(method, response, expect, replica.verified);
   }
 
   /**
-   * Any server might answer with an empty object. If that passed for a release, the lock would stay held as long as the session.
-   * @param {Replica} replica @param {number} end @param {CallOptions} options
+   * Any server might answer with an object. If that passed for a release, the lock would stay held as long as the session.
+   * A new field comes from a later version, or from another service that has taken over the address.
+   * @param {Replica} replica @param {string[]} fields of the answer @param {number} end @param {CallOptions} options
    */
-  async #verify(replica, end, options) {
+  async #verify(replica, fields, end, options) {
+    if (replica.verified && fields.every((field) => replica.releaseFields.has(field))) return;
     try {
       await this.#attempt(replica, "KeepAlive", PROBE, end, { ...options, expect: ["SESSION"] });
     } catch (error) {
       if (error instanceof Failure) error.delivered = true; // the call before the probe was
       throw error;
     }
+    for (const field of fields) replica.releaseFields.add(field);
   }
 
   /** @param {number} timeout */

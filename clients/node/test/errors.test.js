@@ -153,13 +153,30 @@ test("the JSON of another service is no answer", async (t) => {
 });
 
 test("the JSON of another service is no release", async (t) => {
-  for (const foreign of [{}, { status: "ok" }]) {
+  for (const foreign of [{}, { status: "ok" }, [400, { code: "invalid_argument" }]]) {
     const { script, sent, use } = await serve(t, { replicas: 3 });
     script.Release = [HANG_UP, foreign];
-    script.KeepAlive = "status" in foreign ? [] : [foreign];
+    script.KeepAlive = Array.isArray(foreign) ? [] : [foreign];
     await use();
     assert.equal(new Set(sent("Release", "replica")).size, 3);
   }
+});
+
+test("a service that takes over the address of a replica releases nothing", async (t) => {
+  const { script, sent, use } = await serve(t, { replicas: 3 });
+  Object.assign(script, { Release: [{ status: "ok" }], KeepAlive: [{ status: "ok" }] });
+  await use();
+  assert.equal(new Set(sent("Release", "replica")).size, 2);
+});
+
+test("a new field in the answer to a release costs one probe", async (t) => {
+  const { client, script, sent, use } = await serve(t, { replicas: 3 });
+  Object.assign(script, { Release: [{ added: 1 }, { added: 2 }], CloseSession: [{ added: 3 }], KeepAlive: [NO_SESSION] });
+  await use();
+  await use();
+  await client.close();
+  assert.deepEqual(sent("Release"), [1, 2]);
+  assert.deepEqual([sent("KeepAlive").length, sent("CloseSession").length], [1, 1]);
 });
 
 test("the JSON of another service is no renewal", async (t) => {

@@ -46,10 +46,24 @@ class AnswerTest(ServiceTest):
             hold.check()
 
     def test_other_service_releases_nothing(self) -> None:
-        self.script["Release"] = [{"status": "ok"}]
+        self.script |= {"Release": [{"status": "ok"}], "KeepAlive": [{"status": "ok"}]}
         with self.fresh_client().lock("a"):
             pass
         self.assertEqual(len(set(self.sent("Release", "replica"))), 2)
+
+    def test_new_field_in_the_answer_to_a_release_costs_one_probe(self) -> None:
+        self.script |= {"Release": [{"added": 1}, {"added": 2}], "CloseSession": [{"added": 3}]}
+        with self.fresh_client():
+            self.use()
+            self.use()
+        self.assertEqual(self.sent("Release"), [1, 2])
+        self.assertEqual((len(self.sent("KeepAlive")), len(self.sent("CloseSession"))), (1, 1))
+
+    def test_release_may_have_worked_although_its_probe_failed(self) -> None:
+        self.script |= {"Release": [{"added": 1}, NOT_HELD], "KeepAlive": [(401, "")]}
+        with self.fresh_client().lock("a"):
+            pass
+        self.assertEqual(self.sent("Release"), [1, 1])
 
     def test_empty_answer_needs_a_verified_address(self) -> None:
         self.script["Release"] = [HANG_UP, NOT_HELD]

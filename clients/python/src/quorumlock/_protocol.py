@@ -60,9 +60,9 @@ def _is_keep_alive(body: Json) -> bool:
 _IS_ANSWER: dict[str, Callable[[Json], object]] = {
     "OpenSession": lambda body: isinstance(body["session_id"], str) and body["session_id"] and _uint32(body["lease_ms"]),
     "KeepAlive": _is_keep_alive,
-    "CloseSession": lambda body: not body,
+    "CloseSession": lambda _: True,
     "Acquire": _is_acquire,
-    "Release": lambda body: not body,
+    "Release": lambda _: True,  # like CloseSession it has no fields yet, so Transport verifies the address instead
     "Describe": lambda body: lock_of(body["lock"]),
     "ClaimTick": lambda body: isinstance(body["claimed"], bool),
 }

@@ -25,6 +25,7 @@ class Replica:
         self.url = url
         self.failure = ""  # of the latest attempt
         self.verified = False  # it has given an answer that only a lock service gives
+        self.release_fields: set[str] = set()  # of its answers to releases, which a probe has shown to come from a lock service
         self._ssl_context = ssl_context if url.scheme == "https" else None
         self._host = url.hostname or ""
         self._reserve = reserve

@@ -85,9 +85,13 @@ class Transport:
             pending.append(index)
             try:
                 until = deadline if hedge else min(sent + timeout, deadline)
-                if method in RELEASES and not replica.verified:  # their answer is empty, so any service could give it
-                    self._probe(replica, until, allowance)
+                if method in RELEASES and not replica.verified:  # any service could give their answer
+                    self._probe(replica, until, allowance, after_call=False)
                 body, reason = self._attempt(replica, method, fields, until, expect, allowance)
+                # A new field comes from a later version, or from another service that has taken over the address.
+                if method in RELEASES and not replica.release_fields.issuperset(body):
+                    self._probe(replica, until, allowance, after_call=True)
+                    replica.release_fields.update(body)
             except Failure as failure:
                 failures[index], replica.failure = failure, str(failure)
                 repeated = repeated or failure.may_have_effect
@@ -113,11 +117,11 @@ class Transport:
                 failures.clear()
                 sleep(min(random.uniform(0.05, 0.15) * (10 if exhausted else 1), deadline - now()))
 
-    def _probe(self, replica: Replica, deadline: float, allowance: int) -> None:
+    def _probe(self, replica: Replica, deadline: float, allowance: int, after_call: bool) -> None:
         try:
             self._attempt(replica, "KeepAlive", PROBE, deadline, ("SESSION",), allowance)
         except Failure as failure:
-            failure.may_have_effect = False
+            failure.may_have_effect = after_call
             raise
 
     def _attempt(
