@@ -23,6 +23,8 @@ type Gate struct {
 	env   *proc.Env
 	lanes []lane
 
+	fast, strict congestion
+
 	mu       sync.Mutex    // nothing is taken with it held
 	occupied time.Duration // since when one turn has followed the other
 	current  *turn
@@ -39,8 +41,15 @@ type turn struct {
 	limit   *clock.Timer // ends it if the replica does not answer
 }
 
-// New returns a gate with so many lanes.
-func New(e *proc.Env, lanes int) *Gate { return &Gate{env: e, lanes: make([]lane, lanes)} }
+// New returns a gate with a lane for each of so many slots, and after them one for the strict tier.
+func New(e *proc.Env, slots int) *Gate {
+	g := &Gate{env: e, lanes: make([]lane, slots+1)}
+	for i := range slots {
+		g.lanes[i].tier = &g.fast
+	}
+	g.lanes[slots].tier = &g.strict
+	return g
+}
 
 // Observe records the round trip of a batch that was just applied.
 func (g *Gate) Observe(lane int, took time.Duration) {
@@ -48,8 +57,8 @@ func (g *Gate) Observe(lane int, took time.Duration) {
 	defer g.mu.Unlock()
 	l, now := &g.lanes[lane], g.env.Age()
 	l.observe(now, took, g.env.ElectionTimeout)
-	if !l.congested.Load() {
-		g.openLocked(l)
+	if !l.congested() {
+		g.openLocked()
 	} else if t := g.current; t != nil && t.lane == l && now-took >= t.began {
 		g.nextLocked()
 	}
@@ -57,7 +66,7 @@ func (g *Gate) Observe(lane int, took time.Duration) {
 
 // IsOpen reports whether an acquire needs no ticket: its lane is not congested, and no call waits that it could overtake.
 func (g *Gate) IsOpen(lane int) bool {
-	return !g.lanes[lane].congested.Load() && g.order.length.Load() == 0
+	return !g.lanes[lane].congested() && g.order.length.Load() == 0
 }
 
 // RoundTrip returns the longest round trip that is expected in a congested lane, or 0 if there is none.
@@ -65,8 +74,8 @@ func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.lanes {
-		if l := &g.lanes[i]; l.congested.Load() && !l.stale(g.env.Age(), g.env.ElectionTimeout) {
-			longest = max(longest, l.trip)
+		if l := &g.lanes[i]; l.congested() && !l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
+			longest = max(longest, l.trip())
 		}
 	}
 	return longest
@@ -79,11 +88,11 @@ func (g *Gate) Enter(lane int, name string, deadline time.Time) (*Ticket, error)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := &g.lanes[lane]
-	if l.congested.Load() && l.stale(g.env.Age(), g.env.ElectionTimeout) {
-		l.reset()
-		g.openLocked(l)
+	if l.congested() && l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
+		l.tier.reset()
+		g.openLocked()
 	}
-	if l.congested.Load() {
+	if l.congested() {
 		if err := g.refuseLocked(l, deadline); err != nil {
 			return nil, err
 		}
@@ -104,10 +113,10 @@ func (g *Gate) placeLocked(l *lane) int {
 // refuseLocked needs fresh evidence, since slow batches may have met an election or a failover that is over.
 func (g *Gate) refuseLocked(l *lane, deadline time.Time) error {
 	now, election := g.env.Age(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.stillSlow(election) || now-g.occupied < election/congestedPart {
+	if g.current == nil || deadline.IsZero() || !l.tier.lasts(election) || now-g.occupied < election/congestedPart {
 		return nil
 	}
-	need := max(g.current.lane.expected(election)-(now-g.current.began), 0) + l.trip
+	need := max(g.current.lane.expected(election)-(now-g.current.began), 0) + l.trip()
 	for _, t := range g.waiting[:g.placeLocked(l)] {
 		need += t.lane.expected(election)
 	}
@@ -131,13 +140,16 @@ func (g *Gate) joinLocked(l *lane) *turn {
 	return t
 }
 
-// openLocked lets the calls of a lane go that is not congested.
-func (g *Gate) openLocked(l *lane) {
-	if i := g.placeLocked(l); i < len(g.waiting) {
-		close(g.waiting[i].open)
-		g.waiting = slices.Delete(g.waiting, i, i+1)
-	}
-	if g.current != nil && g.current.lane == l {
+// openLocked lets the calls of all lanes go that are not congested.
+func (g *Gate) openLocked() {
+	g.waiting = slices.DeleteFunc(g.waiting, func(t *turn) bool {
+		if t.lane.congested() {
+			return false
+		}
+		close(t.open)
+		return true
+	})
+	if g.current != nil && !g.current.lane.congested() {
 		g.nextLocked()
 	}
 }
@@ -151,7 +163,7 @@ func (g *Gate) nextLocked() {
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
 			g.current, t.began = t, g.env.Age()
-			t.limit = g.env.Clock.AfterFunc(min(3*t.lane.trip, 2*g.env.ElectionTimeout), func() { g.expire(t) })
+			t.limit = g.env.Clock.AfterFunc(min(3*t.lane.trip(), 2*g.env.ElectionTimeout), func() { g.expire(t) })
 			close(t.open)
 		}
 		g.waiting = slices.Delete(g.waiting, 0, 1)

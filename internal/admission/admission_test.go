@@ -15,14 +15,14 @@ import (
 
 const trip = 200 * time.Millisecond
 
-const lanes = 5
+const slots, strict = 5, 5
 
-// withGate runs a test with a gate that has seen some round trips in every lane but the last.
+// withGate runs a test with a gate that has seen some round trips to every slot but the last.
 func withGate(t *testing.T, trips []time.Duration, test func(t *testing.T, g *Gate)) {
 	synctest.Test(t, func(t *testing.T) {
-		g := New(proc.New(proc.Config{Clock: clock.New(), ElectionTimeout: time.Second}), lanes)
-		for lane := range lanes - 1 {
-			for _, took := range trips {
+		g := New(proc.New(proc.Config{Clock: clock.New(), ElectionTimeout: time.Second}), slots)
+		for _, took := range trips {
+			for lane := range slots - 1 {
 				g.Observe(lane, took)
 			}
 		}
@@ -60,14 +60,21 @@ func TestWhatCountsAsCongestion(t *testing.T) {
 		"and eight quick ones":  {append(congested[:3:3], make([]time.Duration, 8)...), false},
 		"within the threshold ": {[]time.Duration{time.Millisecond, 40 * time.Millisecond, 40 * time.Millisecond}, false},
 	} {
-		withGate(t, c.trips, func(t *testing.T, g *Gate) { require.Equal(t, c.want, !g.IsOpen(0), name) })
+		withGate(t, nil, func(t *testing.T, g *Gate) {
+			for _, took := range c.trips {
+				g.Observe(0, took)
+			}
+			require.Equal(t, c.want, !g.IsOpen(0), name)
+			require.Equal(t, c.want, !g.IsOpen(1), "the slots share their congestion: %s", name)
+			require.True(t, g.IsOpen(strict), name)
+		})
 	}
 }
 
 func TestRoundTripIsKnownOnlyAmidCongestion(t *testing.T) {
 	withGate(t, []time.Duration{trip, trip, trip}, func(t *testing.T, g *Gate) { require.Zero(t, g.RoundTrip(), "a distant cluster") })
 	withGate(t, congested, func(t *testing.T, g *Gate) {
-		require.Equal(t, trip, g.RoundTrip())
+		require.Equal(t, trip, g.RoundTrip().Round(time.Millisecond))
 		<-time.After(5 * time.Second)
 		require.Zero(t, g.RoundTrip(), "nothing answers any more")
 	})
@@ -91,7 +98,7 @@ func TestLanesTakeTurnsInOrder(t *testing.T) {
 
 		began := time.Now()
 		(<-third).Release()
-		require.Equal(t, 3*trip, time.Since(began), "the second turn gets no answer")
+		require.Equal(t, 3*trip, time.Since(began).Round(time.Millisecond), "the second turn gets no answer")
 	})
 }
 
@@ -111,31 +118,32 @@ func TestTurnEndsWithItsBatch(t *testing.T) {
 }
 
 func TestEachLaneHasItsOwnBaseline(t *testing.T) {
-	withGate(t, congested, func(t *testing.T, g *Gate) {
-		const distant = lanes - 1
-		<-enter(t.Context(), g, 0)
+	withGate(t, []time.Duration{time.Millisecond}, func(t *testing.T, g *Gate) {
+		const distant = slots - 1
 		for range 3 {
 			g.Observe(distant, trip)
 		}
 		require.True(t, g.IsOpen(distant))
-		require.Len(t, enter(t.Context(), g, distant), 1)
 	})
 }
 
-func TestLaneOpensWhenItsCongestionEnds(t *testing.T) {
+func TestTierOpensWhenItsCongestionEnds(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
+		for _, took := range congested {
+			g.Observe(strict, took)
+		}
 		<-enter(t.Context(), g, 0)
-		second, third := enter(t.Context(), g, 1), enter(t.Context(), g, 2)
+		second, third := enter(t.Context(), g, 1), enter(t.Context(), g, strict)
 		relieve := func(lane int) {
 			for !g.IsOpen(lane) {
 				g.Observe(lane, time.Millisecond)
 			}
 			synctest.Wait()
 		}
-		relieve(2)
+		relieve(strict)
 		require.Empty(t, second)
 		require.Len(t, third, 1)
-		relieve(0)
+		relieve(2)
 		require.Len(t, second, 1)
 	})
 }

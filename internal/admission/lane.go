@@ -12,49 +12,63 @@ const congestedPart = 20
 // pause of the program.
 const staleElections = 4
 
-// A lane has the round trips to the strict tier or to one slot. Each has its own baseline, since a disk or a distant owner
-// slows one lane without any overload. The gate's mutex guards every change.
+// A lane leads to the strict tier or to one slot. Each has its own baseline, since a disk or a distant owner slows one lane
+// without any overload. The gate's mutex guards every change.
 type lane struct {
-	congested atomic.Bool
-	fastest   time.Duration // of recent round trips
-	last      time.Duration // the latest one
-	trip      time.Duration // their moving average
-	observed  time.Duration // when, as Env.Age counts
+	tier    *congestion
+	fastest time.Duration // of recent round trips
+	known   bool          // there was one
+}
+
+// congestion is by how much the round trips of a tier exceed their lanes' baselines. The slots share one, since a client calls
+// each of them too seldom to notice an overload in time.
+type congestion struct {
+	active   atomic.Bool
+	last     time.Duration // the latest excess
+	average  time.Duration
+	observed time.Duration // when, as Env.Age counts
 }
 
 func (l *lane) observe(now, took, election time.Duration) {
-	if l.fastest += l.fastest / 1024; l.observed == 0 || took < l.fastest {
-		l.fastest = took
+	if !l.known {
+		l.fastest, l.known = took, true
+		return
 	}
-	threshold := election / congestedPart
-	if l.congested.Load() { // one quick answer does not end an overload
-		l.trip += (min(took, 2*l.trip) - l.trip) / 4
+	l.fastest = min(l.fastest+l.fastest/1024, took)
+	c, excess, threshold := l.tier, took-l.fastest, election/congestedPart
+	if c.active.Load() { // one quick answer does not end an overload
+		c.average += (min(excess, 2*c.average) - c.average) / 4
 		threshold /= 2
 	} else {
-		l.trip = min(took, l.last) // one alone may have met an election
+		c.average = min(excess, c.last) // one alone may have met an election
 	}
-	l.last, l.observed = took, now
-	l.congested.Store(l.trip-l.fastest >= threshold)
+	c.last, c.observed = excess, now
+	c.active.Store(c.average >= threshold)
 }
 
-func (l *lane) stale(now, election time.Duration) bool {
-	return now-l.observed > staleElections*election
-}
+func (l *lane) congested() bool { return l.tier.active.Load() }
 
-func (l *lane) reset() {
-	l.last = 0
-	l.congested.Store(false)
-}
-
-// stillSlow reports whether both the latest round trip and the average show congestion.
-func (l *lane) stillSlow(election time.Duration) bool {
-	return min(l.last, l.trip)-l.fastest >= election/congestedPart
-}
+// trip returns the average round trip.
+func (l *lane) trip() time.Duration { return l.fastest + l.tier.average }
 
 // expected returns how long the next round trip is expected to take.
 func (l *lane) expected(election time.Duration) time.Duration {
-	if l.stillSlow(election) {
-		return l.trip
+	if l.tier.lasts(election) {
+		return l.trip()
 	}
-	return min(l.last, l.trip)
+	return l.fastest + min(l.tier.last, l.tier.average)
+}
+
+func (c *congestion) stale(now, election time.Duration) bool {
+	return now-c.observed > staleElections*election
+}
+
+func (c *congestion) reset() {
+	c.last = 0
+	c.active.Store(false)
+}
+
+// lasts reports whether both the latest round trip and the average show it.
+func (c *congestion) lasts(election time.Duration) bool {
+	return min(c.last, c.average) >= election/congestedPart
 }

@@ -97,7 +97,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Holder {
 	if cfg.parent != nil {
 		hr.gate, hr.measures = cfg.parent.gate, cfg.parent.measures
 	} else {
-		hr.gate, hr.measures = admission.New(e, StrictLane+1), cfg.Push != nil
+		hr.gate, hr.measures = admission.New(e, shard.Slots), cfg.Push != nil
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))
