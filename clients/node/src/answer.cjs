@@ -68,7 +68,7 @@ function decode(method, response, expect, verified) {
 }
 
 /** @param {string} raw */
-const excerpt = (raw) => raw.slice(0, 200).trim();
+const excerpt = (raw) => raw.slice(0, 200).trim().replace(/\s+/g, " ");
 
 /** @param {string} raw @returns {Json | undefined} */
 function parseObject(raw) {

@@ -51,7 +51,7 @@ class Client {
       if (work !== undefined) throw invalid("options", options, "must be an object, and precede the function");
       [options, work] = [{}, options];
     }
-    if (typeof work !== "function") throw invalid("work", work ?? options, "must be the function to run under the lock");
+    if (typeof work !== "function") throw invalid("work", work, "must be the function to run under the lock");
     if (util.types.isGeneratorFunction(work)) throw invalid("work", work, NO_GENERATOR);
     const { claim, grant } = await this.#acquire(name, options);
     let outcome;

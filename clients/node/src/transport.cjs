@@ -161,7 +161,9 @@ class Transport {
 
   unavailable(Kind = UnavailableError) {
     const causes = this.#replicas.flatMap(({ url, failure }) => (failure ? `${url}: ${failure}` : [])).join("; ");
-    return new Kind(`no replica served the call: ${causes || "timed out"}`);
+    const known = Kind !== UnavailableError || this.#replicas.some(({ verified }) => verified);
+    const hint = known ? "" : " (each URL must be one at which a replica serves remote.NewHandler)";
+    return new Kind(`no replica served the call: ${causes || "timed out"}${hint}`);
   }
 
   /** Closes the idle connections. Releases may still follow. */

@@ -104,7 +104,7 @@ def decode(method: str, status: int, raw: bytes, expect: Container[str], verifie
 
 
 def _excerpt(raw: bytes) -> str:
-    return raw[:200].decode(errors="replace").strip()
+    return " ".join(raw[:200].decode(errors="replace").split())
 
 
 def _detail(error: Json) -> dict[int, int] | None:

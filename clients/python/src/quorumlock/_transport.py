@@ -150,7 +150,9 @@ class Transport:
 
     def unavailable(self, kind: type[QuorumlockError] = UnavailableError) -> QuorumlockError:
         causes = "; ".join(f"{replica.url.geturl()}: {replica.failure}" for replica in self._replicas if replica.failure)
-        return kind(f"no replica served the call: {causes or 'timed out'}")
+        known = kind is not UnavailableError or any(replica.verified for replica in self._replicas)
+        hint = "" if known else " (each URL must be one at which a replica serves remote.NewHandler)"
+        return kind(f"no replica served the call: {causes or 'timed out'}{hint}")
 
     def close(self) -> None:
         """Closes the idle connections. Releases may still follow."""
