@@ -57,7 +57,7 @@ func (r *Replica) Propose(ctx context.Context, entry []byte) error {
 	s.Mu.Lock()
 	rng := s.fate(r, entry)
 	s.Mu.Unlock()
-	r.pass(ctx, s.nap(rng))
+	r.pass(ctx, s.Latency+s.nap(rng))
 	s.Mu.Lock()
 	r.awaitTurn(ctx, entry)
 	if isClosed(r.closed) {
@@ -164,7 +164,7 @@ func (r *Replica) Barrier(ctx context.Context) error {
 	r.barriers++
 	rng := r.sim.Dice(fateBarrier, r.Id, r.epoch, r.barriers)
 	r.sim.Mu.Unlock()
-	r.pass(ctx, r.sim.nap(rng))
+	r.pass(ctx, r.sim.Latency+r.sim.nap(rng))
 	r.sim.Mu.Lock()
 	ok, n := r.Connected() && !r.Mute && r.sim.Leader != 0 && !chance(rng, r.sim.Faults.Drop), len(r.sim.Log)
 	r.sim.Mu.Unlock()

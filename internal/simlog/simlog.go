@@ -45,6 +45,7 @@ type Sim struct {
 	Dark  uint64          // a replica to which connections neither begin nor fail
 
 	Altered   func(c raft.Change)                   // if set, is told of each change of the members; s.mu is held
+	Latency   time.Duration                         // of each proposal and read; set before a replica opens. Unlike Faults.Delay, it slows no replay of the log
 	Led       func(r *Replica)                      // if set, is told before a replica is that it leads a new term; s.mu is held
 	Asked     func(r *Replica, entry []byte)        // if set, is told of every proposal that a node makes
 	Committed func(entry []byte)                    // if set, is told of every entry that the log gets; s.mu is held

@@ -25,18 +25,13 @@ func (w *logPlatform) present() *simlog.Sim { return read(w.world, &w.log) }
 func (w *logPlatform) deploy(c *cluster) {
 	log := simlog.New(w.Seed+uint64(c.number)<<32, w.Replicas)
 	for i, group := range log.All(w.Groups) {
-		group.Faults = w.usualFaults()
+		group.Latency = ifOn(w.Plan, shutdowns, w.Election/100, w.Election/25) // or no hand-over would overlap with anything
 		a := c.auditors[i]
 		group.Committed, group.Reached, group.Donor = a.commit, a.reached, a.donor
 		group.Led = func(r *simlog.Replica) { a.led(r.Id) }
 		group.Asked = func(r *simlog.Replica, entry []byte) { a.asked(r.Id, entry) }
 	}
 	w.note(func() { w.log = log })
-}
-
-// usualFaults are no faults for the checks. Commits take time among shutdowns, or no hand-over would overlap with anything.
-func (w *logPlatform) usualFaults() simlog.Faults {
-	return simlog.Faults{Delay: ifOn(w.Plan, shutdowns, w.Election/100, w.Election/20)}
 }
 
 func (w *logPlatform) open(l *life, o quorumlock.Options) (*quorumlock.Node, error) {
@@ -121,7 +116,7 @@ func (w *logPlatform) disturbLog(e Event, d dice, p *process) {
 			case on:
 				s.Faults = weather
 			default:
-				s.Faults = w.usualFaults()
+				s.Faults = simlog.Faults{}
 			}
 		})
 	}
