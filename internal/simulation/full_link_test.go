@@ -62,14 +62,17 @@ func (w *world) readBy(l *life, name string, deadline time.Duration) {
 }
 
 // orderWithinAProcess: the exclusive claims of one session for one name are granted in the order of their calls. A call that
-// waits for Authorize is asked again, and so loses its place.
+// waits for Authorize is asked again, and so loses its place. So does a fast one whose session in the slot is ended by a fault.
 func (k *checker) orderWithinAProcess() {
 	plain := func(c *Claim) bool {
 		return !k.kind(c).hosted() && c.Mode == quorumlock.ModeExclusive && c.Linger == 0 && !c.Set && !c.Resumed
 	}
+	repeated := func(c *Claim) bool {
+		return c.fast() && k.disturbed(c, c.Asked-c.TTL, c.Granted, newLeader, breakLink, slotMoved, moveSlots)
+	}
 	k.grantedPairs(func(first, second *Claim) {
 		if plain(first) && plain(second) && first.Session == second.Session && first.Life == second.Life && second.Asked < first.Asked &&
-			first.Token < second.Token && k.keepsPlace(second) && !k.Plan.has(slowAuthorize) {
+			first.Token < second.Token && k.keepsPlace(second) && !k.Plan.has(slowAuthorize) && !repeated(second) {
 			k.report("%v was overtaken by a later call of its process, %v", second, first)
 		}
 	})
