@@ -301,13 +301,21 @@ func (t *Transport) hearLocked(replica uint64, when time.Time) *atomic.Int64 {
 // Heard returns how long ago replica was last heard, by this one or by another that
 // this one has dialled; negative for never.
 func (t *Transport) Heard(replica uint64) time.Duration {
+	at, ok := t.heardAt(replica)
+	if !ok {
+		return -1
+	}
+	return time.Since(at)
+}
+
+func (t *Transport) heardAt(replica uint64) (at time.Time, ok bool) {
 	t.mu.Lock()
 	last := t.heard[replica]
 	t.mu.Unlock()
 	if last == nil {
-		return -1
+		return at, false
 	}
-	return time.Since(t.start) - time.Duration(last.Load())
+	return t.start.Add(time.Duration(last.Load())), true
 }
 
 // deliver hands over what arrives, until the connection ends.

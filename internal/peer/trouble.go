@@ -175,8 +175,8 @@ func (t *Transport) OutboundOnly(replica uint64) bool {
 // recovered reports whether replica was heard after a dial timed out, and a connection to it is established. To be heard is not
 // enough, since the network may work one way only. Other failures, such as an expired certificate, spare old connections and persist.
 func (t *Transport) recovered(replica uint64, failed trouble) bool {
-	ago := t.Heard(replica)
-	return isTimeout(failed.err) && ago >= 0 && ago < time.Since(failed.at) && t.connected(replica)
+	heard, ok := t.heardAt(replica)
+	return isTimeout(failed.err) && ok && heard.After(failed.at) && t.connected(replica)
 }
 
 // connected reports whether a connection that this replica has dialled to another is open.
