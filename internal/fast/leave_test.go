@@ -262,3 +262,25 @@ func TestShutdownOutlastsTheContextOfItsOwnTerm(t *testing.T) {
 		require.NoError(t, x.nodes[5].Shutdown(leading))
 	})
 }
+
+// A Shutdown lists the slots once for each that is slow. A list that waited for its turn at a mutex would stop the bubble's clock.
+func TestListsOfAClientWaitForEachOther(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, _ *simtest.Links, client func() *quorumlock.Node) {
+		ctx, c := simtest.Soon(t), client()
+		_, err := c.Acquire(ctx, "job")
+		require.NoError(t, err)
+		s.Alter(func() { s.Faults.Delay = electionTimeout / 10 })
+		var all sync.WaitGroup
+		for range 3 {
+			all.Go(func() {
+				var names []string
+				for l, err := range c.List(ctx, "job") {
+					assert.NoError(t, err)
+					names = append(names, l.Name)
+				}
+				assert.Equal(t, []string{"job"}, names)
+			})
+		}
+		all.Wait()
+	})
+}

@@ -205,14 +205,29 @@ func (w *answering) tellSome(v any) bool {
 
 func (w *answering) tellLocks() {
 	// A client's lists are read in turn, since each costs much, but none waits for the client to read another.
-	turn := &w.s.listing
-	tell := func(some []locktype.LockInfo) bool {
-		turn.Unlock()
-		defer turn.Lock()
-		return w.tellSome(some)
+	held := false
+	take := func() bool {
+		select {
+		case w.s.listing <- struct{}{}:
+			held = true
+		case <-w.ctx.Done():
+		}
+		return held
 	}
-	turn.Lock()
-	defer turn.Unlock()
+	give := func() {
+		if held {
+			held = false
+			<-w.s.listing
+		}
+	}
+	tell := func(some []locktype.LockInfo) bool {
+		give()
+		return w.tellSome(some) && take()
+	}
+	if !take() {
+		return
+	}
+	defer give()
 	tellParts := func(some []locktype.LockInfo) bool {
 		for part := range protocol.Chunks(some) {
 			if !tell(part) {

@@ -35,7 +35,7 @@ type served struct {
 	questions chan struct{}  // and for each question
 	late      chan struct{}  // and for each request that waits for a decision
 	passed    time.Duration  // when a renewal was passed on last; of who reads alone
-	listing   sync.Mutex     // held while a list is read for it
+	listing   chan struct{}  // has a token while a list is read for it, which may wait for a quorum
 	entries   proc.Broadcast // signals each entry that it sends to a slot
 	work      sync.WaitGroup
 	body      []byte     // of whoever sends: room for notices
@@ -127,7 +127,7 @@ func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream li
 		srv: srv, caller: caller, stream: stream, carried: carried,
 		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
 		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
-		late: make(chan struct{}, maxLate), near: caller.Replica && link.IsDirect(stream),
+		late: make(chan struct{}, maxLate), listing: make(chan struct{}, 1), near: caller.Replica && link.IsDirect(stream),
 		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)), active: make([]int64, len(srv.groups)),
 	}
 	s.ctx, s.end = context.WithCancelCause(ctx)
