@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261229034433-d2050c7fd82f
+	github.com/quorumlock/quorumlock v0.0.0-20261229040641-15da9f4050e6
 	github.com/stretchr/testify v1.12.1
 )
 
