@@ -109,6 +109,7 @@ func (s *Service) Force(name string, token fencing.Token) {
 
 // Bystander returns a replica other than 1 that does not own the slot of a fast name, and the owner.
 func (s *Service) Bystander(name string) (id, owner uint64) {
+	synctest.Wait() // replica 1 may not have applied the grant of the slot yet
 	if owner = SlotOwner(s.Nodes[1], lab.SlotOf(name)); owner == 2 {
 		return 3, owner
 	}

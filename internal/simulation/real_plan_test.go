@@ -39,9 +39,9 @@ const (
 	wrongDir     feature = "wrong Dir" // all replicas are deployed on empty directories, and rolled back
 )
 
-// realOdds are those of the simulated log, without the faults that only it has.
+// realOdds are those of the simulated log, without the events that only it has.
 var realOdds = append(slices.DeleteFunc(slices.Clone(odds), func(o featureOdds) bool {
-	return slices.Contains([]feature{lag, lagThenCut, badLog, changeMembers}, o.feature)
+	return slices.Contains([]feature{lag, lagThenCut, badLog, changeMembers, fullLink, observeLeader, nestedDo, outageClaim}, o.feature)
 }), []featureOdds{
 	{slowNames, .3, 0}, {severalRecords, .25, 0}, {longPaths, .3, 0}, {narrowPaths, .3, 0}, {proxies, .5, 0}, {idleTimeouts, .4, 0},
 	{newAddresses, .3, 0}, {frequentSnapshots, .5, 0}, {largeState, .4, 0}, {manyGroups, .04, 0},
