@@ -45,6 +45,7 @@ func (b *Backpressure) Wrap(dial link.Dial) link.Dial {
 type buffered struct {
 	link.Stream
 	of     *Backpressure
+	stall  chan struct{} // during which unread was counted
 	unread int
 	closed chan struct{}
 	close  func()
@@ -54,9 +55,10 @@ func (s *buffered) Send(frame []byte) error {
 	s.of.mu.Lock()
 	resumed := s.of.resumed
 	s.of.mu.Unlock()
-	if resumed == nil {
-		s.unread = 0
-	} else if s.unread += len(frame); s.unread > socketBuffer {
+	if resumed != s.stall { // the peer empties the buffer between two stalls
+		s.stall, s.unread = resumed, 0
+	}
+	if s.unread += len(frame); resumed != nil && s.unread > socketBuffer {
 		select {
 		case <-resumed:
 		case <-s.closed:

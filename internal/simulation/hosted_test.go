@@ -312,12 +312,16 @@ func (s *hosted) use(d dice, c *hostedClaim, keep time.Duration) (how outcome) {
 	return how
 }
 
-// prolong repeats the Acquire of a fast hold whenever half of its lease is over.
+// prolong repeats the Acquire of a fast hold whenever half of its lease is over. It retries at another replica, as the manual says.
 func (s *hosted) prolong(d dice, c *hostedClaim) {
+	var failed []*process
 	for next := (read(s.world, &c.lease) - s.now()) / 2; pause(c.ctx, next); {
 		again := s.acquireCall(c, 0)
-		again.renewal = true
+		again.renewal, again.avoid = true, failed
 		a := s.call(d, again)
+		if failed = append(failed, a.tried...); !a.unknown() {
+			failed = nil
+		}
 		s.note(func() {
 			switch next = d.upTo(s.Election / 8); {
 			case a.unknown() || c.Outcome != "" || s.now() >= c.lease:

@@ -20,6 +20,7 @@ type call struct {
 	claim    int
 	patience time.Duration // after which the caller hangs up
 	to       *process      // nil for any replica
+	avoid    []*process    // replicas that have failed the previous attempts
 	renewal  bool          // a lease runs meanwhile
 }
 
@@ -35,6 +36,7 @@ type answer struct {
 
 	sent   moment
 	copies int // of the request that were sent
+	tried  []*process
 }
 
 type lostHold struct{ Number json.Number }
@@ -100,8 +102,10 @@ func (w *world) drawRoutes(d dice, l *life, c *call) []route {
 func (w *world) send(d dice, l *life, c call) answer {
 	sent, routes := w.now(), w.drawRoutes(d, l, &c)
 	answers, gone := make(chan answer, 2*len(routes)), make(chan struct{})
+	var tried []*process
 	for _, r := range routes {
 		for _, to := range w.backends(d, c) {
+			tried = append(tried, to)
 			w.background.Go(func() { w.deliver(l, c, r, to, gone, answers) })
 		}
 	}
@@ -116,7 +120,7 @@ func (w *world) send(d dice, l *life, c call) answer {
 	if !read(w, &l.hosted.silent) {
 		close(gone)
 	}
-	a.sent, a.copies = sent, len(routes)
+	a.sent, a.copies, a.tried = sent, len(routes), tried
 	return a
 }
 
@@ -128,6 +132,9 @@ func (w *world) backends(d dice, c call) []*process {
 		return l != nil && read(w, &l.Ready) == 0
 	}
 	all := w.ofKind(kindReplica)
+	if rest := slices.DeleteFunc(slices.Clone(all), func(p *process) bool { return slices.Contains(c.avoid, p) }); len(rest) > 0 {
+		all = rest
+	}
 	to := cmp.Or(c.to, pick(d, all...))
 	if others := slices.DeleteFunc(slices.Clone(all), starting); c.renewal && c.to == nil && starting(to) && len(others) > 0 {
 		return []*process{to, pick(d, others...)}
