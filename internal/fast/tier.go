@@ -53,6 +53,12 @@ func (t *Tier) clients(yield func(*client.Uplink) bool) {
 	}
 }
 
+// HasSession reports whether an acquire in a slot need not open a link or a session first. A nil s stands for the node's own.
+func (t *Tier) HasSession(slot int, s *holder.Session) bool {
+	c := t.using[slot].Load()
+	return c != nil && c.Holder.HasSession(s)
+}
+
 // Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
 func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {

@@ -14,12 +14,12 @@ import (
 
 // CloseSessions closes every session, and waits until the cluster has ended them or no quorum is left that could.
 //
-// awaitDesertion returns true once that is so, and false when its ctx ends first. lapsed tells it whether the sessions have
+// awaitQuorumLoss returns true once that is so, and false when its ctx ends first. lapsed tells it whether the sessions have
 // expired meanwhile. leaveTier, if not nil, runs once the program's sessions are closed and before those that own slots are, so
 // a slow slot delays no strict lock.
 func (hr *Holder) CloseSessions(
-	ctx context.Context, awaitDesertion func(ctx context.Context, lapsed func() bool) bool, leaveTier func(context.Context) error,
-) (deserted bool, err error) {
+	ctx context.Context, awaitQuorumLoss func(ctx context.Context, lapsed func() bool) bool, leaveTier func(context.Context) error,
+) (quorumLost bool, err error) {
 	open := hr.drain(func(s *Session) bool { return !s.closesLast })
 	waiting, stop := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
@@ -28,8 +28,8 @@ func (hr *Holder) CloseSessions(
 	var tierLeft atomic.Bool // sessions in slots may have a longer TTL than these, and leaveTier waits for their lapse itself
 	watch.Go(func() {
 		begun := hr.Trust()
-		if awaitDesertion(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && hr.lapsed(open, begun) }) {
-			stop(errDeserted)
+		if awaitQuorumLoss(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && hr.lapsed(open, begun) }) {
+			stop(errQuorumLost)
 		}
 	})
 	var tierErr error
@@ -42,7 +42,7 @@ func (hr *Holder) CloseSessions(
 			break
 		}
 	}
-	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != errDeserted {
+	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != errQuorumLost {
 		return false, err
 	}
 	if !hr.inSlot() {
@@ -65,7 +65,7 @@ func (hr *Holder) drain(match func(*Session) bool) []*Session {
 	return slices.Collect(maps.Values(hr.sessions))
 }
 
-var errDeserted = errors.New("quorumlock: no majority is left")
+var errQuorumLost = errors.New("quorumlock: no majority is left")
 
 // lapsed reports whether the cluster has ended some sessions without this node's doing, if
 // it is there: it has heard of no renewal of theirs for longer than they last.

@@ -65,14 +65,14 @@ func receive(c <-chan error) error {
 // leave gives up, in this order, the locks, the slots and the leadership: each step needs what the later ones give up.
 func (r *replicaRole) leave(ctx context.Context) error {
 	ls := r.local
-	deserted, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone, r.fast.Leave)
+	quorumLost, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone, r.fast.Leave)
 	r.roster.DeclineLeadership(ctx)
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next
 		defer close(said)
 		ls.Host.Goodbye()
 	}()
-	if ctx.Err() == nil && ls.Err() == nil && !deserted {
+	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
 		r.roster.TransferAll(ctx)
 	}
 	select {

@@ -207,17 +207,13 @@ func (w *answering) tellLocks() {
 	// A client's lists are read in turn, since each costs much, but none waits for the client to read another.
 	held := false
 	take := func() bool {
-		select {
-		case w.s.listing <- struct{}{}:
-			held = true
-		case <-w.ctx.Done():
-		}
+		held = w.s.listing.Acquire(w.ctx, 1) == nil
 		return held
 	}
 	give := func() {
 		if held {
 			held = false
-			<-w.s.listing
+			w.s.listing.Release(1)
 		}
 	}
 	tell := func(some []locktype.LockInfo) bool {

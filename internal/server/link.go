@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/mux"
@@ -31,12 +33,12 @@ type served struct {
 	ahead     chan []byte // gets the frame after the hello; nil unless that is being read
 	ctx       context.Context
 	end       context.CancelCauseFunc
-	under     chan struct{}  // has a token for each proposal under way
-	questions chan struct{}  // and for each question
-	late      chan struct{}  // and for each request that waits for a decision
-	passed    time.Duration  // when a renewal was passed on last; of who reads alone
-	listing   chan struct{}  // has a token while a list is read for it, which may wait for a quorum
-	entries   proc.Broadcast // signals each entry that it sends to a slot
+	under     chan struct{}       // has a token for each proposal under way
+	questions chan struct{}       // and for each question
+	late      chan struct{}       // and for each request that waits for a decision
+	passed    time.Duration       // when a renewal was passed on last; of who reads alone
+	listing   *semaphore.Weighted // held while a list is read for it, which may wait for a quorum
+	entries   proc.Broadcast      // signals each entry that it sends to a slot
 	work      sync.WaitGroup
 	body      []byte     // of whoever sends: room for notices
 	near      bool       // it is in this process
@@ -127,7 +129,7 @@ func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream li
 		srv: srv, caller: caller, stream: stream, carried: carried,
 		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
 		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
-		late: make(chan struct{}, maxLate), listing: make(chan struct{}, 1), near: caller.Replica && link.IsDirect(stream),
+		late: make(chan struct{}, maxLate), listing: semaphore.NewWeighted(1), near: caller.Replica && link.IsDirect(stream),
 		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)), active: make([]int64, len(srv.groups)),
 	}
 	s.ctx, s.end = context.WithCancelCause(ctx)

@@ -68,7 +68,7 @@ func (k *checker) goDue(c *Claim) due {
 	}
 	d = due{k.calmFor(c, life.Gone, k.Plan.atMost(c.TTL)), "free within the TTL"}
 	harmless := []feature{newLeader, stopReplica, slotMoved, slotLost, breakLink, badLink}
-	if life.Clean && !k.disturbed(c, life.Ended-c.TTL, life.Gone, harmless...) && !k.deserted(life) {
+	if life.Clean && !k.disturbed(c, life.Ended-c.TTL, life.Gone, harmless...) && !k.quorumLost(life) {
 		return due{life.Gone, "free at once after Shutdown"}
 	}
 	for _, next := range k.Lives {
@@ -88,8 +88,8 @@ func (k *checker) goDue(c *Claim) due {
 	return d
 }
 
-// deserted reports whether no majority of the replicas ran throughout the end of a life, not counting its own.
-func (k *checker) deserted(life *Life) bool {
+// quorumLost reports whether no majority of the replicas ran throughout the end of a life, not counting its own.
+func (k *checker) quorumLost(life *Life) bool {
 	running := 0
 	for _, l := range k.Lives {
 		if l.Kind == kindReplica && (l == life || l.Begun <= life.Ended && (l.Ended == 0 || l.Ended > life.Gone)) {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -29,9 +30,7 @@ func (w *world) makeIll(d dice) {
 		status := l.node.Status()
 		next := w.nextReplica(l)
 		for i, id := range []uint64{status.Link, pick(d, 0, status.Groups[0].Leader, next, next)} {
-			if at := slices.IndexFunc(all, func(p *process) bool { l := read(w, &p.life); return l != nil && l.replicaID() == id }); at >= 0 {
-				ill[i] = all[at]
-			}
+			ill[i] = cmp.Or(w.replicaWith(id), ill[i])
 		}
 	}
 	var both sync.WaitGroup
