@@ -221,6 +221,26 @@ func TestResumeWaitsForTheFormerProcess(t *testing.T) {
 	})
 }
 
+// The fast tier reports why the node has ended, and not only that its connection to a slot has.
+func TestFastCallOfATakenOverClient(t *testing.T) {
+	inSimWithLineage(t, 1, func(t *testing.T, _ *simtest.Sim, _ *simtest.Links, x *lineage) {
+		ctx := simtest.Soon(t)
+		a, _ := x.must(t)
+		_, err := a.Acquire(ctx, "fast/job")
+		require.NoError(t, err)
+		waited := make(chan error, 1)
+		go func() { _, err := a.Acquire(ctx, "fast/job"); waited <- err }()
+		testenv.Eventually(t, "the second call waits", func() bool {
+			info, err := a.Describe(ctx, "fast/job")
+			return err == nil && len(info.Waiters) == 1
+		})
+		x.must(t)
+		require.ErrorIs(t, <-waited, quorumlock.ErrTakenOver)
+		_, err = a.Acquire(ctx, "fast/job")
+		require.ErrorIs(t, err, quorumlock.ErrTakenOver)
+	})
+}
+
 // A process that is linked learns at once that it was resumed elsewhere, and can do nothing from then on. The lock is nobody
 // else's at any moment, also if the one that resumes gives up while it waits, or releases the lock at once.
 func TestTakenOverClient(t *testing.T) {

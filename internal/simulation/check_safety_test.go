@@ -146,7 +146,7 @@ func (k *checker) arrivalOrder() {
 			if !k.keepsPlace(a) {
 				continue
 			}
-			served := k.servedWith(a, look)
+			served := k.servedWith(a, look.From)
 			for _, b := range k.byName[look.Name] {
 				behind := slices.Contains(queue[i+1:], b) || b.Asked > look.To && b.Linger == 0 && !b.Resumed && !k.mayInherit(b)
 				if behind && b.Granted != 0 && b.Token < served && !k.replacedBetween(min(a.Asked, b.Asked), max(a.Granted, b.Granted)) {

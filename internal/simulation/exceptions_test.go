@@ -45,18 +45,21 @@ func (k *checker) hitsResumed(f *Force, c *Claim) bool {
 		})
 }
 
-// servedWith returns the token of the grant that ended a wait which a look shows. It is not the claim's own if an operator forced
+// servedWith returns the token of the grant that ended a wait that was under way at since. It is not the claim's own if an operator forced
 // that grant out before its caller heard of it: a process that finds nothing left of a request asks again, at the end of the queue.
-func (k *checker) servedWith(c *Claim, waiting *Look) fencing.Token {
+func (k *checker) servedWith(c *Claim, since moment) fencing.Token {
 	token := c.Token
 	for _, f := range k.Forces {
-		if f.Name != c.Name || f.Token == 0 || f.From < waiting.From || f.From > c.Granted ||
+		if f.Name != c.Name || f.Token == 0 || f.From < since || f.From > c.Granted ||
 			f.Owner != c.Owner && c.Mode != quorumlock.ModeShared { // readers are forced out together
 			continue
 		}
-		if slices.ContainsFunc(k.Looks, func(l *Look) bool { // the one from which the operator took the token
-			return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{Owner: c.Owner, Tag: c.tag()})
-		}) {
+		shown := func(tag string) bool { // by the look from which the operator took the token
+			return slices.ContainsFunc(k.Looks, func(l *Look) bool {
+				return l.Name == c.Name && l.To == f.From && slices.Contains(l.Holders, Seen{Owner: c.Owner, Tag: tag})
+			})
+		}
+		if shown(c.tag()) || !k.Plan.has(tags) && shown("") && !slices.ContainsFunc(k.byName[c.Name], f.hits) {
 			token = min(token, f.Token)
 		}
 	}

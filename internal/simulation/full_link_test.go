@@ -72,7 +72,7 @@ func (k *checker) orderWithinAProcess() {
 	}
 	k.grantedPairs(func(first, second *Claim) {
 		if plain(first) && plain(second) && first.Session == second.Session && first.Life == second.Life && second.Asked < first.Asked &&
-			first.Token < second.Token && k.keepsPlace(second) && !k.Plan.has(slowAuthorize) && !repeated(second) {
+			first.Token < k.servedWith(second, second.Asked) && k.keepsPlace(second) && !k.Plan.has(slowAuthorize) && !repeated(second) {
 			k.report("%v was overtaken by a later call of its process, %v", second, first)
 		}
 	})

@@ -69,6 +69,15 @@ test("refusals", async (t) => {
   }
 });
 
+test("the hint for a wrong URL ends with the first answer", async (t) => {
+  const { client, script, use } = await serve(t);
+  script.OpenSession = [[404, "404 page not found"]];
+  await assert.rejects(use(), { name: "UnavailableError", message: /serves remote.NewHandler/ });
+  await use();
+  script.Describe = [() => (suspend(60_000), [503, "no quorum"])];
+  await assert.rejects(client.describe("a"), { name: "UnavailableError", message: /HTTP 503: no quorum$/ });
+});
+
 test("transient failures keep the number", async (t) => {
   const { script, sent, use } = await serve(t);
   const [busy, ended] = [refusal(429, "resource_exhausted", "BUSY"), refusal(400, "failed_precondition", "CLAIM_ENDED")];

@@ -24,6 +24,13 @@ class AnswerTest(ServiceTest):
                     self.assertEqual(hold.token, TOKEN)
                 self.assertEqual(len(set(self.sent("OpenSession", "replica"))), 2)
 
+    def test_hint_for_a_wrong_url_ends_with_the_first_answer(self) -> None:
+        self.script["OpenSession"] = [(404, "404 page not found")]
+        self.assertRaisesRegex(UnavailableError, "serves remote.NewHandler", self.use)
+        self.use()
+        self.script["Describe"] = [lambda: self.suspend(60, then=(503, "no quorum"))]
+        self.assertRaisesRegex(UnavailableError, "HTTP 503: no quorum$", self.client.describe, "a")
+
     def test_each_call_checks_its_answer(self) -> None:
         grants = [{**GRANT, "token": "x"}, {**GRANT, "lease_ms": "1"}, {**GRANT, "granted": "false"}, {**GRANT, "slots": 1}]
         for method, answers, call in [
