@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,8 +24,9 @@ func TestATurnOutlastsAStall(t *testing.T) {
 
 func TestATurnOfOnlyFailuresEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		failing := scriptedSystem(func(context.Context, int, string) error { return errNotTaken })
+		refused := errors.New("refused")
+		failing := scriptedSystem(func(context.Context, int, string) error { return refused })
 		err := pairsTurn(t.Context(), failing, order{Callers: 1, For: time.Second}, make(map[string]float64))
-		require.ErrorContains(t, err, errNotTaken.Error())
+		require.ErrorContains(t, err, refused.Error())
 	})
 }
