@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"

@@ -45,8 +45,8 @@ func (k *checker) hitsResumed(f *Force, c *Claim) bool {
 		})
 }
 
-// servedWith returns the token of the grant that ended a wait that was under way at since. It is not the claim's own if an operator forced
-// that grant out before its caller heard of it: a process that finds nothing left of a request asks again, at the end of the queue.
+// servedWith returns the token of the grant that ended a claim's wait. It is not the claim's own if an operator forced that grant
+// out, after since and before its caller heard of it: a process that finds nothing left of a request queues again.
 func (k *checker) servedWith(c *Claim, since moment) fencing.Token {
 	token := c.Token
 	for _, f := range k.Forces {
