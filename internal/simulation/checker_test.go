@@ -421,3 +421,18 @@ func TestSavedHistoryIsComplete(t *testing.T) {
 	require.JSONEq(t, asJSON(t, h), asJSON(t, loaded))
 	require.Equal(t, check(h), check(loaded))
 }
+
+// A session that is forced out loses its holds, and a loss ends MinHold. That includes a hold whose release is still in flight.
+func TestCheckerEndsMinHoldOnlyIfAForceCloseOvertakesTheRelease(t *testing.T) {
+	s := newSketch()
+	first := s.hold(kindReplica, "a", 1, 1, 2)
+	first.MinHold, first.Freed = at(10), at(4)
+	s.hold(kindClient, "a", 2, 5, 6)
+	s.Forces = []*Force{{Name: "a", Owner: first.Owner, From: at(3), To: at(3), Confirmed: true}}
+	require.Empty(t, check(s.History))
+
+	first.Freed = at(2.5)
+	found := check(s.History)
+	require.Len(t, found, 1)
+	require.Equal(t, "bounds in time", found[0].check)
+}

@@ -14,8 +14,8 @@ import (
 // hits reports whether a force can have ended a hold. Any token of a lingering lock's block stands for all of them.
 func (f *Force) hits(c *Claim) bool {
 	switch {
-	case f.Token == 0:
-		return c.Owner == f.Owner && c.Until >= f.From
+	case f.Token == 0: // the hold lasts until its release is applied
+		return c.Owner == f.Owner && max(c.Until, c.Freed) >= f.From
 	case c.Name != f.Name:
 		return false
 	case c.Linger > 0 && c.Owner == f.Owner:
