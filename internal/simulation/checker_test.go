@@ -63,6 +63,7 @@ func (s sketch) force(c *Claim, when float64) {
 // forcedUnheard adds a waiter that is granted token 2, forced out before it hears of that, and granted token 4 when it asks again.
 // The waiter behind it has token 3.
 func (s sketch) forcedUnheard() (behind *Claim, shown *Look) {
+	s.Plan.Features = append(s.Plan.Features, tags)
 	a, b := s.hold(kindClient, "a", 4, 7, 8), s.hold(kindReplica, "a", 3, 5, 6)
 	a.Asked, b.Asked = at(1), at(1)
 	shown = &Look{Name: "a", From: at(3), To: at(3), Holders: []Seen{{Owner: a.Owner, Tag: a.tag()}}}
