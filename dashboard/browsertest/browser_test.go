@@ -300,11 +300,12 @@ func TestGroups(t *testing.T) {
 		require.True(t, time.Now().Before(late), "a busy replica may decline, but not forever: %s", text)
 		b.look("cluster", "light", 1200, 900)
 		form := "#actions details"
-		if eval[int](b, `document.querySelectorAll("#actions [name=replica] option[value='3']").length`) == 0 {
-			continue // one that is too busy to answer is not offered
+		to := eval[string](b, `document.querySelector("#actions [name=replica] option:last-child")?.value ?? ""`)
+		if to == "" {
+			continue // a replica is not offered if it leads all groups, or is too busy to answer
 		}
 		b.run(
-			chromedp.Click(form+" summary"), chromedp.SetValue(form+" [name=replica]", "3"), chromedp.SetValue(form+" [name=group]", "2"),
+			chromedp.Click(form+" summary"), chromedp.SetValue(form+" [name=replica]", to), chromedp.SetValue(form+" [name=group]", "2"),
 			chromedp.SendKeys(form+" [name=by]", "ann"), chromedp.SendKeys(form+" [name=reason]", "spread"),
 			chromedp.Submit(form+" form"),
 		)
