@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/quorumlock/quorumlock/internal/backup"
-	"github.com/quorumlock/quorumlock/internal/replica"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
 )
 
 // InspectBackup reads a backup to its end and describes it. It returns an error matching

@@ -1,7 +1,7 @@
 package quorumlock
 
 import (
-	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -14,9 +14,9 @@ import (
 // A hold by itself does not protect a store: a process can be stopped between its last
 // check of Err and its write, for longer than its lease. Pass Token to the store with each
 // write, and let the store refuse an older one; see package fencing.
-type Hold holder.Hold
+type Hold session.Hold
 
-func (h *Hold) impl() *holder.Hold { return (*holder.Hold)(h) }
+func (h *Hold) impl() *session.Hold { return (*session.Hold)(h) }
 
 // Name returns the name of the lock.
 func (h *Hold) Name() string { return h.impl().Name() }
@@ -124,4 +124,4 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	return h.impl().HandOver(ctx, to)
 }
 
-func asHold(h *holder.Hold, err error) (*Hold, error) { return (*Hold)(h), err }
+func asHold(h *session.Hold, err error) (*Hold, error) { return (*Hold)(h), err }

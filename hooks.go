@@ -7,15 +7,15 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/quota"
-	"github.com/quorumlock/quorumlock/internal/raft"
-	"github.com/quorumlock/quorumlock/internal/replica"
-	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // Package remote is a module of its own, and reaches these through package link.

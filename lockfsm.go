@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// This file has the reads of the replicated state machine. Its rules are in internal/lockfsm.
+// This file has the reads of the replicated state machine. Its rules are in internal/state/lockfsm.
 
 // Describe returns the holders and waiters of a lock. It is linearizable: it shows the
 // effect of every call that returned before, on any replica. What a call left behind when

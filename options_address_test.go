@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // One address in several spellings is one.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // checkPeers reports what is wrong with Peers, and the options that it replaces.

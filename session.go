@@ -3,7 +3,7 @@ package quorumlock
 import (
 	"context"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -12,9 +12,9 @@ import (
 // concurrent use.
 //
 // The node renews its sessions by itself. Most programs use only the node's own session.
-type Session holder.Session
+type Session session.Session
 
-func (s *Session) impl() *holder.Session { return (*holder.Session)(s) }
+func (s *Session) impl() *session.Session { return (*session.Session)(s) }
 
 // ID returns the session's id, as Describe and errors show it.
 func (s *Session) ID() sessions.ID { return s.impl().ID() }

@@ -3,7 +3,7 @@ package quorumlock
 import (
 	"context"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // A Tracer observes every acquire of this process, as package tracing does for
@@ -37,6 +37,6 @@ func (t tracerAdapter) AcquireStart(ctx context.Context, names []string, mode Mo
 	return t.Tracer.AcquireStart(ctx, AcquireStart{Names: names, Mode: mode, Try: try})
 }
 
-func (t tracerAdapter) AcquireEnd(ctx context.Context, h *holder.Hold, queued bool, err error) {
+func (t tracerAdapter) AcquireEnd(ctx context.Context, h *session.Hold, queued bool, err error) {
 	t.Tracer.AcquireEnd(ctx, AcquireEnd{Hold: (*Hold)(h), Queued: queued, Err: err})
 }

@@ -31,10 +31,10 @@ type piece struct {
 }
 
 var allPieces = []piece{
-	{applyJob, "BenchmarkApply", "/internal/machine", map[string]string{"ns/op": "ns_per_pair", "allocs/op": "allocs_per_pair"}},
-	{stallJob, "BenchmarkSnapshotStall", "/internal/machine", map[string]string{"max-stall-ms": "max_stall_ms"}},
-	{restoreJob, "BenchmarkRestore", "/internal/machine", map[string]string{"s/restore": "restore_s"}},
-	{watchJob, "BenchmarkApplyWatched", "/internal/scenarios", map[string]string{"ns/op": "ns_per_pair", "median-ns/op": "median_ns_per_pair", "missed": "missed"}},
+	{applyJob, "BenchmarkApply", "/internal/state/machine", map[string]string{"ns/op": "ns_per_pair", "allocs/op": "allocs_per_pair"}},
+	{stallJob, "BenchmarkSnapshotStall", "/internal/state/machine", map[string]string{"max-stall-ms": "max_stall_ms"}},
+	{restoreJob, "BenchmarkRestore", "/internal/state/machine", map[string]string{"s/restore": "restore_s"}},
+	{watchJob, "BenchmarkApplyWatched", "/internal/testing/scenarios", map[string]string{"ns/op": "ns_per_pair", "median-ns/op": "median_ns_per_pair", "missed": "missed"}},
 }
 
 func (b *bench) runPieces(ctx context.Context) {

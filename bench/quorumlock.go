@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // A quorumlockSystem is five replicas in this process, with default options and what

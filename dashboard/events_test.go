@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -46,8 +46,8 @@ func follow(t *testing.T, ctx context.Context, target string) func() (api.Change
 func current() []goleak.Option {
 	return []goleak.Option{
 		goleak.IgnoreCurrent(),
-		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/peer.(*Transport).serve"),
-		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/peer.(*Conn).heed"),
+		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/engine/peer.(*Transport).serve"),
+		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/engine/peer.(*Conn).heed"),
 		goleak.IgnoreAnyFunction("github.com/lni/dragonboat/v4/internal/transport.(*Transport).processMessages"),
 	}
 }

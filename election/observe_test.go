@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
 // observing observes "lead" until the node closes. agrees checks that the last leader yielded is that of LeaderOf, and returns it.

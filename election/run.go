@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/logqueue"
+	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
 // flushLimit is how long the end of Run waits for a logger that is slow.

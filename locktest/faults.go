@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // Partition lets replicas talk only within their own group. Replicas in no group form one

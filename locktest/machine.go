@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // A machine is the simulated hardware of one replica, across its restarts.

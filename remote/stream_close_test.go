@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testca"
+	"github.com/quorumlock/quorumlock/internal/testing/testca"
 )
 
 func TestClosingALinkDoesNotWaitForAFrozenPeer(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
-	"github.com/quorumlock/quorumlock/internal/redistest"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/redistest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // speed is how fast the replicas' clocks run, so that a test sees more ticks.

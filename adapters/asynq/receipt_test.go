@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/redistest"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/redistest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A lossyLink breaks the connection that carries the first request to enqueue, before

@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	gooselock "github.com/quorumlock/quorumlock/adapters/goose"
-	"github.com/quorumlock/quorumlock/internal/testcluster"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 

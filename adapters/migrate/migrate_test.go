@@ -17,8 +17,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	migratelock "github.com/quorumlock/quorumlock/adapters/migrate"
-	"github.com/quorumlock/quorumlock/internal/testcluster"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 

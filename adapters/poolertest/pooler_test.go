@@ -20,8 +20,8 @@ import (
 	gooselock "github.com/quorumlock/quorumlock/adapters/goose"
 	migratelock "github.com/quorumlock/quorumlock/adapters/migrate"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testcluster"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/redistest"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/redistest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func dial(t *testing.T, s *redistest.Server, o rueidis.ClientOption) rueidis.Client {

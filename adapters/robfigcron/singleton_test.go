@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/five"
-	"github.com/quorumlock/quorumlock/internal/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 )
 
 // inBubble runs the test with two replicas of a simulated cluster, at a full 12 s.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // compareClusters fills in OtherClusters.

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Without the lock, many callers rebuild the entry. With it, one does.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/ports"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Each client has the lock once, with a token of its own.

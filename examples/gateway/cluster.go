@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/ports"
 	"github.com/quorumlock/quorumlock/remote"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/ports"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 const patience = testenv.Patience

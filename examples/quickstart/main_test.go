@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // It pays under the lock, and says with which token.

@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorumlock/quorumlock/app"
-	"github.com/quorumlock/quorumlock/internal/ports"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 const patience = testenv.Patience

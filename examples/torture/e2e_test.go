@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // mainEnv has the test binary act as the program: a test can then run it, and it can

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/internal/crew"
-	"github.com/quorumlock/quorumlock/internal/harm"
+	"github.com/quorumlock/quorumlock/internal/testing/harm"
 )
 
 // A fault is one kind of harm.

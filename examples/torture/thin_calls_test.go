@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testca"
+	"github.com/quorumlock/quorumlock/internal/testing/testca"
 )
 
 // The calls of the clients, and the errors that they make of what real replicas answer.

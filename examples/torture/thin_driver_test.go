@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A driver is a process with one thin client: testdata/thin.py or testdata/thin.mjs. It reads a driverConfig and then

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testenv"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Without faults, all three languages are granted every kind of lock in both tiers. Holds of both tiers are renewed for

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/harm"
+	"github.com/quorumlock/quorumlock/internal/testing/harm"
 	"github.com/quorumlock/quorumlock/remote"
 )
 

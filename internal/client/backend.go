@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Propose implements holder.Backend. It sends the entry if there is a link, and does not wait for its effect. What is lost is
+// Propose implements session.Backend. It sends the entry if there is a link, and does not wait for its effect. What is lost is
 // sent again by whoever misses that.
 func (u *Uplink) Propose(ctx context.Context, group int, entry []byte) {
 	stream := u.Current()
@@ -63,23 +63,23 @@ func (u *Uplink) ackPushed(out *outbox, group int, number uint64) {
 	*last = pushedBatch{out: out, number: number, offset: out.offset()}
 }
 
-// Barrier implements holder.Backend.
+// Barrier implements session.Backend.
 func (u *Uplink) Barrier(ctx context.Context, group int) error {
 	return u.ask(ctx, protocol.Question{What: protocol.AskQuorum, Group: group}, new(any))
 }
 
-// Accepts implements holder.Backend. In a slot, a replica forces locks through its client.
+// Accepts implements session.Backend. In a slot, a replica forces locks through its client.
 func (u *Uplink) Accepts(self sessions.ID, c wire.Command) bool {
 	return protocol.ClientMayPropose(self.Replica, &c) || u.inSlot && (c.Op == wire.Revoke || c.Op == wire.Evict)
 }
 
-// Hears implements holder.Backend.
+// Hears implements session.Backend.
 func (u *Uplink) Hears(group int) bool {
 	leader, _ := u.Leader(group)
 	return leader != 0 && u.Linked()
 }
 
-// RoundTrip implements holder.Backend. A client does not measure it, and retries after Config.RetryPause.
+// RoundTrip implements session.Backend. A client does not measure it, and retries after Config.RetryPause.
 func (u *Uplink) RoundTrip(int) time.Duration { return 0 }
 
 // Leader returns who leads a group, as the other end has said.
@@ -89,10 +89,10 @@ func (u *Uplink) Leader(group int) (replica, term uint64) {
 	return u.Holder.Groups()[group].LeaderLocked()
 }
 
-// NoQuorum implements holder.Backend.
+// NoQuorum implements session.Backend.
 func (u *Uplink) NoQuorum() error { return u.Holder.LastOutage() }
 
-// Reconnected implements holder.Backend. A client renews with each link, since the next one may end soon too: while all
+// Reconnected implements session.Backend. A client renews with each link, since the next one may end soon too: while all
 // replicas are restarted in turn, or there is no leader.
 func (u *Uplink) Reconnected(since time.Duration) bool {
 	u.mu.Lock()
@@ -100,18 +100,18 @@ func (u *Uplink) Reconnected(since time.Duration) bool {
 	return u.since > since
 }
 
-// Holds implements holder.Backend.
-func (u *Uplink) Holds(ctx context.Context, c holder.ClaimRef) (bool, error) {
+// Holds implements session.Backend.
+func (u *Uplink) Holds(ctx context.Context, c session.ClaimRef) (bool, error) {
 	info, err := u.Describe(ctx, c.Name)
 	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == c.Session && x.Hold == c.Seq }), err
 }
 
-// Blocker implements holder.Backend. A client knows only what the notices of a claim have said.
-func (u *Uplink) Blocker(c holder.ClaimRef) *locktype.HeldError {
+// Blocker implements session.Backend. A client knows only what the notices of a claim have said.
+func (u *Uplink) Blocker(c session.ClaimRef) *locktype.HeldError {
 	return &locktype.HeldError{Name: c.Name}
 }
 
-// LastTick implements holder.Backend. It asks once: the claim has its answer already.
+// LastTick implements session.Backend. It asks once: the claim has its answer already.
 func (u *Uplink) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
 	if a, ok := u.try(ctx, protocol.Question{What: protocol.AskTick, Name: job}); ok && !a.Failed && a.Err() == nil {
 		_ = json.Unmarshal(a.Body, &info)
@@ -119,7 +119,7 @@ func (u *Uplink) LastTick(ctx context.Context, job string) (info locktype.JobInf
 	return info
 }
 
-// Release implements holder.Backend.
+// Release implements session.Backend.
 func (u *Uplink) Release() error {
 	if u.release != nil {
 		u.release()

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // This file has how long a client waits for a replica. It has to get past two that are ill before its trust ends. The argument is
@@ -89,7 +89,7 @@ func (u *Uplink) congestionAllowance() time.Duration {
 }
 
 // patience is for how much longer a client waits for a renewal to be acknowledged in a group.
-func (u *Uplink) patience(g *holder.Group) time.Duration {
+func (u *Uplink) patience(g *session.Group) time.Duration {
 	hr, l := u.Holder, g.Lease()
 	u.mu.Lock()
 	defer u.mu.Unlock()

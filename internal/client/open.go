@@ -9,15 +9,15 @@ import (
 	mathrand "math/rand/v2"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/health"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -26,7 +26,7 @@ import (
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
-	OnJeopardy func(s *holder.Session, until time.Time)
+	OnJeopardy func(s *session.Session, until time.Time)
 }
 
 // Connect returns a client of a cluster once a replica has welcomed it. The caller then calls Start.
@@ -41,8 +41,8 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Uplink, error)
 		return nil, err
 	}
 	u.home.since = e.Trust()
-	u.assemble(e, w, holder.Config{
-		Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy, Lane: holder.StrictLane,
+	u.assemble(e, w, session.Config{
+		Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy, Lane: session.StrictLane,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	})
 	return u, nil
@@ -65,7 +65,7 @@ func (u *Uplink) Start(ctx context.Context, onMove func()) error {
 
 // OpenSlot returns a running client of a slot of the fast tier, for the process whose holder is parent. binding is as in
 // holder.Config.
-func OpenSlot(parent *holder.Holder, slot int, dial link.Dial, binding func() (sessions.ID, bool)) (*Uplink, error) {
+func OpenSlot(parent *session.Holder, slot int, dial link.Dial, binding func() (sessions.ID, bool)) (*Uplink, error) {
 	cfg := Config{Process: parent.Config}
 	cfg.Process.Log = parent.Log.With("slot", slot)
 	u := newUplink(cfg.Process, dial)
@@ -115,11 +115,11 @@ func (u *Uplink) open(ctx context.Context, cfg Config) (*protocol.Welcome, *proc
 }
 
 // assemble makes the holder of the incarnation that was welcomed.
-func (u *Uplink) assemble(e *proc.Env, w *protocol.Welcome, cfg holder.Config) {
+func (u *Uplink) assemble(e *proc.Env, w *protocol.Welcome, cfg session.Config) {
 	cfg.Groups, cfg.ProcessTTL, cfg.MaxSessions, cfg.Resumable = w.Groups, u.hello.TTL, limits.MaxClientSessions, u.Resumable()
 	cfg.RetryPause = e.ElectionTimeout // an entry was only sent: what came of it is not known yet
 	cfg.Push, u.pushed = u.push, make([]pushedBatch, w.Groups)
-	u.Holder = holder.New(e, cfg, u)
+	u.Holder = session.New(e, cfg, u)
 	e.Mu.Lock()
 	defer e.Mu.Unlock()
 	u.Holder.IdentifyLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")

@@ -7,19 +7,19 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Describe implements protocol.Reader and holder.Backend.
+// Describe implements protocol.Reader and session.Backend.
 func (u *Uplink) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
 	return fetch[locktype.LockInfo](ctx, u, protocol.Question{What: protocol.AskLock, Name: name}, u.Holder.GroupOf(name))
 }
@@ -51,11 +51,11 @@ func Ask[T any](ctx context.Context, u *Uplink, q protocol.Question) (T, error) 
 
 // fetch has the replica behind the link of a client answer, once what calls of this process left to be done in some
 // groups is done.
-func fetch[T any](ctx context.Context, u *Uplink, q protocol.Question, groups ...*holder.Group) (v T, err error) {
+func fetch[T any](ctx context.Context, u *Uplink, q protocol.Question, groups ...*session.Group) (v T, err error) {
 	if err = check.Context(ctx); err != nil {
 		return v, err
 	}
-	if err = proc.Parallel(groups, func(g *holder.Group) error { return g.Flush(ctx) }); err == nil {
+	if err = proc.Parallel(groups, func(g *session.Group) error { return g.Flush(ctx) }); err == nil {
 		err = u.ask(ctx, q, &v)
 	}
 	return v, err

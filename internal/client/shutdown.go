@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // Shutdown closes the sessions, and then the node. A client knows no voters, so it waits until its sessions have expired at most.
-// leaveTier is as in holder.Holder.CloseSessions.
+// leaveTier is as in session.Holder.CloseSessions.
 func (u *Uplink) Shutdown(ctx context.Context, leaveTier func(context.Context) error) error {
 	_, err := u.Holder.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
 		for ctx.Err() == nil {

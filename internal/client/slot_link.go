@@ -10,8 +10,8 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/mux"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
 // SlotDialer returns the way to the owner of a slot: any replica knows it.

@@ -7,17 +7,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
 // An Uplink is what a client has in place of a replica: a link to one, and after that ends to another. It is the backend
 // of the client's holder.
 type Uplink struct {
-	Holder *holder.Holder // nil until the first welcome
+	Holder *session.Holder // nil until the first welcome
 
 	dial    link.Dial
 	jitter  *proc.Jitter

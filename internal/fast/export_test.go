@@ -3,12 +3,12 @@ package fast
 import (
 	"context"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/memlog"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -28,7 +28,7 @@ func (s SlotProbe) Settled() error {
 }
 
 // Hold is the strict lock of the slot; nil if it was never granted.
-func (s SlotProbe) Hold() *holder.Hold { return s.o.hold }
+func (s SlotProbe) Hold() *session.Hold { return s.o.hold }
 
 // Log is the log of the slot's table.
 func (s SlotProbe) Log() *memlog.Log { return s.o.term.Log }

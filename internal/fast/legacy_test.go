@@ -11,12 +11,12 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/lab"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/simtest"
-	"github.com/quorumlock/quorumlock/internal/testenv"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // An upgradeSim is a simulated cluster of four groups that begins at a feature level without the fast tier.
@@ -170,6 +170,6 @@ func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
 
 // tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
 func tryStrict(ctx context.Context, s *quorumlock.Session, name string, options ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
-	h, _, err := (*holder.Session)(s).AcquireIn(ctx, holder.Request{Name: name, Options: holder.OptionsOf(options)}, false)
+	h, _, err := (*session.Session)(s).AcquireIn(ctx, session.Request{Name: name, Options: session.OptionsOf(options)}, false)
 	return (*quorumlock.Hold)(h), err
 }

@@ -3,7 +3,7 @@ package fast
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/shard"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // likelyOwners tell clients where to send their links. They are kept for a moment, since thousands may connect at once.

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 

@@ -8,17 +8,17 @@ import (
 	"io"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/internal/local"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/memlog"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/engine/memlog"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/server"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -31,8 +31,8 @@ type ownedSlot struct {
 	err     error
 
 	delay   time.Duration // of the slot's lock: what this owner or one before it promised is over then
-	session *holder.Session
-	hold    *holder.Hold
+	session *session.Session
+	hold    *session.Hold
 	term    server.SlotTerm
 	table   *local.State // nil until it is open
 	server  *server.Server
@@ -138,13 +138,13 @@ func (o *ownedSlot) idle() (idle bool) {
 }
 
 // enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
-func (o *ownedSlot) enter(ctx context.Context) (r holder.Request, err error) {
+func (o *ownedSlot) enter(ctx context.Context) (r session.Request, err error) {
 	so := o.t.local.Holder.SessionDefaults()
 	so.TTL, so.Remote, so.ClosesLast = limits.TTLElections*o.t.local.ElectionTimeout, true, true
 	so.FirstGroup = o.group().Group // else its end might be a close there, with no lock delay, after it has been granted the slot
 	o.session, err = o.t.local.Holder.OpenSessionWith(ctx, so)
 	o.delay = max(o.delay, sessions.Lease(so.TTL))
-	r = holder.Request{Name: shard.SlotName(o.slot), Options: holder.OptionsOf(nil)}
+	r = session.Request{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
 	r.Options.Delay = o.delay
 	return r, err
 }
@@ -184,7 +184,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	}
 	c := o.t.local.Config
 	c.ReplicaID, c.Cluster, c.Log = o.t.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
-	ls := local.New(proc.New(c), holder.Config{Groups: 1}, local.Hooks{
+	ls := local.New(proc.New(c), session.Config{Groups: 1}, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})

@@ -3,8 +3,8 @@ package fast
 import (
 	"context"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // How often the owner of a slot waits for a processor, at most: until it has a stream to the heir, until it has heard the answer

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/client"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/topk"
+	"github.com/quorumlock/quorumlock/internal/pkg/topk"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -19,7 +19,7 @@ type fastCount struct {
 }
 
 // begins has a client of a slot counted.
-func (f *fastCount) begins(c *client.Uplink, parent *holder.Holder) {
+func (f *fastCount) begins(c *client.Uplink, parent *session.Holder) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.clients == nil {

@@ -8,16 +8,16 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorumlock/internal/check"
 	"github.com/quorumlock/quorumlock/internal/client"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -27,7 +27,7 @@ const FastLevel = 8
 
 // A Tier is a process's way into the fast tier: it has a client for each slot that is in use. It wraps the reader of the strict tier.
 type Tier struct {
-	holder  *holder.Holder // in the strict tier
+	holder  *session.Holder // in the strict tier
 	strict  protocol.Reader
 	dialer  func(protocol.SlotHello) link.Dial
 	binding func() (sessions.ID, bool)                 // as in holder.Config
@@ -40,7 +40,7 @@ type Tier struct {
 }
 
 // NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
-func NewTier(hr *holder.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
+func NewTier(hr *session.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
 	return &Tier{holder: hr, strict: strict, dialer: dialer}
 }
 
@@ -54,13 +54,13 @@ func (t *Tier) clients(yield func(*client.Uplink) bool) {
 }
 
 // HasSession reports whether an acquire in a slot need not open a link or a session first. A nil s stands for the node's own.
-func (t *Tier) HasSession(slot int, s *holder.Session) bool {
+func (t *Tier) HasSession(slot int, s *session.Session) bool {
 	c := t.using[slot].Load()
 	return c != nil && c.Holder.HasSession(s)
 }
 
 // Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
-func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request, wait bool) (h *holder.Hold, queued bool, err error) {
+func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Request, wait bool) (h *session.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {
 		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
@@ -83,8 +83,8 @@ func (t *Tier) Acquire(ctx context.Context, s *holder.Session, r holder.Request,
 }
 
 func (t *Tier) acquireOnce(
-	ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool,
-) (h *holder.Hold, queued bool, err error) {
+	ctx context.Context, slot int, s *session.Session, r session.Request, wait bool,
+) (h *session.Hold, queued bool, err error) {
 	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
 		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !clientEnded(err) {
 			return h, queued, err
@@ -94,10 +94,10 @@ func (t *Tier) acquireOnce(
 }
 
 func (t *Tier) acquireIn(
-	ctx context.Context, slot int, s *holder.Session, r holder.Request, wait bool,
-) (h *holder.Hold, queued bool, err error) {
+	ctx context.Context, slot int, s *session.Session, r session.Request, wait bool,
+) (h *session.Hold, queued bool, err error) {
 	err = t.ask(ctx, slot, func(c *client.Uplink) (err error) {
-		var own *holder.Session
+		var own *session.Session
 		if s != nil {
 			if own, err = s.InSlot(ctx, c.Holder); err != nil {
 				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)

@@ -5,14 +5,14 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
 // The tokens of a slot continue from that of its owner's hold, without gaps. Before the owner uses a token, it raises the
@@ -54,7 +54,7 @@ func (s *tokenSupply) guard(state lockfsm.View) error {
 
 // blockAfter returns how many tokens to reserve beyond those that are needed, when the clock shows now.
 func blockAfter(needed, now fencing.Token) fencing.Token {
-	if needed > now+holder.TokensIn(holder.TokenHorizon) {
+	if needed > now+session.TokensIn(session.TokenHorizon) {
 		return limits.TokenBlock
 	}
 	return min(max(now, needed+MinTokenBlock)-needed, limits.TokenBlock)
@@ -124,7 +124,7 @@ func (o *ownedSlot) refill(fsm *machine.Machine) {
 	defer cancel()
 	var needed fencing.Token
 	fsm.View(func(state lockfsm.View) { needed = o.supply.needed(state) })
-	block := blockAfter(needed, holder.TokenAt(o.t.local.Clock.Now()))
+	block := blockAfter(needed, session.TokenAt(o.t.local.Clock.Now()))
 	if o.reserve(ctx, needed+block) == nil {
 		fsm.Update(func() { o.supply.ceiling, o.supply.low = max(o.supply.ceiling, needed+block), block/2 })
 	}

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A Hold is anything that ends by the clock: a hold or a term. Err returns why it has ended.

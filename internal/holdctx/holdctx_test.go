@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 func TestJoinLossReportsAReturnedCauseOnce(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // A Host is a raft.Host without other replicas, as package memlog embeds it: it sends entries, and knows who

@@ -8,14 +8,14 @@ import (
 	"io"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/backup"
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/members"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -121,7 +121,7 @@ func (a *Admin) Members(ctx context.Context) ([]locktype.Member, error) { return
 func (a *Admin) CheckQuorum(ctx context.Context) []error {
 	groups := a.n.holder.Groups()
 	answers := make([]error, len(groups))
-	_ = proc.Parallel(groups, func(g *holder.Group) error { // each has an error of its own
+	_ = proc.Parallel(groups, func(g *session.Group) error { // each has an error of its own
 		if answers[g.Index] = check.Context(ctx); answers[g.Index] == nil {
 			answers[g.Index] = g.Barrier(ctx)
 		}

@@ -7,10 +7,10 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// TestClientReads in internal/scenarios has the other calls of Admin that a client refuses.
+// TestClientReads in internal/testing/scenarios has the other calls of Admin that a client refuses.
 func TestClientRefusesWhatOnlyAReplicaCanDo(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c, ctx := client(), simtest.Soon(t)

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // Locker implements quorumlock.Node.Locker.
@@ -22,7 +22,7 @@ type syncLocker struct {
 	name string
 	lost func(error)
 	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
-	hold atomic.Pointer[holder.Hold]
+	hold atomic.Pointer[session.Hold]
 }
 
 // Lock implements sync.Locker.

@@ -7,27 +7,27 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/errs"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/holdctx"
-	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A Node is a replica or a client, as quorumlock.Node shows it: one role, and what both roles share.
 type Node struct {
-	holder *holder.Holder
+	holder *session.Holder
 	tier   *fast.Tier
 	reader protocol.Reader // of both tiers
 	tracer Tracer          // may be nil
 	role   role
 }
 
-func newNode(hr *holder.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r role) *Node {
+func newNode(hr *session.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r role) *Node {
 	n := &Node{holder: hr, tier: tier, reader: rd, tracer: tracer, role: r}
 	hr.SetRouter(n)
 	return n
@@ -62,10 +62,10 @@ func (n *Node) Detach(ctx context.Context) error {
 }
 
 // Resumed implements quorumlock.Node.Resumed.
-func (n *Node) Resumed() []*holder.Hold { return n.holder.Resumed() }
+func (n *Node) Resumed() []*session.Hold { return n.holder.Resumed() }
 
 // OpenSession implements quorumlock.Node.OpenSession.
-func (n *Node) OpenSession(ctx context.Context, opts ...holder.SessionOption) (*holder.Session, error) {
+func (n *Node) OpenSession(ctx context.Context, opts ...session.SessionOption) (*session.Session, error) {
 	return n.holder.OpenSession(ctx, opts...)
 }
 
@@ -150,7 +150,7 @@ type role interface {
 type Config struct {
 	Process    proc.Config
 	Quotas     []locktype.Quota
-	OnJeopardy func(s *holder.Session, until time.Time) // may be nil
-	Tracer     Tracer                                   // may be nil
-	Grace      time.Duration                            // the longest lease that a cluster founded from Peers waits for
+	OnJeopardy func(s *session.Session, until time.Time) // may be nil
+	Tracer     Tracer                                    // may be nil
+	Grace      time.Duration                             // the longest lease that a cluster founded from Peers waits for
 }

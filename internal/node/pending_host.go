@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/raft"
 )
 
 // A pendingHost stands in for the engine of a directory that has no replica id yet, so that Open can return. It knows no leader

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/quorumlock/quorumlock/internal/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // These bound how far Shutdown runs past the end of its ctx. A healthy replica needs some milliseconds to stop, and callers rely on

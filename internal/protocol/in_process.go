@@ -1,6 +1,6 @@
 package protocol
 
-import "github.com/quorumlock/quorumlock/internal/wire"
+import "github.com/quorumlock/quorumlock/internal/state/wire"
 
 // An InProcessServer is the end of a link in the same process as its client. It takes entries without their encoding.
 type InProcessServer interface {

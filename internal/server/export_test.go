@@ -4,7 +4,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/quota"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
 )
 
 // A GuestUse is what a replica counts for the clients and hosted sessions of one name.

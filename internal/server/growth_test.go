@@ -5,24 +5,24 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/holder"
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/local"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
-	g := &serverGroup{srv: newTestServer(), Group: &local.Group{Group: &holder.Group{Machine: m}}}
+	g := &serverGroup{srv: newTestServer(), Group: &local.Group{Group: &session.Group{Machine: m}}}
 	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.HostedEpoch, Seq: 1}
 	u := &hostedUse{calls: make(map[link.Claim][]*hostedCall)}
 	g.srv.hosted = map[uint64]*hostedUse{id.Replica: u}
 	var calls []*hostedCall
 	for number := range uint64(100) {
-		x := &hostedCall{srv: g.srv, use: u, request: holder.Request{Name: "a"}, number: number + 1}
+		x := &hostedCall{srv: g.srv, use: u, request: session.Request{Name: "a"}, number: number + 1}
 		x.listen()
 		calls = append(calls, x)
 	}

@@ -11,14 +11,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/check"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -63,7 +63,7 @@ func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.
 		return "", 0, err
 	}
 	secret := rand.Text()
-	s, err := h.open(ctx, wire.Command{Op: op, TTL: holder.Milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
+	s, err := h.open(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
 	if h.use(s, true); err != nil {
 		return "", 0, err
 	}
@@ -338,10 +338,10 @@ func (srv *Server) speakInAll(ctx context.Context, s hostedSession, in *serverGr
 // leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
 // began. This replica sent the last renewal later. The owner of a slot can promise nothing beyond the time for which it owns that.
 func (srv *Server) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
-	lease := sessions.Trust(s.ttl) + holder.Trusted(sent-begun)
+	lease := sessions.Trust(s.ttl) + session.Trusted(sent-begun)
 	if own := srv.cfg.Slot; own != nil {
 		now := srv.Trust()
-		lease = max(min(lease, holder.Trusted(now-begun+own.Left())), 0)
+		lease = max(min(lease, session.Trusted(now-begun+own.Left())), 0)
 	}
 	return lease
 }

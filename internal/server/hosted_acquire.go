@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -59,7 +59,7 @@ func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
 	srv := h.srv
 	x := hostedCall{srv: srv, relay: h.relay, number: c.Number, begun: srv.Trust()}
-	r, err := srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options.([]holder.AcquireOption))
+	r, err := srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options.([]session.AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
 	}
@@ -91,7 +91,7 @@ type hostedCall struct {
 	group   *serverGroup
 	session hostedSession
 	use     *hostedUse
-	request holder.Request
+	request session.Request
 	number  uint64        // the caller's; 0 for none
 	news    chan struct{} // has a token when something was done to the session's claim
 	counted *charge       // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
@@ -182,7 +182,7 @@ func (x *hostedCall) ask(ctx context.Context, op wire.Op) error {
 	o := &x.request.Options
 	c := x.session.about(op, x.request.Name, x.number)
 	c.Mode, c.Wait, c.Limit = uint8(o.Mode), x.until > x.begun, uint64(o.MaxQueue)
-	c.More.Permits, c.More.Of, c.More.Delay, c.More.Value = uint64(o.Permits), uint64(o.Limit), holder.Milliseconds(o.Delay), o.Value
+	c.More.Permits, c.More.Of, c.More.Delay, c.More.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
 	x.sent, x.relayAlive = x.srv.Trust(), nil
 	said, err := x.srv.speakInAll(ctx, x.session, x.group, c)
 	if said.hold != 0 { // also if the session is over in another group, or there is no answer from there
@@ -268,12 +268,12 @@ func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
 		return lease, nil
 	}
 	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
-	margin := waited - holder.Trusted(waited)
-	if reprieve := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond); holder.Trusted(reprieve) > max(covered, margin) {
-		c.More.Delay, covered = holder.Milliseconds(reprieve), holder.Trusted(reprieve)
+	margin := waited - session.Trusted(waited)
+	if reprieve := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond); session.Trusted(reprieve) > max(covered, margin) {
+		c.More.Delay, covered = session.Milliseconds(reprieve), session.Trusted(reprieve)
 	}
 	_, err := srv.speakInAll(ctx, s, nil, c)
-	return holder.Trusted(waited) + covered, err
+	return session.Trusted(waited) + covered, err
 }
 
 // undoLocked takes back what came of a command for a hosted session whose caller has gone. Env.Mu is held.

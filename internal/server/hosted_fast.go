@@ -11,16 +11,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorumlock/quorumlock/internal/errs"
-	"github.com/quorumlock/quorumlock/internal/holder"
-	"github.com/quorumlock/quorumlock/internal/limits"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/machine"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -106,7 +106,7 @@ func (h hosting) askSlot(
 	case told.Why != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Why))
 	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
-		told.Grant.Lease += holder.Trusted(c.question.Age)
+		told.Grant.Lease += session.Trusted(c.question.Age)
 	}
 	return told.Grant, err
 }
@@ -178,8 +178,8 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link
 			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
 				op = wire.Rejoin
 			}
-			g, err = h.acquire(ctx, op, q.Session, c, q.Wait, []holder.AcquireOption{func(o *holder.AcquireOptions) {
-				*o = holder.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
+			g, err = h.acquire(ctx, op, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
+				*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 			}})
 		case wire.Release:
 			err = h.release(ctx, q.Session, c, q.Token, arrived)
@@ -205,7 +205,7 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link
 // openInSlot opens the session that stands for a hosted one in the slot. Its TTL bounds the lease of each lock, and no
 // owner can promise more than that of its own session.
 func (h hosting) openInSlot(ctx context.Context, q *protocol.HostedQuestion) error {
-	c := wire.Command{Op: wire.OpenHosted, TTL: holder.Milliseconds(min(q.TTL, limits.TTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
+	c := wire.Command{Op: wire.OpenHosted, TTL: session.Milliseconds(min(q.TTL, limits.TTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
 		More: &wire.More{Storage: h.key(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenNumbered

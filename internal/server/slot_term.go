@@ -3,9 +3,9 @@ package server
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/memlog"
-	"github.com/quorumlock/quorumlock/internal/shard"
-	"github.com/quorumlock/quorumlock/internal/wire"
+	"github.com/quorumlock/quorumlock/internal/engine/memlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
 // A SlotTerm is the ownership of a slot of the fast tier, as the slot's server needs it.

@@ -1,0 +1,34 @@
+package local
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// However long a ttl is, a lease is found to be over soon enough: the leader may have
+// died together with the holder, and the next one counts a whole lease. And however
+// late a look is in an ordinary process, it is not taken for a stall.
+func TestLookEvery(t *testing.T) {
+	for _, election := range []time.Duration{limits.MinElectionTimeout, time.Second, 7 * time.Second} {
+		require.Equal(t, election/5, CheckEvery(election, 0))
+		require.Equal(t, election/10, CheckEvery(election, limits.TTLElections*election))
+		for ttl := limits.TTLElections * election; ttl <= limits.MaxTTL; ttl += ttl / 8 {
+			every := CheckEvery(election, ttl)
+			if every < election/10 || every > election/5 {
+				t.Fatalf("ttl %v, election timeout %v: a look each %v", ttl, election, every)
+			}
+			if every > max(sessions.Lease(ttl)/40, election/10) {
+				t.Fatalf("ttl %v, election timeout %v: a look each %v", ttl, election, every)
+			}
+			// At the shortest ttl, election and lease are all of it.
+			if free := election + sessions.Lease(ttl) + every; free > ttl+election/10 {
+				t.Fatalf("ttl %v, election timeout %v: free after %v", ttl, election, free)
+			}
+		}
+	}
+}

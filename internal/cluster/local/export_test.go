@@ -1,0 +1,49 @@
+package local
+
+import "github.com/quorumlock/quorumlock/internal/state/lockfsm"
+
+// WatchState is what a group does for watchers. It is zero while there are none.
+type WatchState struct {
+	Watchers int
+	Ring     bool // changes are kept
+	Effects  bool // the state machine reports what only watchers need
+}
+
+// An IndexState is a sorted index of names that lists share.
+type IndexState struct {
+	Names   int
+	Tracked func() bool // whether group 0 still notes new names for this very index; it discards them
+}
+
+// ProbeTimers is how many times of holds a replica counts in a group, and how many entries their heap has.
+func ProbeTimers(ls *State, group int) (noted, queued int) {
+	ls.Mu.Lock()
+	defer ls.Mu.Unlock()
+	return len(ls.Groups[group].timers.at), len(ls.Groups[group].timers.next)
+}
+
+// ProbeKeptChanges is how many changes a group keeps for watchers that lag.
+func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.kept }
+
+// ProbeWatching is the WatchState of a group.
+func ProbeWatching(ls *State, group int) (w WatchState) {
+	g := ls.Groups[group]
+	g.Machine.View(func(lockfsm.View) {
+		w = WatchState{int(g.changes.watchers.Load()), g.changes.ring != nil, g.Machine.WatchedLocked()}
+	})
+	return w
+}
+
+// ProbeIndexes are a node's indexes, by prefix.
+func ProbeIndexes(ls *State) map[string]IndexState {
+	ls.indexes.mu.Lock()
+	defer ls.indexes.mu.Unlock()
+	all := make(map[string]IndexState)
+	for _, x := range ls.indexes.all {
+		all[x.prefix] = IndexState{x.names.len, func() (ok bool) {
+			_, _, ok = ls.Groups[0].Machine.Drain(x.trackers[0])
+			return ok
+		}}
+	}
+	return all
+}

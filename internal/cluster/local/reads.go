@@ -1,0 +1,198 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// ReadBarrier waits until this replica has applied what was committed anywhere, and what calls
+// of this process left to be done.
+func (ls *State) ReadBarrier(ctx context.Context) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if len(ls.Groups) == 1 {
+		return ls.Groups[0].ReadBarrier(ctx)
+	}
+	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
+}
+
+// consultFor is ReadBarrier for a call that only shows something.
+func (ls *State) consultFor(ctx context.Context) error {
+	if err := check.Context(ctx); err != nil || protocol.IsStale(ctx) {
+		return cmp.Or(err, ls.Err())
+	}
+	return ls.ReadBarrier(ctx)
+}
+
+// ReadBarrier is that of the state for one group.
+func (g *Group) ReadBarrier(ctx context.Context) error {
+	if err := g.Flush(ctx); err != nil {
+		return err
+	}
+	return g.Barrier(ctx)
+}
+
+// Describe implements protocol.Reader and session.Backend.
+func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
+	if err := check.Call(ctx, name); err != nil {
+		return locktype.LockInfo{}, err
+	}
+	g := ls.GroupOf(name)
+	if !protocol.IsStale(ctx) {
+		if err := g.ReadBarrier(ctx); err != nil {
+			return locktype.LockInfo{}, err
+		}
+	}
+	info := locktype.LockInfo{Name: name}
+	g.Machine.View(func(state lockfsm.View) {
+		if l := state.Queue(name); l != nil {
+			info = g.describeLocked(state, l)
+		}
+	})
+	return info, nil
+}
+
+// Sessions implements protocol.Reader.
+func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
+	if err := ls.consultFor(ctx); err != nil {
+		return nil, err
+	}
+	byID := make(map[sessions.ID]locktype.SessionInfo)
+	for _, g := range ls.Groups {
+		for _, i := range g.describeSessions() {
+			byID[i.ID] = mergeSession(i, byID[i.ID])
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b locktype.SessionInfo) int { return a.ID.Compare(b.ID) }), nil
+}
+
+// Jobs implements protocol.Reader.
+func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
+	if err := ls.consultFor(ctx); err != nil {
+		return nil, err
+	}
+	var infos []locktype.JobInfo
+	for _, g := range ls.Groups {
+		g.Machine.View(func(state lockfsm.View) {
+			for j := range state.Jobs() {
+				if strings.HasPrefix(j.Name, prefix) {
+					infos = append(infos, machine.JobInfo(j))
+				}
+			}
+		})
+	}
+	slices.SortFunc(infos, func(a, b locktype.JobInfo) int { return strings.Compare(a.Name, b.Name) })
+	return infos, nil
+}
+
+// describeLocked shows a lock as the state has it, with the times as this replica counts
+// them. The state machine's lock is held.
+func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
+	info := machine.Describe(state, l)
+	g.local.Mu.Lock()
+	defer g.local.Mu.Unlock()
+	at := func(id lockfsm.TimeID) (until time.Time) {
+		if until, ok := g.timers.when(id); ok {
+			return until.Round(0)
+		}
+		return time.Time{}
+	}
+	for _, b := range l.Delays() {
+		if until := at(lockfsm.TimeID{Hold: b.ID, What: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
+			info.DelayedUntil = until
+		}
+	}
+	i := 0
+	for c := range l.Holders() {
+		h := &info.Holders[i]
+		i++
+		h.HeldUntil = at(lockfsm.TimeID{Who: c.Session, Hold: c.Seq, What: lockfsm.MaxHold})
+		h.KeptUntil = at(lockfsm.TimeID{Who: c.Session, Hold: c.Seq, What: lockfsm.MinHold})
+		if s := state.Registry().Session(c.Session); s != nil {
+			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
+				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0)
+			}
+		}
+	}
+	return info
+}
+
+// mergeSession adds what another group says of the session, if it knows it: the session lasts
+// as long as it does where it ends first.
+func mergeSession(i, other locktype.SessionInfo) locktype.SessionInfo {
+	if other.ID.IsZero() {
+		return i
+	}
+	i.Holds, i.Waits = i.Holds+other.Holds, i.Waits+other.Waits
+	if other.OpenedAt.Before(i.OpenedAt) {
+		i.OpenedAt = other.OpenedAt
+	}
+	if i.LeaseUntil.IsZero() || !other.LeaseUntil.IsZero() && other.LeaseUntil.Before(i.LeaseUntil) {
+		i.RenewedAt, i.LeaseUntil = other.RenewedAt, other.LeaseUntil
+	}
+	return i
+}
+
+// describeSessions tells which sessions are alive in the group.
+func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
+	g.Machine.View(func(state lockfsm.View) {
+		g.local.Mu.Lock()
+		defer g.local.Mu.Unlock()
+		for p := range state.Registry().Processes() {
+			renewed, ok := g.monitor.RenewedAt(p.Replica, p.Epoch)
+			for s := range p.Sessions() {
+				i := locktype.SessionInfo{ID: s.ID, Owner: s.Owner, Replica: s.ID.Replica, TTL: s.TTL, OpenedAt: time.UnixMilli(s.OpenedAt)}
+				if ok {
+					i.RenewedAt, i.LeaseUntil = renewed.Round(0), renewed.Add(sessions.Lease(s.TTL)).Round(0)
+				}
+				i.Holds, i.Waits = state.Counts(s.ID)
+				infos = append(infos, i)
+			}
+		}
+	})
+	return infos
+}
+
+// JobWarnings says of which jobs the last tick lies in the future, for Status.
+func (ls *State) JobWarnings() (warnings []string) {
+	now, some, more := ls.Clock.Now(), 3, 0
+	for _, g := range ls.Groups {
+		g.Machine.View(func(state lockfsm.View) {
+			for j := range state.Jobs() {
+				ahead := machine.JobInfo(j).Ahead(now)
+				if ahead <= limits.MaxTickAhead {
+					continue
+				}
+				if len(warnings) == some {
+					more++
+					continue
+				}
+				warnings = append(warnings, fmt.Sprintf("job %q: tick %d, claimed by %s, reads as %s, which is %v ahead of the clock: "+
+					"no run can be claimed until then; correct the clocks, then forget the job (Admin.ForgetJob, quorumlock jobs forget)",
+					j.Name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
+			}
+		})
+	}
+	slices.Sort(warnings)
+	if more > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d more jobs have such a tick", more))
+	}
+	return warnings
+}

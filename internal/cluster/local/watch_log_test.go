@@ -1,0 +1,58 @@
+package local
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A reader who is behind by more than is kept is told so; one who is not, is not.
+func TestWhatIsKept(t *testing.T) {
+	c := changes{bell: new(proc.Broadcast), kept: KeptChanges}
+	c.count(+1)
+	own := func([]locktype.Event) {}
+	first := c.end()
+	add := func(n int) {
+		c.begin()
+		for range n {
+			c.add(locktype.EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.now.first + uint64(len(c.now.notes)))}, nil, "")
+		}
+		c.done()
+	}
+	add(100)
+	early, _, missed := c.read(first+10, c.end(), own)
+	require.False(t, missed)
+	require.Len(t, early, 90)
+	add(KeptChanges - 100)
+	for next := first; next < c.end(); {
+		events, onPages, missed := c.read(next, c.end(), own)
+		require.False(t, missed)
+		require.Len(t, onPages, len(events))
+		for _, e := range events {
+			require.Equal(t, fmt.Sprint(next), e.Name)
+			next++
+		}
+	}
+	require.Equal(t, fmt.Sprint(first+10), early[0].Name, "what was handed out stays")
+	add(1)
+	_, _, missed = c.read(first, c.end(), own)
+	require.True(t, missed)
+	events, _, missed := c.read(first+1, c.end(), own)
+	require.False(t, missed)
+	require.Equal(t, fmt.Sprint(first+1), events[0].Name)
+	before := c.end()
+	c.skip()
+	_, _, missed = c.read(before, c.end(), own)
+	require.True(t, missed)
+	add(1)
+	events, _, missed = c.read(c.end()-1, c.end(), own)
+	require.False(t, missed)
+	require.Len(t, events, 1)
+	c.count(-1)
+	require.Nil(t, c.ring)
+}

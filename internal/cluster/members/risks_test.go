@@ -1,0 +1,85 @@
+package members
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// An address of one machine beside those of others is warned of, and all on one machine are
+// right.
+func TestLoopbackAmongOthers(t *testing.T) {
+	for _, tt := range []struct {
+		own, other string
+		warns      bool
+	}{
+		{"127.0.0.1:1", "localhost:2", false},
+		{"[::1]:1", "127.8.0.1:2", false},
+		{"a:1", "10.0.0.1:2", false},
+		{"LOCALHOST.:1", "a:2", true},
+		{"a:1", "[::1]:2", true},
+		{"a:1", "[::ffff:127.0.0.1]:2", true},
+		{"a:1", "", false},
+	} {
+		mon := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own,
+			local: &local.State{Host: placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}}}}
+		require.Equal(t, tt.warns, mon.addressRisk() != "", "%+v: %s", tt, mon.addressRisk())
+	}
+}
+
+// placed is a host of which only the addresses are asked.
+type placed struct {
+	raft.Host
+	at map[uint64]string
+}
+
+func (p placed) Places() map[uint64]string { return p.at }
+
+// A warning names the zone whose loss would take the majority: 2-2-1 is right.
+func TestZoneRisk(t *testing.T) {
+	tests := map[string]string{ // the zones of replicas 1, 2, …
+		"aabbc":   "",
+		"abcde":   "",
+		"-----":   "",
+		"aa---":   "",
+		"aaa--":   `zone "a" has 3 of 5 votes`,
+		"aaabb":   `zone "a" has 3 of 5 votes`,
+		"aaaaa":   `zone "a" has 5 of 5 votes`,
+		"aabb":    `zone "a" has 2 of 4 votes`,
+		"abb":     `zone "b" has 2 of 3 votes`,
+		"abc":     "",
+		"aa":      "",
+		"a":       "",
+		"aabbcc-": "",
+	}
+	for zones, want := range tests {
+		mon := &Monitor{local: &local.State{Host: zoned{zones: zones}}}
+		voters := make(map[uint64]string)
+		for i := range zones {
+			voters[uint64(i+1)] = ""
+		}
+		risk := mon.zoneRisk(voters)
+		if want == "" {
+			require.Empty(t, risk, zones)
+			continue
+		}
+		require.Contains(t, risk, want, zones)
+	}
+}
+
+// zoned is a host of which only the zones are asked.
+type zoned struct {
+	raft.Host
+	zones string
+}
+
+func (z zoned) Zone(replica uint64) string {
+	if zone := z.zones[replica-1 : replica]; zone != "-" {
+		return zone
+	}
+	return ""
+}

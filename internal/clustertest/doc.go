@@ -1,3 +1,0 @@
-// Package clustertest has the tests that open replicas with the real engine, on loopback and the real disk, in one
-// process. Their harness is internal/testcluster.
-package clustertest

@@ -1,0 +1,64 @@
+package replica
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// ReplaceCommand is the command that replaces a dead replica by a new one at an address.
+func ReplaceCommand(dead, id uint64, address string) string {
+	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellWord(address))
+}
+
+// BackupCommand is the command that makes a backup of a stopped replica's directory.
+func BackupCommand(dir string) string {
+	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellWord(dir))
+}
+
+// RecoveryAdvice says how to recover from the loss of most disks. backup is a BackupCommand, or "" if no replica is known.
+func RecoveryAdvice(backup string) string {
+	step := "take your latest backup"
+	if backup != "" {
+		step = "run " + backup + " (or on the survivor with the newest log)"
+	}
+	return "Start the replicas that still have their disks. If most disks are lost for good, stop all replicas, " + step +
+		", set the old directories aside, and start all with a copy of that one file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
+		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
+		"wait for the longest session TTL and start without Options.Restore, which forgets claimed ticks: " +
+		`see docs/OPERATIONS.md, "restore after losing quorum"`
+}
+
+// recoveryAdvice is RecoveryAdvice for a process without a vote, or "" if enough voters answer it to elect a leader.
+func recoveryAdvice(answers []answer, listed int) string {
+	replicas := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return !a.isReplica() })
+	informed := slices.DeleteFunc(slices.Clone(replicas), func(a answer) bool { return len(a.Voters) == 0 })
+	if len(informed) == 0 { // replicas of 0652077 name no voters
+		if 2*len(replicas) > listed {
+			return ""
+		}
+		informed = replicas
+	}
+	backup := ""
+	for _, a := range informed {
+		present := slices.DeleteFunc(slices.Clone(replicas), func(other answer) bool { return !slices.Contains(a.Voters, other.Replica) })
+		if a.Quorum || 2*len(present) > len(a.Voters) {
+			return ""
+		}
+		backup = fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)
+	}
+	return RecoveryAdvice(peer.Printable(backup))
+}
+
+var plainWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
+
+// shellWord quotes s for a POSIX shell, if it needs that.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,44 @@
+package replica
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A follower learns of a snapshot only from its first chunk, which can take long to arrive, and is not told when the sender gives
+// up. So the sender of a slow transfer repeats a notice once in an election timeout. An older version sends none, and ignores them.
+
+// snapshotNotices are the times of the first and the last notice in a series without gaps.
+type snapshotNotices struct {
+	mu          sync.Mutex // nothing is called with it held
+	first, last time.Time
+}
+
+func (n *snapshotNotices) receive(election time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(n.last) >= 2*election {
+		n.first = time.Now()
+	}
+	n.last = time.Now()
+}
+
+// CatchingUp implements raft.Host. It takes two notices, so that a transfer that is about to end does not count.
+func (r *Replica) CatchingUp() bool {
+	n := &r.carrier.notices
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return time.Since(n.last) < 2*r.try && n.last.Sub(n.first) >= r.try/2
+}
+
+// announceSnapshots sends a notice to each follower whose transfers have lasted for an election timeout.
+func (r *Replica) announceSnapshots() {
+	for _, id := range r.carrier.snapshots.receivers() {
+		if r.carrier.snapshots.progress(id, r.try) != "" {
+			out := r.forwarder.outlet(id, func() *peer.Link { return r.peers.Link(id, r.where) })
+			out.put(&parcel{kind: kindSnapshotNotice, lost: make(chan struct{})}, r.following.Go)
+		}
+	}
+}

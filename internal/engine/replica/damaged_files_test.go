@@ -1,0 +1,84 @@
+package replica
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+)
+
+// Each file but the log's, when missing, cut or older than the rest, gives a whole replica or a refusal that names it and a repair.
+func TestEachFileDamaged(t *testing.T) { synctest.Test(t, testEachFileDamaged) }
+
+func testEachFileDamaged(t *testing.T) {
+	type refused struct{ missing, cut, older bool }
+	files := map[string]refused{
+		markerName:  {missing: true, cut: true, older: true},
+		startsName:  {cut: true},
+		bookName:    {missing: true, cut: true},
+		stampName:   {cut: true, older: true},
+		hostIDName:  {},
+		flagName:    {},
+		lockName:    {},
+		".gbsnap":   {missing: true, cut: true},
+		".metadata": {},
+	}
+	h := newHistory(t)
+	try := func(what, file string, damaged image, refuses bool) {
+		what = file + " " + what
+		damaged.put(t, h.dir)
+		_, inspected := InspectDirectory(h.dir)
+		if !refuses {
+			require.NoError(t, inspected, what)
+			h.opensWhole(what)
+			return
+		}
+		require.ErrorIs(t, inspected, ErrDirectory, what)
+		_, err := h.tryOpen(1)
+		if path.Base(file) == stampName && strings.HasSuffix(what, "older") {
+			require.ErrorIs(t, err, ErrWiped, what)
+			file = engineName
+		} else {
+			require.ErrorIs(t, err, ErrDirectory, what)
+		}
+		require.ErrorContains(t, err, path.Base(file), what)
+		require.Regexp(t, "[Pp]ut back the|restore th|delete that", err.Error(), what)
+	}
+	for _, file := range h.latest.paths("") {
+		if strings.HasSuffix(file, "/") || strings.Contains(file, raftlog.Directory) {
+			continue
+		}
+		kind, content := path.Base(file), h.latest[file]
+		if strings.HasPrefix(kind, "snapshot") {
+			kind = path.Ext(kind)
+		}
+		want, known := files[kind]
+		require.True(t, known, file)
+		try("missing", file, h.latest.with(file, nil), want.missing)
+		n := len(content)
+		if path.Ext(file) == ".json" {
+			n = len(strings.TrimSpace(content)) // it is whole without its line end
+		}
+		for _, length := range slices.Compact([]int{0, n / 2, n - 1}) {
+			if length >= 0 && length < n {
+				try("cut", file, h.latest.with(file, image{file: content[:length]}), want.cut)
+			}
+		}
+		if older, was := h.older[file]; was && older != content {
+			try("older", file, h.latest.with(file, h.older), want.older)
+		}
+	}
+
+	// A start that takes itself for the first would delete the engine's files.
+	m, err := decodeMarker([]byte(h.latest[markerName]))
+	require.NoError(t, err)
+	m.State = stateBootstrapping
+	unfinished, err := encodeMarker(m)
+	require.NoError(t, err)
+	try("unfinished", markerName, h.latest.with(markerName, image{markerName: string(unfinished)}), true)
+}

@@ -1,0 +1,64 @@
+package replica
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A marker is refused, or it is read the same after it was written again. Each input is also tried with a correct checksum.
+func FuzzMarker(f *testing.F) {
+	for _, digits := range []int{32, 0, 31, 34} {
+		raw, err := encodeMarker(marker{Format: markerFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
+			Storage: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
+		require.NoError(f, err)
+		f.Add(raw)
+	}
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		_, _ = decodeMarker(raw)
+		var m marker
+		if json.Unmarshal(raw, &m) != nil {
+			return
+		}
+		sealed, err := encodeMarker(m)
+		require.NoError(t, err)
+		if m, err = decodeMarker(sealed); err != nil {
+			return
+		}
+		require.NotZero(t, m.storage())
+		again, err := encodeMarker(m)
+		require.NoError(t, err)
+		require.Equal(t, sealed, again)
+	})
+}
+
+// A list of starts is refused, or the next start can be added to it. Each input is also tried with a correct checksum.
+func FuzzStarts(f *testing.F) {
+	f.Add([]byte(`{"format":1,"starts":[]}`))
+	seed, err := json.Marshal(startsFile{Format: startsFormat, Starts: []peer.Start{{Epoch: 1, Incarnation: 5}, {Epoch: 2, Incarnation: 6}}, From: 1})
+	require.NoError(f, err)
+	f.Add(seed)
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		_, _ = decodeStarts(raw)
+		var file startsFile
+		if json.Unmarshal(raw, &file) != nil {
+			return
+		}
+		file.Sum = ""
+		plain, err := json.Marshal(file)
+		require.NoError(t, err)
+		file.Sum = sumOf(plain)
+		sealed, err := json.Marshal(file)
+		require.NoError(t, err)
+		if file, err = decodeStarts(sealed); err != nil {
+			return
+		}
+		start := peer.Start{Epoch: file.Starts[len(file.Starts)-1].Epoch + 1, Incarnation: 7}
+		next := peer.Lineage{Starts: file.Starts, From: file.From, Former: file.Former}.Next(start)
+		require.Equal(t, start, next.Starts[len(next.Starts)-1])
+	})
+}

@@ -1,0 +1,186 @@
+package replica
+
+import (
+	"fmt"
+	"math"
+	"path"
+	"strings"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// firstPart is how much of a snapshot its first part must contain: the engine's header.
+const firstPart = 1024
+
+// implausible returns which rule a message breaks, or "". The engine trusts its peers: it
+// panics, often past OnFatal, over what its own kind would never send. Only what follows
+// from the message alone is decided here; docs/design/engine.md says what remains. It does
+// not allocate, unless the message changes the members.
+func implausible(m *raftpb.Message) (rule string) {
+	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {
+		return "a snapshot travels in parts"
+	}
+	if len(m.Entries) > 0 && m.Type != raftpb.Replicate && m.Type != raftpb.Propose {
+		return "only Replicate and Propose have entries"
+	}
+	switch m.Type {
+	case raftpb.Propose, raftpb.ReadIndex, raftpb.LeaderTransfer, raftpb.SnapshotReceived:
+		if m.Term != 0 {
+			return "a request has no term"
+		}
+	case raftpb.RequestPreVoteResp: // its term is the one that was asked for, or the voter's
+	case raftpb.Replicate, raftpb.ReplicateResp, raftpb.RequestVote, raftpb.RequestVoteResp, raftpb.Heartbeat,
+		raftpb.HeartbeatResp, raftpb.ReadIndexResp, raftpb.TimeoutNow, raftpb.RateLimit, raftpb.RequestPreVote, raftpb.NoOP:
+		if m.Term == 0 {
+			return "a term is at least 1"
+		}
+	default:
+		return "no replica sends this type"
+	}
+	if m.Term == math.MaxUint64 {
+		return "there is no term after this one"
+	}
+	switch m.Type {
+	case raftpb.Propose:
+		return implausibleEntries(m.Entries)
+	case raftpb.ReadIndex:
+		if m.Hint == 0 {
+			return "a read has a number"
+		}
+	case raftpb.LeaderTransfer:
+		if m.Hint == 0 {
+			return "a transfer names the new leader"
+		}
+	case raftpb.RequestVote, raftpb.RequestPreVote:
+		if m.LogTerm >= m.Term {
+			return "a candidate's term is above that of its log"
+		}
+	case raftpb.Replicate:
+		return implausibleReplicate(m)
+	}
+	return ""
+}
+
+func implausibleReplicate(m *raftpb.Message) string {
+	switch {
+	case (m.LogIndex == 0) != (m.LogTerm == 0):
+		return "an entry has an index and a term"
+	case m.LogIndex > math.MaxUint64-uint64(len(m.Entries)):
+		return "there is no index after this one"
+	}
+	term := m.LogTerm
+	for i := range m.Entries {
+		e := &m.Entries[i]
+		if e.Index != m.LogIndex+1+uint64(i) {
+			return "entries follow one another"
+		}
+		if e.Term < term || e.Term == 0 {
+			return "terms only grow along the log"
+		}
+		term = e.Term
+	}
+	if term > m.Term {
+		return "no entry is of a later term than its sender"
+	}
+	return implausibleEntries(m.Entries)
+}
+
+const keyed = "a proposal has a client and a key"
+
+// implausibleEntries judges what the engine will decode when it applies the entries, where
+// it is too late: they would stop every replica, at each start.
+func implausibleEntries(entries []raftpb.Entry) string {
+	for i := range entries {
+		e := &entries[i]
+		if e.SeriesID != 0 {
+			return "no entry belongs to a session of the engine"
+		}
+		switch e.Type {
+		case raftpb.ApplicationEntry:
+			if len(e.Cmd) != 0 {
+				return "a proposal is encoded"
+			}
+			if e.ClientID != 0 && e.Key == 0 {
+				return keyed
+			}
+		case raftpb.EncodedEntry:
+			if len(e.Cmd) < 2 || e.Cmd[0] != 0 {
+				return "a proposal is of version 0, and not compressed"
+			}
+			if e.ClientID == 0 || e.Key == 0 {
+				return keyed
+			}
+		case raftpb.ConfigChangeEntry:
+			var change raftpb.ConfigChange
+			if decode(func() error { return change.Unmarshal(e.Cmd) }) != nil {
+				return "a change of the members can be decoded"
+			}
+			switch change.Type {
+			case raftpb.AddNode, raftpb.RemoveNode, raftpb.AddNonVoting:
+			default:
+				return "members are added or removed"
+			}
+			if change.ReplicaID == 0 {
+				return "a replica's id is at least 1"
+			}
+		default:
+			return "no entry is of this type"
+		}
+	}
+	return ""
+}
+
+// implausibleChunk does the same for a part of a snapshot.
+func implausibleChunk(c *raftpb.Chunk) string {
+	switch {
+	case c.Witness, c.HasFileInfo, c.OnDiskIndex != 0:
+		return "a snapshot is one file"
+	case c.Index == 0, c.Term == 0:
+		return "a snapshot has an index and a term"
+	case c.ChunkId >= c.ChunkCount, c.FileChunkId != c.ChunkId, c.FileChunkCount != c.ChunkCount:
+		return "parts are numbered from 0"
+	case c.ChunkId == 0 && len(c.Data) < firstPart:
+		return "the first part has the header"
+	// The sender may run another system, with other separators.
+	case path.Base(strings.ReplaceAll(c.Filepath, `\`, "/")) != fmt.Sprintf("snapshot-%016X.gbsnap", c.Index):
+		return "a snapshot is named after its index"
+	case len(c.Membership.Witnesses) > 0:
+		return "there are no witnesses"
+	case len(c.Membership.Addresses) == 0:
+		return "a snapshot has members"
+	}
+	for id := range c.Membership.NonVotings {
+		if _, votes := c.Membership.Addresses[id]; votes {
+			return "a member votes or does not"
+		}
+	}
+	return ""
+}
+
+// forgot returns why this replica has failed, if a message proves that its log lacks what
+// it acknowledged: its directory was set back within one start, of which no list of starts
+// can tell.
+//
+// A leader's heartbeat names the commit index, or, if that is lower, the last entry that
+// this replica acknowledged to that leader in its term. In both cases the entry is committed
+// and was on disk here before the acknowledgement left, and neither truncation nor a
+// snapshot takes such an entry from the log. A leader that knows too little of a
+// follower (a new leader, or the feeder of one that is behind) names a lower one.
+func (w *carrier) forgot(batch raftpb.MessageBatch) *peer.Refusal {
+	for i := range batch.Requests {
+		m := &batch.Requests[i]
+		if m.Type != raftpb.Heartbeat || m.Commit == 0 || w.log == nil {
+			continue
+		}
+		last, term := w.log.Last(m.ShardID, w.self)
+		if m.Commit <= last || m.Term < term { // the engine ignores a former leader
+			continue
+		}
+		return &peer.Refusal{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(
+			"replica %d comes with an old copy of its storage: it acknowledged entry %d of group %d to replica %d, which leads term %d, "+
+				"and its log ends at entry %d", w.self, m.Commit, m.ShardID-1, m.From, m.Term, last)}
+	}
+	return nil
+}

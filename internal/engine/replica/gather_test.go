@@ -1,0 +1,183 @@
+package replica
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// rounds notes what a gatherer has the engine do.
+type rounds struct {
+	gatherer
+	made [][]uint64
+}
+
+func newRounds() *rounds {
+	r := &rounds{}
+	r.propose = func(entries []raftpb.Entry) {
+		var numbers []uint64
+		for _, e := range entries {
+			numbers = append(numbers, binary.BigEndian.Uint64(e.Cmd[1:]))
+		}
+		r.made = append(r.made, numbers)
+	}
+	return r
+}
+
+func (r *rounds) ask(numbers ...uint64) {
+	for _, n := range numbers {
+		r.add(raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plain}, n)})
+	}
+}
+
+// all are the rounds so far, and last is the last one.
+func (r *rounds) all() [][]uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.made)
+}
+
+func (r *rounds) last() []uint64 { all := r.all(); return all[len(all)-1] }
+
+// TestGather: a proposal that comes alone goes at once. Those that come during a round go together
+// when it is committed, in order, and no later than gatherTime if it never is.
+func TestGather(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, begun := newRounds(), time.Now()
+		for n := uint64(1); n < 4; n++ {
+			r.ask(n)
+			require.Len(t, r.all(), int(n), "nothing is under way: it does not wait")
+			r.committed([]uint64{n})
+		}
+		r.ask(4, 5, 6, 7)
+		r.committed([]uint64{3, 5}) // others' numbers may be anything
+		require.Equal(t, [][]uint64{{1}, {2}, {3}, {4}}, r.all())
+		r.committed([]uint64{4})
+		r.ask(8)
+		r.committed([]uint64{5, 6})
+		require.Equal(t, []uint64{5, 6, 7}, r.last(), "a round is over with its last proposal")
+		r.committed([]uint64{7})
+		require.Equal(t, []uint64{8}, r.last())
+		require.Zero(t, time.Since(begun))
+
+		for n := uint64(9); n < 12; n++ { // 8 is lost, and so is each that follows it
+			asked := time.Now()
+			r.ask(n)
+			time.Sleep(gatherTime - 1)
+			synctest.Wait()
+			require.NotEqual(t, []uint64{n}, r.last())
+			time.Sleep(time.Nanosecond)
+			synctest.Wait()
+			require.Equal(t, []uint64{n}, r.last())
+			require.Equal(t, gatherTime, time.Since(asked))
+		}
+		r.committed([]uint64{8}) // late
+		r.ask(12)
+		r.committed([]uint64{11})
+		require.Equal(t, []uint64{12}, r.last())
+		r.committed([]uint64{12})
+		time.Sleep(2 * gatherTime)
+		synctest.Wait()
+		require.Zero(t, r.round)
+		require.Empty(t, r.waiting)
+	})
+}
+
+// TestGatherWaitsForCompany: after a round of several proposals the next one begins with as many, or
+// after half the time of the last one, companyTime at most. After a round of one, nobody waits.
+func TestGatherWaitsForCompany(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const long = 400 * time.Microsecond
+		r := newRounds()
+		sleep := func(d time.Duration) {
+			time.Sleep(d)
+			synctest.Wait()
+		}
+		r.ask(1)
+		sleep(long)
+		r.committed([]uint64{1})
+		r.ask(2)
+		require.Equal(t, []uint64{2}, r.last(), "alone")
+		r.ask(3)
+		sleep(long)
+		r.committed([]uint64{2})
+		require.Equal(t, []uint64{2}, r.last(), "who proposed 2 may come again")
+		r.ask(4)
+		require.Equal(t, []uint64{3, 4}, r.last(), "all are there")
+		sleep(long)
+		r.committed([]uint64{3, 4})
+		r.ask(5)
+		sleep(long/2 - 1)
+		require.Equal(t, []uint64{3, 4}, r.last())
+		sleep(1)
+		require.Equal(t, []uint64{5}, r.last(), "the other one stays away")
+		sleep(long)
+		r.committed([]uint64{5})
+		r.ask(6)
+		r.ask(7)
+		require.Equal(t, []uint64{6, 7}, r.last(), "two that took turns go together")
+		sleep(long)
+		r.committed([]uint64{6, 7})
+		sleep(long)
+		r.ask(8)
+		require.Equal(t, []uint64{8}, r.last(), "it comes after the time for company")
+		sleep(long)
+		r.committed([]uint64{8})
+		r.ask(9)
+		sleep(long/2 - 1)
+		require.Equal(t, []uint64{8}, r.last(), "the other one is waited for once more")
+		sleep(1)
+		require.Equal(t, []uint64{9}, r.last())
+		sleep(long)
+		r.committed([]uint64{9})
+		r.ask(10)
+		require.Equal(t, []uint64{10}, r.last(), "alone again")
+		r.ask(11)
+		sleep(gatherTime - 1)
+		r.committed([]uint64{10})
+		sleep(companyTime - time.Microsecond)
+		require.Equal(t, []uint64{10}, r.last())
+		sleep(time.Microsecond)
+		require.Equal(t, []uint64{11}, r.last(), "after a round that was slow")
+	})
+}
+
+// TestReplicaGathers: proposals of all replicas at once are all in the log, however often the
+// network loses the rounds that they share; and the leader's own goes on without a follower that is cut off.
+func TestReplicaGathers(t *testing.T) { synctest.Test(t, testReplicaGathers) }
+
+func testReplicaGathers(t *testing.T) {
+	faults := peer.NewFaults(1)
+	c := newSimulatedReplicas(t, 3)
+	c.faults(faults)
+	c.openAll()
+	leader := c.leader()
+	const each = 20
+	var all sync.WaitGroup
+	want := []string{}
+	for id := uint64(1); id <= 3; id++ {
+		for i := range each {
+			text := fmt.Sprint(id, "/", i)
+			want = append(want, text)
+			all.Go(func() { c.propose(id, text) })
+		}
+	}
+	faults.Cut(leader, leader%3+1)
+	c.propose(leader, "with one follower")
+	faults.Heal()
+	all.Wait()
+	got := c.converge(len(want) + 1)
+	slices.Sort(got)
+	for _, text := range want {
+		require.Contains(t, got, text)
+	}
+}

@@ -1,0 +1,346 @@
+package replica
+
+import (
+	crand "crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+const markerFormat = 1
+
+// The two states of a directory. Until bootstrapped is on disk the replica has
+// not exchanged a message, so what its engine left there may be thrown away.
+const (
+	stateBootstrapping = "bootstrapping"
+	stateBootstrapped  = "bootstrapped"
+)
+
+// A marker says whose directory this is. It is written before the engine puts
+// anything there, and checked before the engine looks at anything.
+type marker struct {
+	Format         int               `json:"format"`
+	State          string            `json:"state"`
+	Cluster        string            `json:"cluster"`
+	Replica        uint64            `json:"replica"`
+	Hostname       string            `json:"hostname"`       // or Options.Host
+	Home           string            `json:"home,omitempty"` // the hostname under which the engine's files lie, once Options.Host was set
+	Path           string            `json:"path"`           // the engine keeps whole paths of its snapshots
+	Storage        string            `json:"storage"`
+	Epoch          uint64            `json:"epoch"`
+	Incarnation    uint64            `json:"life"` // drawn for each epoch
+	Joined         bool              `json:"joined"`
+	Removed        bool              `json:"removed,omitempty"` // from the cluster, for good
+	InitialMembers map[uint64]string `json:"founders,omitempty"`
+	Backup         string            `json:"backup,omitempty"` // sum of the backup from which they bootstrapped it
+	Groups         int               `json:"groups,omitempty"` // 0 stands for 1
+	Executors      uint64            `json:"executors"`
+	LogShards      uint64            `json:"log_shards"`
+	Sum            string            `json:"sum"` // CRC-32C of the above
+}
+
+// Exists reports whether dir may hold a replica. Open checks which one, and reports a marker that it cannot read.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, markerName))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// readMarker returns an error matching fs.ErrNotExist if dir has none.
+func readMarker(dir string) (marker, error) {
+	name := filepath.Join(dir, markerName)
+	raw, err := os.ReadFile(name)
+	if err != nil {
+		return marker{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	m, err := decodeMarker(raw)
+	if err != nil {
+		return marker{}, (&directory{path: dir}).refusal(fmt.Errorf("%s: %w", name, err))
+	}
+	return m, nil
+}
+
+// check reads the marker and compares it with o, or drafts one.
+func (d *directory) check(cfg Config) (err error) {
+	if d.marker, err = readMarker(d.path); errors.Is(err, fs.ErrNotExist) {
+		return d.draft(cfg)
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.checkOwner(cfg); err != nil {
+		return err
+	}
+	if d.marker.State == stateBootstrapping {
+		// Nobody has heard of this replica yet, so that its initial members, the host
+		// and even how it starts may still be corrected.
+		return d.redraft(cfg)
+	}
+	if err := errors.Join(d.checkRefused(), d.checkPath()); err != nil {
+		return err
+	}
+	if bootstrapped, given := max(d.marker.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
+		return fmt.Errorf("%w: Options.Groups is %d, but %s was bootstrapped with %d: the number of groups can never change",
+			ErrGroups, given, d.path, bootstrapped)
+	}
+	return errors.Join(d.checkMembers(cfg), d.checkRestore(cfg))
+}
+
+// checkPath refuses a directory that was moved with snapshots in it: the engine
+// would look for them where they were once a peer needs one, and stop the
+// process.
+func (d *directory) checkPath() error {
+	if d.marker.Path == d.path {
+		return nil
+	}
+	snapshot, err := anySnapshot(d.file(engineName))
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	if snapshot != "" {
+		return fmt.Errorf("%w: %s was %s before: move it back, or mount it there", ErrDirectory, d.path, d.marker.Path)
+	}
+	d.marker.Path = d.path
+	return nil
+}
+
+// checkEmpty refuses data without a marker.
+func (d *directory) checkEmpty() error {
+	entries, err := os.ReadDir(d.path)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	if names := foreign(entries); len(names) > 0 {
+		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
+			"if not, use an empty directory", ErrDirectory, d.path, markerName, strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// draft makes the marker of a directory that has none.
+func (d *directory) draft(cfg Config) error {
+	if err := d.checkEmpty(); err != nil {
+		return err
+	}
+	var storage peer.Storage
+	_, _ = crand.Read(storage[:]) // never fails
+	if d.heals {
+		if storage = d.discovery.Storage; d.discovery.Replica != cfg.ReplicaID {
+			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
+		}
+	}
+	d.marker = marker{
+		Format:    markerFormat,
+		State:     stateBootstrapping,
+		Cluster:   cfg.Cluster,
+		Replica:   cfg.ReplicaID,
+		Storage:   storage.String(),
+		Executors: execShards,
+		LogShards: logShards,
+	}
+	return d.redraft(cfg)
+}
+
+func (d *directory) redraft(cfg Config) error {
+	host, err := hostname()
+	if err != nil {
+		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
+	}
+	d.marker.Home = ""
+	if cfg.Host != "" {
+		host, d.marker.Home = cfg.Host, host
+	}
+	if len(cfg.Members) == 0 && !cfg.Join {
+		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", ErrOptions, d.path)
+	}
+	d.marker.Hostname, d.marker.Path = host, d.path
+	if cfg.RestoreErr != nil {
+		return cfg.RestoreErr
+	}
+	d.marker.Joined, d.marker.InitialMembers = cfg.Join, maps.Clone(cfg.Members)
+	d.marker.Groups, d.marker.Backup = 0, ""
+	if cfg.Groups > 1 {
+		d.marker.Groups = cfg.Groups
+	}
+	if cfg.Backup != "" {
+		d.marker.Backup = cfg.Backup
+	}
+	return nil
+}
+
+// checkOwner compares what must never change.
+func (d *directory) checkOwner(cfg Config) error {
+	m := d.marker
+	host, err := hostname()
+	if err != nil {
+		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
+	}
+	switch {
+	case m.Cluster != cfg.Cluster && cfg.Restore != "":
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
+			ErrDirectory, d.path, m.Cluster, cfg.Cluster)
+	case m.Cluster != cfg.Cluster:
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: set Options.Cluster or Options.Dir right", ErrDirectory, d.path, m.Cluster, cfg.Cluster)
+	case m.Replica != cfg.ReplicaID:
+		return fmt.Errorf("%w: %s belongs to replica %d, not %d: set Options.ReplicaID or Options.Dir right", ErrDirectory, d.path, m.Replica, cfg.ReplicaID)
+	case m.Removed:
+		return d.removedError()
+	case m.State == stateBootstrapped && !d.takeHost(cfg.Host, host):
+		if cfg.Host != "" {
+			host = cfg.Host
+		}
+		return fmt.Errorf("%w: %s is used on host %q, this is %q: give the host (or the container) its old name or, "+
+			"if this is where the directory belongs and no other process has it or a copy of it, set Options.Host to %q; "+
+			"or give this replica up and start one under a new replica id", ErrDirectory, d.path, m.Hostname, host, m.Hostname)
+	case m.Executors != execShards || m.LogShards != logShards:
+		return fmt.Errorf("%w: %s was made with log geometry %d/%d, this version uses %d/%d: run the version that made it",
+			ErrDirectory, d.path, m.Executors, m.LogShards, execShards, logShards)
+	}
+	return nil
+}
+
+// takeHost tells whether the directory may be used where this is, given Options.Host and the
+// hostname. Whoever can show its name, by either of them, may give it another by Options.Host.
+func (d *directory) takeHost(given, hostname string) bool {
+	m := &d.marker
+	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.Home != "") {
+		return false
+	}
+	if given != "" {
+		if m.Home == "" {
+			m.Home = m.Hostname
+		}
+		m.Hostname = given
+	}
+	return true
+}
+
+// checkMembers compares the ids of the initial members and takes over their new addresses.
+func (d *directory) checkMembers(cfg Config) error {
+	if len(cfg.Members) == 0 {
+		return nil
+	}
+	if d.marker.Joined {
+		return fmt.Errorf("%w: replica %d joined the cluster later: leave Members empty, and put current addresses of others in Contacts",
+			ErrMembers, cfg.ReplicaID)
+	}
+	bootstrapped, given := ids(d.marker.InitialMembers), ids(cfg.Members)
+	if !slices.Equal(bootstrapped, given) {
+		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
+			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", ErrMembers, given, d.path, bootstrapped)
+	}
+	d.marker.InitialMembers = maps.Clone(cfg.Members)
+	return nil
+}
+
+// checkRestore compares the backup that is to be restored, if any, with that from which
+// the directory was bootstrapped. A backup is for a first start; it may be gone after that.
+func (d *directory) checkRestore(cfg Config) error {
+	switch {
+	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.marker.Backup != "":
+		return nil
+	case d.heals && d.marker.Joined: // it has the options of the initial member that it replaced
+		return nil
+	case d.marker.Backup == "":
+		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
+			ErrDirectory, d.path)
+	case cfg.RestoreErr != nil:
+		return cfg.RestoreErr
+	case d.marker.Backup != cfg.Backup:
+		return fmt.Errorf("%w: %s was bootstrapped from backup %.8s, and %s is backup %.8s",
+			ErrDirectory, d.path, d.marker.Backup, cfg.Restore, cfg.Backup)
+	}
+	return nil
+}
+
+func (d *directory) save() error { return d.write(d.marker) }
+
+func (d *directory) write(m marker) error {
+	raw, err := encodeMarker(m)
+	if err == nil {
+		err = peer.ReplaceFile(d.file(markerName), raw)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	return nil
+}
+
+// storage is drawn once and never zero.
+func (m marker) storage() peer.Storage {
+	s, _ := parseStorage(m.Storage) // checked when it was read
+	return s
+}
+
+func parseStorage(s string) (storage peer.Storage, ok bool) {
+	raw, err := hex.DecodeString(s)
+	copy(storage[:], raw)
+	return storage, err == nil && len(raw) == len(storage) && storage != peer.Storage{}
+}
+
+func encodeMarker(m marker) ([]byte, error) {
+	m.Sum = ""
+	raw, err := json.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	m.Sum = sumOf(raw)
+	raw, err = json.MarshalIndent(m, "", "  ")
+	return append(raw, '\n'), err
+}
+
+func decodeMarker(raw []byte) (marker, error) {
+	var m marker
+	if err := json.Unmarshal(raw, &m); err != nil {
+		return marker{}, fmt.Errorf("damaged: %w", err)
+	}
+	if m.Format != markerFormat {
+		return marker{}, fmt.Errorf("format %d, this version knows %d", m.Format, markerFormat)
+	}
+	sum := m.Sum
+	m.Sum = ""
+	plain, err := json.Marshal(m)
+	if err != nil {
+		return marker{}, err
+	}
+	if sum != sumOf(plain) {
+		return marker{}, errors.New("damaged: its checksum is wrong")
+	}
+	_, ok := parseStorage(m.Storage)
+	if !ok || m.Replica == 0 || m.State != stateBootstrapping && m.State != stateBootstrapped {
+		return marker{}, errors.New("damaged: fields are missing")
+	}
+	return m, nil
+}
+
+func sumOf(raw []byte) string {
+	return fmt.Sprintf("%08x", crc32.Checksum(raw, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+func ids(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
+
+// membersHash tells apart clusters bootstrapped with different replicas, or from different
+// backups. Addresses
+// may change and do not count. It is 0 for a replica that joined later.
+func (m marker) membersHash() uint64 {
+	if m.Joined {
+		return 0
+	}
+	h := sha256.New()
+	for _, id := range ids(m.InitialMembers) {
+		_ = binary.Write(h, binary.BigEndian, id) // a hash never fails
+	}
+	_, _ = h.Write([]byte(m.Backup))
+	return binary.BigEndian.Uint64(h.Sum(nil)) | 1
+}

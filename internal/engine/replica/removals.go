@@ -1,0 +1,74 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
+type partialRemovals map[uint64][]uint64
+
+// removals reads from the committed memberships who was removed from all shards, and who from some.
+func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals, err error) {
+	complete, partial = make(map[uint64]bool), make(partialRemovals)
+	for _, s := range r.shards {
+		m, err := r.tryMembership(s)
+		if err != nil {
+			return nil, nil, err
+		}
+		for id := range m.Removed {
+			if partial[id] = append(partial[id], s.id); len(partial[id]) == len(r.shards) {
+				complete[id] = true
+				delete(partial, id)
+			}
+		}
+	}
+	return complete, partial, nil
+}
+
+// tryMembership makes one attempt to read the membership of a shard.
+func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
+	try, begun := r.timeouts.removals.Begin(r.try), time.Now()
+	try.Limit += r.allowance(raft.ReadWaits)
+	ctx, cancel := context.WithTimeout(context.Background(), try.Limit)
+	defer cancel()
+	m, err := s.Membership(ctx)
+	try.End(time.Since(begun), err == nil)
+	return m, err
+}
+
+// announceRemovals tells replicas which shards they were removed from. A leader stops replicating to a replica once it
+// applies the removal, so that replica may never see the entry commit, and peers refuse it only when it has left all shards.
+func (r *Replica) announceRemovals(partial partialRemovals) {
+	for id, shards := range partial {
+		var payload []byte
+		for _, shard := range shards {
+			payload = binary.BigEndian.AppendUint64(payload, shard)
+		}
+		r.following.Go(func() { // a dead host must not delay the next membership change
+			addr := r.where.Address(id)
+			if err := r.sendOnce(id, kindRemoved, payload, 2*r.try); err != nil {
+				r.where.Failed(id, addr)
+				r.logger.Debug("removal not announced", "to", id, "err", err)
+			}
+		})
+	}
+}
+
+// receiveRemovals takes what announceRemovals sent. A malformed frame changes nothing.
+func (w *carrier) receiveRemovals(payload []byte) error {
+	var shards []uint64
+	for ; len(payload) > 0; payload = payload[8:] {
+		if len(payload) < 8 || !w.known(binary.BigEndian.Uint64(payload)) {
+			return errForged
+		}
+		shards = append(shards, binary.BigEndian.Uint64(payload))
+	}
+	for _, shard := range shards {
+		w.dir.markLeft(shard)
+	}
+	return nil
+}

@@ -1,0 +1,268 @@
+package replica
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// refusedAsCopy waits until the replica is told that its directory is an old copy.
+func (c *replicas) refusedAsCopy(id uint64) {
+	c.t.Helper()
+	require.ErrorIs(c.t, nextOf(c.t, c.running[id].refused), ErrWiped)
+	require.Empty(c.t, c.running[id].snapshotOfList(), "what it has applied it may have told someone")
+}
+
+// A directory that was put back to an older state is refused at each of its starts, those
+// after starts at which nobody could be reached too, whoever of the peers is there, and
+// after the peers were started again. The original comes back as if nothing had been.
+func TestReplicaSetBack(t *testing.T) { synctest.Test(t, testReplicaSetBack) }
+
+func testReplicaSetBack(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
+	f := peer.NewFaults(1)
+	c.faults(f)
+	c.openAll()
+	c.leader()
+	c.close(3)
+	backup := testenv.CopyOf(t, c.options[3].Dir) // it has applied nothing
+	c.open(3)
+	c.propose(3, "one")
+	c.converge(1)
+	c.close(3)
+	original := c.options[3].Dir
+	c.change(3, func(o *Config) { o.Dir = backup })
+	alone := func(starts int) {
+		f.Isolate(3)
+		for range starts {
+			testenv.Pardon(t, backup)
+			c.open(3)
+			c.close(3)
+		}
+		f.Join()
+	}
+	start := func() {
+		testenv.Pardon(t, backup)
+		c.open(3)
+		c.refusedAsCopy(3)
+		c.close(3)
+		_, err := c.tryOpen(3)
+		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
+		require.ErrorContains(t, err, "old copy")
+		require.ErrorContains(t, err, refusedName)
+		require.Equal(t, 1, strings.Count(err.Error(), ErrWiped.Error()), "%v", err)
+	}
+	for range 3 { // as a supervisor does with a process that fails
+		start()
+	}
+	alone(4)
+	start()
+	for _, down := range []uint64{1, 2} {
+		c.close(down)
+		start()
+		c.open(down)
+		start()
+	}
+	c.propose(1, "without it")
+	require.Empty(t, c.running[1].refused)
+	require.Empty(t, c.running[2].refused)
+
+	c.change(3, func(o *Config) { o.Dir = original })
+	c.open(3)
+	c.propose(3, "as it was")
+	c.converge(3)
+	require.Empty(t, c.running[3].refused)
+}
+
+// A copy that is started beside the original, at another address, is refused, again and
+// again, and the original goes on with the connections that it has and with new ones.
+func TestReplicaCopiedWhileItRuns(t *testing.T) { synctest.Test(t, testReplicaCopiedWhileItRuns) }
+
+func testReplicaCopiedWhileItRuns(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
+	c.openAll()
+	c.leader()
+	backup := testenv.CopyOf(t, c.options[3].Dir) // of its first start, while that runs
+	c.close(3)
+	c.open(3)
+	c.propose(3, "one")
+	c.converge(1)
+	for _, id := range []uint64{1, 2} {
+		c.frames(3, id) // so both have its present start on record
+	}
+	original, running := c.options[3], c.running[3]
+	for range 3 {
+		delete(c.running, 3)
+		testenv.Pardon(t, backup)
+		c.change(3, func(o *Config) { o.Dir, o.Address, o.Members = backup, testenv.FreeAddresses(t, 1)[0], nil })
+		c.open(3)
+		c.refusedAsCopy(3)
+		c.close(3)
+		c.running[3], c.options[3] = running, original
+		c.propose(3, "undisturbed")
+		require.Empty(t, running.refused)
+	}
+	c.close(1)
+	c.propose(3, "in a majority of two")
+	c.open(1)
+	c.propose(1, "with all")
+	require.Empty(t, running.refused)
+}
+
+// A copy that was taken within the present start goes through that start. It is refused while
+// the original answers, by the peers that follow with it and that have no connection with it
+// as by the leader, and nothing that the original acknowledged is lost.
+func TestReplicaCopiedWithinAStart(t *testing.T) { synctest.Test(t, testReplicaCopiedWithinAStart) }
+
+func testReplicaCopiedWithinAStart(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
+	c.openAll()
+	leader := c.leader()
+	id := leader%3 + 1
+	c.propose(leader, "before")
+	c.converge(1)
+	backup := testenv.CopyOf(t, c.options[id].Dir) // while it runs, and nothing is written
+	c.propose(id, "after")
+	c.converge(2)
+	original, running := c.options[id], c.running[id]
+	for range 3 {
+		delete(c.running, id)
+		testenv.Pardon(t, backup)
+		c.change(id, func(o *Config) { o.Dir, o.Address, o.Members = backup, testenv.FreeAddresses(t, 1)[0], nil })
+		c.open(id)
+		err := nextOf(t, c.running[id].refused)
+		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorContains(t, err, "whose original runs")
+		c.close(id)
+		_, err = c.tryOpen(id)
+		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
+		c.running[id], c.options[id] = running, original
+		c.propose(id, "undisturbed")
+		require.Empty(t, running.refused)
+	}
+	c.close(leader)
+	c.propose(id, "in a majority of two")
+	c.converge(6)
+	require.Empty(t, running.refused)
+	c.close(id)
+	c.open(id)
+	c.propose(id, "as it was, after its next start")
+	c.converge(7)
+}
+
+// Where the log alone is put back, as in place of one that was damaged, the starts of the
+// directory are the latest, so no peer sees it. The replica does.
+func TestReplicaLogSetBack(t *testing.T) { synctest.Test(t, testReplicaLogSetBack) }
+
+func testReplicaLogSetBack(t *testing.T) {
+	c := newSimulatedReplicas(t, 3)
+	c.openAll()
+	c.propose(3, "one")
+	c.converge(1)
+	c.close(3)
+	log := filepath.Join(c.options[3].Dir, engineName)
+	put := func(from string) {
+		require.NoError(t, os.RemoveAll(log))
+		require.NoError(t, os.CopyFS(log, os.DirFS(from)))
+	}
+	older := testenv.CopyOf(t, log)
+	c.open(3)
+	c.propose(3, "two")
+	c.converge(2)
+	c.close(3)
+	latest := testenv.CopyOf(t, log)
+	put(older)
+	for range 3 {
+		_, err := c.tryOpen(3)
+		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorContains(t, err, "is of start 1")
+	}
+	put(latest)
+	c.open(3)
+	c.propose(3, "three")
+	c.converge(3)
+	c.close(3)
+
+	// A start that was cut short before it was counted.
+	require.NoError(t, os.WriteFile(filepath.Join(log, stampName), []byte("4 7\n"), 0o600))
+	c.open(3)
+	require.EqualValues(t, 4, c.running[3].Epoch)
+}
+
+// A start that no peer can have seen leaves no trace in the list, and one that a peer may
+// have seen does.
+func TestMarkerLives(t *testing.T) {
+	o := markerOptions(t.TempDir())
+	begin := func(show bool) peer.Lineage {
+		d, err := claimDirectory(o)
+		require.NoError(t, err)
+		defer d.release()
+		_, err = d.begin()
+		require.NoError(t, err)
+		require.NoError(t, d.bootstrapped())
+		require.Equal(t, peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.lineage.Starts[len(d.lineage.Starts)-1])
+		if show {
+			require.NoError(t, d.show())
+			require.NoError(t, d.show())
+		}
+		return d.lineage
+	}
+	epochs := func(l peer.Lineage) (all []uint64) {
+		for _, s := range l.Starts {
+			all = append(all, s.Epoch)
+		}
+		return all
+	}
+	require.Equal(t, []uint64{1}, epochs(begin(true)))
+	second := begin(false)
+	require.Equal(t, []uint64{1, 2}, epochs(second))
+	for range 5 {
+		begin(false)
+	}
+	eighth := begin(true)
+	require.Equal(t, []uint64{1, 8}, epochs(eighth))
+	require.Equal(t, second.Starts[0], eighth.Starts[0])
+	require.False(t, eighth.Former)
+
+	// Cut short between the list and the marker.
+	name := filepath.Join(o.Dir, markerName)
+	raw, err := os.ReadFile(name)
+	require.NoError(t, err)
+	begin(false)
+	require.NoError(t, os.WriteFile(name, raw, 0o600))
+	again := begin(true)
+	require.Equal(t, []uint64{1, 8, 9}, epochs(again))
+
+	// A version that does not know of the list was run in between.
+	raw, err = os.ReadFile(name)
+	require.NoError(t, err)
+	m, err := decodeMarker(raw)
+	require.NoError(t, err)
+	m.Epoch, m.Incarnation = m.Epoch+3, 77
+	raw, err = encodeMarker(m)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(name, raw, 0o600))
+	upgraded := begin(true)
+	require.Equal(t, []uint64{12, 13}, epochs(upgraded))
+	require.Equal(t, peer.Start{Epoch: 12, Incarnation: 77}, upgraded.Starts[0])
+	require.True(t, upgraded.Former)
+	require.EqualValues(t, 12, upgraded.From)
+	require.Equal(t, []uint64{12, 13, 14}, epochs(begin(true)))
+
+	for what, content := range map[string]string{"cut short": "{", "another format": `{"format":2}`, "another sum": `{"format":1,"starts":[{"epoch":1,"life":1}],"sum":"00000000"}`} {
+		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, startsName), []byte(content), 0o600))
+		d, err := claimDirectory(o)
+		require.NoError(t, err, what)
+		_, err = d.begin()
+		require.ErrorIs(t, err, ErrDirectory, what)
+		require.ErrorContains(t, err, startsName, what)
+		d.release()
+	}
+}

@@ -1,0 +1,316 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/client"
+	"github.com/lni/dragonboat/v4/raftio"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// A shard is the engine of one group: they differ in little else than the number by
+// which dragonboat knows them.
+type shard struct {
+	r       *Replica
+	id      uint64
+	fsm     *fsm
+	session *client.Session
+
+	gatherer  gatherer
+	reads     *readQueue
+	transfers transfers
+
+	leads   atomic.Pointer[leadership]
+	changed chan struct{} // closed and replaced at each change of leads, with r.mu held
+
+	lastLeader atomic.Pointer[leadership] // the last value of leads that had a leader; nil if none had
+	heir       atomic.Uint64              // to whom this replica is handing over leadership, or 0
+}
+
+type leadership struct{ replica, term uint64 }
+
+var _ raft.Engine = (*shard)(nil)
+
+// shardOf returns what dragonboat knows a group by.
+func shardOf(group int) uint64 { return uint64(group) + 1 }
+
+// Snapshotted returns the index of the newest snapshot that the log knows: it has each before
+// the state machine does.
+func (s *shard) Snapshotted() uint64 {
+	newest, _ := s.r.carrier.log.GetSnapshot(s.id, s.r.id) // an error stops the engine by itself
+	return newest.Index
+}
+
+// shard returns the shard of an id that came from elsewhere, or nil.
+func (r *Replica) shard(id uint64) *shard {
+	if id < 1 || id > uint64(len(r.shards)) {
+		return nil
+	}
+	return r.shards[id-1]
+}
+
+func (s *shard) Propose(ctx context.Context, entry []byte) error {
+	r := s.r
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
+	}
+	if len(entry) == 0 || len(entry) > maxEntry {
+		return fmt.Errorf("%w: an entry has from 1 to %d bytes, not %d", raft.ErrDropped, maxEntry, len(entry))
+	}
+	if !r.enter() {
+		return raft.ErrClosed
+	}
+	defer r.leave()
+	leader := s.addressee()
+	if leader == 0 {
+		return fmt.Errorf("%w: nobody leads", raft.ErrDropped)
+	}
+	cmd, number, applied := r.forwarder.tag(entry)
+	defer r.forwarder.forget(number)
+	if leader != r.id {
+		return s.forward(ctx, leader, cmd[1:], applied)
+	}
+	s.gatherer.add(s.entry(cmd))
+	return r.await(ctx, applied, nil, func() error { return raft.ErrUnknown })
+}
+
+// barrierTimeout allows for a follower's round trip to the leader, and the leader's to a quorum. It follows the measured round
+// trip instead of growing on expiry, since most reads that expire were lost, and their retry should not wait longer.
+// A read waits for a processor at both ends, and the slower one counts.
+func (s *shard) barrierTimeout() time.Duration {
+	r := s.r
+	waits := r.allowance(raft.ReadWaits)
+	if leader := s.addressee(); leader != r.id {
+		waits = max(waits, raft.ReadWaits*min(r.delays.scheduling(leader), r.try))
+	}
+	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + waits
+}
+
+func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
+
+// readOverdue is how long a ReadIndex request takes at most, unless it was lost.
+func (s *shard) readOverdue() time.Duration { return s.r.try/8 + 2*s.roundTrip() }
+
+// readIndex makes one ReadIndex request, and waits until its index is applied.
+func (s *shard) readIndex(ctx context.Context) error {
+	r := s.r
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if !r.enter() {
+		return raft.ErrClosed
+	}
+	defer r.leave()
+	ctx, cancel := context.WithTimeout(ctx, s.barrierTimeout())
+	defer cancel()
+	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
+	if err != nil {
+		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
+	}
+	return r.outcome(ctx, state)
+}
+
+// patience is the timeout that the engine counts in ticks. It is never shorter
+// than ctx's, whose end is seen in outcome; without a deadline it is short, since
+// what a former leader was sent is never heard of again.
+func (r *Replica) patience(ctx context.Context) time.Duration {
+	wait := 2 * r.try
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = max(time.Until(deadline), r.try) + 2*r.tick
+	}
+	return min(wait, time.Hour)
+}
+
+// outcome waits for what becomes of a request.
+func (r *Replica) outcome(ctx context.Context, state *dragonboat.RequestState) error {
+	select {
+	case result := <-state.AppliedC():
+		state.Release()
+		switch {
+		case result.Completed():
+			return nil
+		case result.Dropped(), result.Rejected():
+			return raft.ErrDropped
+		case result.Terminated():
+			return r.closedOr(raft.ErrUnknown)
+		}
+		return raft.ErrUnknown
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", raft.ErrUnknown, ctx.Err())
+	case <-r.closing:
+		return raft.ErrClosed
+	}
+}
+
+func (r *Replica) closedOr(err error) error {
+	select {
+	case <-r.closing:
+		return raft.ErrClosed
+	default:
+		return err
+	}
+}
+
+// leaderListener hears of leaders in the engine's goroutine for such events.
+type leaderListener struct{ r *Replica }
+
+func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
+	r := l.r
+	s := r.shard(info.ShardID)
+	if s == nil {
+		return
+	}
+	now := &leadership{replica: info.LeaderID, term: info.Term}
+	if s.leads.Store(now); now.replica != 0 {
+		s.lastLeader.Store(now)
+	}
+	r.mu.Lock()
+	close(s.changed)
+	s.changed = make(chan struct{})
+	tell := r.events.Leader
+	r.mu.Unlock()
+	nudge(r.where.moved) // a snapshot may have told of changes of the members
+	if tell != nil {
+		tell(int(s.id-1), info.LeaderID, info.Term)
+	}
+}
+
+func (s *shard) Leader() (replica, term uint64) {
+	now := s.leads.Load()
+	return now.replica, now.term
+}
+
+// Transfer asks again now and then: a request is lost when the leader changes
+// or the target lags.
+func (s *shard) Transfer(ctx context.Context, to uint64) error {
+	r := s.r
+	if !r.enter() {
+		return raft.ErrClosed
+	}
+	defer r.leave()
+	// The target declines while it has committed entries to apply, and the engine then refuses another request until
+	// this one times out. Callers have often just committed an entry, so give the target time to apply it.
+	select {
+	case <-time.After(r.try / 200):
+	case <-ctx.Done():
+	case <-r.closing:
+	}
+	s.heir.Store(to)
+	defer s.heir.CompareAndSwap(to, 0)
+	s.redirect(ctx, to)
+	again := time.NewTicker(r.try)
+	defer again.Stop()
+	for {
+		r.mu.Lock()
+		changed := s.changed
+		r.mu.Unlock()
+		if now, _ := s.Leader(); now == to {
+			return nil
+		}
+		// Refused while another request is under way, which may be our own.
+		_ = r.host.RequestLeaderTransfer(s.id, to)
+		if err := s.await(ctx, to, changed, again.C); err != nil {
+			return err
+		}
+	}
+}
+
+// await waits until to leads or it is time to ask again.
+func (s *shard) await(ctx context.Context, to uint64, changed <-chan struct{}, again <-chan time.Time) error {
+	r := s.r
+	for {
+		select {
+		case <-changed:
+			if now, _ := s.Leader(); now == to {
+				return nil
+			}
+			r.mu.Lock()
+			changed = s.changed
+			r.mu.Unlock()
+		case <-again:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-r.closing:
+			return raft.ErrClosed
+		}
+	}
+}
+
+// Members returns who votes, as this replica has applied it.
+func (s *shard) Members() map[uint64]string {
+	r := s.r
+	all := make(map[uint64]string)
+	for id := range r.dir.marker.InitialMembers {
+		all[id] = r.where.shown(id)
+	}
+	for _, shard := range r.shardInfos() {
+		if shard.ShardID != s.id || len(shard.Replicas) == 0 {
+			continue // another one, or nothing applied yet
+		}
+		clear(all)
+		for id := range shard.Replicas {
+			all[id] = r.where.shown(id)
+		}
+	}
+	return all
+}
+
+// Hears reports whether the leader was heard of late, and hears this replica, or by a leader a majority.
+func (s *shard) Hears() bool {
+	r := s.r
+	leader := s.addressee()
+	if known, _ := s.Leader(); known == 0 && !r.repeater.hears(s.id, leader) {
+		return false // a leader that has stepped down keeps its term, and is still heard when it asks for votes
+	}
+	if leader != r.id {
+		failing, err := r.peers.Undialable(leader) // only the first group's leader reports whom it misses
+		return leader != 0 && r.hears(leader) && !r.missed(leader) && (err == nil || failing <= r.try)
+	}
+	voters, there := s.Members(), 0
+	for id := range voters {
+		if r.hears(id) {
+			there++
+		}
+	}
+	return 2*there > len(voters)
+}
+
+// roundTrip leaves out followers that are slow or down, since no commit waits for them.
+func (s *shard) roundTrip() time.Duration {
+	r := s.r
+	if leader := s.addressee(); leader != r.id {
+		return r.peers.RoundTrip(leader)
+	}
+	if longest := r.peers.LongestRoundTrip(); longest < r.try/100 {
+		return longest // every read asks, and listing the voters would double its cost
+	}
+	voters := s.Members()
+	known := []time.Duration{0} // the leader's own
+	for id := range voters {
+		if took := r.peers.RoundTrip(id); took > 0 {
+			known = append(known, took)
+		}
+	}
+	slices.Sort(known)
+	return known[min(len(voters)/2, len(known)-1)]
+}
+
+// shardInfos returns what the engine knows of each shard, or nil once it has stopped.
+func (r *Replica) shardInfos() (all []dragonboat.ShardInfo) {
+	if !r.enter() {
+		return nil
+	}
+	defer r.leave()
+	_ = guarded("members", func() error {
+		all = r.host.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}).ShardInfoList
+		return nil
+	})
+	return all
+}

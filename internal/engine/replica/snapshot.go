@@ -1,0 +1,189 @@
+package replica
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// How the engine lays a snapshot file out: a header of fixed size, blocks that
+// each end with their CRC-32, and a tail with the length of all blocks.
+const (
+	snapshotHeader  = 1024
+	snapshotBlock   = 2 << 20
+	snapshotTail    = 16
+	snapshotVersion = 2
+
+	// snapshotPending is in a snapshot's directory until the log knows of it.
+	snapshotPending = "dragonboat.snapshot.message"
+)
+
+var snapshotName = regexp.MustCompile(`^snapshot-[0-9A-F]{16}$`)
+
+var errSnapshot = errors.New("the file is damaged")
+
+// snapshotFile returns the file in a snapshot's directory that holds the state.
+func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
+
+// anySnapshot returns the directory of some snapshot below engine, or "".
+func anySnapshot(engine string) (found string, err error) {
+	err = filepath.WalkDir(engine, func(path string, d fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil || !d.IsDir() || !snapshotName.MatchString(d.Name()) {
+			return err
+		}
+		found = path
+		return fs.SkipAll
+	})
+	return found, err
+}
+
+// checkSnapshot reads a whole snapshot file, and returns its size and the checksum of its content.
+func checkSnapshot(name string) (size uint64, sum []byte, err error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer func() { _ = f.Close() }()
+	info, err := f.Stat()
+	if err != nil {
+		return 0, nil, err
+	}
+	payload := info.Size() - snapshotHeader - snapshotTail
+	if payload < 0 {
+		return 0, nil, fmt.Errorf("%w: it has only %d bytes", errSnapshot, info.Size())
+	}
+	header, err := readSnapshotHeader(f)
+	if err != nil {
+		return 0, nil, err
+	}
+	if header.Version != snapshotVersion || header.ChecksumType != raftpb.CRC32IEEE {
+		return uint64(info.Size()), header.PayloadChecksum, nil // laid out otherwise: the engine's business
+	}
+	if sum, err = sumBlocks(io.LimitReader(f, payload)); err != nil {
+		return 0, nil, err
+	}
+	tail := make([]byte, snapshotTail)
+	if _, err := io.ReadFull(f, tail); err != nil {
+		return 0, nil, err
+	}
+	if binary.LittleEndian.Uint64(tail) != uint64(payload) || !bytes.Equal(sum, header.PayloadChecksum) {
+		return 0, nil, fmt.Errorf("%w: it is not as long as it was", errSnapshot)
+	}
+	return uint64(info.Size()), sum, nil
+}
+
+func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
+	var header raftpb.SnapshotHeader
+	raw := make([]byte, snapshotHeader)
+	if _, err := io.ReadFull(r, raw); err != nil {
+		return header, err
+	}
+	size := binary.LittleEndian.Uint64(raw)
+	if size > snapshotHeader-8 {
+		return header, fmt.Errorf("%w: its header is", errSnapshot)
+	}
+	if err := decode(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
+		return header, fmt.Errorf("%w: its header: %w", errSnapshot, err)
+	}
+	plain := header
+	plain.HeaderChecksum = nil
+	var b []byte
+	if err := decode(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
+		return header, fmt.Errorf("%w: its header: %w", errSnapshot, err)
+	}
+	if !bytes.Equal(crc(b), header.HeaderChecksum) {
+		return header, fmt.Errorf("%w: the checksum of its header is wrong", errSnapshot)
+	}
+	return header, nil
+}
+
+// sumBlocks checks each block and returns the sum of their sums.
+func sumBlocks(r io.Reader) ([]byte, error) {
+	block := make([]byte, snapshotBlock+4)
+	var sums []byte
+	for at := 0; ; at++ {
+		n, err := io.ReadFull(r, block)
+		if errors.Is(err, io.EOF) {
+			return crc(sums), nil
+		}
+		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return nil, err
+		}
+		if n <= 4 || !bytes.Equal(crc(block[:n-4]), block[n-4:n]) {
+			return nil, fmt.Errorf("%w: the checksum of block %d is wrong", errSnapshot, at)
+		}
+		sums = append(sums, block[n-4:n]...)
+	}
+}
+
+func crc(b []byte) []byte { return binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(b)) }
+
+// loadSnapshot restores what the engine keeps in a snapshot file whose checksums are
+// right.
+func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	header, err := readSnapshotHeader(f)
+	if err != nil {
+		return err
+	}
+	if header.Version != snapshotVersion || header.CompressionType != raftpb.NoCompression {
+		return fmt.Errorf("%w: unknown layout %d", errSnapshot, header.Version)
+	}
+	r := &snapshotBlocks{src: f}
+	var sessions [16]byte // the engine's own sessions, which are not used: their room, and how many
+	if _, err := io.ReadFull(r, sessions[:]); err != nil {
+		return err
+	}
+	if n := binary.LittleEndian.Uint64(sessions[8:]); n != 0 {
+		return fmt.Errorf("%w: it has %d sessions of the engine", errSnapshot, n)
+	}
+	return m.Restore(index, r, nil)
+}
+
+// snapshotIndex returns where in the log a snapshot stands: its directory is called so.
+func snapshotIndex(dir string) (uint64, error) {
+	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
+}
+
+// snapshotBlocks reads what is in the blocks of a snapshot file, whose sums were checked.
+type snapshotBlocks struct {
+	src  io.Reader
+	rest []byte
+	buf  []byte
+}
+
+func (b *snapshotBlocks) Read(p []byte) (int, error) {
+	for len(b.rest) == 0 {
+		if b.buf == nil {
+			b.buf = make([]byte, snapshotBlock+4)
+		}
+		n, err := io.ReadFull(b.src, b.buf)
+		if err != nil && (n <= 4 || !errors.Is(err, io.ErrUnexpectedEOF)) {
+			return 0, err
+		}
+		b.rest = b.buf[:n-4]
+	}
+	n := copy(p, b.rest)
+	b.rest = b.rest[n:]
+	return n, nil
+}

@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+)
+
+// snapshotParts is over how many directories the engine spreads the groups' snapshots.
+const snapshotParts = 512
+
+// hostDir is where the engine keeps the log and the snapshots.
+func (d *directory) hostDir() string {
+	m := &d.marker
+	return filepath.Join(d.file(engineName), cmp.Or(m.Home, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
+}
+
+// snapshotsDir holds a directory for each snapshot of a group.
+func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
+	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", node.ShardID%snapshotParts),
+		fmt.Sprintf("snapshot-%d-%d", node.ShardID, node.ReplicaID))
+}
+
+// checkStored compares the log, which is on disk, with the snapshots of each group. It runs before a start writes
+// anything, so that the directory can still be repaired after a refusal.
+func (d *directory) checkStored(disk vfs.FS) error {
+	log, err := raftlog.OpenToRead(disk, filepath.Join(d.hostDir(), raftlog.Directory))
+	if err != nil {
+		return d.refusal(err)
+	}
+	defer func() { _ = log.Close() }() // it has written nothing
+	if _, err := d.shardsOf(log); err != nil {
+		return d.refusal(err)
+	}
+	for group := range max(d.marker.Groups, 1) {
+		node := raftio.NodeInfo{ShardID: shardOf(group), ReplicaID: d.marker.Replica}
+		_, file, err := d.recordedSnapshot(log, node)
+		if err == nil {
+			err = checkWritable(d.snapshotsDir(node))
+		}
+		if err == nil && file != "" {
+			err = checkWritable(filepath.Dir(file)) // it is emptied after the next snapshot
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shardsOf returns the groups of a log, which must be this replica's.
+func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
+	shards, err := log.ListNodeInfo()
+	for _, node := range shards {
+		if node.ReplicaID != d.marker.Replica {
+			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(engineName), node.ReplicaID, d.marker.Replica)
+		}
+	}
+	return shards, err
+}
+
+// recordedSnapshot verifies the snapshot from which the engine would start a group, if there is one. The engine stops the
+// process if that one is missing or damaged, and deletes all others: see "Log and snapshots" in docs/design/engine.md.
+func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (index uint64, file string, err error) {
+	record, err := log.GetSnapshot(node.ShardID, node.ReplicaID)
+	if err != nil {
+		return 0, "", d.refusal(err)
+	}
+	dir := d.snapshotsDir(node)
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, "", d.refusal(err)
+	}
+	for _, e := range entries {
+		if e.IsDir() && snapshotName.MatchString(e.Name()) {
+			if err := d.checkAccounted(filepath.Join(dir, e.Name()), record.Index); err != nil {
+				return 0, "", err
+			}
+		}
+	}
+	if record.Index == 0 {
+		return 0, "", nil
+	}
+	file = snapshotFile(filepath.Join(dir, fmt.Sprintf("snapshot-%016X", record.Index)))
+	if err := checkRecorded(file, &record); err != nil {
+		return 0, "", d.refusal(fmt.Errorf("the log continues snapshot %s: %w", file, err))
+	}
+	return record.Index, file, nil
+}
+
+// checkAccounted refuses the snapshot in dir if no crash can have left it beside a log that records this index.
+func (d *directory) checkAccounted(dir string, recorded uint64) error {
+	index, err := snapshotIndex(dir)
+	if err != nil {
+		return d.refusal(err)
+	}
+	flag := filepath.Join(dir, snapshotPending)
+	switch raw, err := os.ReadFile(flag); {
+	case err == nil:
+		var pending raftpb.Snapshot
+		if content, ok := flagContent(raw); ok && decode(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
+			return nil
+		}
+		if index == recorded {
+			return fmt.Errorf("%w: %s is damaged. The log has what it held, so delete that file", ErrDirectory, flag)
+		}
+		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", ErrDirectory, flag, dir)
+	case !errors.Is(err, fs.ErrNotExist):
+		return d.refusal(err)
+	case index <= recorded:
+		return nil
+	}
+	file := snapshotFile(dir)
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return nil // its removal was interrupted: see engineFiles.RemoveAll
+	}
+	return d.refusal(fmt.Errorf("the log in %s has no record of snapshot %s, so it is older than that, or has lost its end",
+		filepath.Join(d.hostDir(), raftlog.Directory), file))
+}
+
+// checkRecorded verifies that a file is intact, and is the one that the record describes.
+func checkRecorded(file string, record *raftpb.Snapshot) error {
+	size, sum, err := checkSnapshot(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return errors.New("the file is missing")
+	case err != nil:
+		return err
+	case size != record.FileSize, len(record.Checksum) > 0 && !bytes.Equal(sum, record.Checksum): // none if it was received
+		return errors.New("the file is another snapshot than the log records")
+	}
+	return nil
+}

@@ -1,0 +1,191 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// starvedReplicas are three simulated replicas, all with the scheduling delay that the test sets.
+type starvedReplicas struct {
+	*replicas
+	net            *peer.Faults
+	delay          atomic.Int64
+	lead, follower uint64
+}
+
+func inStarvedReplicas(t *testing.T, test func(t *testing.T, c *starvedReplicas)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &starvedReplicas{net: peer.NewFaults(1)}
+		c.replicas = newSimulatedReplicas(t, 3, func(o *Config) {
+			o.Faults, o.Allowance = c.net, func(waits int) time.Duration { return time.Duration(waits) * time.Duration(c.delay.Load()) }
+		})
+		c.openAll()
+		c.lead = c.leader()
+		c.follower = c.lead%3 + 1
+		c.propose(c.follower, "first")
+		test(t, c)
+	})
+}
+
+func TestDelaysReachAllReplicas(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		of := func(id uint64) raft.Delays {
+			return raft.Delays{Scheduling: time.Duration(id) * time.Second, Sync: time.Millisecond, Resting: true, RelievedOf: raft.DutySlots}
+		}
+		for id, r := range c.running {
+			r.host.ReportDelays(of(id))
+		}
+		const waited = electionTimeout / 4 // news waits only for a heartbeat
+		time.Sleep(waited)
+		for _, r := range c.running {
+			reports := r.host.Delays()
+			for id := range c.running {
+				require.Equal(t, of(id), reports[id].Delays)
+				require.Positive(t, reports[id].Age)
+			}
+		}
+		time.Sleep(10 * electionTimeout)
+		require.Greater(t, c.running[c.follower].host.Delays()[c.follower%3+1].Age, 9*electionTimeout, "passing it on makes no report younger")
+	})
+}
+
+// Nobody reads anything for a while, and all timers run.
+func TestStarvedReplicasKeepTheirLeader(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		time.Sleep(electionTimeout / 2) // until each has a heartbeat to repeat
+		c.delay.Store(int64(electionTimeout))
+		c.net.Isolate(c.lead)
+		for range 30 {
+			time.Sleep(electionTimeout / 10)
+			for _, r := range c.running {
+				leader, _ := r.Leader()
+				require.Equal(t, c.lead, leader)
+			}
+		}
+		require.Error(t, c.running[c.lead].Barrier(t.Context()), "a repeated answer confirms no read")
+		time.Sleep(4 * electionTimeout)
+		require.NotEqual(t, c.lead, c.leader(), "the delay explains no longer silence")
+	})
+}
+
+func TestStarvedFollowerProposesWithoutHeartbeats(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		c.net.CutOneWay(c.lead, c.follower)
+		time.Sleep(2 * electionTimeout)
+		r := c.running[c.follower]
+		leader, _ := r.Leader()
+		require.Zero(t, leader)
+		require.ErrorIs(t, r.Propose(t.Context(), []byte("dropped")), raft.ErrDropped)
+		c.delay.Store(int64(20 * time.Millisecond))
+		require.ErrorIs(t, r.Propose(t.Context(), []byte("renewal")), raft.ErrUnknown)
+		require.Equal(t, []string{"first", "renewal"}, c.running[c.lead].snapshotOfList())
+	})
+}
+
+// The heir is still applying when it is told to take over.
+func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		heir := c.running[c.follower].host.(*Replica).shards[0]
+		var applying sync.WaitGroup
+		applying.Add(1)
+		heir.fsm.mu.Lock()
+		seen := heir.fsm.seen
+		heir.fsm.seen = func(numbers []uint64) {
+			applying.Wait()
+			seen(numbers)
+		}
+		heir.fsm.mu.Unlock()
+		c.propose(c.lead, fmt.Sprint("to apply at ", c.follower))
+		time.AfterFunc(electionTimeout/20, applying.Done)
+		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/2)
+		defer cancel()
+		require.NoError(t, c.running[c.lead].Transfer(ctx, c.follower))
+	})
+}
+
+// A leader without a quorum steps down in its term, and is still heard when it asks for votes.
+func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := peer.NewFaults(1)
+		c := newSimulatedReplicas(t, 5, func(o *Config) {
+			o.Faults, o.Allowance = net, func(waits int) time.Duration { return time.Duration(waits) * electionTimeout / 20 }
+		})
+		c.openAll()
+		lead := c.leader()
+		follower := lead%5 + 1
+		c.propose(follower, "first")
+		for id := range c.running {
+			if id != lead && id != follower {
+				net.Isolate(id)
+			}
+		}
+		time.Sleep(4 * electionTimeout)
+		for range 30 {
+			time.Sleep(electionTimeout / 10)
+			require.False(t, c.running[follower].Hears())
+		}
+	})
+}
+
+// The process was stopped for an hour while its probe waited in the run queue.
+func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		c.net.Isolate(c.lead)
+		h := &c.running[c.follower].host.(*Replica).repeater
+		time.Sleep(h.overdueAfter() + h.r.tick)
+		h.mu.Lock()
+		h.yielded = time.Hour
+		h.mu.Unlock()
+		time.Sleep(heartbeatWaits*maxProbeWait + 4*electionTimeout)
+		leader, _ := c.running[c.follower].Leader()
+		require.NotEqual(t, c.lead, leader)
+	})
+}
+
+// The timers of a stopped process fire when it resumes. By then the leader has given up the transfer.
+func TestOldRequestToTakeOverIsNotRepeated(t *testing.T) {
+	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
+		r := c.running[c.follower].host.(*Replica)
+		_, term := r.shards[0].Leader()
+		leaderAfter := func(age time.Duration) uint64 {
+			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion},
+				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
+			time.Sleep(electionTimeout)
+			return c.leader()
+		}
+		require.Equal(t, c.lead, leaderAfter(electionTimeout))
+		require.Equal(t, c.follower, leaderAfter(electionTimeout/8))
+	})
+}
+
+// With a long election timeout, heartbeats are many ticks apart.
+func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const election = 3 * time.Second
+		c := newSimulatedReplicas(t, 3, func(o *Config) { o.ElectionTimeout = election })
+		c.openAll()
+		c.propose(c.leader(), "first")
+		time.Sleep(election)
+		begun := time.Now()
+		time.Sleep(3 * election)
+		for _, r := range c.running {
+			h := &r.host.(*Replica).repeater
+			h.mu.Lock()
+			scheduled := h.scheduled
+			h.mu.Unlock()
+			require.True(t, scheduled.Before(begun))
+		}
+	})
+}

@@ -1,0 +1,196 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+)
+
+// A Stopped is the directory of a replica that is not running, held so that none can be
+// started there.
+type Stopped struct {
+	dir    *directory
+	log    *raftlog.Store
+	shards []raftio.NodeInfo // by group
+}
+
+// OpenStopped takes the directory of a replica that is not running. It changes nothing there
+// but the lock file.
+//
+// It returns an error matching ErrDirectory if dir is no replica's, is in use, or is damaged.
+func OpenStopped(dir string) (*Stopped, error) {
+	d, err := claimStopped(dir)
+	if err != nil {
+		return nil, err
+	}
+	s := &Stopped{dir: d}
+	if s.log, err = d.stoppedLog(); err == nil {
+		s.shards, err = d.shardsOf(s.log)
+	}
+	if err != nil {
+		_ = s.Close()
+		return nil, d.refusal(err)
+	}
+	return s, nil
+}
+
+// Close gives the directory back.
+func (s *Stopped) Close() (err error) {
+	if s.log != nil {
+		err = s.log.Close()
+	}
+	s.dir.release()
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	return nil
+}
+
+// Cluster is the name of the replica's cluster.
+func (s *Stopped) Cluster() string { return s.dir.marker.Cluster }
+
+// Groups is how many groups the log has.
+func (s *Stopped) Groups() int { return len(s.shards) }
+
+// Replay makes m's state from the newest snapshot of a group and all entries behind it, and
+// returns the index and the term of the last one.
+func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, err error) {
+	index, term, err = s.replay(s.shards[group], m)
+	if err != nil {
+		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-shardOf(0), err)
+	}
+	return index, term, nil
+}
+
+func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term uint64, err error) {
+	index, file, err := s.dir.recordedSnapshot(s.log, node)
+	if err != nil {
+		return 0, 0, err
+	}
+	if file != "" {
+		if err := loadSnapshot(index, file, m); err != nil {
+			return 0, 0, fmt.Errorf("snapshot: %w", err)
+		}
+	}
+	ss, err := s.log.GetSnapshot(node.ShardID, node.ReplicaID)
+	if err != nil {
+		return 0, 0, err
+	}
+	index, term, err = replayLog(s.log, node, index, m)
+	return index, max(term, ss.Term), err
+}
+
+// claimStopped takes the directory of a replica that is not running.
+func claimStopped(dir string) (*directory, error) {
+	path, err := resolve(dir)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	d := &directory{path: path}
+	raw, err := os.ReadFile(d.file(markerName))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
+	}
+	if d.marker, err = decodeMarker(raw); err != nil {
+		return nil, d.refusal(fmt.Errorf("%s: %w", d.file(markerName), err))
+	}
+	if d.marker.State != stateBootstrapped {
+		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.marker.Replica, path)
+	}
+	claimed.Lock()
+	defer claimed.Unlock()
+	if id, used := claimed.by[path]; used {
+		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", ErrDirectory, path, id)
+	}
+	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // a surviving disk may be mounted read-only
+		d.lock, err = lockDirectory(path, os.O_RDONLY)
+	}
+	if err != nil {
+		return nil, err
+	}
+	claimed.by[path] = d.marker.Replica
+	return d, nil
+}
+
+// stoppedLog opens the log, wherever the engine has put it.
+func (d *directory) stoppedLog() (*raftlog.Store, error) {
+	engine := d.file(engineName)
+	found, err := findDirectory(engine, raftlog.Directory)
+	if err == nil && found == "" {
+		err = fmt.Errorf("%s holds no log", engine)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return raftlog.OpenToRead(vfs.Default, found)
+}
+
+// findDirectory returns the directory of this name that is somewhere below root, or "".
+func findDirectory(root, name string) (found string, err error) {
+	err = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && e.Name() == name {
+			found = path
+			return fs.SkipAll
+		}
+		return err
+	})
+	return found, err
+}
+
+// replayLog applies the entries behind one, and returns the index and the term of the last.
+func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
+	index = from
+	state, err := log.ReadRaftState(node.ShardID, node.ReplicaID, index)
+	switch {
+	case errors.Is(err, raftio.ErrNoSavedLog):
+		return index, 0, nil
+	case err != nil:
+		return 0, 0, err
+	case state.EntryCount > 0 && state.FirstIndex > index+1:
+		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
+	}
+	for {
+		entries, _, err := log.IterateEntries(nil, 0, node.ShardID, node.ReplicaID, index+1, math.MaxUint64, maxEntry)
+		if err != nil || len(entries) == 0 {
+			return index, term, err
+		}
+		for _, e := range entries {
+			if e.Index != index+1 {
+				return 0, 0, fmt.Errorf("entry %d is missing", index+1)
+			}
+			index, term = e.Index, e.Term
+			cmd, err := payloadOf(e)
+			if err != nil {
+				return 0, 0, err
+			}
+			m.Apply([]raft.Entry{{Index: e.Index, Cmd: cmd}})
+		}
+	}
+}
+
+// payloadOf returns what was proposed: nothing for what the engine has to say itself.
+func payloadOf(e raftpb.Entry) ([]byte, error) {
+	switch {
+	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
+		return nil, nil
+	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != 0: // its version, compression and session, of which there are none
+		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
+	case e.Type == raftpb.EncodedEntry:
+		_, cmd := untag(e.Cmd[1:])
+		return cmd, nil
+	}
+	_, cmd := untag(e.Cmd)
+	return cmd, nil
+}

@@ -1,0 +1,129 @@
+package replica
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// This file keeps a leadership transfer from ending at a replica that shuts down. The argument is in docs/design/sessions.md.
+
+// transfers are the latest leadership transfers of a shard, from this replica and to it.
+type transfers struct {
+	mu        sync.Mutex // nothing is called with it held
+	requested transfer   // of the engine, while this replica led
+	accepted  transfer   // whose TimeoutNow this replica has passed to its engine
+	declining bool
+}
+
+type transfer struct {
+	target, term uint64
+	at           time.Time
+}
+
+// accept records a leader's request to take over, and reports false if the engine must not see it.
+func (t *transfers) accept(m *raftpb.Message) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.declining && m.Term >= t.accepted.term {
+		t.accepted = transfer{m.To, m.Term, time.Now()}
+	}
+	return !t.declining
+}
+
+// decline makes accept refuse from now on, and returns the last transfer that it accepted.
+func (t *transfers) decline() transfer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.declining = true
+	return t.accepted
+}
+
+// request records a transfer from this replica, and returns the one before it.
+func (t *transfers) request(target, term uint64) (previous transfer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	previous, t.requested = t.requested, transfer{target, term, time.Now()}
+	return previous
+}
+
+// DeclineLeadership implements raft.Host.
+func (r *Replica) DeclineLeadership(ctx context.Context) {
+	accepted := make([]transfer, len(r.shards))
+	for i, s := range r.shards {
+		accepted[i] = s.transfers.decline()
+	}
+	for i, s := range r.shards {
+		for s.takingOver(accepted[i]) {
+			if !r.pollTransfer(ctx) {
+				return
+			}
+		}
+	}
+}
+
+// takingOver reports whether an accepted transfer may still make this replica the leader.
+func (s *shard) takingOver(t transfer) bool {
+	leader, term := s.Leader()
+	if term <= t.term {
+		return time.Since(t.at) < s.r.timeoutNowWindow()
+	}
+	return leader == 0 && time.Since(t.at) < s.r.try
+}
+
+// redirect sends TimeoutNow to a target if the engine may still be waiting for another one. The engine ignores a new target for
+// half an election timeout, and takes no entries meanwhile. The message only makes its receiver campaign early, which is always safe.
+func (s *shard) redirect(ctx context.Context, to uint64) {
+	r := s.r
+	leader, term := s.Leader()
+	if leader != r.id {
+		return
+	}
+	previous := s.transfers.request(to, term)
+	if previous.term != term {
+		return
+	}
+	for time.Since(previous.at) < r.try {
+		if now, nowTerm := s.Leader(); now != r.id || nowTerm != term {
+			return
+		}
+		// A target that lacks entries would depose this replica and then lose the vote.
+		if last, _ := r.carrier.log.Last(s.id, r.id); r.carrier.echo.position(s.id, to) >= last {
+			s.sendTimeoutNow(to, term)
+			return
+		}
+		if !r.pollTransfer(ctx) {
+			return
+		}
+	}
+}
+
+func (s *shard) sendTimeoutNow(to, term uint64) {
+	r := s.r
+	batch := raftpb.MessageBatch{
+		DeploymentId: r.carrier.deployment, SourceAddress: r.self.Address, BinVer: raftio.TransportBinVersion,
+		Requests: []raftpb.Message{{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term}},
+	}
+	payload, err := batch.Marshal()
+	if err != nil || r.carrier.isolated.Load() {
+		return
+	}
+	out := r.forwarder.outlet(to, func() *peer.Link { return r.peers.Link(to, r.where) })
+	out.put(&parcel{kind: kindBatch, payload: payload, lost: make(chan struct{})}, r.following.Go)
+}
+
+// pollTransfer pauses briefly, and reports false if ctx has ended or the replica is closing.
+func (r *Replica) pollTransfer(ctx context.Context) bool {
+	select {
+	case <-time.After(r.try / 200):
+		return true
+	case <-ctx.Done():
+	case <-r.closing:
+	}
+	return false
+}

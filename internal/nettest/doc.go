@@ -1,3 +1,0 @@
-// Package nettest runs real replicas over internal/simnet, in simulated time. It has only tests, one for each way in
-// which name servers, proxies, long paths and reused addresses can get between replicas.
-package nettest

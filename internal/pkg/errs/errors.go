@@ -1,0 +1,62 @@
+package errs
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// Refusals: the cluster answered no.
+var (
+	ErrHeld        = errors.New("quorumlock: lock is held")
+	ErrQueueFull   = errors.New("quorumlock: wait queue is full")
+	ErrNotHeld     = errors.New("quorumlock: not held")
+	ErrMode        = errors.New("quorumlock: in use in another mode")
+	ErrPermits     = errors.New("quorumlock: the lock has too few permits")
+	ErrNoWaiter    = errors.New("quorumlock: no such waiter")
+	ErrTooManyJobs = errors.New("quorumlock: too many jobs")
+	ErrTickAhead   = errors.New("quorumlock: tick is in the future")
+)
+
+// Losses: a hold or a session ended.
+var (
+	ErrLost           = errors.New("quorumlock: lock lost")
+	ErrSessionExpired = errors.New("quorumlock: session expired")
+	ErrSessionClosed  = errors.New("quorumlock: session closed")
+	ErrRetired        = fmt.Errorf("%w: it held nothing, and its slot of the fast tier was no longer in use", ErrSessionClosed)
+	ErrRevoked        = errors.New("quorumlock: revoked")
+	ErrMaxHold        = errors.New("quorumlock: maximum hold time reached")
+)
+
+// Conditions of the cluster or of this process: a retry may succeed.
+var (
+	ErrNoQuorum     = errors.New("quorumlock: no quorum")
+	ErrBusy         = errors.New("quorumlock: busy")
+	ErrQuota        = errors.New("quorumlock: quota exceeded")
+	ErrTransfer     = errors.New("quorumlock: leadership was not transferred")
+	ErrReplicaAlive = errors.New("quorumlock: replica is alive")
+	ErrMajority     = errors.New("quorumlock: no majority would be left")
+	ErrUnfinished   = errors.New("quorumlock: membership change is not complete")
+	ErrClosed       = raft.ErrClosed
+	ErrRemoved      = raft.ErrRemoved
+)
+
+// Mistakes: a retry cannot succeed.
+var (
+	ErrInvalid     = errors.New("quorumlock: invalid argument")
+	ErrNotReplica  = errors.New("quorumlock: only a replica can do this")
+	ErrDenied      = errors.New("quorumlock: denied")
+	ErrTakenOver   = errors.New("quorumlock: another process has taken over this client's identity")
+	ErrNotMember   = errors.New("quorumlock: no such member")
+	ErrMember      = errors.New("quorumlock: replica cannot be added")
+	ErrUsedReplica = fmt.Errorf("%w: its id was used before", ErrMember)
+	ErrLastVoter   = errors.New("quorumlock: last voting replica")
+	ErrOptions     = errors.New("quorumlock: invalid options")
+	ErrDirectory   = errors.New("quorumlock: directory cannot be used")
+	ErrWiped       = errors.New("quorumlock: directory was wiped under a used replica id")
+	ErrMembers     = errors.New("quorumlock: members differ")
+	ErrBackup      = errors.New("quorumlock: backup cannot be used")
+	ErrGroups      = errors.New("quorumlock: number of groups differs")
+	ErrFormat      = errors.New("quorumlock: unknown or damaged format")
+)

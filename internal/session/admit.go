@@ -1,0 +1,68 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// StrictLane is the lane of the strict tier in a node's admission gate. That of a slot is its number.
+const StrictLane = shard.Slots
+
+// HasSession reports whether an acquire for s, or for the node's own session if that is nil, need not open one here first.
+func (hr *Holder) HasSession(s *Session) bool {
+	parent := hr.cfg.parent
+	if s == nil && parent != nil && hr.quotas.PerSession() { // see SessionForSlots
+		if s = parent.own.Load(); s == nil {
+			return false
+		}
+	}
+	if s == nil {
+		s = hr.own.Load()
+	} else if parent != nil {
+		parent.Mu.Lock()
+		s = s.inSlots[hr]
+		parent.Mu.Unlock()
+	}
+	return s != nil && !proc.IsClosed(s.done)
+}
+
+// Admit waits until an overloaded cluster can take an acquire. Unless the call can be enqueued at once, it gets a ticket that keeps
+// its arrival order. The caller releases r.Ticket when the acquire returns, also after an error.
+func (hr *Holder) Admit(ctx context.Context, r *Request, lane int, hasSession bool) (err error) {
+	if hasSession && hr.gate.IsOpen(lane) {
+		return nil
+	}
+	deadline, bounded := ctx.Deadline()
+	if !bounded {
+		deadline = time.Time{}
+	}
+	if r.Ticket, err = hr.gate.Enter(lane, r.Name, deadline); err == nil {
+		err = r.Ticket.AwaitTurn(ctx)
+	}
+	if err != nil {
+		return hr.notAdmitted(r, err)
+	}
+	return nil
+}
+
+// notAdmitted counts a call that was refused or gave up before it was enqueued, and returns its error.
+func (hr *Holder) notAdmitted(r *Request, err error) error {
+	refusal := locktype.RefusalBusy
+	if !errors.Is(err, errs.ErrBusy) {
+		refusal, err = locktype.RefusalGaveUp, hr.NoAnswer(err)
+	}
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	hr.stats.refused(refusal)
+	return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
+}
+
+// CongestedRoundTrip returns how long a client's batches take while its cluster is overloaded, and otherwise 0.
+func (hr *Holder) CongestedRoundTrip() time.Duration { return hr.gate.RoundTrip() }

@@ -1,0 +1,31 @@
+package session
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// However long the names are that a client says, its batches are not too long for a replica, which would end each link again.
+func TestBatchIsNotTooLongForAReplica(t *testing.T) {
+	long := strings.Repeat("n", wire.MaxName)
+	for _, c := range []wire.Command{
+		{Op: wire.Claim, Name: long, More: &wire.More{Tick: 1 << 62, Call: 1 << 62}},
+		{Op: wire.Open, Session: 1 << 62, TTL: 1 << 62, Owner: long[:wire.MaxOwner]},
+		{Op: wire.Ask, Name: long, More: &wire.More{Call: 1 << 62, By: long[:wire.MaxOwner], Reason: long[:wire.MaxReason]}},
+	} {
+		p := new(proposer)
+		p.prepare(func() {}, func(*wire.Command) bool { return false })
+		for range limits.MaxBatchCommands {
+			p.ask(c)
+		}
+		b := p.next()
+		entry := wire.AppendEntry(nil, &wire.Entry{Replica: sessions.LastClient, Epoch: 1, Renewal: 1 << 62, Batch: 1 << 62, Commands: b.commands})
+		require.LessOrEqual(t, len(entry), limits.MaxClientEntry, c.Op)
+	}
+}

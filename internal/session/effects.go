@@ -1,0 +1,225 @@
+package session
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// BeginEntryLocked is called before the effects of an entry, or a new state, are applied.
+func (g *Group) BeginEntryLocked() { g.holder.stats.entered() }
+
+// ApplyLocked acts on an effect that the replica in this process has applied. The state machine's lock and Env.Mu are held.
+func (g *Group) ApplyLocked(e *lockfsm.Effect) {
+	switch e.Kind {
+	case lockfsm.Restored:
+		g.restoredPartLocked(e)
+	case lockfsm.Ended:
+		g.holder.stats.ended(e.Cause)
+	}
+	if e.Session.Replica == g.holder.self.Replica && e.Session.Epoch == g.holder.self.Epoch {
+		g.applyOwnLocked(e)
+	}
+}
+
+// applyOwnLocked acts on an effect of this process's own.
+func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
+	switch e.Kind {
+	case lockfsm.Booted:
+		if e.Cause != 0 {
+			g.holder.FailLocked(errReplaced(g.holder.self))
+			return
+		}
+		g.begunLocked()
+	case lockfsm.Renewed:
+		g.acknowledgedLocked(e)
+	case lockfsm.Batch:
+		g.batchAppliedLocked(e)
+	case lockfsm.Opened:
+		g.confirmLocked(g.sessions[e.Session.Seq])
+	case lockfsm.Ended:
+		if p := g.sessions[e.Session.Seq]; p != nil {
+			g.holder.forgetPartLocked(p, machine.EndOf(e))
+		}
+	case lockfsm.Granted:
+		if c := g.claimLocked(e); c != nil {
+			c.grantLocked(e.Name, e.Token, e.N > 0)
+		}
+	case lockfsm.Queued:
+		if c := g.claimLocked(e); c != nil {
+			c.standLocked()
+			if g.told != nil {
+				c.aside().queued = g.heldLocked()
+			}
+		}
+	case lockfsm.Refused:
+		g.refuseLocked(g.claimLocked(e), e.Name, e.Cause)
+	case lockfsm.Lost, lockfsm.Left:
+		if c := g.claimLocked(e); c != nil {
+			c = c.presentLocked()
+			if e.Cause != 0 { // 0 for a wait that its caller gave up
+				c.endLocked(machine.EndOf(e))
+			}
+			c.goneLocked()
+		}
+	case lockfsm.Released, lockfsm.Gone, lockfsm.Kept:
+		if c := g.claimLocked(e); c != nil {
+			c.presentLocked().goneLocked()
+		}
+	case lockfsm.Recalled:
+		if c := g.claimLocked(e); c != nil {
+			c.settleLocked()
+		}
+	case lockfsm.Downgraded:
+		if c := g.claimLocked(e); c != nil {
+			c.moreLocked().Mode = queue.Shared
+		}
+	case lockfsm.Asked:
+		if c := g.claimLocked(e); c != nil {
+			if c = c.settleLocked(); c.granted() {
+				audit, _ := machine.AuditOf(e.Note)
+				c.passOnLocked(locktype.YieldRequest{Audit: audit})
+			}
+		}
+	case lockfsm.Answered:
+		if x := g.calls.under[e.Hold]; x != nil && x.answer == nil {
+			g.holder.undo(g.Index, &x.command, e.N)
+		}
+		g.calls.answer(e.Hold, Reply{Cause: e.Cause, Hold: e.N})
+	}
+}
+
+func (g *Group) acknowledgedLocked(e *lockfsm.Effect) {
+	h := &g.heartbeat
+	if !h.ack(e.N) {
+		return
+	}
+	h.span = Trusted(time.Duration(e.Hold) * time.Millisecond)
+	if h.since >= h.extendFrom {
+		g.extendAllLocked()
+	}
+	g.renewedAwakeLocked()
+}
+
+// extendGap is the least gain in trust, for each session, that is worth extending them all.
+const extendGap = 2 * time.Microsecond
+
+// extendAllLocked extends the trust in all sessions. Every batch is a renewal, so a process with thousands of sessions skips
+// those that follow closely. That only shortens its trust, by at most a twentieth of an election timeout.
+func (g *Group) extendAllLocked() {
+	gap := min(time.Duration(len(g.sessions))*extendGap, g.holder.ElectionTimeout/20)
+	if g.holder.inSlot() { // few of its batches are renewals, and each brings a new span
+		gap = 0
+	}
+	for _, p := range g.sessions {
+		if p.former && !p.opened {
+			g.confirmLocked(p)
+			gap = 0 // it may have to wait for the next renewal
+		}
+		g.holder.extendLocked(p)
+	}
+	g.heartbeat.extendFrom = g.heartbeat.since + gap
+}
+
+// batchAppliedLocked ends the sending of a batch that was applied, now or before. One that came
+// too early is sent again by its loop. One of an incarnation that is over means that the
+// directory is open elsewhere too.
+func (g *Group) batchAppliedLocked(e *lockfsm.Effect) {
+	switch e.Cause {
+	case lockfsm.CauseStranger:
+		if g.told == nil { // a client begins anew with its next link
+			g.holder.FailLocked(errReplaced(g.holder.self))
+		}
+	case lockfsm.CauseGap:
+		if g.told != nil {
+			g.resendSoonLocked()
+		}
+	default:
+		g.holder.stats.settled(g.proposer.sent[e.N])
+		g.proposer.settle(e.N)
+	}
+}
+
+func errReplaced(self sessions.ID) error {
+	return fmt.Errorf("%w: another process has opened replica %d after this one (epoch %d): was the directory copied?",
+		errs.ErrDirectory, self.Replica, self.Epoch)
+}
+
+// confirmLocked notes that the group has opened a session.
+func (g *Group) confirmLocked(p *groupSession) {
+	if p == nil || p.opened || p.state == sessionOver {
+		return
+	}
+	// This incarnation has renewed nothing yet, or has not seen in which other groups there is something of the session.
+	if p.former && (g.heartbeat.since == 0 || slices.ContainsFunc(g.holder.groups, func(x *Group) bool { return !x.inherited })) {
+		return
+	}
+	p.opened, p.state = true, sessionOpen
+	g.holder.extendLocked(p)
+	// What was inherited is held in groups already: nobody is to rely on it until each of them has renewed it.
+	if !proc.IsClosed(p.settled) &&
+		(!p.former || !slices.ContainsFunc(p.inGroups, func(x *groupSession) bool { return x != nil && !x.opened })) {
+		close(p.settled)
+	}
+	proc.Signal(g.holder.wanted)
+}
+
+// claimLocked returns the claim that an effect is about, or nil.
+func (g *Group) claimLocked(e *lockfsm.Effect) *claim {
+	if p := g.sessions[e.Session.Seq]; p != nil {
+		return p.claims.get(e.Hold)
+	}
+	return nil
+}
+
+// refuseLocked tells a call why it cannot have the lock: of several, the one named.
+func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause) {
+	if c == nil {
+		return
+	}
+	if !c.unanswered() {
+		c.goneLocked()
+		return
+	}
+	g.holder.stats.refused(refusalOf(why))
+	switch state := g.Machine.ViewLocked(); why {
+	case lockfsm.CauseHeld:
+		if g.told != nil {
+			c.refuseLocked(g.heldLocked())
+			return
+		}
+		c.refuseLocked(g.Machine.RefusalLocked(c.inLog(state), name))
+	case lockfsm.CauseMode, lockfsm.CauseLimit:
+		if g.told != nil {
+			held := g.heldLocked()
+			c.refuseLocked(modeError(c, name, held.Mode, held.Limit))
+			return
+		}
+		l := state.Queue(name)
+		if l == nil {
+			c.refuseLocked(errs.ErrMode)
+			return
+		}
+		c.refuseLocked(modeError(c, name, machine.ModeOf(l), int(l.Limit())))
+	default:
+		c.refuseLocked(machine.ErrorOf(why))
+	}
+}
+
+// modeError tells in which mode a name is in use.
+func modeError(c *claim, name string, mode queue.Mode, limit int) error {
+	e := &locktype.ModeError{Name: strings.Clone(name), Mode: mode, Limit: limit, AskedMode: queue.Exclusive}
+	if m := c.more.Load(); m != nil {
+		e.AskedMode, e.AskedLimit = m.Mode, m.Limit
+	}
+	return e
+}

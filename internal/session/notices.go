@@ -1,0 +1,179 @@
+package session
+
+import (
+	"encoding/json"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// noticeState is the state of a group whose effects come over a link.
+type noticeState struct {
+	told      *wire.Notice                             // the effect that is applied; nil for one of the replica in this process
+	resending bool                                     // it is about to send again what is under way
+	verdicts  map[protocol.RequestID]*protocol.Verdict // on what was left out of batches
+}
+
+// Adopt settles what is under way from what a replica shows of its state, as after a snapshot, and sends the rest
+// again. The replica shows nothing if it has just what the client said that it knows. The replica may be behind the one before. That does no harm: what it shows or tells a second time is
+// about claims, calls and sessions whose numbers are never used again.
+func (g *Group) Adopt(excerpt []byte) error {
+	g.holder.Mu.Lock()
+	former := g.verdicts // of another link, over which no decision comes any more
+	g.verdicts = nil
+	for o := range former {
+		if batch := g.batchOf(o); batch != 0 && g.proposer.sent[batch] == nil {
+			g.missedLocked(o)
+		}
+	}
+	g.holder.Mu.Unlock()
+	if len(excerpt) > 0 {
+		if err := g.Machine.InstallExcerpt(excerpt); err != nil {
+			return err
+		}
+	}
+	g.holder.Mu.Lock()
+	defer g.holder.Mu.Unlock()
+	g.resendLocked()
+	proc.Signal(g.holder.wanted)
+	return nil
+}
+
+// resendSoonLocked is resendLocked after a pause, since what is missing may be under way. Env.Mu is held.
+func (g *Group) resendSoonLocked() {
+	if g.resending {
+		return
+	}
+	g.resending = true
+	g.holder.Clock.AfterFunc(limits.MaxBackoff/4, func() {
+		g.holder.Mu.Lock()
+		defer g.holder.Mu.Unlock()
+		g.resending = false
+		g.resendLocked()
+	})
+}
+
+// ApplyNotices acts on effects that a replica tells of, in the order of the log. In a slot it then sends the next batch.
+func (g *Group) ApplyNotices(notices []wire.Notice) {
+	var next wire.Entry
+	g.Machine.Update(func() {
+		hr := g.holder
+		hr.Mu.Lock()
+		defer hr.Mu.Unlock()
+		hr.stats.entered()
+		g.pushes = hr.inSlot()
+		defer func() { g.told, g.pushes = nil, false }()
+		applied := make([]*batch, 0, limits.Window)
+		for i := range notices {
+			e := protocol.EffectOf(&notices[i])
+			if e.Session.Replica != hr.self.Replica || e.Session.Epoch != hr.self.Epoch {
+				continue
+			}
+			if b := g.proposer.sent[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == 0 {
+				applied = append(applied, b)
+			}
+			g.told = &notices[i]
+			g.applyOwnLocked(&e)
+		}
+		for _, b := range applied { // and all effects of its entry were among the notices
+			g.missLocked(b)
+		}
+		if !hr.inSlot() {
+			return
+		}
+		if next = g.nextPushLocked(); hr.dormancy.sporadic {
+			g.restLocked()
+		}
+	})
+	g.sendEntry(&next)
+}
+
+// missLocked finds what a replica took out of a batch before it was applied: it had no effect, and never will
+// have one under its number. Env.Mu is held.
+func (g *Group) missLocked(b *batch) {
+	for i := range b.commands {
+		switch c := &b.commands[i]; {
+		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
+			if o := (protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}); len(g.verdicts) > 0 || g.claimOf(o) != nil {
+				g.missedLocked(o)
+			}
+		case c.More != nil && c.More.Call != 0:
+			g.missedLocked(protocol.RequestID{Group: g.Index, Call: c.More.Call})
+		}
+	}
+}
+
+// missedLocked tells a call why it was refused, or asks again under another number. Env.Mu is held.
+func (g *Group) missedLocked(o protocol.RequestID) {
+	v, why := g.verdicts[o], error(nil)
+	if v != nil {
+		why = v.Err()
+	}
+	switch c, x := g.claimOf(o), g.calls.under[o.Call]; {
+	case c == nil && x == nil:
+	case v != nil && v.Late:
+		return
+	case c != nil && why != nil:
+		g.holder.stats.refused(v.Kind())
+		c.refuseLocked(why)
+	case c != nil:
+		c.askLocked()
+	case why != nil:
+		x.refused = why
+		g.calls.answer(o.Call, Reply{})
+	default:
+		x.batch = 0
+		g.proposer.ask(x.command)
+	}
+	delete(g.verdicts, o)
+}
+
+// claimOf returns an acquire that was sent and has had no answer, or nil. Env.Mu is held.
+func (g *Group) claimOf(o protocol.RequestID) *claim {
+	if p := g.sessions[o.Session]; p != nil {
+		if c := p.claims.get(o.Hold); c != nil && c.state() == claimSent {
+			return c
+		}
+	}
+	return nil
+}
+
+// batchOf returns which batch carries a request that has had no answer, or 0. Env.Mu is held.
+func (g *Group) batchOf(o protocol.RequestID) uint64 {
+	if c := g.claimOf(o); c != nil {
+		return c.batch
+	} else if x := g.calls.under[o.Call]; x != nil {
+		return x.batch
+	}
+	return 0
+}
+
+// ApplyVerdict notes a verdict. It takes effect once the batch was applied: another replica may have let the request pass.
+func (g *Group) ApplyVerdict(v *protocol.Verdict) {
+	g.holder.Mu.Lock()
+	defer g.holder.Mu.Unlock()
+	batch := g.batchOf(v.RequestID)
+	if batch == 0 {
+		return
+	}
+	if g.verdicts == nil {
+		g.verdicts = make(map[protocol.RequestID]*protocol.Verdict)
+	}
+	g.verdicts[v.RequestID] = v
+	if g.proposer.sent[batch] == nil {
+		g.missedLocked(v.RequestID)
+	}
+}
+
+// heldLocked returns what a replica told of who has a lock. Env.Mu is held.
+func (g *Group) heldLocked() *locktype.HeldError {
+	e := new(locktype.HeldError)
+	if json.Unmarshal([]byte(g.told.Detail), e) != nil {
+		e.Name = string([]byte(g.told.Name))
+	}
+	return e
+}

@@ -1,0 +1,65 @@
+package session
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/benbjohnson/clock"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// An acquire that is counted takes no more memory than one that is not.
+func TestCountingTakesNoMemory(t *testing.T) {
+	hr := newTestHolder(clock.New())
+	hr.beginStatsLocked()
+	h := new(claim)
+	h.to(claimQueued)
+	names := make([]string, 1000)
+	for i := range names {
+		names[i] = fmt.Sprint("name ", i)
+	}
+	i := 0
+	took := testing.AllocsPerRun(1000, func() {
+		r := Request{Name: names[i%len(names)]}
+		h.at, i = hr.asked(), i+1
+		hr.Mu.Lock()
+		defer hr.Mu.Unlock()
+		hr.stats.asked(&r)
+		hr.stats.entered()
+		hr.stats.granted(h)
+		hr.stats.forgotten(h)
+		hr.stats.refused(locktype.RefusalHeld)
+	})
+	require.Zero(t, took)
+}
+
+// The time is for all that counting adds to one acquire and its release, with more names than are kept: each call is then a name that takes
+// another's place, which is the worst there is. Two more readings of the clock come
+// with each batch, however many calls are in it.
+func BenchmarkCounting(b *testing.B) {
+	names := make([]string, 1<<16)
+	for i := range names {
+		names[i] = fmt.Sprintf("%060d", i)
+	}
+	for _, counted := range []bool{false, true} {
+		b.Run(fmt.Sprintf("counted=%t", counted), func(b *testing.B) {
+			hr := newTestHolder(clock.New())
+			if counted {
+				hr.beginStatsLocked()
+			}
+			hr.Mu.Lock()
+			defer hr.Mu.Unlock()
+			h := new(claim)
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				r := Request{Name: names[i%len(names)]}
+				h.at = hr.asked()
+				hr.stats.asked(&r)
+				hr.stats.granted(h)
+				hr.stats.forgotten(h)
+			}
+		})
+	}
+}

@@ -1,0 +1,39 @@
+package session
+
+import (
+	"testing"
+	"time"
+
+	"github.com/benbjohnson/clock"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+func TestTokenPacer(t *testing.T) {
+	mock := clock.NewMock()
+	begin, end := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)
+	mock.Set(begin)
+	at := func(d time.Duration) fencing.Token { return TokenAt(begin.Add(d)) }
+	for ahead, want := range map[time.Duration]time.Duration{
+		-time.Hour: 0, TokenSlack: 0, TokenSlack + time.Microsecond: time.Microsecond,
+		TokenHorizon: TokenHorizon - TokenSlack, TokenHorizon + time.Microsecond: 0,
+	} {
+		require.Equal(t, want, (&tokenPacer{clk: mock}).early(at(ahead)), "%v ahead", ahead)
+	}
+
+	p := &tokenPacer{clk: mock}
+	require.True(t, p.admitLinger(at(TokenSlack)-wire.Block+1))
+	require.True(t, p.mayLinger())
+	require.False(t, p.admitLinger(at(TokenSlack)))
+	require.False(t, p.mayLinger())
+	mock.Add(wire.Block * time.Microsecond)
+	require.True(t, p.mayLinger())
+
+	p = &tokenPacer{clk: mock}
+	mock.Set(end)
+	require.Zero(t, p.early(at(0)))
+	mock.Set(begin)
+	require.Positive(t, p.early(at(TokenHorizon/2)), "a clock that was ahead for a moment does not end the pacing")
+}

@@ -1,0 +1,165 @@
+package session
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// alive reports whether the session can be trusted by the clock. One that is still
+// being opened has nothing to lose.
+func (s *Session) alive() bool {
+	until := s.trusted.Load()
+	return until == 0 || s.holder.Trust() < time.Duration(until)
+}
+
+// remaining is how long the session can be trusted without another renewal.
+func (s *Session) remaining() time.Duration {
+	return time.Duration(s.trusted.Load()) - s.holder.Trust()
+}
+
+// distrustLocked ends a session that can no longer be trusted by the clock. Env.Mu is held.
+func (hr *Holder) distrustLocked(s *Session) {
+	if s.state != sessionOpen || s.dormant || s.alive() {
+		return
+	}
+	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(hr.Scheduling.Worst()))
+	why := hr.LastOutage()
+	if hr.inSlot() && hr.groups[0].heartbeat.span > hr.ElectionTimeout { // else the owner was about to lose the slot, and said so
+		why = ownerLost{}
+	}
+	why = hr.blameStarvation(why, hr.groups[0].trustLocked(s.ttl))
+	hr.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, why))
+}
+
+// extendLocked counts the trust in a session's part from the last renewal that its group has
+// acknowledged. Env.Mu is held.
+func (hr *Holder) extendLocked(p *groupSession) {
+	until := max(p.g.heartbeat.since+p.g.trustLocked(p.ttl), 1) // 0 would have no end: see alive
+	if !p.opened || p.state != sessionOpen || until <= p.until {
+		return
+	}
+	if !p.dormant && !p.alive() {
+		hr.distrustLocked(p.Session) // what was once given up stays so
+		return
+	}
+	p.until = until
+	hr.relyLocked(p.Session)
+}
+
+// relyLocked counts the trust in a session: that in the part which can be trusted least. The
+// session is one, so it is lost in all groups when it is in one. Env.Mu is held.
+func (hr *Holder) relyLocked(s *Session) {
+	until := time.Duration(math.MaxInt64)
+	s.eachLocked(func(p *groupSession) {
+		if p.opened {
+			until = min(until, p.until)
+		}
+	})
+	before := time.Duration(s.trusted.Load())
+	s.trusted.Store(int64(until))
+	if until > before {
+		s.troubled = false
+	}
+	if s.timer == nil {
+		s.timer = hr.Clock.AfterFunc(hr.doubtIn(s), func() { hr.doubt(s) })
+	} else if until < before { // a group that was slow to open it
+		s.timer.Reset(max(hr.doubtIn(s), time.Millisecond))
+	}
+}
+
+// doubtIn tells how long it is until trust in a session may be in doubt: half of
+// its trust is gone, or, when that was noticed, all of it.
+func (hr *Holder) doubtIn(s *Session) time.Duration {
+	if s.troubled {
+		return s.remaining()
+	}
+	trust := sessions.Trust(s.ttl)
+	if hr.inSlot() {
+		trust = hr.groups[0].trustLocked(s.ttl)
+	}
+	return s.remaining() - trust/2
+}
+
+// doubt is called when trust in a session may be in doubt.
+func (hr *Holder) doubt(s *Session) {
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	hr.distrustLocked(s)
+	if s.state != sessionOpen || s.dormant {
+		return
+	}
+	if hr.doubtIn(s) <= 0 && !s.troubled {
+		s.troubled = true
+		hr.stats.lateRenewal()
+		until := hr.Clock.Now().Add(s.remaining())
+		if !hr.inSlot() { // trust in a slot runs out in many small steps
+			hr.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
+		}
+		hr.warnLocked(s, until)
+	}
+	s.timer.Reset(max(hr.doubtIn(s), time.Millisecond))
+}
+
+// warnLocked has OnJeopardy called, after the call that is under way for the session. Env.Mu is
+// held.
+func (hr *Holder) warnLocked(s *Session, until time.Time) {
+	f := hr.cfg.OnJeopardy
+	if f == nil {
+		return
+	}
+	if s.warned {
+		s.warnFor = until
+		return
+	}
+	s.warned = true
+	go func() {
+		for goesOn := true; goesOn; until, goesOn = hr.nextWarning(s) {
+			f(s, until)
+		}
+	}()
+}
+
+// nextWarning returns what became due while OnJeopardy was called, and is still true.
+func (hr *Holder) nextWarning(s *Session) (until time.Time, ok bool) {
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	until, s.warnFor = s.warnFor, time.Time{}
+	s.warned = !until.IsZero() && s.troubled && s.state == sessionOpen
+	return until, s.warned
+}
+
+// trustLocked is for how long a session can be relied on from the last renewal. Env.Mu is held.
+func (g *Group) trustLocked(ttl time.Duration) time.Duration {
+	if g.holder.inSlot() {
+		return min(sessions.Trust(ttl), g.heartbeat.span)
+	}
+	return sessions.Trust(ttl)
+}
+
+// TrustsSessions reports whether any session can still be relied on.
+func (hr *Holder) TrustsSessions() bool {
+	hr.Mu.Lock()
+	defer hr.Mu.Unlock()
+	for _, s := range hr.sessions {
+		if s.state == sessionOpen && hr.Trust() < time.Duration(s.trusted.Load()) {
+			return true
+		}
+	}
+	return false
+}
+
+// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
+type ownerLost struct{}
+
+func (ownerLost) Error() string {
+	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
+		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
+}
+
+func (ownerLost) Unwrap() error { return errs.ErrNoQuorum }

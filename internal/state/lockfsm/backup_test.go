@@ -1,0 +1,36 @@
+package lockfsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A name that finds no room, in an entry that no initial member makes, leaves the tokens beyond all
+// that were granted, and the rest restored.
+func TestRestoredTokensNeedNoBars(t *testing.T) {
+	f := New(wire.Version)
+	full := PageOf(Hash("a"))
+	name := "0"
+	for i := 0; PageOf(Hash(name)) != full; i++ {
+		name = fmt.Sprint(i)
+	}
+	elder := sessions.ID{Replica: 9, Epoch: 1, Seq: 1}
+	f.table.enroll(elder)
+	f.table.hold(f.table.seek(Hash("a"), "a"), record{seq: 1, token: 1, member: f.table.member(elder)})
+	f.table.page[full].live += MaxSlots - 1 // as if there were so many
+	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
+	part := &wire.Part{Origin: wire.Origin{Sum: strings.Repeat("a", 64), Of: 1}, Token: 7000,
+		Ticks: []wire.Tick{{Job: "nightly", Tick: 20}}, Delays: []wire.NamedDelay{{Name: name, For: time.Second}}}
+	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: part}}}}))
+	require.EqualValues(t, 1, f.origin.Done)
+	require.EqualValues(t, 7000, f.token)
+	require.EqualValues(t, 20, f.jobs["nightly"].Tick)
+	require.Empty(t, f.times)
+}

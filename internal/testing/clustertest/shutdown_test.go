@@ -1,0 +1,101 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// Replicas that are stopped together, or one after the other, or where others were down
+// before, all end soon and without an error, though the last ones have no majority; once they
+// are started again, what they held is free.
+func TestShutdownOfAll(t *testing.T) {
+	for name, c := range map[string]struct {
+		down     int
+		together bool
+	}{"together": {0, true}, "one after the other": {0, false}, "two are down": {2, true}, "two are down, one after the other": {2, false}} {
+		t.Run(name+", simulated", func(t *testing.T) {
+			simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { simtest.Brisk(o) },
+				func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+					start := time.Now()
+					shutDownHolders(t, nodes, c.down, c.together)
+					require.Less(t, time.Since(start), 15*time.Second)
+				})
+		})
+		t.Run(name, func(t *testing.T) {
+			if c.down > 0 {
+				testenv.SkipSlow(t)
+			}
+			// With a TTL of an hour no end of a lease explains that they end in time.
+			c, down, together := testcluster.Open(t, simtest.Brisk, func(o *quorumlock.Options) { o.SessionTTL = time.Hour }), c.down, c.together
+			shutDownHolders(t, c.Nodes, down, together)
+			all := c.IDs()
+			c.OpenNodes(all...)
+			for _, id := range all {
+				require.NoError(t, c.Node(id).Ready(simtest.Soon(t)))
+			}
+			for _, id := range all {
+				_, err := c.Node(all[0]).TryAcquire(simtest.Soon(t), fmt.Sprint("held by ", id))
+				require.NoError(t, err)
+			}
+		})
+	}
+}
+
+// shutDownHolders acquires a lock on each node, crashes the first down of them, and shuts down the rest.
+func shutDownHolders(t *testing.T, nodes map[uint64]*quorumlock.Node, down int, together bool) {
+	all := slices.Sorted(maps.Keys(nodes))
+	for _, id := range all {
+		simtest.Acquired(t, nodes[id], fmt.Sprint("held by ", id))
+	}
+	for _, id := range all[:down] {
+		require.NoError(t, nodes[id].Close())
+	}
+	var ending sync.WaitGroup
+	for _, id := range all[down:] {
+		ending.Go(func() {
+			if err := nodes[id].Shutdown(testenv.Canceled(t, testenv.Patience)); err != nil {
+				t.Errorf("replica %d: %v", id, err)
+			}
+		})
+		if !together {
+			ending.Wait()
+		}
+	}
+	ending.Wait()
+}
+
+// The engine knows which followers are there, and which of them are behind.
+func TestSuccessors(t *testing.T) {
+	c := testcluster.Open(t, simtest.Brisk)
+	followers := c.Followers()
+	behind, dead, well := followers[0], followers[1], followers[2]
+	for id := range c.Nodes {
+		if id != behind {
+			c.Faults.CutOneWay(id, behind) // so it is heard, and hears nothing
+		}
+	}
+	c.CloseNodes(dead)
+	testenv.Eventually(t, "they are told apart", func() bool {
+		leader, _ := probe.Engine(c.Node(well), 0).Leader()
+		n := c.Node(leader)
+		if n == nil || n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
+			return false
+		}
+		next := probe.Engine(n, 0).Successors()
+		return len(next) == 3 && next[2] == behind
+	})
+}

@@ -1,0 +1,285 @@
+package scenarios
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// A watchedClient counts its connections, and what it sends to slots over them.
+type watchedClient struct {
+	*quorumlock.Node
+	way                  *lab.Way
+	open, dials, toSlots atomic.Int32
+}
+
+type watchedStream struct {
+	link.Stream
+	of     *watchedClient
+	closed func()
+}
+
+func (s watchedStream) Send(frame []byte) error {
+	if protocol.IsStreams(frame) {
+		s.of.toSlots.Add(1)
+	}
+	return s.Stream.Send(frame)
+}
+
+func (s watchedStream) Close() {
+	s.closed()
+	s.Stream.Close()
+}
+
+func (c *watchedClient) dial(ctx context.Context) (link.Stream, error) {
+	s, err := c.way.Dial(ctx)
+	if c.dials.Add(1); err != nil {
+		return nil, err
+	}
+	c.open.Add(1)
+	return watchedStream{s, c, sync.OnceFunc(func() { c.open.Add(-1) })}, nil
+}
+
+// Close also ends the links at the replicas, which a fault may keep from hearing of it.
+func (c *watchedClient) Close() {
+	_ = c.Node.Close()
+	c.way.Cut()
+}
+
+// watchClient connects a client that has the addresses of some replicas, and begins at the first. The caller closes it.
+func watchClient(t *testing.T, l *simtest.Links, wrap func(link.Dial) link.Dial, addresses ...uint64) *watchedClient {
+	c := &watchedClient{way: l.NewWay(addresses...)}
+	route := link.Route{Dial: c.dial, Addresses: func() int { return len(addresses) }}
+	if wrap != nil {
+		route.Dial = wrap(c.dial)
+	}
+	var err error
+	c.Node, err = simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, route)
+	require.NoError(t, err)
+	return c
+}
+
+func holdInEachSlot(t *testing.T, n *quorumlock.Node) (holds []*quorumlock.Hold) {
+	for slot := range shard.Slots {
+		h, err := n.Acquire(simtest.Soon(t), nameInSlot(slot, 0))
+		require.NoError(t, err)
+		holds = append(holds, h)
+	}
+	return holds
+}
+
+func releaseAll(t *testing.T, holds []*quorumlock.Hold) {
+	for _, h := range holds {
+		require.NoError(t, h.Release(simtest.Soon(t)))
+	}
+}
+
+func TestConnectionsOfAFastClient(t *testing.T) {
+	for name, c := range map[string]struct {
+		addresses []uint64
+		wrap      func(link.Dial) link.Dial
+		most      int32
+	}{
+		"one address":      {[]uint64{2}, nil, 1},
+		"all addresses":    {[]uint64{1, 2, 3, 4, 5}, nil, 5},
+		"an older replica": {[]uint64{1, 2, 3, 4, 5}, simtest.WithoutStreams, 1 + shard.Slots},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+				client := watchClient(t, l, c.wrap, c.addresses...)
+				defer client.Close()
+				holds := holdInEachSlot(t, client.Node)
+				require.Positive(t, leastTrust(holds, 2*quorumlock.DefaultSessionTTL))
+				require.Equal(t, c.most, client.open.Load())
+
+				releaseAll(t, holds)
+				simtest.Elapse(4 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
+				require.EqualValues(t, 1, client.open.Load(), "once the tier is not used")
+			})
+		})
+	}
+}
+
+// A link that goes straight to the owner needs no other replica, also after the slot has moved.
+func TestFastLinkFollowsTheOwner(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		slot := lab.SlotOf("fast/job")
+		order := simtest.SlotOrder(l.Node(1), slot)
+		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		requireDirect := func(owner uint64) {
+			synctest.Wait() // the client may hear of its grant before every replica has applied who owns the slot
+			require.Equal(t, owner, simtest.SlotOwner(l.Node(order[4]), slot))
+			for _, id := range order {
+				l.Hold(id, id != owner)
+				defer l.Hold(id, false)
+			}
+			began := time.Now()
+			require.NoError(t, h.Validate(simtest.Soon(t)))
+			require.Zero(t, time.Since(began))
+		}
+		requireDirect(order[0])
+		require.NoError(t, l.Node(order[0]).Shutdown(simtest.Soon(t)))
+		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout)
+		requireDirect(order[1])
+	})
+}
+
+// A client that cannot reach the owner itself is relayed, and keeps its hold.
+func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		l.Hold(order[0], true)
+		defer l.Hold(order[0], false)
+		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
+		require.NoError(t, h.Release(simtest.Soon(t)))
+	})
+}
+
+func TestDormantClientSendsNothing(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client := watchClient(t, l, nil, 1, 2, 3, 4, 5)
+		defer client.Close()
+		before := holdInEachSlot(t, client.Node)
+		releaseAll(t, before)
+		simtest.Elapse(quorumlock.DefaultElectionTimeout)
+		sent, dials := client.toSlots.Load(), client.dials.Load()
+		simtest.Elapse(5 * quorumlock.DefaultSessionTTL)
+		require.Equal(t, sent, client.toSlots.Load())
+
+		holds := holdInEachSlot(t, client.Node)
+		require.Equal(t, sent+shard.Slots, client.toSlots.Load(), "one round trip for each")
+		for i, h := range holds {
+			require.Same(t, before[i].Session(), h.Session(), "it has not expired")
+		}
+		require.Greater(t, leastTrust(holds, 3*quorumlock.DefaultSessionTTL), time.Second)
+		require.Equal(t, dials, client.dials.Load())
+	})
+}
+
+// dormantClient returns a client whose session in the slot of "fast/job" has outlived its trust, and the owner.
+func dormantClient(t *testing.T, l *simtest.Links) (client *watchedClient, owner uint64) {
+	order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+	client = watchClient(t, l, nil, order[4])
+	h, err := client.Acquire(simtest.Soon(t), "fast/job")
+	require.NoError(t, err)
+	require.NoError(t, h.Release(simtest.Soon(t)))
+	simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
+	return client, order[0]
+}
+
+// Nobody asks the hold for its error, so only a timer can tell of the loss.
+func TestHoldAfterDormancyIsLostFirst(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client, owner := dormantClient(t, l)
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		done := h.Done()
+		client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		_, err = l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err, "a dormant client that holds something expires")
+		select {
+		case <-done:
+		default:
+			t.Fatal("two holders")
+		}
+	})
+}
+
+// The grant to a dormant client arrives after the lock has passed to another.
+func TestLateGrantToADormantClient(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client, owner := dormantClient(t, l)
+		defer client.Close()
+		client.way.Is(lab.Faults{Hold: [2]bool{false, true}})
+		granted := make(chan *quorumlock.Hold, 1)
+		go func() {
+			h, _ := client.Acquire(t.Context(), "fast/job")
+			granted <- h
+		}()
+		synctest.Wait()
+		client.way.Hold(true)
+		rival, err := l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		client.way.Is(lab.Faults{})
+		client.way.Hold(false)
+		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
+		require.Empty(t, granted)
+		require.NoError(t, rival.Release(simtest.Soon(t)))
+		h := <-granted
+		require.NotNil(t, h, "the call goes on in a new session")
+		require.Greater(t, h.Token(), rival.Token())
+	})
+}
+
+func TestDormantClientOutlivesTheOwner(t *testing.T) {
+	for name, end := range map[string]func(s *simtest.Sim, l *simtest.Links, owner uint64){
+		"silently":     func(s *simtest.Sim, _ *simtest.Links, owner uint64) { s.Cut(owner) },
+		"with a close": func(_ *simtest.Sim, l *simtest.Links, owner uint64) { _ = l.Node(owner).Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+				client, owner := dormantClient(t, l)
+				defer client.Close()
+				sent := client.toSlots.Load()
+				end(s, l, owner)
+				simtest.Elapse(quorumlock.DefaultSessionTTL)
+				require.Equal(t, sent, client.toSlots.Load(), "it does not look for the next owner")
+				h, err := client.TryAcquire(simtest.Soon(t), "fast/job")
+				require.NoError(t, err)
+				require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
+			})
+		})
+	}
+}
+
+// A dormant client that is frozen never closes its link, and must not keep its slot owned for good.
+func TestFrozenDormantClientIsForgotten(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		client := watchClient(t, l, nil, order[4], order[0])
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		require.NoError(t, h.Release(simtest.Soon(t)))
+		simtest.Elapse(quorumlock.DefaultElectionTimeout)
+		client.way.Hold(true)
+		simtest.Elapse(6 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
+		require.Zero(t, simtest.SlotOwner(l.Node(1), lab.SlotOf("fast/job")))
+	})
+}
+
+// The owner still has the connection of a frozen client, and must not take its silence for dormancy.
+func TestFrozenHolderIsNotDormant(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		client := watchClient(t, l, nil, order[4], order[0])
+		defer client.Close()
+		simtest.Acquired(t, client.Node, "fast/job")
+		simtest.Elapse(quorumlock.DefaultElectionTimeout)
+		client.way.Hold(true)
+		frozen := time.Now()
+		simtest.Acquired(t, l.Node(order[0]), "fast/job")
+		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)
+	})
+}

@@ -1,0 +1,196 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+func TestOverloadedClientTakesTurns(t *testing.T) {
+	const trip = 400 * time.Millisecond
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		c := client()
+		c.Stats() // which starts the counting
+		releaseAll(t, append(holdInEachSlot(t, c), simtest.Acquired(t, c, "first")))
+		l.Way.Is(simtest.Slow(trip))
+		kept, err := c.Acquire(simtest.Soon(t), "kept")
+		require.NoError(t, err)
+		for _, name := range []string{"second", nameInSlot(0, 0), nameInSlot(1, 0), nameInSlot(2, 0)} {
+			require.NoError(t, simtest.Acquired(t, c, name).Release(simtest.Soon(t))) // two round trips in its lane
+		}
+
+		began := time.Now()
+		var callers sync.WaitGroup
+		for slot := range 3 {
+			for i := range 4 {
+				callers.Go(func() {
+					_, err := c.Acquire(t.Context(), nameInSlot(slot, i))
+					assert.NoError(t, err)
+					assert.Greater(t, time.Since(began), time.Duration(slot)*trip)
+				})
+			}
+			synctest.Wait()
+		}
+		simtest.Elapse(trip / 4)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = c.Acquire(ctx, "late")
+		require.ErrorIs(t, err, quorumlock.ErrBusy)
+		require.ErrorContains(t, err, `acquire "late": `)
+		require.ErrorContains(t, err, "overloaded: an answer would take 1.9s, and ctx has 1s left")
+		require.True(t, quorumlock.Retryable(err))
+		require.EqualValues(t, 1, c.Stats().Refusals[quorumlock.RefusalBusy])
+		require.Equal(t, trip/4, time.Since(began))
+		require.NoError(t, kept.Release(ctx))
+		require.Equal(t, trip+trip/4, time.Since(began), "a release waits for no turn")
+		callers.Wait()
+		l.Way.Is(lab.Faults{})
+	})
+}
+
+// With nothing but requests in flight, renewals would add to an overload and protect nothing.
+func TestCoastingClientSendsNoRenewals(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		client, _ := dormantClient(t, l)
+		defer client.Close()
+		client.way.Is(simtest.Slow(quorumlock.DefaultElectionTimeout * 11 / 10))
+		sent := client.toSlots.Load()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		require.Equal(t, sent+1, client.toSlots.Load())
+		client.way.Is(lab.Faults{})
+		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
+	})
+}
+
+// congest has a client see round trips that take so long from now on.
+func congest(t *testing.T, client *quorumlock.Node, way *lab.Way, trip time.Duration) {
+	way.Is(simtest.Slow(trip))
+	h, err := client.Acquire(simtest.Soon(t), "congestion")
+	require.NoError(t, err)
+	require.NoError(t, h.Release(simtest.Soon(t)))
+}
+
+// A slotStall loses one frame to a slot, and notes when the client sends the next.
+type slotStall struct {
+	link.Stream
+	armed *atomic.Bool
+	sent  chan<- time.Time
+}
+
+func (s slotStall) Send(frame []byte) error {
+	if protocol.IsStreams(frame) {
+		if s.armed.CompareAndSwap(true, false) {
+			return nil
+		}
+		select {
+		case s.sent <- time.Now():
+		default:
+		}
+	}
+	return s.Stream.Send(frame)
+}
+
+// slotTimeout returns how long a client without a hold waits for a slot to answer, while its strict calls take so long.
+func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		way, armed, sent := l.NewWay(1), new(atomic.Bool), make(chan time.Time)
+		client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+			s, err := way.Dial(ctx)
+			return slotStall{s, armed, sent}, err
+		})
+		require.NoError(t, err)
+		defer client.Close()
+		h, err := client.Acquire(simtest.Soon(t), "fast/job")
+		require.NoError(t, err)
+		require.NoError(t, h.Release(simtest.Soon(t)))
+		simtest.Elapse(quorumlock.DefaultSessionTTL)
+		var strict []*quorumlock.Hold
+		for i := range 20 {
+			h, err := client.Acquire(simtest.Soon(t), fmt.Sprint("strict", i))
+			require.NoError(t, err)
+			strict = append(strict, h)
+		}
+		congest(t, client, way, trip)
+
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		callers.Go(func() {
+			for _, h := range strict {
+				assert.NoError(t, h.Release(simtest.Soon(t)))
+			}
+		})
+		armed.Store(true)
+		began := time.Now()
+		callers.Go(func() {
+			_, err := client.Acquire(t.Context(), "fast/job")
+			assert.NoError(t, err)
+		})
+		timeout = (<-sent).Sub(began)
+		way.Is(lab.Faults{})
+	})
+	return timeout
+}
+
+func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
+	const election = quorumlock.DefaultElectionTimeout
+	quiet := slotTimeout(t, 0)
+	require.InDelta(t, quiet, slotTimeout(t, election/2), float64(election/2))
+	require.InDelta(t, quiet+2*election, slotTimeout(t, election), float64(election/2))
+	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "the bound")
+}
+
+// Clients that call independently share entries, and those in a closed loop are not held back.
+func TestBundlesGrowWithTheLoad(t *testing.T) {
+	const clients, gap, calls = 40, 250 * time.Microsecond, 4000
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		l.Way.Reach(2)
+		var all []*quorumlock.Node
+		for range clients {
+			all = append(all, client())
+		}
+		var callers sync.WaitGroup
+		entries := 0
+		for i := range calls {
+			if i == calls/2 {
+				entries = s.Length()
+			}
+			callers.Go(func() {
+				began := time.Now()
+				_, err := all[i%clients].Acquire(simtest.Soon(t), fmt.Sprint("job", i))
+				assert.NoError(t, err)
+				assert.LessOrEqual(t, time.Since(began), 4*time.Millisecond)
+			})
+			simtest.Elapse(gap)
+		}
+		callers.Wait()
+		require.Less(t, s.Length()-entries, calls/2/3)
+
+		for i, c := range all {
+			callers.Go(func() {
+				_, err := c.Acquire(simtest.Soon(t), fmt.Sprint("closed", i))
+				assert.NoError(t, err)
+			})
+		}
+		synctest.Wait()
+		holds := 0
+		for _, c := range all {
+			holds += c.Status().Holds
+		}
+		require.GreaterOrEqual(t, holds-calls, clients/2, "without a pause")
+		callers.Wait()
+	})
+}

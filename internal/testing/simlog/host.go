@@ -1,0 +1,149 @@
+package simlog
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// A simHost has a replica's part in each group.
+type host []*Replica
+
+func (h host) Group(i int) raft.Engine { return h[i] }
+
+// Introduce tells everybody at once.
+func (h host) Introduce(_ context.Context, replica uint64, address string) error {
+	h[0].sim.Peers.note(func(p *peers) { p.where[replica] = address })
+	return nil
+}
+
+// Alive takes a few delays, as greetings do, and the log goes on meanwhile.
+func (h host) Alive(ctx context.Context, replicas []uint64) map[uint64]bool {
+	s := h[0].sim
+	h[0].pass(ctx, 5*s.nap(s.Dice(fateGreeting, h[0].Id, uint64(s.Length()))))
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	alive := map[uint64]bool{h[0].Id: true}
+	for _, id := range replicas {
+		if other := s.Replicas[id]; other != nil && !other.down && !other.Cut && !h[0].Cut {
+			alive[id] = true
+		}
+	}
+	return alive
+}
+
+// PeerLists finds nobody, since a simulated log has no addresses to ask.
+func (h host) PeerLists(context.Context) map[uint64][]string { return nil }
+
+// PeerReady likewise finds nobody.
+func (h host) PeerReady(context.Context, func()) bool { return false }
+
+func (h host) Zone(replica uint64) (zone string) {
+	h[0].sim.Peers.note(func(p *peers) { zone = p.zones[replica] })
+	return zone
+}
+
+// simPeers is what replicas know of each other beside the logs of the groups.
+type peers struct {
+	mu             sync.Mutex // after that of any sim
+	InitialMembers uint64
+	groups         int
+	where          map[uint64]string // addresses
+	zones          map[uint64]string // in which each says that it is
+	left           map[uint64]int    // from how many groups each was removed
+	disks          map[uint64]Disk   // those that were mounted
+}
+
+func (p *peers) note(f func(*peers)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f(p)
+}
+
+// Removed tells whether a replica was removed from all groups.
+func (p *peers) Removed(id uint64) (yes bool) {
+	p.note(func(p *peers) { yes = p.left[id] == p.groups })
+	return yes
+}
+
+func (h host) RoundTrip(int) time.Duration { return 0 }
+func (h host) PendingWrite() time.Duration { return 0 }
+func (h host) CatchingUp() bool            { return false }
+
+// DeclineLeadership has nothing to wait for: a transfer takes no time.
+func (h host) DeclineLeadership(context.Context) {}
+
+func (h host) Goodbye() {
+	s := h[0].sim
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	for _, other := range s.inOrder() {
+		if other.Id != h[0].Id && h[0].Connected() && other.Connected() {
+			other.heardBye[h[0].Id] = h[0].epoch
+			other.ev.Departed()
+		}
+	}
+}
+
+func (h host) Departed() map[uint64]bool {
+	s := h[0].sim
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	gone := make(map[uint64]bool)
+	for id, epoch := range h[0].heardBye {
+		gone[id] = s.Replicas[id].epoch == epoch
+	}
+	return gone
+}
+
+// Storages are those of all: everybody has met everybody.
+func (h host) Storages() (seen, paired map[uint64][16]byte) {
+	s := h[0].sim
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	seen = make(map[uint64][16]byte)
+	for id := range s.Replicas {
+		if id != s.Unmet {
+			seen[id] = s.Peers.disk(id).Storage
+		}
+	}
+	return seen, seen
+}
+
+func (h host) Close() error {
+	for _, r := range h {
+		r.close()
+	}
+	return nil
+}
+
+func (h host) LastContacts(replicas []uint64) map[uint64]raft.Contact {
+	r := h[0]
+	r.sim.Mu.Lock()
+	defer r.sim.Mu.Unlock()
+	all := make(map[uint64]raft.Contact)
+	for _, id := range replicas {
+		if other := r.sim.Replicas[id]; id != r.Id && (other == nil || !r.Connected() || !other.Connected()) {
+			all[id] = raft.Contact{Ago: -1, Err: errCutOff}
+		}
+	}
+	return all
+}
+
+var errCutOff = errors.New("cut off")
+
+func (h host) Levels() map[uint64]byte {
+	r := h[0]
+	r.sim.Mu.Lock()
+	defer r.sim.Mu.Unlock()
+	levels := make(map[uint64]byte)
+	for id, other := range r.sim.Replicas {
+		if id != r.Id && r.Connected() && other.Connected() {
+			levels[id] = other.level
+		}
+	}
+	return levels
+}

@@ -1,0 +1,125 @@
+package simtest
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+)
+
+// Links connect clients with the replicas of a simulation, all in the same way.
+type Links struct {
+	*lab.Links
+	Way *lab.Way
+
+	Mu    sync.Mutex
+	Nodes map[uint64]*quorumlock.Node
+	Last  link.Stream // the client's end
+	Ends  []error     // why links ended, as the replicas say
+}
+
+// NewLinks returns links to nodes, of which clients reach replicas 1 to 5.
+func NewLinks(nodes map[uint64]*quorumlock.Node) *Links {
+	l := &Links{Nodes: nodes}
+	l.Links = lab.NewLinks(func(id uint64) any {
+		if n := l.Node(id); n != nil {
+			return n
+		}
+		return nil
+	}, func(err error) {
+		l.Mu.Lock()
+		defer l.Mu.Unlock()
+		l.Ends = append(l.Ends, err)
+	})
+	l.Way = l.NewWay(1, 2, 3, 4, 5)
+	return l
+}
+
+// Node is the replica that is reached under an id, or nil.
+func (l *Links) Node(id uint64) *quorumlock.Node {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.Nodes[id]
+}
+
+// Dial is a link.Dial that notes its stream in Last.
+func (l *Links) Dial(ctx context.Context) (link.Stream, error) {
+	s, err := l.Way.Dial(ctx)
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	l.Last = s
+	return s, err
+}
+
+// Cut ends all links. From then on, clients reach these replicas.
+func (l *Links) Cut(to ...uint64) {
+	l.Way.Reach(to...)
+	l.Way.Cut()
+}
+
+// OpenClient opens a client that judges its leases by package time, and so in a bubble by the time of the bubble.
+func OpenClient(ctx context.Context, o quorumlock.Options, dial link.Dial) (*quorumlock.Node, error) {
+	return ConnectClient(ctx, o, link.Route{Dial: dial})
+}
+
+// ConnectClient is OpenClient with a whole route.
+func ConnectClient(ctx context.Context, o quorumlock.Options, r link.Route) (*quorumlock.Node, error) {
+	start := time.Now()
+	lab.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
+	n, err := link.Connect(ctx, &o, r)
+	if err != nil {
+		return nil, err
+	}
+	return n.(*quorumlock.Node), nil
+}
+
+// WhyEnded joins the reasons for which links have ended.
+func (l *Links) WhyEnded() error {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return errors.Join(l.Ends...)
+}
+
+// Overheard is a client's end of a link that tells of what it hears.
+type Overheard struct {
+	link.Stream
+	Tell func(frame []byte)
+}
+
+func (o Overheard) Receive() ([]byte, error) {
+	frame, err := o.Stream.Receive()
+	if err == nil {
+		o.Tell(frame)
+	}
+	return frame, err
+}
+
+// WithoutStreams has replicas welcome a client as those of an older version do, whose links carry no links to slots.
+func WithoutStreams(dial link.Dial) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) {
+		s, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return withoutStreams{s}, nil
+	}
+}
+
+type withoutStreams struct{ link.Stream }
+
+func (s withoutStreams) Receive() ([]byte, error) {
+	frame, err := s.Stream.Receive()
+	var w protocol.Welcome
+	if err == nil && frame[0] == protocol.FrameWelcome && protocol.ReadJSON(frame, &w) == nil {
+		w.Streams = false
+		frame = protocol.JSONFrame(protocol.FrameWelcome, w)
+	}
+	return frame, err
+}
