@@ -48,6 +48,28 @@ func sharedInternals(packages map[string]listedPackage) []string {
 	return slices.Collect(maps.Keys(shared))
 }
 
+// A user's go mod tidy loads the tests of the packages that the user imports. It fails if the tests
+// of an older module import a package that the newer root no longer has.
+func TestImportsOfReleasedTestsExist(t *testing.T) {
+	present := goList(t, workingTree, "-find", "work")
+	for _, commit := range releases {
+		tree := checkout(t, commit)
+		released := goList(t, tree, append([]string{"-deps"}, publicPackages(t, tree)...)...)
+		missing := make(map[string]bool)
+		for _, p := range released {
+			if !p.public() || p.Module.Path == rootModule || strings.HasSuffix(p.Module.Path, "test") {
+				continue
+			}
+			for _, path := range slices.Concat(p.TestImports, p.XTestImports) {
+				if ours(path) && len(present[path].GoFiles) == 0 {
+					missing[path] = true
+				}
+			}
+		}
+		require.Empty(t, missing, commit)
+	}
+}
+
 // loadTypes compiles those of the packages that a tree has.
 func loadTypes(t *testing.T, tree string, paths []string) packageSet {
 	present := goList(t, tree, "-find", "work")

@@ -86,6 +86,15 @@ var mayImport = map[string][]string{
 	"remote/...":                       {"remote/..."},             // generated, and tests on a client of what is made for replicas
 	"remote/regions":                   {".", "remote", "fencing"}, // only what any user has
 
+	// Empty packages at paths that the tests of released modules import.
+	"internal/lab":         {},
+	"internal/ports":       {},
+	"internal/redistest":   {},
+	"internal/simtest":     {},
+	"internal/testca":      {},
+	"internal/testcluster": {},
+	"internal/testenv":     {},
+
 	// The roles of a node and what they share, from the bottom up.
 	"locktype":                 {"fencing", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard", "internal/state/wire", "queue", "sessions"},
 	"internal/pkg/limits":      {"internal/state/wire"},
