@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
@@ -28,13 +29,13 @@ func Dev() Options {
 	return Options{
 		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
 		ElectionTimeout: limits.MinElectionTimeout, // it elects itself, so nothing can be late
-		start: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+		overrides: node.Overrides{OpenEngine: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 			host, id, err := replica.Open(c, m, ev)
 			if err != nil {
 				return nil, id, errors.Join(err, os.RemoveAll(dir))
 			}
 			return temporary{host, dir}, id, nil
-		},
+		}},
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
 
@@ -28,10 +27,7 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opts.start == nil {
-		opts.start = replica.Open
-	}
-	n, err := node.OpenReplica(opts.nodeConfig(), opts.config(), opts.start)
+	n, err := node.OpenReplica(opts.nodeConfig(), opts.config(), opts.overrides.OpenEngine)
 	return (*Node)(n), err
 }
 

@@ -1,6 +1,7 @@
 package quorumlock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,7 +28,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -196,20 +196,8 @@ type Options struct {
 
 	certificates *peer.Certificates // what TLS holds, once complete; nil without TLS
 
-	clock  clock.Clock     // tests: the time source of the node's loops
-	trust  proc.TrustClock // tests: the clock for a holder's own lease
-	faults *peer.Faults    // tests: what the network does to messages
-	jitter *proc.Jitter    // tests: the source of random pauses
-	level  byte            // tests: the highest feature level that this process speaks
-
-	snapshots uint64        // tests: entries between two snapshots
-	grace     time.Duration // tests: for how long a cluster that is founded from Peers grants nothing
-
-	schedulingDelay func() time.Duration  // tests: replaces the measurement
-	scheduling      *proc.SchedulingMeter // of the node, once the defaults are filled in
-
-	hardware *lab.Hardware // of package locktest; nil for the machine's own
-	start    node.Opener   // of tests; nil for that of production
+	scheduling *proc.SchedulingMeter // set by fillDefaults
+	overrides  node.Overrides
 }
 
 // complete returns a copy with every default filled in, or an error that lists
@@ -222,7 +210,7 @@ func (o Options) complete() (Options, error) {
 	}
 	if len(o.Peers) > 0 {
 		o.checkPeers(fault)
-		o.ReplicaID = replica.StoredID(o.Dir)
+		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
 	} else if o.ReplicaID == 0 {
 		fault("ReplicaID is 0: it must be a positive number, unique in the cluster, unless Peers is set. To try a single replica, Open(Dev()) needs no options")
 	}
@@ -285,9 +273,6 @@ func (o *Options) fillDefaults() {
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}
-	if o.grace == 0 { // clients have the default TTL, whatever that of the replicas is
-		o.grace = max(o.SessionTTL, DefaultSessionTTL)
-	}
 	if o.ElectionTimeout == 0 {
 		o.ElectionTimeout = DefaultElectionTimeout
 	}
@@ -296,16 +281,8 @@ func (o *Options) fillDefaults() {
 	} else {
 		o.Logger = logqueue.New(o.Logger) // from here on, no line waits for the program
 	}
-	if o.clock == nil {
-		o.clock = clock.New()
-	}
-	if o.trust == nil {
-		o.trust = trustClockFor(o.clock)
-	}
-	if o.level == 0 {
-		o.level = wire.Version
-	}
-	o.scheduling = proc.NewSchedulingMeter(o.schedulingDelay)
+	o.scheduling = proc.NewSchedulingMeter(o.overrides.SchedulingDelay)
+	o.fillDependencies()
 	o.Members, o.Quotas = maps.Clone(o.Members), slices.Clone(o.Quotas)
 	o.Contacts = maps.Clone(o.Contacts)
 	delete(o.Contacts, o.ReplicaID) // who it is itself need not be asked
@@ -357,15 +334,20 @@ func (o *Options) loadTLS() (err error) {
 	return err
 }
 
-// trustClockFor returns the trust clock that goes with clk: with a clock that a
-// test moves, trust moves along.
-func trustClockFor(clk clock.Clock) proc.TrustClock {
-	mock, ok := clk.(*clock.Mock)
-	if !ok {
-		return boottime.Now
+// fillDependencies supplies the production value of each dependency that is not overridden.
+func (o *Options) fillDependencies() {
+	d := &o.overrides
+	if d.Clock == nil {
+		d.Clock = clock.New()
 	}
-	start := mock.Now()
-	return func() time.Duration { return mock.Now().Sub(start) }
+	if d.LeaseClock == nil {
+		d.LeaseClock = boottime.Now
+	}
+	if d.OpenEngine == nil {
+		d.OpenEngine = replica.Open
+	}
+	d.MaxLevel = cmp.Or(d.MaxLevel, wire.Version)
+	d.Grace = cmp.Or(d.Grace, max(o.SessionTTL, DefaultSessionTTL)) // clients have the default TTL, whatever the replicas have
 }
 
 // config is what the engine needs of the options.
@@ -387,22 +369,21 @@ func (o *Options) config() replica.Config {
 		ElectionTimeout: o.ElectionTimeout,
 		Logger:          o.Logger,
 		OnFatal:         o.OnFatal,
-		Level:           o.level,
-		SnapshotEntries: o.snapshots,
+		Level:           o.overrides.MaxLevel,
+		SnapshotEntries: o.overrides.SnapshotEntries,
 		Allowance:       o.scheduling.Allowance,
 		Paced:           wire.IsBundle,
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
-		Faults:          o.faults,
-		Hardware:        o.hardware,
+		Platform:        o.overrides.Platform,
 	}
 }
 
 // nodeConfig is what the roles need of the options.
 func (o *Options) nodeConfig() node.Config {
-	c := node.Config{Quotas: o.Quotas, Grace: o.grace, Process: proc.Config{
+	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
-		MaxLevel: o.level, Log: o.Logger, Clock: o.clock, Trust: o.trust, Jitter: o.jitter,
+		MaxLevel: o.overrides.MaxLevel, Log: o.Logger, Clock: o.overrides.Clock, Trust: o.overrides.LeaseClock, Jitter: o.overrides.Jitter,
 		Scheduling: o.scheduling,
 	}}
 	if f := o.OnJeopardy; f != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/node"
 )
 
 // The replica gets all that its Config has, and what Options has under the same name as it is
@@ -18,8 +19,8 @@ func TestConfigIsComplete(t *testing.T) {
 	o := Options{
 		ReplicaID: 3, Address: "a", Listen: "b", Members: map[uint64]string{3: "a"}, Join: true, Contacts: map[uint64]string{4: "c"},
 		Zone: "d", NonVoting: true, Restore: "e", Dir: "f", Host: "g", Cluster: "h", Groups: 5, ElectionTimeout: time.Second,
-		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates), faults: new(peer.Faults),
-		Peers: []string{"a"}, level: 6, snapshots: 7, hardware: new(lab.Hardware),
+		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates),
+		Peers: []string{"a"}, overrides: node.Overrides{MaxLevel: 6, SnapshotEntries: 7, Platform: replica.Platform{SegmentSize: 8}},
 	}
 	cfg, options := reflect.ValueOf(o.config()), reflect.ValueOf(o)
 	for i := range cfg.NumField() {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/remote"
 )
 
@@ -115,7 +115,7 @@ func (l *busyLoad) call(ctx context.Context, i int) timedCall {
 	c, name := timedCall{fast: i%2 == 1}, lockName(busyJob, i)
 	if c.fast {
 		name = fastName(i)
-		c.atVictim = l.victimSlots[lab.SlotOf(name)]
+		c.atVictim = l.victimSlots[shard.SlotOf(name)]
 	}
 	c.due = time.Now()
 	h, err := l.clients[i/2%len(l.clients)].Acquire(ctx, name)

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A quorumlockSystem is five replicas in this process, with default options and what
@@ -54,7 +54,7 @@ func openNode(dir, with string, id uint64, members map[uint64]string, groups int
 	}
 	provide(with, &o)
 	if with == withSlowDisk {
-		slowDisk = lab.InstallSlowDisk(&o)
+		slowDisk = probe.InstallSlowDisk(&o)
 	}
 	return quorumlock.Open(o)
 }

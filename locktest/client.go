@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A Client is a process without a replica, as package remote connects it. It has a link to one replica at a time, and
@@ -30,7 +31,7 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	}
 	client := &Client{all: c.Replicas(), clock: lab.NewClock()}
 	client.way = c.links.NewWay(client.all...)
-	lab.Install(&o, &lab.Hardware{Clock: client.clock.Show})
+	probe.Install(&o, &lab.Hardware{Clock: client.clock.Show})
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}

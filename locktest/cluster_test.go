@@ -3,10 +3,9 @@ package locktest_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -23,13 +22,7 @@ func newCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 // Time passes only while every replica is idle, so a busy machine ends no session and causes no election.
 func newSimulatedCluster(t *testing.T, cfg locktest.Config) *locktest.Cluster {
 	t.Helper()
-	install, boot := lab.Install, time.Now().Add(-time.Hour)
-	t.Cleanup(func() { lab.Install = install })
-	lab.Install = func(options any, h *lab.Hardware) {
-		show := h.Clock
-		h.Clock = func(time.Duration) time.Duration { return show(time.Since(boot)) }
-		install(options, h)
-	}
+	t.Cleanup(probe.UseBubbleClock())
 	cfg.Seed = testenv.Seed(t)
 	c := awaitLevel(t, locktest.New(t, cfg))
 	synctest.Wait()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -28,7 +28,7 @@ func testCrashesAmidCompactionByBytes(t *testing.T) {
 	const entries, steady = 400, 1 // between two snapshots; the replica that stays up
 	c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
 		lasting(o)
-		lab.Tune(o, 0, entries)
+		probe.Tune(o, 0, entries)
 	}})
 	r, node := testenv.Rand(t, 0), c.Node(steady)
 	value := quorumlock.Value(strings.Repeat("v", 1000))

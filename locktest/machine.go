@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A machine is the simulated hardware of one replica, across its restarts.
@@ -43,10 +44,10 @@ func (m *machine) start() error {
 	if m.change != nil {
 		m.change(&o)
 	}
-	lab.Install(&o, &lab.Hardware{
+	probe.Install(&o, &lab.Hardware{
 		Listen:  m.net.Listen,
 		Dial:    m.net.Dial,
-		Faults:  m.net.Faults,
+		Faults:  m.net.PeerFaults,
 		Disk:    m.disk,
 		Clock:   m.clock.Show,
 		Closing: m.closing,

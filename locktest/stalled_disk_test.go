@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -89,7 +90,7 @@ func TestShutdownKeepsItsDeadlineOnAStalledDisk(t *testing.T) {
 		require.ErrorIs(t, r.node.Status().Err, quorumlock.ErrClosed)
 
 		time.Sleep(time.Second)
-		lab.Install(&r.options, &lab.Hardware{Listen: lab.NewNetwork(1).Listen, Disk: lab.NewDisk()})
+		probe.Install(&r.options, &lab.Hardware{Listen: lab.NewNetwork(1).Listen, Disk: lab.NewDisk()})
 		_, err = quorumlock.Open(r.options)
 		require.ErrorContains(t, err, "is in use by this process")
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/metrics"
@@ -238,7 +238,7 @@ func TestCollectorShowsNoNameUnlessAsked(t *testing.T) {
 
 func TestCollectorShowsTheSchedulingDelay(t *testing.T) {
 	n := testcluster.OpenAt(t, testenv.FreeAddresses(t, 1), func(o *quorumlock.Options) {
-		lab.InstallSchedulingDelay(o, func() time.Duration { return 250 * time.Millisecond })
+		probe.InstallSchedulingDelay(o, func() time.Duration { return 250 * time.Millisecond })
 	}).Nodes[1]
 	testenv.Eventually(t, "two samples", func() bool { return n.Status().SchedulingDelay > 0 })
 	require.NoError(t, testutil.GatherAndCompare(gather(t, metrics.New(n)), strings.NewReader(`

@@ -18,7 +18,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/remote"
 )
@@ -67,7 +67,7 @@ func replicaMain() error {
 	}
 	options := quorumlock.Options{ReplicaID: cfg.ID, Members: cfg.Members, Address: cfg.Members[cfg.ID], Dir: cfg.Dir, Cluster: thinCluster,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil))}
-	faults := peer.NewFaults(cfg.ID)
+	faults := lab.NewPeerFaults(cfg.ID)
 	probe.SetFaults(&options, faults)
 	node, err := quorumlock.Open(options)
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -31,10 +30,10 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		other := "fast/other"
-		for lab.SlotOf(other) == lab.SlotOf("fast/job") {
+		for shard.SlotOf(other) == shard.SlotOf("fast/job") {
 			other += "s"
 		}
-		own, slot := h.Session().ID(), lab.SlotOf("fast/job")
+		own, slot := h.Session().ID(), shard.SlotOf("fast/job")
 		for what, command := range map[string]wire.Command{
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
@@ -60,7 +59,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		}
 		for info, err := range c.List(ctx, "") {
 			require.NoError(t, err)
-			require.Contains(t, []string{"fast/job", shard.SlotName(lab.SlotOf("fast/job"))}, info.Name)
+			require.Contains(t, []string{"fast/job", shard.SlotName(shard.SlotOf("fast/job"))}, info.Name)
 		}
 		require.NoError(t, h.Release(ctx))
 	})
@@ -74,7 +73,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
 		simtest.Elapse(time.Second)
 		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
-		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).Tier, lab.SlotOf(name))
+		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).Tier, shard.SlotOf(name))
 		s.Cut(via)
 		simtest.Elapse(time.Millisecond)
 		require.NoError(s.T, h.Release(s.Ctx))
@@ -89,7 +88,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 // The link to a paused slot shares its connection with the client's own, whose calls must not wait behind it.
 func TestPausedSlotDelaysNoOtherStream(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		ctx, slot := simtest.Soon(t), lab.SlotOf("fast/job")
+		ctx, slot := simtest.Soon(t), shard.SlotOf("fast/job")
 		owner := simtest.SlotOrder(l.Nodes[1], slot)[0]
 		l.Way.Reach(owner)
 		_, err := l.Nodes[owner].Describe(ctx, "fast/job")

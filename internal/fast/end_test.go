@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -21,7 +21,7 @@ func TestFastHostedLockEndsWithItsLease(t *testing.T) {
 	for _, numbered := range []bool{false, true} {
 		simtest.RunService(t, 1, func(s *simtest.Service) {
 			id, last, kept := s.Session("worker", numbered), uint64(0), "fast/0"
-			for i := 1; lab.SlotOf(kept) != lab.SlotOf("fast/job"); i++ {
+			for i := 1; shard.SlotOf(kept) != shard.SlotOf("fast/job"); i++ {
 				kept = fmt.Sprint("fast/", i)
 			}
 			next := func() uint64 {
@@ -53,7 +53,7 @@ func TestFastHostedLockEndsWithCloseSession(t *testing.T) {
 		id := s.Session("worker", true)
 		s.Grant(id, "fast/job", 1)
 		via, owner := s.Bystander("fast/job")
-		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, lab.SlotOf("fast/job"))
+		slot := fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job"))
 		require.True(s.T, slot.Stop(s.Ctx))
 		short, cancel := context.WithTimeout(s.Ctx, 2*time.Second)
 		defer cancel()
@@ -73,7 +73,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 				if owner == heir {
 					heir = 5
 				}
-				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, lab.SlotOf("fast/job")).HandOver(s.Ctx, heir))
+				require.NoError(s.T, fast.ProbeSlotAt(probe.Parts(s.Nodes[owner]).Owner, shard.SlotOf("fast/job")).HandOver(s.Ctx, heir))
 			}
 			require.NoError(s.T, s.Nodes[holder].Close())
 			simtest.Elapse(time.Second)
@@ -105,7 +105,7 @@ func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
 func TestFastHostedLockIsNotGrantedAfterCloseSession(t *testing.T) {
 	simtest.RunService(t, 1, func(s *simtest.Service) {
 		name := "fast/0"
-		for i := 1; simtest.SlotOrder(s.Nodes[1], lab.SlotOf(name))[0] == 1; i++ {
+		for i := 1; simtest.SlotOrder(s.Nodes[1], shard.SlotOf(name))[0] == 1; i++ {
 			name = fmt.Sprint("fast/", i)
 		}
 		require.NoError(s.T, s.Hold(name).Release(s.Ctx))

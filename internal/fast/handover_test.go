@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -28,7 +27,7 @@ func TestFastSlotsMovePastTheSilent(t *testing.T) {
 		require.Equal(t, order[2], simtest.SlotOwner(x.nodes[5], x.slot))
 		for i := 0; ; i++ {
 			name, n := fmt.Sprint("fast/", i, "/"), x.nodes[order[3]]
-			if slot := lab.SlotOf(name); simtest.SlotOwner(n, slot) == 0 && simtest.SlotOrder(n, slot)[0] == order[1] {
+			if slot := shard.SlotOf(name); simtest.SlotOwner(n, slot) == 0 && simtest.SlotOrder(n, slot)[0] == order[1] {
 				from := time.Now()
 				_, err := n.Acquire(x.ctx, name)
 				require.NoError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -25,7 +26,7 @@ const electionTimeout = quorumlock.DefaultElectionTimeout
 func (x *fastSim) nameOfAnother() (name string, owner uint64) {
 	for i := 0; owner != 2 && owner != 3; i++ {
 		name = fmt.Sprint("fast/other", i)
-		owner = simtest.SlotOrder(x.nodes[4], lab.SlotOf(name))[0]
+		owner = simtest.SlotOrder(x.nodes[4], shard.SlotOf(name))[0]
 	}
 	return name, owner
 }

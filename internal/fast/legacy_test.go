@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -30,7 +30,7 @@ type upgradeSim struct {
 func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSim)) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		o.Groups = 4
-		lab.Tune(o, level, 0)
+		probe.Tune(o, level, 0)
 	},
 		func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -55,7 +55,7 @@ func (x *upgradeSim) restart(level byte, ids ...uint64) {
 		require.NoError(x.t, x.nodes[id].Close())
 		o := x.Options(id)
 		o.Groups = 4
-		lab.Tune(&o, level, 0)
+		probe.Tune(&o, level, 0)
 		x.nodes[id] = x.Open(x.t, o)
 		require.NoError(x.t, x.nodes[id].Ready(x.ctx))
 	}
@@ -74,7 +74,7 @@ func (x *upgradeSim) upgrade() {
 // foreignName returns a fast name whose strict lock is in another group than the lock of its slot.
 func (x *upgradeSim) foreignName() string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint("fast/", i); lab.GroupOf(name, 4) != lab.GroupOf(shard.SlotName(lab.SlotOf(name)), 4) {
+		if name := fmt.Sprint("fast/", i); shard.GroupOf(name, 4) != shard.GroupOf(shard.SlotName(shard.SlotOf(name)), 4) {
 			return name
 		}
 	}
@@ -140,7 +140,7 @@ func TestLegacyTermsAreKept(t *testing.T) {
 					_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 					require.ErrorIs(t, err, quorumlock.ErrHeld)
 					synctest.Wait()
-					owner := simtest.SlotOwner(x.nodes[1], lab.SlotOf(old.Name()))
+					owner := simtest.SlotOwner(x.nodes[1], shard.SlotOf(old.Name()))
 					disturb(x, owner)
 					disturbed := time.Now()
 

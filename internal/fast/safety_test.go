@@ -21,7 +21,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -50,7 +49,7 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 		x := &fastSim{Sim: s, t: t, ctx: simtest.Soon(t), nodes: nodes, options: options}
 		for i := 0; ; i++ {
 			name := fmt.Sprint("fast/", i)
-			if x.slot = lab.SlotOf(name); simtest.SlotOrder(nodes[1], x.slot)[0] != 1 {
+			if x.slot = shard.SlotOf(name); simtest.SlotOrder(nodes[1], x.slot)[0] != 1 {
 				continue
 			}
 			var err error
@@ -142,7 +141,7 @@ func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
 	require.NoError(x.t, err)
 	require.NoError(x.t, json.Unmarshal(frame, &heir))
 	testenv.Eventually(x.t, "it waits", func() (waits bool) {
-		probe.View(x.nodes[1], lab.GroupOf(shard.SlotName(x.slot), probe.Options(x.nodes[1]).Groups), func(state lockfsm.View) {
+		probe.View(x.nodes[1], shard.GroupOf(shard.SlotName(x.slot), probe.Options(x.nodes[1]).Groups), func(state lockfsm.View) {
 			for c := range state.Queue(shard.SlotName(x.slot)).Waiters() {
 				waits = waits || c.Session == heir
 			}
@@ -223,7 +222,7 @@ func TestFastOwnerDiesHandingOver(t *testing.T) {
 func TestFastHeirKnowsLessThanTheLog(t *testing.T) {
 	inFastSim(t, func(o *quorumlock.Options) { o.Groups = 3 }, func(x *fastSim) {
 		n := x.nodes[2]
-		group := lab.GroupOf(shard.SlotName(x.slot), 3)
+		group := shard.GroupOf(shard.SlotName(x.slot), 3)
 		for next := group; next == group; { // where any other session would be opened next
 			last, err := n.OpenSession(x.ctx)
 			require.NoError(t, err)

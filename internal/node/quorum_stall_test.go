@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -39,7 +39,7 @@ func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	o, _, _ := alone(t)
 	host := &stalledHost{resumed: make(chan struct{})}
 	var checks atomic.Int32
-	*node.SeamsOf(o).Open = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
+	probe.Overrides(o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
 		host.Host, id, err = replica.Open(c, m, ev)
 		return stalledContacts{host, &checks}, id, err
 	}

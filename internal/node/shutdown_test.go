@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 const address = "replica:7000"
@@ -22,7 +22,7 @@ const address = "replica:7000"
 func alone(t *testing.T) (*quorumlock.Options, *lab.Network, *lab.Disk) {
 	o := &quorumlock.Options{Address: address, Peers: []string{address}, Dir: t.TempDir()}
 	network, disk, boot := lab.NewNetwork(1), lab.NewDisk(), time.Now().Add(-time.Hour)
-	lab.Install(o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: disk,
+	probe.Install(o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: disk,
 		Clock: func(time.Duration) time.Duration { return time.Since(boot) }})
 	return o, network, disk
 }
@@ -90,7 +90,7 @@ func TestStatusAndShutdownWhileTheRecordOfPeersHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, network, _ := alone(t)
 		host := &stalledHost{resumed: make(chan struct{})}
-		*node.SeamsOf(o).Open = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
+		probe.Overrides(o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
 			host.Host, id, err = replica.Open(c, m, ev)
 			return host, id, err
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -19,7 +19,7 @@ func TestOwnerForgetsAnAnsweredQuestion(t *testing.T) {
 		const name = quorumlock.FastPrefix + "a"
 		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
 		relay, owner := s.Bystander(name)
-		f := simtest.ForgeInSlot(s.T, s.Nodes[relay], owner, lab.SlotOf(name))
+		f := simtest.ForgeInSlot(s.T, s.Nodes[relay], owner, shard.SlotOf(name))
 		defer f.Close()
 		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
 		for range 2 {

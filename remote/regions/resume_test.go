@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -20,17 +21,12 @@ import (
 func TestResumeAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 30 * time.Second
-		install, boot := lab.Install, time.Now().Add(-time.Hour)
-		t.Cleanup(func() { lab.Install = install })
-		lab.Install = func(options any, h *lab.Hardware) { // leases count by the bubble's clock, and not by the kernel's
-			h.Clock = func(time.Duration) time.Duration { return time.Since(boot) }
-			install(options, h)
-		}
+		t.Cleanup(probe.UseBubbleClock())
 		replica := locktest.New(t, locktest.Config{Replicas: 1, Seed: 1}).Node(1)
 		secret := sha256.Sum256([]byte("an identity"))
 		connect := func(ctx context.Context) (*quorumlock.Node, error) { // remote.Connect without sockets
 			o := quorumlock.Options{SessionTTL: ttl}
-			lab.Install(&o, new(lab.Hardware))
+			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Show})
 			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
 				client, server := link.Pipe()
 				go link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server)

@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A slowHost delays reads and changes of the membership. One whose ctx ends first has no effect.
@@ -61,10 +61,10 @@ func TestSlowReplicaHeals(t *testing.T) {
 				slowed := false
 				open := func(address string) *quorumlock.Node {
 					o := quorumlock.Options{Address: address, Peers: peers, Dir: t.TempDir()}
-					lab.Install(&o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: lab.NewDisk(),
+					probe.Install(&o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: lab.NewDisk(),
 						Clock: func(time.Duration) time.Duration { return time.Since(boot) }})
 					if slowed {
-						*node.SeamsOf(&o).Open = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+						probe.Overrides(&o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 							host, id, err := replica.Open(c, m, ev)
 							return slowHost{host, slow.read, slow.change}, id, err
 						}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,31 +86,16 @@ func (c *Conn) Send(kind Kind, payload []byte) error {
 	if c.t.cfg.Faults == nil {
 		return c.write(kind, payload)
 	}
-	if c.t.cfg.Faults.hold(c.t.cfg.Self.Replica, c.replica, func() func() {
-		late := slices.Clone(payload)
-		return func() { _ = c.Send(kind, late) }
-	}) {
-		return nil
-	}
-	for _, delay := range c.t.cfg.Faults.judge(c.t.cfg.Self.Replica, c.replica) {
-		if delay == 0 {
-			if err := c.write(kind, payload); err != nil {
-				return err
-			}
-			continue
-		}
-		late := slices.Clone(payload)
-		time.AfterFunc(delay, func() { _ = c.write(kind, late) })
-	}
-	return nil
+	return c.t.cfg.Faults.Send(c.t.cfg.Self.Replica, c.replica, payload, func(p []byte) error { return c.write(kind, p) })
 }
 
 // SendAll writes one part of a stream of which all parts must arrive: what a
 // test takes from it ends the connection.
 func (c *Conn) SendAll(kind Kind, payload []byte) error {
-	f := c.t.cfg.Faults
-	if f != nil && (f.stopped(c.t.cfg.Self.Replica, c.replica) || len(f.judge(c.t.cfg.Self.Replica, c.replica)) == 0) {
-		return errCut
+	if f := c.t.cfg.Faults; f != nil {
+		if err := f.SendStream(c.t.cfg.Self.Replica, c.replica); err != nil {
+			return err
+		}
 	}
 	if !c.t.talks(c.replica, c.storage) {
 		return errSilenced

@@ -41,8 +41,8 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *Conn, err error) {
 	begun := time.Now()
 	defer func() { t.trouble.dialled(replica, begun, err) }()
-	if !t.cfg.Faults.dialable(t.cfg.Self.Replica, replica) {
-		return nil, errCut
+	if err := t.checkDial(replica); err != nil {
+		return nil, err
 	}
 	if addr == "" {
 		return nil, fmt.Errorf("peer: dial replica %d: unknown address", replica)

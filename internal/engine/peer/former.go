@@ -24,7 +24,7 @@ var errAsked = errors.New("peer: it asked which start runs here")
 // Versions before this one end the connection, or do not tell their former starts.
 func (t *Transport) undisturbed(h *hello) error {
 	addr := t.cfg.Book.former(h)
-	if addr == "" || !t.cfg.Faults.dialable(t.cfg.Self.Replica, h.Replica) {
+	if addr == "" || t.checkDial(h.Replica) != nil {
 		return nil
 	}
 	self := t.cfg.Self.Replica

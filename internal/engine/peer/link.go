@@ -144,7 +144,10 @@ func (l *Link) collect() bool {
 	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
 	wait := l.pause
 	if refusal := (*Refusal)(nil); errors.As(d.err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
-		wait = min(l.t.base(refusedPause), l.t.cfg.Faults.MeetTime(l.t.cfg.Self.Election)) // shorter only in tests
+		wait = l.t.base(refusedPause)
+		if f := l.t.cfg.Faults; f != nil {
+			wait = f.Shorten(wait)
+		}
 	}
 	l.next = d.ended.Add(wait)
 	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", d.err, "pause", wait)

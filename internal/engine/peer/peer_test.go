@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -38,7 +39,7 @@ type node struct {
 
 type setup struct {
 	listen string
-	faults *Faults
+	faults FaultInjector
 	id     Identity
 	book   *Book
 	gated  bool
@@ -608,7 +609,7 @@ func TestMeet(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	f := NewFaults(1)
+	f := lab.NewPeerFaults(1)
 	a := setup{id: Identity{Replica: 1}, faults: f}.start(t)
 	b := setup{id: Identity{Replica: 2}, faults: f}.start(t)
 	ab, err := a.dial(t, 2, b)
@@ -639,8 +640,8 @@ func TestFaults(t *testing.T) {
 	f.CutOneWay(1, 2)
 	check(0, 1)
 	_, err = b.dial(t, 1, a)
-	require.ErrorIs(t, err, errCut, "a connection takes both directions")
-	require.ErrorIs(t, ab.SendAll(kindTest, nil), errCut)
+	require.ErrorIs(t, err, lab.ErrCut, "a connection takes both directions")
+	require.ErrorIs(t, ab.SendAll(kindTest, nil), lab.ErrCut)
 	f.Heal()
 	f.Cut(2, 1)
 	check(0, 0)

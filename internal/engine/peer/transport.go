@@ -77,7 +77,7 @@ type Config struct {
 	Allowance func(waits int) time.Duration
 
 	Logger *slog.Logger
-	Faults *Faults
+	Faults FaultInjector // nil in production
 }
 
 // A Transport is one replica's end of all its connections. It answers greetings

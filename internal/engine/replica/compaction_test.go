@@ -178,9 +178,13 @@ func (c slowChunks) Write(b []byte) (int, error) {
 // newLaggingReplicas returns a cluster in which away is down. onChunk delays the parts of snapshots.
 func newLaggingReplicas(t *testing.T, onChunk func()) *replicas {
 	c := newSimulatedReplicas(t, 3, snapshotEvery(manyEntries))
-	c.options[1].Hardware.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := c.network.Dial(ctx, address)
-		return slowChunks{conn, onChunk}, err
+	for id := range c.options {
+		c.change(id, func(o *Config) {
+			o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := c.network.Dial(ctx, address)
+				return slowChunks{conn, onChunk}, err
+			}
+		})
 	}
 	c.openAll()
 	require.NoError(t, c.running[c.leader()].Transfer(t.Context(), 1))
@@ -273,11 +277,14 @@ func TestSimulatedPowerLossDuringASnapshot(t *testing.T) {
 func testSimulatedPowerLossDuringASnapshot(t *testing.T) {
 	c, disk := newSimulatedReplicas(t, 1, snapshotEvery(manyEntries)), lab.NewDisk()
 	var first *testReplica
-	hardware := c.options[1].Hardware
-	hardware.Disk, hardware.Closing = disk, func() {
-		disk.PowerOff()
-		first.snapshotNow(t)
-	}
+	power := new(lab.PowerSwitch)
+	c.change(1, func(o *Config) {
+		o.Disk, o.WrapFiles, o.OnClose = disk, power.Wrap, func() {
+			power.Off()
+			disk.PowerOff()
+			first.snapshotNow(t)
+		}
+	})
 	c.open(1)
 	first = c.running[1]
 	c.write(1, 0, 30)
@@ -286,7 +293,7 @@ func testSimulatedPowerLossDuringASnapshot(t *testing.T) {
 	require.Equal(t, 2, first.saves())
 
 	disk.PowerOn()
-	hardware.Closing = nil
+	c.change(1, func(o *Config) { o.OnClose = nil })
 	c.open(1)
 	require.Equal(t, want, c.converge(30))
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // A Config says which replica to run. It is complete and checked: its fields are those of
@@ -46,8 +45,7 @@ type Config struct {
 	Restore, Backup string
 	RestoreErr      error
 
-	Faults   *peer.Faults  // tests: what the network does to messages
-	Hardware *lab.Hardware // of package locktest; nil for the machine's own
+	Platform
 }
 
 func (c *Config) listen() (l net.Listener, err error) {
@@ -56,8 +54,8 @@ func (c *Config) listen() (l net.Listener, err error) {
 			c.OnListen(l)
 		}
 	}()
-	if c.Hardware != nil {
-		return c.Hardware.Listen(c.Listen)
+	if c.NetListen != nil {
+		return c.NetListen(c.Listen)
 	}
 	return net.Listen("tcp", c.Listen)
 }
@@ -66,9 +64,4 @@ func listenError(cfg Config, err error) error {
 	return fmt.Errorf("quorumlock: cannot listen at %q (Options.Listen, by default Address): %w", cfg.Listen, err)
 }
 
-func (c *Config) network() peer.Network {
-	if c.Hardware != nil {
-		return peer.Network{Dial: c.Hardware.Dial, Lookup: c.Hardware.Lookup}
-	}
-	return peer.Network{}
-}
+func (c *Config) network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -243,7 +243,7 @@ func childFewToReceive(args []string) error {
 // it lacks, takes it over once it has them, and goes on from there. Connections and the
 // engine compete for each descriptor, so it takes some rounds until the engine has lacked two.
 func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
-	c, network := newReplicas(t, 3, snapshotEvery(50)), peer.NewFaults(1)
+	c, network := newReplicas(t, 3, snapshotEvery(50)), lab.NewPeerFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}

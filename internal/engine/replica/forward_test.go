@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -48,7 +49,7 @@ func TestTagIsKnownAgain(t *testing.T) {
 func TestReplicaFollowerForwards(t *testing.T) { synctest.Test(t, testReplicaFollowerForwards) }
 
 func testReplicaFollowerForwards(t *testing.T) {
-	faults := peer.NewFaults(1)
+	faults := lab.NewPeerFaults(1)
 	c := newSimulatedReplicas(t, 3)
 	c.faults(faults)
 	c.openAll()

@@ -12,7 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // rounds notes what a gatherer has the engine do.
@@ -156,7 +156,7 @@ func TestGatherWaitsForCompany(t *testing.T) {
 func TestReplicaGathers(t *testing.T) { synctest.Test(t, testReplicaGathers) }
 
 func testReplicaGathers(t *testing.T) {
-	faults := peer.NewFaults(1)
+	faults := lab.NewPeerFaults(1)
 	c := newSimulatedReplicas(t, 3)
 	c.faults(faults)
 	c.openAll()

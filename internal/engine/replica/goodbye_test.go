@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // frames is a connection over which a running replica sends another one what it likes.
@@ -67,7 +68,7 @@ func testReplicaGoodbye(t *testing.T) {
 func TestReplicaGoodbyeAfterTrouble(t *testing.T) { synctest.Test(t, testReplicaGoodbyeAfterTrouble) }
 
 func testReplicaGoodbyeAfterTrouble(t *testing.T) {
-	c, network := newSimulatedReplicas(t, 3), peer.NewFaults(1)
+	c, network := newSimulatedReplicas(t, 3), lab.NewPeerFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}

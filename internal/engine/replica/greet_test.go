@@ -19,8 +19,7 @@ func slowDials(t *testing.T) (first *Replica, delay func(to uint64, by time.Dura
 		delays[o.Address] = new(atomic.Int64)
 	}
 	c.change(1, func(o *Config) {
-		hardware := *o.Hardware
-		hardware.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			select {
 			case <-time.After(time.Duration(delays[address].Load())):
 				return c.network.Dial(ctx, address)
@@ -28,7 +27,6 @@ func slowDials(t *testing.T) (first *Replica, delay func(to uint64, by time.Dura
 				return nil, ctx.Err()
 			}
 		}
-		o.Hardware = &hardware
 	})
 	c.openAll()
 	c.propose(1, "met by all")

@@ -7,13 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // Callers grow their timeout only if their ctx has ended, so the engine must not give up before that.
 func TestMembershipUsesItsWholeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := peer.NewFaults(1)
+		network := lab.NewPeerFaults(1)
 		c := newSimulatedReplicas(t, 3, func(o *Config) { o.Faults = network })
 		c.openAll()
 		c.propose(1, "met by all")

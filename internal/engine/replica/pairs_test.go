@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -48,9 +49,10 @@ func (c *replicas) pairAway(id uint64, storage [16]byte) {
 func (c *replicas) newcomer(addr string, without ...uint64) Config {
 	o := c.options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, c.t.TempDir()
-	o.Faults = peer.NewFaults(1)
+	faults := lab.NewPeerFaults(1)
+	o.Faults = faults
 	for _, id := range without {
-		o.Faults.Cut(5, id)
+		faults.Cut(5, id)
 	}
 	return o
 }

@@ -9,14 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestDivergentLogIsRepairedInOneStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const deposed, divergent = uint64(3), 100
-		c, faults := newSimulatedReplicas(t, 3), peer.NewFaults(1)
+		c, faults := newSimulatedReplicas(t, 3), lab.NewPeerFaults(1)
 		c.faults(faults)
 		c.change(deposed, func(o *Config) { o.Listen = testenv.FreeAddresses(t, 1)[0] })
 		tap := newTap(t, c.network, c.options[deposed].Address, c.options[deposed].Listen)

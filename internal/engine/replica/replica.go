@@ -53,7 +53,7 @@ type Replica struct {
 	host   *dragonboat.NodeHost
 	grown  chan struct{} // has a token when the log of a group is to be measured
 
-	atClose   func()        // tests: see lab.Hardware
+	atClose   func()        // see Platform.OnClose
 	closing   chan struct{} // closed when close begins
 	calls     sync.WaitGroup
 	following sync.WaitGroup // the goroutines that follow the membership
@@ -108,7 +108,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		events:    ev,
 		try:       cfg.ElectionTimeout,
 		tick:      tickOf(cfg.ElectionTimeout),
-		meetTime:  cfg.Faults.MeetTime(cfg.ElectionTimeout),
+		meetTime:  peer.MeetTime(cfg.ElectionTimeout),
 		dir:       dir,
 		closing:   make(chan struct{}),
 		grown:     make(chan struct{}, 1),
@@ -117,8 +117,9 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		bootstrap: newBootstrap(),
 		heard:     make(map[string]bool),
 	}
-	if cfg.Hardware != nil {
-		r.atClose = cfg.Hardware.Closing
+	r.atClose = cfg.OnClose
+	if cfg.Faults != nil {
+		r.meetTime = cfg.Faults.Shorten(r.meetTime)
 	}
 	r.forwarder, r.schedulingAllowance = newForwarder(), cfg.Allowance
 	r.repeater.r = r

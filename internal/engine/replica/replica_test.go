@@ -19,7 +19,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -555,12 +554,13 @@ func TestReplicaMinority(t *testing.T) { synctest.Test(t, testReplicaMinority) }
 
 func testReplicaMinority(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
-	c.faults(peer.NewFaults(1))
+	faults := lab.NewPeerFaults(1)
+	c.faults(faults)
 	c.openAll()
 	leader := c.leader()
 	c.propose(leader, "before")
 	n := len(c.converge(1))
-	c.options[1].Faults.Isolate(leader)
+	faults.Isolate(leader)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := c.running[leader].Propose(ctx, []byte("alone"))
@@ -570,7 +570,7 @@ func testReplicaMinority(t *testing.T) {
 	c.propose(other, "majority")
 	c.running[other].awaitLen(t, n+1)
 	require.Len(t, c.running[leader].snapshotOfList(), n)
-	c.options[1].Faults.Heal()
+	faults.Heal()
 	c.converge(n + 1)
 }
 
@@ -579,7 +579,7 @@ func TestReplicaChaos(t *testing.T) { synctest.Test(t, testReplicaChaos) }
 
 func testReplicaChaos(t *testing.T) {
 	c := newSimulatedReplicas(t, 5)
-	f := peer.NewFaults(testenv.Seed(t))
+	f := lab.NewPeerFaults(testenv.Seed(t))
 	c.faults(f)
 	c.openAll()
 	c.leader()
@@ -607,7 +607,7 @@ func testReplicaChaos(t *testing.T) {
 	}
 }
 
-func (c *replicas) faults(f *peer.Faults) {
+func (c *replicas) faults(f *lab.PeerFaults) {
 	for id, o := range c.options {
 		o.Faults = f
 		c.options[id] = o

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -27,7 +28,7 @@ func TestReplicaSetBack(t *testing.T) { synctest.Test(t, testReplicaSetBack) }
 
 func testReplicaSetBack(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
-	f := peer.NewFaults(1)
+	f := lab.NewPeerFaults(1)
 	c.faults(f)
 	c.openAll()
 	c.leader()

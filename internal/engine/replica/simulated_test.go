@@ -17,8 +17,9 @@ import (
 func newSimulatedReplicas(t *testing.T, n int, change ...func(*Config)) *replicas {
 	t.Helper()
 	network := lab.NewNetwork(testenv.Seed(t))
-	hardware := &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: vfs.Default}
-	c := prepareReplicas(t, n, append(change, func(o *Config) { o.Hardware = hardware })...)
+	c := prepareReplicas(t, n, append(change, func(o *Config) {
+		o.NetListen, o.Dial, o.Disk, o.SegmentSize = network.Listen, network.Dial, vfs.Default, 256<<10
+	})...)
 	c.network = network
 	return c
 }

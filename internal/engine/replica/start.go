@@ -173,8 +173,8 @@ func (r *Replica) startHost(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if r.atClose != nil {
-		files = &keptFiles{FS: files, closing: r.closing}
+	if cfg.WrapFiles != nil {
+		files = cfg.WrapFiles(files)
 	}
 	conf := config.NodeHostConfig{
 		DeploymentID:        deploymentID(cfg.Cluster),
@@ -231,22 +231,17 @@ func (r *Replica) files(cfg Config) (vfs.FS, raftlog.Factory, error) {
 
 // logDisk is the file system that holds the log.
 func logDisk(cfg Config) vfs.FS {
-	if cfg.Hardware != nil && cfg.Hardware.Disk != nil {
-		return cfg.Hardware.Disk
+	if cfg.Disk != nil {
+		return cfg.Disk
 	}
 	return logFS
 }
 
-// logStore is where the log is kept. Segments in a simulated memory are short, as each
-// sync copies the whole one. Elsewhere the log does without a descriptor that it cannot
-// get, and must not wait for one.
+// logStore returns the factory of the log store. The store does without a file descriptor that it cannot get, so its
+// file system must not wait for one.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	log := raftlog.Factory{FS: logDisk(cfg), Passes: &r.carrier.feeder.passes, Synced: r.synced,
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, Passes: &r.carrier.feeder.passes, Synced: r.synced,
 		Opened: func(s *raftlog.Store) { r.carrier.log = s }}
-	if cfg.Hardware != nil {
-		log.SegmentSize = 256 << 10
-	}
-	return log
 }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {

@@ -13,21 +13,21 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // starvedReplicas are three simulated replicas, all with the scheduling delay that the test sets.
 type starvedReplicas struct {
 	*replicas
-	net            *peer.Faults
+	net            *lab.PeerFaults
 	delay          atomic.Int64
 	lead, follower uint64
 }
 
 func inStarvedReplicas(t *testing.T, test func(t *testing.T, c *starvedReplicas)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &starvedReplicas{net: peer.NewFaults(1)}
+		c := &starvedReplicas{net: lab.NewPeerFaults(1)}
 		c.replicas = newSimulatedReplicas(t, 3, func(o *Config) {
 			o.Faults, o.Allowance = c.net, func(waits int) time.Duration { return time.Duration(waits) * time.Duration(c.delay.Load()) }
 		})
@@ -118,7 +118,7 @@ func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
 // A leader without a quorum steps down in its term, and is still heard when it asks for votes.
 func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := peer.NewFaults(1)
+		net := lab.NewPeerFaults(1)
 		c := newSimulatedReplicas(t, 5, func(o *Config) {
 			o.Faults, o.Allowance = net, func(waits int) time.Duration { return time.Duration(waits) * electionTimeout / 20 }
 		})

@@ -12,14 +12,15 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // welcomed is a cluster of four initial members of which some others are members without a
 // vote, over a network that can be cut.
-func welcomed(t *testing.T, others ...uint64) (*replicas, *peer.Faults) {
+func welcomed(t *testing.T, others ...uint64) (*replicas, *lab.PeerFaults) {
 	t.Helper()
-	c, network := newSimulatedReplicas(t, 4), peer.NewFaults(1)
+	c, network := newSimulatedReplicas(t, 4), lab.NewPeerFaults(1)
 	for id := range c.options {
 		c.change(id, func(o *Config) { o.Faults = network })
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -51,7 +51,7 @@ func TestHostInPlaceOfTheHostname(t *testing.T) {
 	testenv.Exclusive(t)
 	var last fencing.Token
 	o := quorumlock.Options{ReplicaID: 1, Address: testenv.FreeAddresses(t, 1)[0], Dir: t.TempDir(), Logger: testenv.Logger(t)}
-	lab.Tune(&o, 0, 40)
+	probe.Tune(&o, 0, 40)
 	o.Members = map[uint64]string{1: o.Address}
 	simtest.Brisk(&o)
 	simtest.Lasting(&o)

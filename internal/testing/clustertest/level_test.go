@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -23,7 +23,7 @@ func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
 		simtest.GoesOn(t, c.Nodes)
 	}
 	o := c.Options[5]
-	lab.Tune(&o, 2, 30)
+	probe.Tune(&o, 2, 30)
 	old, err := quorumlock.Open(o)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -54,7 +54,7 @@ func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
 
 // shortMeetTime cuts the wait for missing initial members, for a replica whose rivals cannot form a quorum.
 func shortMeetTime(o *quorumlock.Options) {
-	faults := peer.NewFaults(1)
+	faults := lab.NewPeerFaults(1)
 	faults.SetMeetTime(500 * time.Millisecond)
 	probe.SetFaults(o, faults)
 }

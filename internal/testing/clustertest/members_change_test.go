@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -271,7 +270,7 @@ func TestMembersAllReplaced(t *testing.T) {
 		c.OpenNodes(id)
 		fight(id)
 		leave[old]()
-		testenv.Eventually(t, "it holds nothing", func() bool { return lab.Look(c.Node(old)).Idle }) // or that would be free only within its TTL
+		testenv.Eventually(t, "it holds nothing", func() bool { return probe.Look(c.Node(old)).Idle }) // or that would be free only within its TTL
 		c.Remove(ctx, id, old)
 		c.AwaitFailure(old)
 		require.ErrorIs(t, probe.Err(c.Node(old)), quorumlock.ErrRemoved)

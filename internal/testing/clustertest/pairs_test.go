@@ -65,8 +65,8 @@ func twin(c *testcluster.Cluster, dir, addr string, without ...uint64) quorumloc
 }
 
 // twinFaults are those of a network in which replica 5 reaches all but some.
-func twinFaults(without ...uint64) *peer.Faults {
-	faults := peer.NewFaults(1)
+func twinFaults(without ...uint64) *lab.PeerFaults {
+	faults := lab.NewPeerFaults(1)
 	for _, id := range without {
 		faults.Cut(5, id)
 	}
@@ -295,7 +295,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	testenv.SkipSlow(t)
 	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk, func(o *quorumlock.Options) {
 		if o.ReplicaID == 3 {
-			lab.Tune(o, members.PairLevel-1, 0)
+			probe.Tune(o, members.PairLevel-1, 0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
@@ -310,7 +310,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
 	o3 := c.Options[3]
-	lab.Tune(&o3, wire.Version, 0)
+	probe.Tune(&o3, wire.Version, 0)
 	c.Options[3] = o3
 	c.CloseNodes(3)
 	c.OpenNodes(3)
@@ -322,7 +322,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	testenv.SkipSlow(t)
-	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { lab.Tune(o, members.PairLevel-1, 0) })
+	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.PairLevel-1, 0) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	c.CloseNodes(4)
@@ -352,7 +352,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		}
 		c.Faults.Resume(meets)
 		o := twin(c, t.TempDir(), addr, without...)
-		lab.Tune(&o, members.PairLevel-1, 0)
+		probe.Tune(&o, members.PairLevel-1, 0)
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
 		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == storageOf(n) })

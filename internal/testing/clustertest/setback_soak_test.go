@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -249,7 +249,7 @@ func (r *setBackRun) beside() {
 	r.CloseNodes(id)
 	o := r.Options[id]
 	o.Dir, o.Address, o.Members = testenv.CopyOf(r.T, o.Dir), testenv.FreeAddresses(r.T, 1)[0], nil
-	faults := peer.NewFaults(1)
+	faults := lab.NewPeerFaults(1)
 	faults.Cut(id, knows)
 	probe.SetFaults(&o, faults)
 	r.OpenNodes(id)

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -16,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
@@ -329,13 +329,18 @@ func TestTLSOptions(t *testing.T) {
 			o := valid()
 			o.Dir = filepath.Join(dir, "untouched")
 			o.TLS = putTLS(t, t.TempDir(), []string{"b"}, ca, ca)
-			require.NoError(t, node.SeamsOf(&o).Check())
+			unspoiled, accepted := o, errors.New("the options are accepted")
+			probe.SetOpener(&unspoiled, func(replica.Config, []raft.StateMachine, raft.Events) (raft.Host, raft.Identity, error) {
+				return nil, raft.Identity{}, accepted
+			})
+			_, err := quorumlock.Open(unspoiled)
+			require.ErrorIs(t, err, accepted)
 			if tt.spoil == nil {
 				o.Join, o.Members = true, nil
 			} else {
 				require.NoError(t, tt.spoil(o.TLS))
 			}
-			_, err := quorumlock.Open(o)
+			_, err = quorumlock.Open(o)
 			require.ErrorIs(t, err, quorumlock.ErrOptions)
 			require.ErrorContains(t, err, tt.want)
 			_, err = os.Stat(o.Dir)

@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"net"
 	"sync"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A Network joins replicas within the process. Connections are pipes; what the faults
 // take, they take from whole messages.
 type Network struct {
-	*peer.Faults
+	*PeerFaults
 
 	mu        sync.Mutex
 	listeners map[string]*listener
@@ -21,7 +19,7 @@ type Network struct {
 // NewNetwork returns one without faults. The seed fixes the dice of the faults, not
 // their order between goroutines.
 func NewNetwork(seed uint64) *Network {
-	return &Network{Faults: peer.NewFaults(seed), listeners: make(map[string]*listener)}
+	return &Network{PeerFaults: NewPeerFaults(seed), listeners: make(map[string]*listener)}
 }
 
 // Listen takes an address, which must be free.

@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"net"
 	"sync/atomic"
 	"time"
 
@@ -17,16 +16,8 @@ type SlowDisk struct {
 	extra atomic.Int64
 }
 
-// InstallSlowDisk has the replica that options describe keep its log on a SlowDisk, which is not slow yet. As Install.
-func InstallSlowDisk(options any) *SlowDisk {
-	d := &SlowDisk{FS: vfs.Default}
-	Install(options, &Hardware{
-		Listen: func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
-		Disk:   d,
-		Clock:  func(machine time.Duration) time.Duration { return machine },
-	})
-	return d
-}
+// NewSlowDisk returns a disk that is not slow yet.
+func NewSlowDisk() *SlowDisk { return &SlowDisk{FS: vfs.Default} }
 
 // Slow makes each later sync of a file take that much longer.
 func (d *SlowDisk) Slow(by time.Duration) { d.extra.Store(int64(by)) }

@@ -21,103 +21,6 @@ import (
 
 const module = "github.com/quorumlock/quorumlock"
 
-// mayImport says which packages of this module each package may import: the root is
-// ".", and a trailing "/..." stands for all that lie below. Imports point one way.
-var mayImport = map[string][]string{
-	"sessions":                         {},
-	"fencing":                          {},
-	"fencing/...":                      {"fencing", "fencing/..."}, // whoever checks tokens links no Raft
-	"queue":                            {"sessions", "fencing"},
-	"internal/state/wire":              {"queue", "sessions", "fencing"},
-	"internal/state/lockfsm":           {"internal/state/wire", "queue", "sessions", "fencing"},
-	"internal/testing/lockfsmtest":     {"internal/state/lockfsm", "internal/state/wire", "queue", "sessions", "fencing"},                                                                                                                                                                        // for tests only
-	"internal/testing/scenarios":       {},                                                                                                                                                                                                                                                       // tests only
-	"internal/testing/clustertest":     {},                                                                                                                                                                                                                                                       // tests only
-	"internal/testing/proctest":        {},                                                                                                                                                                                                                                                       // tests only
-	"internal/testing/simulation":      {},                                                                                                                                                                                                                                                       // tests only
-	"internal/testing/upgradetest":     {},                                                                                                                                                                                                                                                       // tests only
-	"internal/testing/upgradetest/...": {},                                                                                                                                                                                                                                                       // compiled into earlier releases too
-	"internal/testing/ports":           {},                                                                                                                                                                                                                                                       // for tests and examples only
-	"internal/testing/testenv":         {"internal/engine/raft", "internal/testing/ports"},                                                                                                                                                                                                       // for tests only
-	"internal/testing/testcluster":     {".", "internal/testing/lab", "internal/engine/peer", "internal/testing/probe", "internal/engine/raft", "internal/engine/replica", "internal/testing/simlog", "internal/testing/simtest", "internal/testing/testenv", "internal/state/wire", "locktest"}, // for tests only
-	"internal/engine/peer":             {"internal/pkg/hostport", "internal/engine/raft", "internal/typed"},
-	"internal/engine/raftlog":          {},
-	"internal/engine/raft":             {},
-	"internal/engine/replica":          {"internal/pkg/hostport", "internal/pkg/errs", "internal/testing/lab", "internal/pkg/logqueue", "internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog"},
-	"internal/pkg/logqueue":            {},
-	"internal/boottime":                {},
-	"internal/holdctx":                 {"internal/pkg/errs"},
-	"internal/typed":                   {},
-	"internal/pkg/hostport":            {},
-	"internal/pkg/topk":                {},
-	"internal/pkg/minversions":         {},
-	"internal/testing/lint":            {},
-	"internal/testing/apicheck":        {},
-	"internal/testing/harm":            {}, // for tests and examples/torture only
-	"internal/testing/redistest":       {}, // for tests only
-	"internal/testing/testca":          {}, // for tests only
-	"internal/testing/nettest":         {},
-	"internal/testing/simnet":          {},                                                                // for tests only
-	"internal/testing/soak":            {},                                                                // runs the test binary, and imports nothing of it
-	"internal/testing/lab":             {"internal/engine/peer", "internal/engine/raft", "internal/link"}, // the hardware and the engines of tests
-	"internal/link":                    {"internal/engine/raft", "fencing"},
-	"internal/session/admission":       {"internal/pkg/errs", "internal/pkg/proc"},
-	"internal/protocol/mux":            {"internal/protocol"},
-	"internal/engine/memlog":           {"internal/engine/raft", "internal/link"},
-	"internal/testing/simlog":          {"internal/engine/raft", "internal/testing/testenv", "internal/state/lockfsm", "internal/state/wire"},                                                                                                                                                                                                                                                                                // for tests only
-	"internal/testing/simtest":         {".", "fencing", "internal/fast", "internal/session", "internal/testing/lab", "internal/pkg/limits", "internal/link", "internal/state/lockfsm", "internal/testing/probe", "internal/protocol", "internal/engine/raft", "internal/engine/replica", "internal/server", "internal/pkg/shard", "internal/testing/simlog", "internal/testing/testenv", "internal/state/wire", "sessions"}, // for tests only
-	".":                                {"internal/pkg/hostport", "fencing", "internal/cluster/backup", "internal/boottime", "internal/pkg/check", "internal/pkg/errs", "internal/session", "internal/testing/lab", "internal/pkg/limits", "internal/link", "internal/pkg/logqueue", "internal/node", "internal/engine/peer", "internal/pkg/proc", "internal/protocol", "internal/session/quota", "internal/engine/raft", "internal/engine/replica", "internal/pkg/shard", "internal/state/wire", "locktype", "queue", "sessions"},
-	"election":                         {".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"}, // what any user has, contexts as those of holds, the loss of the quorum, and a log that never blocks
-	"app":                              {"internal/pkg/hostport", ".", "fencing", "internal/typed"},                                // only what any user has
-	"locktest":                         {".", "internal/testing/lab", "internal/link", "sessions", "fencing"},
-	"dashboard":                        {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
-	"dashboard/api":                    {}, // what the pages say as JSON: for programs that link no Raft
-	"dashboard/...":                    {}, // a browser, which looks from outside
-	"examples/...":                     {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/testing/ports"},
-	"examples/torture":                 {".", "remote", "fencing", "fencing/...", "internal/testing/harm", "examples/internal/...", "internal/testing/ports"},
-	"bench":                            {".", "remote", "fencing", "internal/testing/lab", "internal/testing/ports"},
-	"adapters/...":                     {".", "fencing", "adapters/internal/...", "internal/testing/ports"},
-	"adapters/redistier":               {".", "fencing", "internal/boottime", "internal/holdctx"}, // its own locks, and a holder's clock as ours
-	"metrics":                          {"."},                                                     // only what any user has
-	"metrics/...":                      {".", "metrics", "locktest", "fencing"},
-	"cmd/...":                          {"internal/pkg/hostport", ".", "dashboard/api", "internal/typed"},
-	"tracing":                          {"."}, // only what any user has
-	"remote":                           {".", "internal/link", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/typed"},
-	"remote/...":                       {"remote/..."},             // generated, and tests on a client of what is made for replicas
-	"remote/regions":                   {".", "remote", "fencing"}, // only what any user has
-
-	// Empty packages at paths that the tests of released modules import.
-	"internal/lab":         {},
-	"internal/ports":       {},
-	"internal/redistest":   {},
-	"internal/simtest":     {},
-	"internal/testca":      {},
-	"internal/testcluster": {},
-	"internal/testenv":     {},
-
-	// The roles of a node and what they share, from the bottom up.
-	"locktype":                 {"fencing", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard", "internal/state/wire", "queue", "sessions"},
-	"internal/pkg/limits":      {"internal/state/wire"},
-	"internal/pkg/errs":        {"internal/engine/raft", "sessions"},
-	"internal/pkg/shard":       {"internal/state/lockfsm"},
-	"internal/pkg/check":       {"internal/pkg/limits", "internal/pkg/shard", "internal/state/wire", "locktype"},
-	"internal/pkg/histogram":   {"locktype"},
-	"internal/pkg/proc":        {"internal/pkg/logqueue"},
-	"internal/state/machine":   {"fencing", "internal/pkg/errs", "internal/pkg/histogram", "internal/link", "internal/state/lockfsm", "internal/pkg/proc", "internal/engine/raft", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/protocol":        {"fencing", "internal/pkg/errs", "internal/link", "internal/state/lockfsm", "internal/pkg/shard", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/session/quota":   {"internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard", "internal/state/wire", "locktype", "sessions"},
-	"internal/cluster/health":  {"internal/engine/peer", "internal/pkg/proc", "locktype"},
-	"internal/session":         {"fencing", "internal/session/admission", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/histogram", "internal/holdctx", "internal/pkg/limits", "internal/state/lockfsm", "internal/state/machine", "internal/pkg/proc", "internal/protocol", "internal/session/quota", "internal/pkg/shard", "internal/pkg/topk", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/cluster/local":   {"fencing", "internal/pkg/check", "internal/pkg/errs", "internal/session", "internal/pkg/limits", "internal/state/lockfsm", "internal/state/machine", "internal/pkg/proc", "internal/protocol", "internal/engine/raft", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/cluster/members": {"internal/pkg/hostport", "internal/pkg/check", "internal/pkg/errs", "internal/cluster/health", "internal/pkg/limits", "internal/cluster/local", "internal/state/lockfsm", "internal/engine/peer", "internal/pkg/proc", "internal/protocol", "internal/engine/raft", "internal/engine/replica", "internal/state/wire", "locktype", "sessions"},
-	"internal/cluster/backup":  {"fencing", "internal/pkg/errs", "internal/session", "internal/pkg/limits", "internal/cluster/local", "internal/state/lockfsm", "internal/state/machine", "internal/engine/peer", "internal/engine/raft", "internal/engine/replica", "internal/pkg/shard", "internal/state/wire", "locktype", "queue"},
-	"internal/client":          {"internal/pkg/check", "internal/pkg/errs", "internal/cluster/health", "internal/session", "internal/pkg/limits", "internal/link", "internal/state/lockfsm", "internal/state/machine", "internal/protocol/mux", "internal/pkg/proc", "internal/protocol", "internal/session/quota", "internal/pkg/shard", "internal/state/wire", "locktype", "sessions"},
-	"internal/server":          {"fencing", "internal/pkg/check", "internal/pkg/errs", "internal/session", "internal/pkg/limits", "internal/link", "internal/cluster/local", "internal/state/lockfsm", "internal/state/machine", "internal/engine/memlog", "internal/protocol/mux", "internal/pkg/proc", "internal/protocol", "internal/session/quota", "internal/pkg/shard", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/fast":            {"fencing", "internal/pkg/check", "internal/client", "internal/pkg/errs", "internal/session", "internal/pkg/limits", "internal/link", "internal/cluster/local", "internal/state/lockfsm", "internal/state/machine", "internal/cluster/members", "internal/engine/memlog", "internal/protocol/mux", "internal/pkg/proc", "internal/protocol", "internal/engine/raft", "internal/server", "internal/pkg/shard", "internal/pkg/topk", "internal/state/wire", "locktype", "sessions"},
-	"internal/node":            {"fencing", "internal/cluster/backup", "internal/pkg/check", "internal/client", "internal/pkg/errs", "internal/fast", "internal/holdctx", "internal/session", "internal/testing/lab", "internal/pkg/limits", "internal/link", "internal/cluster/local", "internal/state/lockfsm", "internal/cluster/members", "internal/engine/peer", "internal/pkg/proc", "internal/protocol", "internal/session/quota", "internal/engine/raft", "internal/engine/replica", "internal/server", "internal/pkg/shard", "internal/state/wire", "locktype", "queue", "sessions"},
-	"internal/testing/probe":   {".", "internal/session", "internal/state/lockfsm", "internal/node", "internal/engine/peer", "internal/engine/raft", "sessions"}, // for tests only
-}
-
 // mayLink says what else, beside the standard library, a package may import. What
 // is not named here may import what go.mod has.
 var mayLink = map[string][]string{
@@ -231,17 +134,17 @@ func coveredBy(keys []string, dir string) bool {
 type rule func(*file) []string
 
 var rules = map[string]rule{
-	"imports point one way": oneWay,
-	"leaves link little":    linksLittle,
-	"fencing knows no Raft": fencingApart,
-	"one place for Raft":    raftInReplica,
-	"the core is told":      coreIsTold,
-	"one door to the rules": oneDoor,
-	"small":                 small,
-	"packages are named":    named,
-	"wait for the event":    noSleep,
-	"testify is for tests":  noTestLibraries,
-	"a library is silent":   noExit,
+	"imports point one way":  oneWay,
+	"leaves link little":     linksLittle,
+	"fencing knows no Raft":  fencingApart,
+	"one place for Raft":     raftInReplica,
+	"the core is told":       coreIsTold,
+	"one door to the rules":  oneDoor,
+	"small":                  small,
+	"packages are named":     named,
+	"wait for the event":     noSleep,
+	"test code is for tests": noTestLibraries,
+	"a library is silent":    noExit,
 }
 
 func oneWay(f *file) (wrong []string) {
@@ -349,7 +252,7 @@ func coreIsTold(f *file) (wrong []string) {
 
 // oneDoor goes for the root and the roles: package machine has the rules, and shows all others a View.
 func oneDoor(f *file) (wrong []string) {
-	if f.test || f.dir != "." && !slices.Contains(mayImport[f.dir], "internal/state/machine") {
+	if f.test || f.dir != "." && !slices.Contains(mayImport[f.dir], "internal/state/...") {
 		return nil
 	}
 	ast.Inspect(f.File, func(n ast.Node) bool {
@@ -414,15 +317,20 @@ func noSleep(f *file) (wrong []string) {
 // not a test's tool there. No library may link it.
 const historyJudge = "examples/torture"
 
-// forTests are packages that only tests import.
-var forTests = []string{"locktest", "internal/testing/testcluster", "internal/testing/redistest", "internal/testing/testenv", "internal/testing/simlog", "internal/testing/simnet", "internal/testing/simtest", "internal/testing/lockfsmtest"}
+// forTests are the packages that only tests, benchmarks and examples import.
+var forTests = []string{"locktest", "internal/testing/...", "adapters/internal/five"}
 
-// noTestLibraries: what only tests need must not reach the binaries of users.
+// noTestLibraries keeps test code out of the binaries of users.
 func noTestLibraries(f *file) (wrong []string) {
-	if f.test || slices.Contains(forTests, f.dir) {
+	if f.test || coveredBy(forTests, f.dir) {
 		return nil
 	}
-	_, other := f.imports()
+	own, other := f.imports()
+	for _, p := range own {
+		if coveredBy(forTests, p) && !strings.HasPrefix(f.dir, "examples/") && f.dir != "bench" {
+			wrong = append(wrong, fmt.Sprintf("%s: imports %s", f.path, p))
+		}
+	}
 	for _, p := range other {
 		if p == "testing" || strings.HasPrefix(p, "github.com/stretchr/") || strings.HasPrefix(p, "go.uber.org/goleak") ||
 			strings.HasPrefix(p, "github.com/anishathalye/") && f.dir != historyJudge {
@@ -581,11 +489,13 @@ func TestRulesBite(t *testing.T) {
 		{"wait for the event", "x_test.go", `package p; import ("time"; "testing/synctest"); func f() { synctest.Wait(); time.Sleep(1) }`, false},
 		{"wait for the event", "x.go", `package p; import "time"; func f() { time.Sleep(1) }`, true},
 		{"wait for the event", "examples/x/x.go", `package p; import "time"; func f() { time.Sleep(1) }`, false},
-		{"testify is for tests", "x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
-		{"testify is for tests", "examples/x/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, true},
-		{"testify is for tests", "examples/torture/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, false},
-		{"testify is for tests", "examples/torture/x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
-		{"testify is for tests", "x_test.go", `package p; import _ "github.com/stretchr/testify/require"`, false},
+		{"test code is for tests", "x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
+		{"test code is for tests", "examples/x/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, true},
+		{"test code is for tests", "examples/torture/x.go", `package p; import _ "github.com/anishathalye/porcupine"`, false},
+		{"test code is for tests", "examples/torture/x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},
+		{"test code is for tests", "x.go", `package p; import _ "` + module + `/internal/testing/lab"`, true},
+		{"test code is for tests", "locktest/x.go", `package p; import _ "` + module + `/internal/testing/lab"`, false},
+		{"test code is for tests", "x_test.go", `package p; import _ "github.com/stretchr/testify/require"`, false},
 		{"a library is silent", "x.go", `package p; import "os"; func f() { os.Exit(1) }`, true},
 		{"a library is silent", "x.go", `package p; import "fmt"; func f() { fmt.Println(1) }`, true},
 		{"a library is silent", "examples/x/x.go", `package p; import "fmt"; func f() { fmt.Println(1) }`, false},

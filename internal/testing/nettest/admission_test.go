@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -21,7 +21,7 @@ func nothing(context.Context, fencing.Token) error { return nil }
 func (c *cluster) ownerOf(name string) (owner *replica, others []*replica) {
 	first := c.replicas[0]
 	require.NoError(c.t, first.Do(first.within(time.Minute), name, nothing))
-	id := simtest.SlotOwner(first.Node, lab.SlotOf(name))
+	id := simtest.SlotOwner(first.Node, shard.SlotOf(name))
 	c.each(func(r *replica) {
 		if r.Status().ReplicaID == id {
 			owner = r

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -48,7 +48,7 @@ func TestRelayedWaitLapsesWhenTheRelayCrashes(t *testing.T) {
 		c.each(func(r *replica) { r.options.ElectionTimeout = timeout })
 		leader, followers := c.up().roles()
 		leader.hold(name)
-		owner := simtest.SlotOwner(leader.Node, lab.SlotOf(name))
+		owner := simtest.SlotOwner(leader.Node, shard.SlotOf(name))
 		relay := followers[slices.IndexFunc(followers, func(r *replica) bool { return r.Status().ReplicaID != owner })]
 		waiters := func() int {
 			info, err := leader.Describe(leader.within(election), name)

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 )
 
@@ -40,7 +40,7 @@ func newNarrowCluster(t *testing.T) (c *cluster, holds []*quorumlock.Hold) {
 
 func nameIn(prefix string, group int) string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint(prefix, "/", i); lab.GroupOf(name, narrowGroups) == group {
+		if name := fmt.Sprint(prefix, "/", i); shard.GroupOf(name, narrowGroups) == group {
 			return name
 		}
 	}

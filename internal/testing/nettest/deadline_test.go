@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	elect "github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -153,7 +153,7 @@ func TestEveryCallReturnsByItsContext(t *testing.T) {
 }
 
 func callFrozenPeer(t *testing.T, p frozenPeer, final string) {
-	fastNames := namesInSlot(lab.SlotOf(frozenSlot))
+	fastNames := namesInSlot(shard.SlotOf(frozenSlot))
 	var calls []func()
 	for _, row := range slices.Sorted(maps.Keys(contextCalls(nil, "", 0))) {
 		if !slices.Contains(finalCalls, row) {
@@ -183,7 +183,7 @@ func namesInSlot(slot int) (next func() string) {
 	i := 0
 	return func() string {
 		for {
-			if i++; lab.SlotOf(fmt.Sprint("fast/", i)) == slot {
+			if i++; shard.SlotOf(fmt.Sprint("fast/", i)) == slot {
 				return fmt.Sprint("fast/", i)
 			}
 		}
@@ -193,7 +193,7 @@ func namesInSlot(slot int) (next func() string) {
 // longName returns a name of the greatest length, in the same tier and slot.
 func longName(name string) string {
 	for i := 0; ; i++ {
-		if long := fmt.Sprintf("%s%0*d", name, quorumlock.MaxNameLen-len(name), i); lab.SlotOf(long) == lab.SlotOf(name) {
+		if long := fmt.Sprintf("%s%0*d", name, quorumlock.MaxNameLen-len(name), i); shard.SlotOf(long) == shard.SlotOf(name) {
 			return long
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
@@ -71,7 +70,7 @@ func TestDeadNonVotersDelayNoSnapshot(t *testing.T) {
 		c := newCluster(t, newNetwork(), "production", 3).byMembers()
 		c.each(func(r *replica) {
 			r.options.Groups = groups
-			lab.Tune(&r.options, 0, 20)
+			probe.Tune(&r.options, 0, 20)
 		})
 		leader, followers := c.up().roles()
 		ctx, laggard := leader.within(time.Minute), followers[0]

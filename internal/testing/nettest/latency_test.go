@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // slowDown lengthens the round trip in steps too small to be taken for silence, so the connections stay open.
@@ -96,7 +97,7 @@ func TestFastGroupDoesNotCutReadsOfDistantOne(t *testing.T) {
 		require.NoError(t, near.Admin().TransferLeadership(near.within(10*election), near.Status().ReplicaID, 1))
 		distant.slowDown(8 * election / 10)
 		nameIn := func(group int) (name string) {
-			for name = "a"; lab.GroupOf(name, groups) != group; {
+			for name = "a"; shard.GroupOf(name, groups) != group; {
 				name += "a"
 			}
 			return name
@@ -169,7 +170,7 @@ func TestLeadersThatDoNotLastAreNoQuorum(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, newNetwork(), "production", 3)
 				r, other := c.replicas[0], c.replicas[1]
-				lab.InstallSchedulingDelay(&r.options, func() time.Duration { return delay })
+				probe.InstallSchedulingDelay(&r.options, func() time.Duration { return delay })
 				c.up()
 				c.replicas[2].stop()
 				other.host.SetRoundTrip(election / 10)

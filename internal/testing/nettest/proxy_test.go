@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -64,7 +64,7 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 				c := newProxiedCluster(t)
 				c.each(func(r *replica) {
 					r.options.Groups = groups
-					lab.Tune(&r.options, 0, 20)
+					probe.Tune(&r.options, 0, 20)
 				})
 				leader, followers := c.up().roles()
 				laggard := followers[0]
@@ -72,7 +72,7 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 				leader.fill(state)
 				// A restart drops the log behind the snapshots. With the default interval no newer one replaces them.
 				c.each((*replica).stop)
-				c.each(func(r *replica) { lab.Tune(&r.options, 0, 0) })
+				c.each(func(r *replica) { probe.Tune(&r.options, 0, 0) })
 				leader.start()
 				followers[1].start()
 				leader.requireLocks(10 * election)
@@ -98,7 +98,7 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.each(func(r *replica) { lab.Tune(&r.options, 0, 20) })
+		c.each(func(r *replica) { probe.Tune(&r.options, 0, 20) })
 		leader, followers := c.up().roles()
 		laggard := followers[0]
 		heals := []func(){c.net.Partition(laggard.host, leader.host), c.net.Partition(laggard.host, followers[1].host)}

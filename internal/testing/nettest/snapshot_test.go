@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
@@ -20,7 +20,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		c := newProxiedCluster(t)
 		c.each(func(r *replica) {
 			r.options.Groups = 2
-			lab.Tune(&r.options, 0, 20)
+			probe.Tune(&r.options, 0, 20)
 		})
 		leader, followers := c.up().roles()
 		laggard, sender := followers[0], followers[1]
@@ -30,7 +30,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 			require.NoError(t, probe.Engine(leader.Node, 1).Transfer(leader.within(5*election), id))
 		}
 		for i, held := 0, 0; held < 300; i++ {
-			if name := fmt.Sprintf("%0500d", i); lab.GroupOf(name, 2) == 1 {
+			if name := fmt.Sprintf("%0500d", i); shard.GroupOf(name, 2) == 1 {
 				_, err := sender.Acquire(sender.within(5*election), name)
 				require.NoError(t, err)
 				held++
@@ -38,7 +38,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 			}
 		}
 		for i := 1000; i < 6000; i++ {
-			if name := fmt.Sprintf("%0500d", i); lab.GroupOf(name, 2) == 1 {
+			if name := fmt.Sprintf("%0500d", i); shard.GroupOf(name, 2) == 1 {
 				_, err := sender.Acquire(sender.within(5*election), name)
 				require.NoError(t, err)
 			}
@@ -64,7 +64,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 func TestFollowerCatchesUpIfItsAnswersToASnapshotAreLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newProxiedCluster(t)
-		c.each(func(r *replica) { lab.Tune(&r.options, 0, 200) })
+		c.each(func(r *replica) { probe.Tune(&r.options, 0, 200) })
 		leader, followers := c.up().roles()
 		laggard := followers[0]
 		laggard.stop()

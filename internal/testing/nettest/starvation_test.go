@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
@@ -20,7 +19,7 @@ func TestFollowerReadsThroughAStarvedLeader(t *testing.T) {
 			delay := new(atomic.Int64)
 			delays[r] = delay
 			r.host.SetRoundTrip(election / 20)
-			lab.InstallSchedulingDelay(&r.options, func() time.Duration { return time.Duration(delay.Load()) })
+			probe.InstallSchedulingDelay(&r.options, func() time.Duration { return time.Duration(delay.Load()) })
 		})
 		leader, followers := c.up().roles()
 		c.each(func(r *replica) { delays[r].Store(int64(30 * time.Millisecond)) })

@@ -7,13 +7,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 func starvedCluster(t *testing.T) *cluster {
 	c := newCluster(t, newNetwork(), "production", 3).byMembers()
 	c.each(func(r *replica) {
-		lab.InstallSchedulingDelay(&r.options, func() time.Duration { return 300 * time.Millisecond })
+		probe.InstallSchedulingDelay(&r.options, func() time.Duration { return 300 * time.Millisecond })
 	})
 	return c
 }

@@ -1,11 +1,11 @@
-// Package probe shows tests, and the harnesses that they run in, what the API hides. Only tests import it.
+// Package probe shows tests, and the harnesses that they run in, what the API hides. Only tests and package locktest import it.
 package probe
 
 import (
+	"context"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -49,29 +49,35 @@ func Options(n *quorumlock.Node) Settings {
 	return Settings{len(p.Holder.Groups()), c.ElectionTimeout, p.Dir, c.Owner, c.MaxLevel, c.Trust}
 }
 
-// Trust is the clock by which a node with these options judges its leases.
-func Trust(o quorumlock.Options) func() time.Duration { return *node.SeamsOf(&o).Trust }
-
-// SetTrust sets that clock.
-func SetTrust(o *quorumlock.Options, trust func() time.Duration) { *node.SeamsOf(o).Trust = trust }
-
-// SetFaults sets what the network does to a replica's messages.
-func SetFaults(o *quorumlock.Options, faults *peer.Faults) { *node.SeamsOf(o).Faults = faults }
-
-// SkipGrace has a cluster that is founded from Peers grant locks at once, for a test in which no former one has holders.
-func SkipGrace(o *quorumlock.Options) { *node.SeamsOf(o).Grace = time.Nanosecond }
-
-// SetOpener has Open start a replica's engines with open instead of Raft.
-func SetOpener(o *quorumlock.Options, open node.Opener) { *node.SeamsOf(o).Open = open }
-
-// OpenAs opens a node with Peers and an opener, as if its directory had this id.
-func OpenAs(o quorumlock.Options, id uint64) (*quorumlock.Node, error) {
-	n, err := node.SeamsOf(&o).OpenAs(id)
-	return (*quorumlock.Node)(n), err
+// Insides are a node's internal state, for comparing replicas and finding leaks.
+type Insides struct {
+	Idle   bool // no request of its callers is in flight
+	Groups []State
 }
 
-// Level is the highest feature level that options ask for, or 0 for that of this version.
-func Level(o quorumlock.Options) byte { return *node.SeamsOf(&o).Level }
+// State is the state of a group as a node has applied it.
+type State struct {
+	Applied uint64 // index of the last entry
+	Bytes   string // a snapshot
+}
+
+// Look returns the insides of a node.
+func Look(n *quorumlock.Node) Insides {
+	m := Parts(n).Holder
+	in := Insides{Idle: m.Idle()}
+	for _, g := range m.Groups() {
+		g.Machine.View(func(state lockfsm.View) {
+			applied, _ := g.Machine.ProgressLocked()
+			in.Groups = append(in.Groups, State{Applied: applied, Bytes: string(state.Bytes())})
+		})
+	}
+	return in
+}
+
+// MoveSlots makes a replica try to hand all its slots of the fast tier to another one.
+func MoveSlots(ctx context.Context, n *quorumlock.Node, to uint64) {
+	Parts(n).Owner.HandOverAll(ctx, to)
+}
 
 // Miscounted tells in which quota more or less is counted than there is: the claims of
 // all sessions of the node, those that the cluster has still to end too.

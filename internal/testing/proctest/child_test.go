@@ -21,7 +21,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -106,7 +105,7 @@ func playRole(text string) int {
 		options.Logger = trapLogger(r)
 		probe.SkipGrace(&options)
 	}
-	lab.Tune(&options, r.Level, r.Snapshots)
+	probe.Tune(&options, r.Level, r.Snapshots)
 	n, err := quorumlock.Open(options)
 	if err != nil {
 		c.say(answer{Err: err.Error()})

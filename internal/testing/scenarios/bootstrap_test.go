@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -148,7 +148,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 		for id := uint64(1); id <= 3; id++ {
 			o := s.Options(id)
 			if id == 1 {
-				lab.Tune(&o, local.OriginLevel-1, 0)
+				probe.Tune(&o, local.OriginLevel-1, 0)
 			}
 			nodes[id] = s.Open(t, o)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -175,7 +175,7 @@ func TestWallClocksDoNotMatter(t *testing.T) {
 		c := simlog.NewClock(1000)
 		c.SetWall(time.Duration(o.ReplicaID) * 5 * time.Hour)
 		clocks[o.ReplicaID] = c
-		lab.InstallClock(o, c, c.Trust)
+		probe.InstallClock(o, c, c.Trust)
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)

@@ -16,9 +16,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -194,7 +195,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 	for name, ill := range illnesses {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
-				order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+				order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 				a, b := order[3], order[4]
 				var holds []*quorumlock.Hold
 				for range 8 {
@@ -262,7 +263,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 			for seed := range uint64(20) {
 				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					o := quorumlock.Options{}
-					lab.Seed(&o, seed)
+					probe.Seed(&o, seed)
 					c, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 					require.NoError(t, err)
 					defer c.Close()
@@ -286,7 +287,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		simtest.AwaitFeatureLevel(t, nodes, fast.FastLevel)
-		slot := lab.SlotOf("fast/job")
+		slot := shard.SlotOf("fast/job")
 		order := simtest.SlotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })
 		var err error

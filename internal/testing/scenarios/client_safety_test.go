@@ -18,7 +18,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -48,7 +47,7 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 
 // A group grants a client no name that is granted elsewhere, and no slot.
 func TestClientsKeepToTheirGroup(t *testing.T) {
-	for name, group := range map[string]int{"job": 1 - lab.GroupOf("job", 2), "fast/job": lab.GroupOf("fast/job", 2), shard.SlotName(0): lab.GroupOf(shard.SlotName(0), 2)} {
+	for name, group := range map[string]int{"job": 1 - shard.GroupOf("job", 2), "fast/job": shard.GroupOf("fast/job", 2), shard.SlotName(0): shard.GroupOf(shard.SlotName(0), 2)} {
 		t.Run(name, func(t *testing.T) {
 			simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 				if name != shard.SlotName(0) {
@@ -99,7 +98,7 @@ func TestHostedSessionIsOneInASlot(t *testing.T) {
 func TestSessionInASlotNeedsARenewal(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var cut atomic.Bool
-		o, slot := quorumlock.Options{SessionTTL: 20 * time.Minute}, lab.SlotOf("fast/job")
+		o, slot := quorumlock.Options{SessionTTL: 20 * time.Minute}, shard.SlotOf("fast/job")
 		_, err := l.Nodes[1].Acquire(simtest.Soon(t), "fast/job") // so the slot stays
 		require.NoError(t, err)
 		synctest.Wait()

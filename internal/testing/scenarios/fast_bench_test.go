@@ -7,7 +7,7 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -15,7 +15,7 @@ import (
 func BenchmarkFast(b *testing.B) {
 	s := simtest.NewLog(1, 1)
 	o := s.Options(1)
-	lab.InstallClock(&o, clock.New(), boottime.Now)
+	probe.InstallClock(&o, clock.New(), boottime.Now)
 	n := s.Open(b, o)
 	defer n.Close()
 	ctx := context.Background()

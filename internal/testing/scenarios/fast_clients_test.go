@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -75,7 +74,7 @@ func TestFastHoldsOutliveLinks(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
+		owner := simtest.SlotOwner(l.Nodes[1], shard.SlotOf("fast/job"))
 		for id := range l.Nodes {
 			if id == owner {
 				continue
@@ -103,7 +102,7 @@ func TestFastOwnerOfAClientIsCutOff(t *testing.T) {
 		h, err := c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/job"))
+		owner := simtest.SlotOwner(l.Nodes[1], shard.SlotOf("fast/job"))
 		l.Cut(owner)
 		simtest.Elapse(time.Second)
 		require.NoError(t, h.Validate(ctx))
@@ -128,7 +127,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			}
 			return h.Err().Error()
 		}
-		owner := simtest.SlotOrder(l.Nodes[1], lab.SlotOf("fast/a"))[0]
+		owner := simtest.SlotOrder(l.Nodes[1], shard.SlotOf("fast/a"))[0]
 		other := owner%5 + 1
 		l.Cut(other)
 		var holds []*quorumlock.Hold
@@ -138,7 +137,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			holds = append(holds, h)
 		}
 		synctest.Wait() // the log has come to all
-		require.Equal(t, owner, simtest.SlotOwner(l.Nodes[other], lab.SlotOf("fast/a")))
+		require.Equal(t, owner, simtest.SlotOwner(l.Nodes[other], shard.SlotOf("fast/a")))
 		s.Cut(owner)
 		require.Contains(t, lost(holds[0]), "the replica that granted it was lost")
 		require.Contains(t, lost(holds[1]), "the replica that granted it was lost")
@@ -295,9 +294,9 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		long, _, err := at(1).Open(ctx, "long", 20*time.Second)
 		require.NoError(t, err)
 		synctest.Wait()
-		owner := simtest.SlotOwner(l.Nodes[1], lab.SlotOf("fast/long"))
+		owner := simtest.SlotOwner(l.Nodes[1], shard.SlotOf("fast/long"))
 		if owner == 0 {
-			owner = simtest.SlotOrder(l.Nodes[1], lab.SlotOf("fast/long"))[0]
+			owner = simtest.SlotOrder(l.Nodes[1], shard.SlotOf("fast/long"))[0]
 		}
 		asked := time.Now()
 		g, err = at(owner).Acquire(ctx, long, "fast/long", 0, simtest.Plain)
@@ -316,10 +315,10 @@ func TestForceCloseAmongSlotsOfSeveralGroups(t *testing.T) {
 		ctx := simtest.Soon(t)
 		holds := make(map[int]*quorumlock.Hold) // by slot
 		for i := 0; len(holds) < shard.Slots; i++ {
-			if name := fmt.Sprint("fast/", i); holds[lab.SlotOf(name)] == nil {
+			if name := fmt.Sprint("fast/", i); holds[shard.SlotOf(name)] == nil {
 				h, err := l.Nodes[1].Acquire(ctx, name)
 				require.NoError(t, err)
-				holds[lab.SlotOf(name)] = h
+				holds[shard.SlotOf(name)] = h
 			}
 		}
 		for slot := shard.Slots - 1; slot >= 0; slot-- {

@@ -116,7 +116,7 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 // A link that goes straight to the owner needs no other replica, also after the slot has moved.
 func TestFastLinkFollowsTheOwner(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		slot := lab.SlotOf("fast/job")
+		slot := shard.SlotOf("fast/job")
 		order := simtest.SlotOrder(l.Node(1), slot)
 		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 		defer client.Close()
@@ -143,7 +143,7 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 // A client that cannot reach the owner itself is relayed, and keeps its hold.
 func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 		client := watchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
@@ -178,7 +178,7 @@ func TestDormantClientSendsNothing(t *testing.T) {
 
 // dormantClient returns a client whose session in the slot of "fast/job" has outlived its trust, and the owner.
 func dormantClient(t *testing.T, l *simtest.Links) (client *watchedClient, owner uint64) {
-	order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+	order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 	client = watchClient(t, l, nil, order[4])
 	h, err := client.Acquire(simtest.Soon(t), "fast/job")
 	require.NoError(t, err)
@@ -256,7 +256,7 @@ func TestDormantClientOutlivesTheOwner(t *testing.T) {
 // A dormant client that is frozen never closes its link, and must not keep its slot owned for good.
 func TestFrozenDormantClientIsForgotten(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 		client := watchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
@@ -265,14 +265,14 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
 		client.way.Hold(true)
 		simtest.Elapse(6 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
-		require.Zero(t, simtest.SlotOwner(l.Node(1), lab.SlotOf("fast/job")))
+		require.Zero(t, simtest.SlotOwner(l.Node(1), shard.SlotOf("fast/job")))
 	})
 }
 
 // The owner still has the connection of a frozen client, and must not take its silence for dormancy.
 func TestFrozenHolderIsNotDormant(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 		client := watchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		simtest.Acquired(t, client.Node, "fast/job")

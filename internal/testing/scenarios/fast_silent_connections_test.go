@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -77,7 +78,7 @@ func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 			client := nat.connect(t, l, order[4], order[3], order[2], order[1], order[0])
 			defer client.Close()
 			h, err := client.Acquire(simtest.Soon(t), "fast/job")
@@ -92,7 +93,7 @@ func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 			client := watchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) { return nat.track(dial(ctx)) }
 			}, order[4], order[3], order[2], order[1], order[0])
@@ -133,7 +134,7 @@ func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
 	for _, trip := range []time.Duration{0, 100 * time.Millisecond, 400 * time.Millisecond} {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 			client := watchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) {
 					s, err := dial(ctx)
@@ -161,7 +162,7 @@ func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var nat natTable
 			nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return natHost{h, &nat} })
-			order := simtest.SlotOrder(nodes[1], lab.SlotOf("fast/job"))
+			order := simtest.SlotOrder(nodes[1], shard.SlotOf("fast/job"))
 			h, err := nodes[order[4]].Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)
 			requireOutlivesFlush(t, h, &nat, phase)
@@ -173,7 +174,7 @@ func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 func TestShortReadsLeaveASilentLink(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var nat natTable
-		order := simtest.SlotOrder(l.Node(1), lab.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 		client := nat.connect(t, l, order[4], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")

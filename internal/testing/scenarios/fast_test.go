@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -62,12 +61,12 @@ func TestFastOwnerDies(t *testing.T) {
 		holds := make(map[int]*quorumlock.Hold) // by slot
 		for i := 0; len(holds) < shard.Slots; i++ {
 			name := fmt.Sprint("fast/", i)
-			if holds[lab.SlotOf(name)] != nil {
+			if holds[shard.SlotOf(name)] != nil {
 				continue
 			}
 			h, err := nodes[1].Acquire(ctx, name)
 			require.NoError(t, err)
-			holds[lab.SlotOf(name)] = h
+			holds[shard.SlotOf(name)] = h
 		}
 		synctest.Wait() // the log has come to replica 1
 		var dead uint64

@@ -15,8 +15,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -572,7 +572,7 @@ func TestSetIsReleasedAfterMaxHold(t *testing.T) {
 			names := []string{"a", "b", "c", "d", "e"}
 			h, err := n.AcquireAll(ctx, names, quorumlock.MaxHold(16*time.Second))
 			require.NoError(t, err)
-			require.True(t, slices.ContainsFunc(names, func(name string) bool { return lab.GroupOf(name, 2) != lab.GroupOf(names[0], 2) }))
+			require.True(t, slices.ContainsFunc(names, func(name string) bool { return shard.GroupOf(name, 2) != shard.GroupOf(names[0], 2) }))
 			if asleep {
 				time.Sleep(13 * time.Second)
 				sleep(time.Second)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -54,7 +55,7 @@ func (c *rawSlotClient) send(commands ...wire.Command) {
 // inSlotZero returns names of slot 0 with a prefix.
 func inSlotZero(prefix string, count int) (names []string) {
 	for i := 0; len(names) < count; i++ {
-		if name := fmt.Sprint(prefix, i); lab.SlotOf(name) == 0 {
+		if name := fmt.Sprint(prefix, i); shard.SlotOf(name) == 0 {
 			names = append(names, name)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -151,7 +151,7 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
 	for _, wait := range []time.Duration{time.Second, 2 * simtest.ServiceTTL, 8 * simtest.ServiceTTL, 10 * simtest.ServiceTTL, 60 * simtest.ServiceTTL} {
 		simtest.RunService(t, 2, func(s *simtest.Service) {
-			other := simtest.NameIn(s.Nodes[1], 1-lab.GroupOf("job", 2), "other")
+			other := simtest.NameIn(s.Nodes[1], 1-shard.GroupOf("job", 2), "other")
 			h, id := s.Hold("job"), s.Session("worker", false)
 			s.Grant(id, other, 0)
 			sent := time.Now()

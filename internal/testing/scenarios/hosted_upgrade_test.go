@@ -9,7 +9,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -17,7 +18,7 @@ import (
 func atLevel8(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		if o.ReplicaID == 5 {
-			lab.Tune(o, 8, 0)
+			probe.Tune(o, 8, 0)
 		}
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		simtest.AwaitFeatureLevel(t, nodes, 8)
@@ -36,7 +37,7 @@ func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
 		holder, _ := s.HoldFast("fast/job")
 		upgrade()
 		simtest.Elapse(time.Minute)
-		require.NotEqual(s.T, holder, simtest.SlotOwner(s.Nodes[1], lab.SlotOf("fast/job")))
+		require.NotEqual(s.T, holder, simtest.SlotOwner(s.Nodes[1], shard.SlotOf("fast/job")))
 		require.NoError(s.T, s.Nodes[holder].Close())
 		s.Nodes[holder] = s.Open(s.T, s.Options(holder))
 		require.NoError(s.T, s.Nodes[holder].Ready(s.Ctx))

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -44,7 +43,7 @@ func inClocks(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 			if id == 3 {
 				ahead += year
 			}
-			lab.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.Trust(o))
+			probe.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.Trust(o))
 			nodes[id] = s.Open(t, o)
 		}
 		defer closeAll(t, nodes)
@@ -86,7 +85,7 @@ func TestAClockThatWasAheadIsTold(t *testing.T) {
 
 		require.NoError(t, nodes[1].Close())
 		o := s.Options(1)
-		lab.InstallClock(&o, aheadClock{clock.New(), 2 * year}, probe.Trust(o))
+		probe.InstallClock(&o, aheadClock{clock.New(), 2 * year}, probe.Trust(o))
 		nodes[1] = s.Open(t, o)
 		require.NoError(t, nodes[1].Ready(simtest.Soon(t)))
 		require.NotEmpty(t, nodes[1].Status().Warnings, "after a restart too")

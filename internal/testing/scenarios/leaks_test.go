@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -28,7 +28,7 @@ func levelsOf(s *simtest.Sim, nodes map[uint64]*quorumlock.Node) levels {
 	return levels{
 		heap:       testenv.HeapInUse() - int(s.LogSize()),
 		goroutines: runtime.NumGoroutine(),
-		snapshot:   len(lab.Look(nodes[1]).Groups[0].Bytes),
+		snapshot:   len(probe.Look(nodes[1]).Groups[0].Bytes),
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -28,7 +27,7 @@ func inOldSim(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 				require.NoError(t, n.Close())
 			}
 			o := s.Options(id)
-			lab.Tune(&o, level, 0)
+			probe.Tune(&o, level, 0)
 			nodes[id] = s.Open(t, o)
 			return nodes[id]
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -35,7 +34,7 @@ func TestExpiryDoesNotWaitForTheBook(t *testing.T) {
 		s, nodes, writes := simtest.NewLog(1, 3), make(map[uint64]*quorumlock.Node), new(atomic.Bool)
 		for _, id := range s.IDs() {
 			o, start := s.Options(id), time.Now()
-			lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+			probe.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 				host, id := s.OpenReplica(replica, zone, level, m, ev)
 				return slowBook{host, writes}, id
 			}, func() time.Duration { return time.Since(start) + time.Hour })

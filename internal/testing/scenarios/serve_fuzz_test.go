@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -30,7 +29,7 @@ func FuzzHellos(f *testing.F) {
 	}
 	plain := greeting(func(*protocol.Hello) {})
 	ask := protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{Number: 1, What: protocol.AskLocks, Prefix: quorumlock.FastPrefix, After: "fast/"})
-	toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: lab.SlotOf("fast/a")})
+	toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: shard.SlotOf("fast/a")})
 	for _, frames := range [][3][]byte{
 		{},
 		{plain, ask, plain},

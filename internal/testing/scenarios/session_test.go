@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -437,7 +436,7 @@ func TestClockIsMovedByTheTest(t *testing.T) {
 		mock := clock.NewMock()
 		o := s.Options(1)
 		start := mock.Now()
-		lab.InstallClock(&o, manualClock{mock}, func() time.Duration { return mock.Since(start) })
+		probe.InstallClock(&o, manualClock{mock}, func() time.Duration { return mock.Since(start) })
 		n := s.Open(t, o)
 		defer n.Close()
 		synctest.Wait()

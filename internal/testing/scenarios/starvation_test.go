@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -40,7 +41,7 @@ func inStarvedSim(t *testing.T, test func(t *testing.T, x *starvedSim)) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		id := o.ReplicaID
 		simtest.Loud(x.logs)(o)
-		lab.InstallSchedulingDelay(o, func() time.Duration { return (*x.delayOf.Load())(id) })
+		probe.InstallSchedulingDelay(o, func() time.Duration { return (*x.delayOf.Load())(id) })
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		x.Sim, x.t, x.nodes = s, t, nodes
 		simtest.AwaitFeatureLevel(t, nodes, server.BundleLevel)
@@ -313,7 +314,7 @@ func TestLostHoldSaysThatItsProcessWasStarved(t *testing.T) {
 func TestStarvedClientSaysSo(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var o quorumlock.Options
-		lab.InstallSchedulingDelay(&o, func() time.Duration { return 650 * time.Millisecond })
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 650 * time.Millisecond })
 		l.Way.Is(simtest.Slow(3 * time.Second)) // longer than a handshake may take otherwise
 		client, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 		require.NoError(t, err)

@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -213,7 +212,7 @@ func TestSlots(t *testing.T) {
 		inQueue(t, nodes[3], "fast/job", 1)
 		slots, err = nodes[3].Slots(ctx)
 		require.NoError(t, err)
-		s := slots[lab.SlotOf("fast/job")]
+		s := slots[shard.SlotOf("fast/job")]
 		require.Equal(t, quorumlock.SlotInfo{Slot: s.Slot, Owner: simtest.SlotOwner(nodes[1], s.Slot), Since: s.Since, Names: 1, Holds: 1, Waits: 1}, s)
 		require.WithinDuration(t, begun, s.Since, time.Minute)
 		cancel()
@@ -242,7 +241,7 @@ func TestSlots(t *testing.T) {
 func TestSessionOfAFastHoldTakesOtherNames(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		require.NotEqual(t, lab.SlotOf("fast/job"), lab.SlotOf("fast/other"))
+		require.NotEqual(t, shard.SlotOf("fast/job"), shard.SlotOf("fast/other"))
 		s, err := nodes[1].OpenSession(ctx)
 		require.NoError(t, err)
 		ofNode, err := nodes[1].Acquire(ctx, "fast/job", quorumlock.Shared())

@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -70,7 +69,7 @@ func (c ratedClock) trust() time.Duration { return c.Now().Sub(c.start) + time.H
 // rated gives a node clocks of one rate.
 func rated(o *quorumlock.Options, rate float64) {
 	c := ratedClock{clock.New(), time.Now(), rate}
-	lab.InstallClock(o, c, c.trust)
+	probe.InstallClock(o, c, c.trust)
 }
 
 // A holder counts its MaxHold so that it stops before the leader has counted it,

@@ -19,7 +19,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -41,7 +40,7 @@ func openAlone(t *testing.T, set func(*quorumlock.Options)) *quorumlock.Node {
 // nameInSlot returns the i-th name of a slot.
 func nameInSlot(slot, i int) string {
 	for k := 0; ; k++ {
-		if name := fmt.Sprint("fast/", i, "/", k); lab.SlotOf(name) == slot {
+		if name := fmt.Sprint("fast/", i, "/", k); shard.SlotOf(name) == slot {
 			return name
 		}
 	}
@@ -129,7 +128,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 	"plain fast grants": func(t *testing.T, n *quorumlock.Node, check func()) {
 		cycle(t, n, "fast/job")
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
-		name := nameInSlot((lab.SlotOf("fast/job")+1)%shard.Slots, 0)
+		name := nameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
 		for range 8 {
 			for range wire.Block {
 				cycle(t, n, name)
@@ -183,7 +182,7 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 func TestFastTokensAreContiguous(t *testing.T) {
 	for _, level := range []byte{fast.FastLevel, wire.Version} {
 		synctest.Test(t, func(t *testing.T) {
-			n := openAlone(t, func(o *quorumlock.Options) { lab.Tune(o, level, 0) })
+			n := openAlone(t, func(o *quorumlock.Options) { probe.Tune(o, level, 0) })
 			simtest.Elapse(time.Minute)
 			names := []string{nameInSlot(0, 0), nameInSlot(1, 0)}
 			last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}

@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/lockfsmtest"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -35,7 +35,7 @@ func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, 
 	if err := n.Ready(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	own := lab.Look(n).Groups[0]
+	own := probe.Look(n).Groups[0]
 	rules, err := lockfsm.Restore(strings.NewReader(own.Bytes), wire.Version)
 	require.NoError(b, err)
 	other := lockfsmtest.NewSpeaker(b, rules, 7)

@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -50,12 +49,12 @@ func Settled(t testing.TB, nodes map[uint64]*quorumlock.Node) {
 
 // leftOver tells what of any call is left, or in what the replicas differ.
 func leftOver(nodes map[uint64]*quorumlock.Node) string {
-	var first []lab.State
+	var first []probe.State
 	for id, n := range nodes {
 		if wrong := probe.Miscounted(n); wrong != "" {
 			return fmt.Sprintf("node %d: %s", id, wrong)
 		}
-		in := lab.Look(n)
+		in := probe.Look(n)
 		if !in.Idle {
 			return fmt.Sprintf("node %d is not idle", id)
 		}

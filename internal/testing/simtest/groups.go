@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
@@ -21,7 +21,7 @@ func RunInGroups(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]
 // NameIn returns a name of a group that begins with a prefix.
 func NameIn(n *quorumlock.Node, group int, prefix string) string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint(prefix, i); lab.GroupOf(name, probe.Options(n).Groups) == group {
+		if name := fmt.Sprint(prefix, i); shard.GroupOf(name, probe.Options(n).Groups) == group {
 			return name
 		}
 	}

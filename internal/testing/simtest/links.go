@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // Links connect clients with the replicas of a simulation, all in the same way.
@@ -72,7 +73,7 @@ func OpenClient(ctx context.Context, o quorumlock.Options, dial link.Dial) (*quo
 // ConnectClient is OpenClient with a whole route.
 func ConnectClient(ctx context.Context, o quorumlock.Options, r link.Route) (*quorumlock.Node, error) {
 	start := time.Now()
-	lab.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
+	probe.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
 	n, err := link.Connect(ctx, &o, r)
 	if err != nil {
 		return nil, err

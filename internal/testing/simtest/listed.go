@@ -18,5 +18,6 @@ func (s *Sim) OpenListed(d simlog.Disk, address string, change func(*quorumlock.
 	change(&o)
 	probe.SetOpener(&o, s.opener)
 	s.Mount(d, address)
-	return probe.OpenAs(o, d.Replica)
+	probe.Overrides(&o).StoredID = d.Replica
+	return quorumlock.Open(o)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/session"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 )
@@ -66,7 +65,7 @@ func (s *Sim) OpenAllWrapped(t testing.TB, wrap func(raft.Host) raft.Host) map[u
 	nodes := make(map[uint64]*quorumlock.Node)
 	for _, id := range s.IDs() {
 		o := s.Options(id)
-		lab.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+		probe.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 			host, who := s.OpenReplica(replica, zone, level, m, ev)
 			return wrap(host), who
 		}, probe.Trust(o))

@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
 // ServiceTTL is the TTL of the sessions of a Service.
@@ -110,7 +110,7 @@ func (s *Service) Force(name string, token fencing.Token) {
 // Bystander returns a replica other than 1 that does not own the slot of a fast name, and the owner.
 func (s *Service) Bystander(name string) (id, owner uint64) {
 	synctest.Wait() // replica 1 may not have applied the grant of the slot yet
-	if owner = SlotOwner(s.Nodes[1], lab.SlotOf(name)); owner == 2 {
+	if owner = SlotOwner(s.Nodes[1], shard.SlotOf(name)); owner == 2 {
 		return 3, owner
 	}
 	return 2, owner

@@ -8,14 +8,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // SlotSession returns the session that owns a slot as far as a replica has applied the log. It is zero if none does.
 func SlotSession(n *quorumlock.Node, slot int) (owner sessions.ID) {
-	probe.View(n, lab.GroupOf(shard.SlotName(slot), probe.Options(n).Groups), func(state lockfsm.View) {
+	probe.View(n, shard.GroupOf(shard.SlotName(slot), probe.Options(n).Groups), func(state lockfsm.View) {
 		if l := state.Queue(shard.SlotName(slot)); l != nil {
 			for c := range l.Holders() {
 				owner = c.Session

@@ -12,9 +12,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/lockfsmtest"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/queue"
@@ -233,7 +233,7 @@ func infoText(info quorumlock.LockInfo) string {
 // expectShown is called before a Describe. It returns a check that the result was the state at some moment of the call.
 func (w *world) expectShown(l *life, name string) func(quorumlock.LockInfo) {
 	c := read(w, &w.cluster)
-	a := c.auditors[lab.GroupOf(name, w.Groups)]
+	a := c.auditors[shard.GroupOf(name, w.Groups)]
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	from := max(len(a.shown[name])-1, 0)

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // poolLimit is the number of permits that callers ask a counted lock to have.
@@ -64,7 +64,7 @@ func (w *world) drawName(d dice, last string) string {
 func (w *world) ask(l *life, owner string, ttl time.Duration, name string, t Terms) *Claim {
 	c := &Claim{Name: name, Life: l.Name, Owner: owner, TTL: ttl, Terms: t, Asked: w.now()}
 	if c.fast() {
-		c.Slot = lab.SlotOf(name)
+		c.Slot = shard.SlotOf(name)
 	}
 	w.note(func() {
 		w.history.Claims = append(w.history.Claims, c)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/remote"
@@ -71,9 +70,9 @@ func (w *world) equip(o *quorumlock.Options, l *life) {
 	if w.has(quotas) {
 		o.Quotas = []quorumlock.Quota{{Holds: quotaHolds}}
 	}
-	lab.InstallClock(o, l.process.clock, l.process.clock.Trust)
-	lab.InstallSchedulingDelay(o, func() time.Duration { return time.Duration(l.process.delay.Load()) })
-	lab.Seed(o, l.dice.Uint64())
+	probe.InstallClock(o, l.process.clock, l.process.clock.Trust)
+	probe.InstallSchedulingDelay(o, func() time.Duration { return time.Duration(l.process.delay.Load()) })
+	probe.Seed(o, l.dice.Uint64())
 }
 
 // owner is the name under which a life's locks are shown. A resumed session keeps the name that it had.
@@ -95,7 +94,7 @@ func (w *world) startReplica(p *process) {
 		o.ElectionTimeout /= 2
 	}
 	if w.has(upgrade) && p.lives == 1 && p.id <= uint64(w.Replicas) {
-		lab.Tune(&o, w.FirstLevel, 0)
+		probe.Tune(&o, w.FirstLevel, 0)
 	}
 	var err error
 	if l.node, err = w.platform.open(l, o); err != nil {
@@ -269,7 +268,7 @@ func (w *world) startAlien() {
 		o := w.replicaOptions(c)
 		w.useLog(&o, log, id, "")
 		o.Owner = fmt.Sprint("alien", id)
-		lab.Seed(&o, id)
+		probe.Seed(&o, id)
 		n, err := quorumlock.Open(o)
 		if err != nil {
 			w.surprise("alien cluster: %v", err)

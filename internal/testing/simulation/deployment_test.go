@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 )
 
@@ -126,7 +127,7 @@ func (m *machine) place(o *quorumlock.Options, on *disk) {
 	m.host.Boot()
 	on.PowerOn()
 	started := time.Now()
-	lab.Install(o, &lab.Hardware{Listen: m.host.Listen, Dial: m.host.Dial, Lookup: m.host.Lookup, Disk: on.Disk,
+	probe.Install(o, &lab.Hardware{Listen: m.host.Listen, Dial: m.host.Dial, Lookup: m.host.Lookup, Disk: on.Disk,
 		Clock: func(time.Duration) time.Duration { return time.Hour + time.Since(started) },
 		Closing: func() {
 			if m.crashed.Load() {

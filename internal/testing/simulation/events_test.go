@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // begin records that a fault begins. It disturbs one process, or with "" the whole cluster.
@@ -58,7 +58,7 @@ func (w *world) happen(e Event) {
 			ctx, cancel := context.WithTimeout(w.ctx, d.upTo(w.Election))
 			defer cancel()
 			f := w.begin(moveSlots, "", from.Name+" to "+to.Name)
-			lab.MoveSlots(ctx, from.node, to.replicaID())
+			probe.MoveSlots(ctx, from.node, to.replicaID())
 			w.finish(f, 0)
 		}
 	case recreate, restore:

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 var byOperator = quorumlock.Audit{By: "operator", Reason: "simulation"}
@@ -136,9 +137,9 @@ func (w *world) expectNothingLeft() {
 }
 
 func (w *world) leftOver() string {
-	var first []lab.State
+	var first []probe.State
 	for _, l := range w.living(kindReplica, kindClient, kindIdentity) {
-		in := lab.Look(l.node)
+		in := probe.Look(l.node)
 		switch {
 		case !in.Idle && l.node.Stats().SlotsOwned == 0:
 			return l.Name + " has claims or requests"
@@ -155,7 +156,7 @@ func (w *world) leftOver() string {
 // sameSlot returns another name of the same tier, and for a fast one in the same slot.
 func sameSlot(name, suffix string) string {
 	for i := 0; ; i++ {
-		if other := fmt.Sprint(name, "/", suffix, "-", i); lab.SlotOf(other) == lab.SlotOf(name) {
+		if other := fmt.Sprint(name, "/", suffix, "-", i); shard.SlotOf(other) == shard.SlotOf(name) {
 			return other
 		}
 	}

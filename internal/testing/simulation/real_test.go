@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
@@ -75,14 +74,14 @@ func (w *realPlatform) open(l *life, o quorumlock.Options) (*quorumlock.Node, er
 	w.publish(m, m.host.IP())
 	m.place(&o, m.disk)
 	w.note(func() { l.Disk = filepath.Base(m.disk.dir) })
-	lab.InstallClock(&o, l.process.clock, l.process.clock.Trust)
+	probe.InstallClock(&o, l.process.clock, l.process.clock.Trust)
 	return w.run(l.ctx, l.Name, o, m, m.disk, l.process.clock)
 }
 
 // run opens a replica, and monitors it until ctx ends or it is closed.
 func (w *realPlatform) run(ctx context.Context, name string, o quorumlock.Options, m *machine, on *disk, clock *simlog.Clock) (*quorumlock.Node, error) {
 	if w.has(frequentSnapshots) {
-		lab.Tune(&o, probe.Level(o), 100)
+		probe.Tune(&o, probe.Level(o), 100)
 	}
 	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, name}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
 	if on.of.number <= 0 { // no cluster with callers came before it

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -72,7 +72,7 @@ func (w *world) ownerAndOther(d dice, all []*process) (owner, other *process) {
 	if l == nil || read(w, &l.Ready) == 0 || !isFast(name) {
 		return owner, other
 	}
-	slot := lab.SlotOf(name)
+	slot := shard.SlotOf(name)
 	ownerID, otherID := simtest.SlotOwner(l.node, slot), uint64(0)
 	switch heirs := slices.DeleteFunc(simtest.SlotOrder(l.node, slot), func(id uint64) bool { return id == ownerID }); {
 	case role < 2 && len(heirs) > 0:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 )
 
@@ -36,7 +36,7 @@ func (w *logPlatform) deploy(c *cluster) {
 
 func (w *logPlatform) open(l *life, o quorumlock.Options) (*quorumlock.Node, error) {
 	w.useLog(&o, w.present(), l.process.id, read(w.world, &w.cluster).sum)
-	lab.InstallClock(&o, l.process.clock, l.process.clock.Trust)
+	probe.InstallClock(&o, l.process.clock, l.process.clock.Trust)
 	return quorumlock.Open(o)
 }
 
@@ -50,7 +50,7 @@ func (w *world) useLog(o *quorumlock.Options, log *simlog.Sim, id uint64, backup
 		}
 	}
 	start := time.Now()
-	lab.InstallEngine(o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
+	probe.InstallEngine(o, func(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 		host, identity := log.OpenReplica(id, zone, level, m, ev)
 		identity.Backup = backup
 		return host, identity

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -24,7 +23,7 @@ import (
 type Cluster struct {
 	T       testing.TB
 	Options map[uint64]quorumlock.Options
-	Faults  *peer.Faults
+	Faults  *lab.PeerFaults
 
 	Mu    sync.Mutex
 	Nodes map[uint64]*quorumlock.Node
@@ -32,7 +31,7 @@ type Cluster struct {
 
 // SnapshotEvery has a snapshot made after so many entries.
 func SnapshotEvery(entries uint64) func(*quorumlock.Options) {
-	return func(o *quorumlock.Options) { lab.Tune(o, probe.Level(*o), entries) }
+	return func(o *quorumlock.Options) { probe.Tune(o, probe.Level(*o), entries) }
 }
 
 // Open opens five nodes and waits until all are ready and at their final feature level.
@@ -47,7 +46,7 @@ func OpenAt(t testing.TB, addrs []string, change ...func(*quorumlock.Options)) *
 	t.Helper()
 	testenv.Exclusive(t)
 	c := &Cluster{
-		T: t, Options: make(map[uint64]quorumlock.Options), Nodes: make(map[uint64]*quorumlock.Node), Faults: peer.NewFaults(1),
+		T: t, Options: make(map[uint64]quorumlock.Options), Nodes: make(map[uint64]*quorumlock.Node), Faults: lab.NewPeerFaults(1),
 	}
 	members := make(map[uint64]string)
 	for i, addr := range addrs {

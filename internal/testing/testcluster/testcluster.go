@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -43,7 +43,7 @@ func New(t testing.TB, conf locktest.Config) *locktest.Cluster {
 
 // ignoreLoad keeps the load of the machine from causing a warning or a hand-over.
 func ignoreLoad(o *quorumlock.Options) {
-	lab.InstallSchedulingDelay(o, func() time.Duration { return 0 })
+	probe.InstallSchedulingDelay(o, func() time.Duration { return 0 })
 }
 
 // Single opens a cluster of one replica on loopback and the real disk, until the test ends. It sets the id, the
@@ -92,6 +92,6 @@ func Simulated(t testing.TB, replicas int) (*simlog.Sim, func(*quorumlock.Option
 	}
 	return sim, func(o *quorumlock.Options) {
 		o.Address, o.Members = members[o.ReplicaID], members
-		lab.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
+		probe.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
 	}
 }

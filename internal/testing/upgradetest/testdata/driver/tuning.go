@@ -4,7 +4,7 @@ package main
 
 import (
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-func setSnapshotEntries(options *quorumlock.Options, entries uint64) { lab.Tune(options, 0, entries) }
+func setSnapshotEntries(options *quorumlock.Options, entries uint64) { probe.Tune(options, 0, entries) }

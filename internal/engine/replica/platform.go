@@ -1,0 +1,28 @@
+package replica
+
+import (
+	"context"
+	"net"
+	"net/netip"
+
+	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A Platform is the network and the disk that a replica runs on. Each field that is zero stands for the operating
+// system's, so production uses the zero value and tests substitute simulated parts.
+type Platform struct {
+	NetListen func(address string) (net.Listener, error)
+	Dial      func(ctx context.Context, address string) (net.Conn, error) // see peer.Network
+	Lookup    func(ctx context.Context, host string) ([]netip.Addr, error)
+	Faults    peer.FaultInjector
+
+	Disk        vfs.FS              // holds the log
+	SegmentSize int64               // size of a log segment in bytes
+	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of the engine's snapshots
+
+	// OnClose is called during Close, after the last message or result has left the replica and before the engine
+	// stops. A write that is not durable by then was never acknowledged.
+	OnClose func()
+}

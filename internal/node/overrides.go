@@ -1,0 +1,31 @@
+package node
+
+import (
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// Overrides replace the dependencies of a node: clocks, randomness, the engine, the network and the disk. They are the
+// library's only test seam. A field that is zero keeps its production default.
+type Overrides struct {
+	Clock           clock.Clock          // drives the node's timers
+	LeaseClock      proc.TrustClock      // measures the node's local leases
+	Jitter          *proc.Jitter         // randomizes delays
+	SchedulingDelay func() time.Duration // replaces the measured scheduling delay
+
+	MaxLevel        byte          // the highest feature level that the node supports
+	SnapshotEntries uint64        // the number of log entries between two snapshots
+	Grace           time.Duration // how long a cluster that is bootstrapped from Peers grants nothing
+	StoredID        uint64        // replaces the replica ID that a node with Peers reads from its directory
+
+	OpenEngine Opener
+	Platform   replica.Platform
+}
+
+// OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package sets it, because this
+// package cannot import the root.
+var OverridesOf func(options any) *Overrides

@@ -1,0 +1,27 @@
+// Package lab simulates the network, the disk and the clock of a replica, for package locktest and the project's tests.
+// Package probe installs them in a node's options.
+package lab
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/lni/vfs"
+)
+
+// Hardware is the network, disk and clock of one replica. A nil field stands for the operating system's.
+type Hardware struct {
+	Listen func(address string) (net.Listener, error)
+	Dial   func(ctx context.Context, address string) (net.Conn, error) // see peer.Network
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+	Faults *PeerFaults
+
+	Disk vfs.FS // holds the log
+	// Clock converts a reading of the machine's clock to one of the replica's lease clock.
+	Clock func(machine time.Duration) time.Duration
+
+	// Closing is replica.Platform.OnClose. It may cut the disk's power.
+	Closing func()
+}

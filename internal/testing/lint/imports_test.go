@@ -1,0 +1,91 @@
+package lint
+
+// mayImport lists the packages of this module that each package may import. The root is ".", and a trailing "/..."
+// stands for all packages below a directory. Imports point from the bottom of this table to its top.
+var mayImport = map[string][]string{
+	// The state machine and its formats. Programs that only check tokens link no Raft.
+	"sessions":               {},
+	"fencing":                {},
+	"fencing/...":            {"fencing", "fencing/..."},
+	"queue":                  {"sessions", "fencing"},
+	"locktype":               {"queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard"},
+	"internal/state/wire":    {"queue", "sessions", "fencing"},
+	"internal/state/lockfsm": {"queue", "sessions", "fencing", "internal/state/wire"},
+	"internal/state/machine": {"queue", "sessions", "fencing", "locktype", "internal/state/wire", "internal/state/lockfsm", "internal/engine/raft", "internal/link", "internal/pkg/..."},
+
+	// Small packages that several layers use.
+	"internal/pkg/...":       {},
+	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
+	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
+	"internal/pkg/histogram": {"locktype"},
+	"internal/pkg/limits":    {"internal/state/wire"},
+	"internal/pkg/proc":      {"internal/pkg/logqueue"},
+	"internal/pkg/shard":     {"internal/state/lockfsm"},
+
+	// Packages that other modules import.
+	"internal/boottime": {},
+	"internal/holdctx":  {"internal/pkg/errs"},
+	"internal/link":     {"fencing", "internal/engine/raft"},
+	"internal/typed":    {},
+
+	// The replicated log, which knows nothing of locks.
+	"internal/engine/raft":    {},
+	"internal/engine/raftlog": {},
+	"internal/engine/memlog":  {"internal/engine/raft", "internal/link"},
+	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/typed"},
+	"internal/engine/replica": {"internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
+
+	// The roles of a node.
+	"internal/protocol":          role("internal/link"),
+	"internal/protocol/mux":      {"internal/protocol"},
+	"internal/session/admission": {"internal/pkg/errs", "internal/pkg/proc"},
+	"internal/session/quota":     role(),
+	"internal/session":           role("internal/session/...", "internal/protocol", "internal/holdctx"),
+	"internal/cluster/health":    role("internal/engine/peer"),
+	"internal/cluster/local":     role("internal/session", "internal/protocol", "internal/engine/raft"),
+	"internal/cluster/members":   role("internal/cluster/local", "internal/cluster/health", "internal/protocol", "internal/engine/..."),
+	"internal/cluster/backup":    role("internal/cluster/local", "internal/session", "internal/engine/..."),
+	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/link"),
+	"internal/server":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
+	"internal/fast":              role("internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
+	"internal/node":              role("internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
+	".":                          role("internal/node", "internal/cluster/backup", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
+
+	// Packages built on the public API.
+	"app":                {".", "fencing", "internal/pkg/hostport", "internal/typed"},
+	"election":           {".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"},
+	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
+	"dashboard/...":      {}, // programs that read the JSON link no Raft
+	"cmd/...":            {".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
+	"adapters/...":       {".", "fencing", "adapters/internal/...", "internal/testing/ports"},
+	"adapters/redistier": {".", "fencing", "internal/boottime", "internal/holdctx"},
+	"metrics":            {"."},
+	"metrics/...":        {".", "metrics", "locktest", "fencing"},
+	"tracing":            {"."},
+	"remote":             {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},
+	"remote/...":         {"remote/..."},
+	"remote/regions":     {".", "remote", "fencing"},
+	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe"},
+	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/testing/ports"},
+	"examples/torture":   {".", "remote", "fencing", "fencing/...", "examples/internal/...", "internal/testing/harm", "internal/testing/ports"},
+	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports"},
+
+	// Test support. A package that is not named has only tests, or imports nothing of this module.
+	"internal/testing/...":         {},
+	"internal/testing/lab":         {"internal/link"},
+	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
+	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports"},
+	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},
+	"internal/testing/probe":       {".", "sessions", "internal/..."},
+	"internal/testing/simtest":     {".", "sessions", "fencing", "internal/..."},
+	"internal/testing/testcluster": {".", "locktest", "internal/..."},
+
+	// Empty packages at paths that the tests of released modules import.
+	"internal/lab": {}, "internal/ports": {}, "internal/redistest": {}, "internal/simtest": {},
+	"internal/testca": {}, "internal/testcluster": {}, "internal/testenv": {},
+}
+
+// role returns what every role of a node may import, and more.
+func role(more ...string) []string {
+	return append([]string{"queue", "sessions", "fencing", "locktype", "internal/state/...", "internal/pkg/..."}, more...)
+}

@@ -1,0 +1,115 @@
+package probe
+
+import (
+	"net"
+	"time"
+
+	"github.com/benbjohnson/clock"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+)
+
+// Overrides returns the dependencies that a node opened with o uses in place of the production ones.
+func Overrides(o *quorumlock.Options) *node.Overrides { return node.OverridesOf(o) }
+
+// machineClock is the clock that Install passes to lab.Hardware.Clock.
+var machineClock = boottime.Now
+
+// UseBubbleClock makes later calls of Install base lease clocks on the time of the caller's testing/synctest bubble,
+// which does not advance the kernel's clock.
+func UseBubbleClock() (restore func()) {
+	boot := time.Now().Add(-time.Hour)
+	machineClock = func() time.Duration { return time.Since(boot) }
+	return func() { machineClock = boottime.Now }
+}
+
+// Install runs the node on h.
+func Install(o *quorumlock.Options, h *lab.Hardware) {
+	ov := Overrides(o)
+	// Segments are short, since each sync of a simulated disk copies the whole segment.
+	ov.Platform = replica.Platform{NetListen: h.Listen, Dial: h.Dial, Lookup: h.Lookup, Disk: h.Disk, SegmentSize: 256 << 10}
+	if h.Faults != nil {
+		ov.Platform.Faults = h.Faults
+	}
+	if h.Closing != nil {
+		power := new(lab.PowerSwitch)
+		ov.Platform.WrapFiles, ov.Platform.OnClose = power.Wrap, func() {
+			power.Off()
+			h.Closing()
+		}
+	}
+	now := machineClock
+	ov.LeaseClock = func() time.Duration { return h.Clock(now()) }
+	if ov.SchedulingDelay == nil { // a loaded test machine must cause no warning or handover
+		ov.SchedulingDelay = func() time.Duration { return 0 }
+	}
+}
+
+// InstallSlowDisk keeps the replica's log on a lab.SlowDisk, which is not slow yet.
+func InstallSlowDisk(o *quorumlock.Options) *lab.SlowDisk {
+	d := lab.NewSlowDisk()
+	Install(o, &lab.Hardware{
+		Listen: func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
+		Disk:   d,
+		Clock:  func(machine time.Duration) time.Duration { return machine },
+	})
+	return d
+}
+
+// StartEngine starts a simulated engine for the state machines of a replica's groups. level is the highest feature level
+// that the replica supports.
+type StartEngine func(replica uint64, zone string, level byte, machines []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity)
+
+// InstallEngine runs the replica on a simulated engine and lease clock.
+func InstallEngine(o *quorumlock.Options, start StartEngine, leaseClock func() time.Duration) {
+	SetTrust(o, leaseClock)
+	SetOpener(o, func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+		host, id := start(c.ReplicaID, c.Zone, c.Level, m, ev)
+		return host, id, nil
+	})
+}
+
+// SetOpener makes Open start the replica's engine with open.
+func SetOpener(o *quorumlock.Options, open node.Opener) { Overrides(o).OpenEngine = open }
+
+// InstallClock sets the clock of the node's timers, and its lease clock.
+func InstallClock(o *quorumlock.Options, timers clock.Clock, leaseClock func() time.Duration) {
+	Overrides(o).Clock, Overrides(o).LeaseClock = timers, leaseClock
+}
+
+// Trust returns the lease clock that was set in o.
+func Trust(o quorumlock.Options) func() time.Duration { return Overrides(&o).LeaseClock }
+
+// SetTrust sets the lease clock.
+func SetTrust(o *quorumlock.Options, leaseClock func() time.Duration) {
+	Overrides(o).LeaseClock = leaseClock
+}
+
+// InstallSchedulingDelay replaces the node's measurement of how long its goroutines wait for a processor.
+func InstallSchedulingDelay(o *quorumlock.Options, delay func() time.Duration) {
+	Overrides(o).SchedulingDelay = delay
+}
+
+// Tune sets the highest feature level that the node supports, and the number of entries between two snapshots. 0 keeps
+// the default.
+func Tune(o *quorumlock.Options, level byte, snapshotEntries uint64) {
+	Overrides(o).MaxLevel, Overrides(o).SnapshotEntries = level, snapshotEntries
+}
+
+// Level returns the feature level that Tune has set, or 0.
+func Level(o quorumlock.Options) byte { return Overrides(&o).MaxLevel }
+
+// Seed makes the node's random delays reproducible.
+func Seed(o *quorumlock.Options, seed uint64) { Overrides(o).Jitter = proc.NewJitter(seed) }
+
+// SetFaults injects faults into the replica's messages.
+func SetFaults(o *quorumlock.Options, faults *lab.PeerFaults) { Overrides(o).Platform.Faults = faults }
+
+// SkipGrace makes a cluster that is bootstrapped from Peers grant locks at once. No earlier cluster may have holders.
+func SkipGrace(o *quorumlock.Options) { Overrides(o).Grace = time.Nanosecond }
