@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -161,7 +162,7 @@ func (cs *carriers) improveLocked(slot int) {
 		return
 	}
 	hr := cs.u.Holder
-	wait := max(hr.ElectionTimeout/4, 2*limits.MaxBackoff) // a link that ends sooner is followed by a pause
+	wait := max(hr.ElectionTimeout/4, 2*backoff.DefaultMax) // a link that ends sooner is followed by a pause
 	if r.moved != 0 {
 		wait = max(wait, r.moved+retryElections*hr.ElectionTimeout-hr.Age())
 	}

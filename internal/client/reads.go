@@ -8,9 +8,9 @@ import (
 	"iter"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -73,7 +73,7 @@ func (u *Uplink) ask(ctx context.Context, q protocol.Question, v any) error {
 		case ok && !a.Failed:
 			return json.Unmarshal(a.Body, v)
 		}
-		hr.Sleep(limits.MaxBackoff, ctx.Done(), linked)
+		hr.Sleep(backoff.DefaultMax, ctx.Done(), linked)
 		switch {
 		case hr.Err() != nil:
 			return hr.Err()
@@ -251,7 +251,7 @@ func Stream[T any](ctx context.Context, u *Uplink, next func() *protocol.Questio
 		case ctx.Err() != nil:
 			err = hr.NoAnswer(ctx.Err())
 		default:
-			hr.Sleep(limits.MaxBackoff, ctx.Done(), linked)
+			hr.Sleep(backoff.DefaultMax, ctx.Done(), linked)
 		}
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -34,8 +35,8 @@ func (u *Uplink) reconnectLoop() {
 			return
 		}
 		hr.Wake()
-		if hr.Age()-begun < limits.MaxBackoff { // whatever ends it at once is not to be met again and again without a pause
-			hr.Sleep(u.jitter.Around(limits.MaxBackoff))
+		if hr.Age()-begun < backoff.DefaultMax { // whatever ends it at once is not to be met again and again without a pause
+			hr.Sleep(u.jitter.Around(backoff.DefaultMax))
 		}
 		again, w, err := u.connect(hr.Ctx)
 		if err != nil {
@@ -139,8 +140,9 @@ func (u *Uplink) connect(ctx context.Context) (link.Stream, protocol.Welcome, er
 			why, keepUntil = outageRefusal(told), assumedAddresses
 		}
 	}
-	timeouts := 0
-	for backoff, tries := limits.MinBackoff, 0; ; backoff, tries = min(2*backoff, 4*limits.MaxBackoff), tries+1 {
+	timeouts, warned := 0, false
+	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
+	for tries := 0; ; tries++ {
 		stream, w, err := u.greet(ctx, u.greetTimeout(tries, timeouts)+u.allowance(greetWaits))
 		if err == nil || u.Holder == nil && (errors.Is(err, errs.ErrDenied) || err == errs.ErrTakenOver) {
 			return stream, w, err
@@ -149,7 +151,8 @@ func (u *Uplink) connect(ctx context.Context) (link.Stream, protocol.Welcome, er
 			timeouts++
 			u.scheduling.Probe()
 		}
-		wait := backoff
+		delay := retry.Next()
+		wait := delay
 		if missing, ok := errors.AsType[outageRefusal](err); ok {
 			why, keepUntil, wait = err, tries+assumedAddresses, max(wait, u.outagePause(tries))
 			timeouts = 0 // it has answered in time, so the silent ones are ill, and not far away
@@ -164,7 +167,8 @@ func (u *Uplink) connect(ctx context.Context) (link.Stream, protocol.Welcome, er
 				u.miss(fmt.Sprintf("no replica answers this client: %v", why))
 			}
 		}
-		if backoff < 4*limits.MaxBackoff && 2*backoff >= 4*limits.MaxBackoff { // once: the first attempts may meet a restart
+		if !warned && 2*delay >= retry.Max { // the first attempts may meet a restart
+			warned = true
 			u.log.Warn("no replica accepts this client yet: trying again", "err", why)
 		}
 		// Jitter, since all clients of a replica that ends come at once.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -71,12 +72,12 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Reques
 	}
 	// A call that knows of no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
 	// the next owner, like one that begins a moment later.
-	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+	for retry := backoff.Default(); ; {
 		h, queued, err = t.acquireOnce(ctx, slot, s, r, wait)
 		if err == nil || queued || !errors.Is(err, errs.ErrSessionExpired) || s != nil && s.Err() != nil {
 			return h, queued, err
 		}
-		if t.holder.Sleep(backoff, ctx.Done()); ctx.Err() != nil {
+		if t.holder.Sleep(retry.Next(), ctx.Done()); ctx.Err() != nil {
 			return nil, false, errs.WithContext(err, ctx.Err())
 		}
 	}

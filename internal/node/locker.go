@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/session"
 )
 
@@ -28,7 +28,7 @@ type syncLocker struct {
 // Lock implements sync.Locker.
 func (l *syncLocker) Lock() {
 	l.turn <- struct{}{}
-	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+	for retry := backoff.Default(); ; {
 		hold, err := l.n.Acquire(context.Background(), l.name)
 		if err == nil {
 			l.hold.Store(hold)
@@ -40,7 +40,7 @@ func (l *syncLocker) Lock() {
 			<-l.turn
 			panic(err)
 		}
-		l.n.holder.Sleep(backoff)
+		l.n.holder.Sleep(retry.Next())
 	}
 }
 

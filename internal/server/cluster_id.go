@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -33,7 +33,7 @@ func (srv *Server) identify(ctx context.Context) error {
 		}
 		g.ProposeCommands(local.IdentifyCommand([16]byte{}))
 		if srv.lacksID() { // it was dropped
-			srv.Sleep(limits.MinBackoff, ctx.Done())
+			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}
 	}
 	return nil

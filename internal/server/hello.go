@@ -8,6 +8,7 @@ import (
 
 	"github.com/benbjohnson/clock"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -132,7 +133,7 @@ func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Durati
 		g.ProposeCommands(wire.Command{
 			Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
 		if g.client(key).IsZero() { // it was dropped
-			srv.Sleep(limits.MinBackoff, ctx.Done())
+			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}
 	}
 	return id, nil

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -112,7 +112,7 @@ func (g *serverGroup) beginFrom(s *served, first uint64) {
 	g.ProposeCommands(wire.Command{
 		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, More: new(wire.More)})
 	if p, err := g.processOf(s.id); err == nil && p.Batch < first { // it was dropped
-		g.srv.Sleep(limits.MinBackoff, s.ctx.Done())
+		g.srv.Sleep(backoff.DefaultMin, s.ctx.Done())
 	}
 }
 

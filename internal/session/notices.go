@@ -3,6 +3,7 @@ package session
 import (
 	"encoding/json"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -49,7 +50,7 @@ func (g *Group) resendSoonLocked() {
 		return
 	}
 	g.resending = true
-	g.holder.Clock.AfterFunc(limits.MaxBackoff/4, func() {
+	g.holder.Clock.AfterFunc(backoff.DefaultMax/4, func() {
 		g.holder.Mu.Lock()
 		defer g.holder.Mu.Unlock()
 		g.resending = false

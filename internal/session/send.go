@@ -1,11 +1,11 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -173,19 +173,20 @@ func (g *Group) unwantedLocked(c *wire.Command) bool {
 // effects of the entry, seen on this replica, are what closes it. It returns an
 // error only when the node closes.
 func (g *Group) deliver(settled <-chan struct{}, build func() []byte) error {
-	backoff := limits.MinBackoff
+	retry := backoff.Default()
+	if pause := g.holder.cfg.RetryPause; pause > 0 {
+		retry = backoff.Exponential{Min: pause, Max: pause}
+	}
 	for !proc.IsClosed(settled) {
 		term, sent := g.termNow(), g.holder.Age()
 		g.holder.backend.Propose(term, g.Index, build())
 		if proc.IsClosed(settled) {
 			break
 		}
-		backoff = cmp.Or(g.holder.cfg.RetryPause, backoff)
 		for pause := true; pause; pause = !proc.IsClosed(settled) && term.Err() == nil && g.inFlight(sent) {
-			if !g.holder.Sleep(backoff, settled, term.Done()) {
+			if !g.holder.Sleep(retry.Next(), settled, term.Done()) {
 				return g.holder.Ctx.Err()
 			}
-			backoff = min(2*backoff, limits.MaxBackoff)
 		}
 	}
 	return nil

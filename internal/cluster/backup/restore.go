@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -176,7 +177,7 @@ func (r *Restoration) Run(ls *local.State, sum string, grace time.Duration) {
 	for i, g := range ls.Groups {
 		shares[i] = r.of(func(name string) bool { return ls.GroupOf(name) == g })
 	}
-	for ok := ls.Sleep(wait); ok && !ls.Holder.IsReady(); ok = ls.Sleep(limits.MaxBackoff) {
+	for ok := ls.Sleep(wait); ok && !ls.Holder.IsReady(); ok = ls.Sleep(backoff.DefaultMax) {
 		for _, g := range ls.Leading() {
 			shares[g.Index].restore(g, ls.Clock)
 		}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -49,7 +49,7 @@ const readRoundTrips = 4
 func (g *Group) RetryRead(ctx context.Context, question func(context.Context) error) error {
 	ls, begun := g.local, g.local.Age()
 	timeout := raft.Timeout{MaxFactor: 32} // it grows, since the round trip may be unknown
-	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+	for retry := backoff.Default(); ; {
 		if err := ls.Err(); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 		if err == nil {
 			return nil
 		}
-		ls.Sleep(backoff, ctx.Done())
+		ls.Sleep(retry.Next(), ctx.Done())
 		switch {
 		case ctx.Err() == nil:
 		case ls.Age()-begun >= ls.ElectionTimeout:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -259,7 +260,7 @@ func (c *memberChange) alive(ctx context.Context, all []raft.Membership) map[uin
 // what the plan saw.
 func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 	ro := c.roster
-	for backoff := limits.MinBackoff; ; backoff = min(2*backoff, limits.MaxBackoff) {
+	for retry := backoff.Default(); ; {
 		m, err := c.membership(ctx, g)
 		if err != nil {
 			return err
@@ -270,12 +271,12 @@ func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 		}
 		if next != nil {
 			if err = g.tryChange(ctx, m.Last, *next); err == nil {
-				backoff = limits.MinBackoff
+				retry.Reset()
 				continue
 			}
 			ro.Log.Debug("membership change failed, will retry", "replica", next.Replica, "err", err)
 		}
-		ro.Sleep(backoff, ctx.Done())
+		ro.Sleep(retry.Next(), ctx.Done())
 		if ctx.Err() != nil {
 			return errs.WithContext(fmt.Errorf("%w: waiting for %s", errs.ErrUnfinished, c.waiting), ctx.Err())
 		}

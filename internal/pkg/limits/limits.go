@@ -45,9 +45,6 @@ const (
 	// entry holds up the ones behind it.
 	MaxBatchCommands = 4096
 	MaxBatchBytes    = 512 << 10
-	// MinBackoff and MaxBackoff bound the pause before a retry.
-	MinBackoff = 5 * time.Millisecond
-	MaxBackoff = 100 * time.Millisecond
 )
 
 const (
