@@ -55,7 +55,7 @@ func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 	if len(before) == 0 { // as a rule
 		return p
 	}
-	alive := ls.Host.Alive(ctx, before)
+	alive := ls.Host().Alive(ctx, before)
 	if i := slices.IndexFunc(before, func(id uint64) bool { return alive[id] }); i >= 0 {
 		ls.Groups[0].Machine.View(func(state lockfsm.View) { p = state.Registry().Present(before[i]) })
 	}
@@ -67,7 +67,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ls := o.t.local
 	// If it does not answer, there is time for another one.
 	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Allowance(connectWaits))
-	s, err := ls.Host.Connect(some, to)
+	s, err := ls.Host().Connect(some, to)
 	done()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreachable, err)

@@ -137,7 +137,7 @@ func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
 				return errs.WithContext(err, ctx.Err())
 			}
 		}
-		majority := 2*remaining > len(ls.Groups[0].Engine.Members())
+		majority := 2*remaining > len(ls.Engine(0).Members())
 		overdue := ls.Age()-begun >= 2*limits.TTLElections*ls.ElectionTimeout
 		switch {
 		case !majority && (overdue || !reached):

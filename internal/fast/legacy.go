@@ -18,7 +18,7 @@ import (
 // legacyLocks carries over what the strict tier has of names under shard.FastPrefix, which were ordinary names before
 // FastLevel. The argument is in docs/design/fast-tier.md, "Names from before the tier".
 type legacyLocks struct {
-	local   *local.State
+	local   *local.Replica
 	sealed  atomic.Bool // this replica has applied every strict grant of a fast name that a holder can have seen
 	drained atomic.Bool // and none of them is left
 }

@@ -31,7 +31,7 @@ import (
 // An Owner is the fast tier of a replica. Beside using slots, it finds their owners for others, and owns some.
 type Owner struct {
 	*Tier
-	local   *local.State // of the strict tier
+	local   *local.Replica // of the strict tier
 	monitor *members.Monitor
 	self    sessions.ID                // this incarnation; set by Identify
 	tries   [shard.Slots]atomic.Uint32 // how often replicas were asked to own a slot without an owner
@@ -49,7 +49,7 @@ type Owner struct {
 }
 
 // NewOwner returns the tier of a replica.
-func NewOwner(ls *local.State, mon *members.Monitor) *Owner {
+func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
 	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
 	t.staying, t.beginLeave = context.WithCancel(ls.Ctx)
 	t.Tier = NewTier(ls.Holder, ls, t.Dial)
@@ -186,9 +186,9 @@ func (t *Owner) OwnerOf(slot int) (owner uint64) {
 
 // order returns in which order replicas are asked to own a slot. Slow ones come last.
 func (t *Owner) order(slot int) []uint64 {
-	departed := t.local.Host.Departed()
+	departed := t.local.Host().Departed()
 	var ids []uint64
-	for id := range t.local.Groups[0].Engine.Members() {
+	for id := range t.local.Engine(0).Members() {
 		if !departed[id] {
 			ids = append(ids, id)
 		}

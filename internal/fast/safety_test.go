@@ -300,7 +300,7 @@ func TestFastOwnerGetsASnapshot(t *testing.T) {
 func TestFastTokensOutlastABatch(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		o := x.slotAt(1)
-		log := o.Log().Group(0)
+		log := o.Log()
 		var me sessions.ID
 		batch := uint64(0)
 		say := func(commands ...wire.Command) {

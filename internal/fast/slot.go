@@ -184,7 +184,8 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	}
 	c := o.t.local.Config
 	c.ReplicaID, c.Cluster, c.Log = o.t.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
-	ls := local.New(proc.New(c), session.Config{Groups: 1}, local.Hooks{
+	o.term.Log = memlog.New(c.ReplicaID)
+	ls := local.New(proc.New(c), session.Config{Groups: 1}, o.term.Log, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})
@@ -200,9 +201,9 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		ls.Abort()
 		return err
 	}
-	ls.Attach(o.term.Log, id)
+	ls.Identify(id)
 	o.table, o.server = ls, srv
-	ls.Start(local.Startup{})
+	ls.Start()
 	return ls.Holder.Ready(ctx)
 }
 
@@ -216,8 +217,8 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 	}
 	o.provide(fsm)
 	g.OnLeader(self, 1)
-	o.term.Log = memlog.New(self, fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
-	return o.term.Log.Group(0).Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+	o.term.Log.Start(fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
+	return o.term.Log.Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
 // amendOverdue adds what the strict tier knows to what is over in the slot.

@@ -24,7 +24,7 @@ func TestFastCeilingCoversClients(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		owner, ahead := x.nodes[1], uint64(3*limits.TokenBlock)
 		owned := fast.ProbeSlotAt(probe.Parts(owner).Owner, x.slot)
-		engine, view := owned.Log().Group(0), owned.View
+		engine, view := owned.Log(), owned.View
 		var next uint64
 		view(func(state lockfsm.View) { next, _ = state.NextClient() })
 		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}

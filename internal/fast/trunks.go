@@ -17,7 +17,7 @@ import (
 
 // trunks are a replica's connections to the owners of slots: one to each, which carries its own links and those that it relays.
 type trunks struct {
-	local *local.State
+	local *local.Replica
 
 	mu sync.Mutex // taken before Env.Mu
 	to map[uint64]*trunk
@@ -71,7 +71,7 @@ func (ts *trunks) open(ctx context.Context, t *trunk, to uint64, guest bool) (li
 	}
 	switch {
 	case t.err == errNoTrunks:
-		return ts.local.Host.Connect(ctx, to)
+		return ts.local.Host().Connect(ctx, to)
 	case t.err != nil:
 		return nil, t.err
 	}
@@ -96,7 +96,7 @@ func (ts *trunks) run(t *trunk, to uint64) {
 func (ts *trunks) dial(to uint64) (raft.Stream, error) {
 	ctx, cancel := ts.local.Clock.WithTimeout(ts.local.Ctx, protocol.HandshakeTimeout(ts.local.ElectionTimeout))
 	defer cancel()
-	s, err := ts.local.Host.Connect(ctx, to)
+	s, err := ts.local.Host().Connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}

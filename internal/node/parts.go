@@ -15,7 +15,7 @@ type Parts struct {
 	Tier   *fast.Tier
 
 	// Of a replica alone.
-	Local        *local.State
+	Local        *local.Replica
 	Server       *server.Server
 	Owner        *fast.Owner
 	Roster       *members.Roster

@@ -24,7 +24,7 @@ import (
 
 // A replicaRole is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
 type replicaRole struct {
-	local   *local.State
+	local   *local.Replica
 	server  *server.Server
 	roster  *members.Roster
 	monitor *members.Monitor
@@ -84,8 +84,7 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 	if err != nil {
 		return err
 	}
-	ls, pending := r.local, newPendingHost()
-	ls.Attach(pending, raft.Identity{})
+	ls := r.local
 	join := func() error {
 		engine, err := newcomer.Run(ls.Ctx, r.monitor.SetWait)
 		if err = errors.Join(err, newcomer.Close()); err != nil {
@@ -98,8 +97,7 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 		if err != nil {
 			return err
 		}
-		pending.resolve(host)
-		ls.Identify(id)
+		ls.Attach(host, id)
 		r.start(&engine, id, startup)
 		return nil
 	}
@@ -145,7 +143,7 @@ func (r *replicaRole) warnIfAlone() {
 	if ls.Holder.Ready(ls.Ctx) != nil {
 		return
 	}
-	voters := ls.Groups[0].Engine.Members()
+	voters := ls.Engine(0).Members()
 	if address, votes := voters[ls.ReplicaID()]; votes && len(voters) == 1 {
 		ls.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",
 			"address", address)
@@ -162,7 +160,7 @@ func (r *replicaRole) cannotHeal() bool {
 func newReplica(c Config, engine *replica.Config) *replicaRole {
 	e := proc.New(c.Process)
 	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0, grace: c.Grace}
-	r.local = local.New(e, session.Config{
+	r.local = local.NewReplica(e, session.Config{
 		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
 	}, local.Hooks{
@@ -173,7 +171,7 @@ func newReplica(c Config, engine *replica.Config) *replicaRole {
 	r.monitor = members.NewMonitor(r.local, engine)
 	r.roster = members.NewRoster(r.local, r.monitor)
 	r.fast = fast.NewOwner(r.local, r.monitor)
-	r.server = server.New(r.local, server.Config{Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast})
+	r.server = server.New(r.local.State, server.Config{Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast})
 	return r
 }
 
@@ -201,7 +199,7 @@ func (r *replicaRole) members(ctx context.Context) ([]locktype.Member, error) {
 }
 
 func (r *replicaRole) leader() uint64 {
-	leader, _ := r.local.Groups[0].Engine.Leader()
+	leader, _ := r.local.Engine(0).Leader()
 	return leader
 }
 

@@ -42,7 +42,7 @@ func (r *replicaRole) shutdown(ctx context.Context) error {
 	}
 	poll := ls.Clock.Ticker(stopPoll)
 	defer poll.Stop()
-	for ls.Host.PendingWrite() < stalledWrite && ls.Age()-begun < stopGrace {
+	for ls.Host().PendingWrite() < stalledWrite && ls.Age()-begun < stopGrace {
 		select {
 		case closeErr := <-stopped:
 			return errors.Join(err, receive(left), closeErr)
@@ -70,7 +70,7 @@ func (r *replicaRole) leave(ctx context.Context) error {
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next
 		defer close(said)
-		ls.Host.Goodbye()
+		ls.Host().Goodbye()
 	}()
 	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
 		r.roster.TransferAll(ctx)
@@ -92,11 +92,11 @@ func (r *replicaRole) leave(ctx context.Context) error {
 // until it has stopped, and Close waits for that.
 func (r *replicaRole) abandon(ctx context.Context) error {
 	ls := r.local
-	pending := ls.Host.PendingWrite()
+	pending := ls.Host().PendingWrite()
 	ls.Holder.Fail(errs.ErrClosed)
 	r.listener.close()
 	// A role that waits for the disk would keep Close from reaching the engine, which might lead without expiring sessions.
-	ls.Clock.AfterFunc(goodbyeGrace, func() { _ = ls.Host.Close() })
+	ls.Clock.AfterFunc(goodbyeGrace, func() { _ = ls.Host().Close() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
 		cause = fmt.Sprintf("a write to its disk has not completed for %v", pending.Round(time.Millisecond))

@@ -41,11 +41,11 @@ func (srv *Server) identify(ctx context.Context) error {
 
 // IdentityLoop waits until the cluster has an id, and tells it to the clients that were linked before. The leader proposes it.
 func (srv *Server) IdentityLoop() {
-	if srv.MaxLevel < IdentityLevel || srv.local.Holder.Ready(srv.Ctx) != nil {
+	if srv.local.Holder.Ready(srv.Ctx) != nil {
 		return
 	}
 	for srv.clusterRef().ID == "" {
-		if leader, _ := srv.groups[0].Engine.Leader(); leader == srv.ReplicaID() && srv.lacksID() && srv.identify(srv.Ctx) == nil {
+		if leader, _ := srv.groups[0].RaftLog().Leader(); leader == srv.ReplicaID() && srv.lacksID() && srv.identify(srv.Ctx) == nil {
 			break
 		}
 		if !srv.Sleep(srv.ElectionTimeout / 4) {

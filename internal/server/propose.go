@@ -1,8 +1,6 @@
 package server
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -114,23 +112,10 @@ func (s *served) idleLocked() {
 // proposeHere applies an entry in a slot.
 func (s *served) proposeHere(g *serverGroup, entry []byte) error {
 	if !s.impatient {
-		return s.here(func() error { return g.Engine.Propose(s.ctx, entry) })
+		return s.here(func() error { return s.srv.cfg.Slot.Log.Propose(s.ctx, entry) })
 	}
-	err := s.here(func() error { return g.Engine.Propose(expired, entry) })
-	if errors.Is(err, context.Canceled) {
-		return errLater
-	}
-	return err
+	return s.here(func() error { return s.srv.cfg.Slot.Log.TryPropose(entry) })
 }
-
-// expired has the log of a slot apply an entry only if it need not wait. Otherwise the error is errLater, and nothing was applied.
-var expired = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
-
-var errLater = errors.New("quorumlock: the slot cannot apply an entry now")
 
 // here tells the client of the effects of what apply does, without waking anybody.
 func (s *served) here(apply func() error) error {

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -105,7 +106,7 @@ func (s *served) hearInline(frame []byte) bool {
 	s.impatient = true
 	err := s.propose(s.srv.groups[0], frame[2:])
 	s.impatient = false
-	if errors.Is(err, errLater) {
+	if errors.Is(err, memlog.ErrWouldBlock) {
 		return false
 	}
 	if err != nil {

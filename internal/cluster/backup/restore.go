@@ -169,7 +169,7 @@ func slicePart[T any](all []T, i uint64) []T {
 // begins only when no holder of the lost cluster can believe in its lock any more, since
 // that cluster has committed nothing after this process began. sum identifies the backup that the directory was
 // bootstrapped with, and grace is the shortest wait.
-func (r *Restoration) Run(ls *local.State, sum string, grace time.Duration) {
+func (r *Restoration) Run(ls *local.Replica, sum string, grace time.Duration) {
 	wait := max(r.grace, ls.SessionTTL, grace)
 	ls.AnnounceGrace(wait)
 	ls.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)

@@ -18,7 +18,7 @@ import (
 )
 
 // Write writes a backup to w, by way of an unnamed file in dir, so that a slow w delays nothing.
-func Write(ctx context.Context, ls *local.State, dir string, w io.Writer) error {
+func Write(ctx context.Context, ls *local.Replica, dir string, w io.Writer) error {
 	if err := ls.ReadBarrier(ctx); err != nil {
 		return err
 	}
@@ -43,10 +43,10 @@ func Write(ctx context.Context, ls *local.State, dir string, w io.Writer) error 
 
 // Capture writes a backup to w. What changes while it does is kept in memory as it was, so w
 // must not be slow.
-func Capture(ctx context.Context, ls *local.State, w io.Writer) error {
+func Capture(ctx context.Context, ls *local.Replica, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: ls.Cluster, At: ls.Clock.Now().UnixMilli(), Groups: len(ls.Groups)})
 	for _, g := range ls.Groups {
-		_, term := g.Engine.Leader()
+		_, term := g.RaftLog().Leader()
 		index, save := g.Machine.Mark()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {

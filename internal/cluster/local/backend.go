@@ -17,7 +17,7 @@ import (
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
 	defer cancel()
-	if err := ls.Groups[group].Engine.Propose(ctx, entry); err != nil {
+	if err := ls.Groups[group].RaftLog().Propose(ctx, entry); err != nil {
 		ls.Log.Debug("proposal to be repeated", "err", err)
 	}
 }
@@ -25,17 +25,17 @@ func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 // Barrier implements session.Backend.
 func (ls *State) Barrier(ctx context.Context, group int) error {
 	g := ls.Groups[group]
-	return g.RetryRead(ctx, g.Engine.Barrier)
+	return g.RetryRead(ctx, func(ctx context.Context) error { return g.RaftLog().Barrier(ctx) })
 }
 
 // Accepts implements session.Backend. A replica may propose anything.
 func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
 
 // Hears implements session.Backend.
-func (ls *State) Hears(group int) bool { return ls.Groups[group].Engine.Hears() }
+func (ls *State) Hears(group int) bool { return ls.Groups[group].RaftLog().Hears() }
 
 // RoundTrip implements session.Backend.
-func (ls *State) RoundTrip(group int) time.Duration { return ls.Host.RoundTrip(group) }
+func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }
 
 // NoQuorum implements session.Backend.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
@@ -92,4 +92,4 @@ func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo)
 }
 
 // Release implements session.Backend.
-func (ls *State) Release() error { return ls.Host.Close() }
+func (ls *State) Release() error { return ls.logs.Close() }

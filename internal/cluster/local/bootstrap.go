@@ -45,18 +45,24 @@ type Survey struct {
 }
 
 // SurveyPeers asks the listed addresses in the background, so that a dead one delays no start.
-func (ls *State) SurveyPeers() *Survey {
+func (ls *Replica) SurveyPeers() *Survey {
 	s := &Survey{ready: make(chan struct{})}
 	ls.Goroutines.Go(func() {
-		if ls.Host.PeerReady(ls.Ctx, func() { s.rival.Store(true) }) {
+		if ls.Host().PeerReady(ls.Ctx, func() { s.rival.Store(true) }) {
 			close(s.ready)
 		}
 	})
 	return s
 }
 
+// A bootstrap boots this incarnation in one group.
+type bootstrap struct {
+	*Group
+	local *Replica
+}
+
 // begin begins this incarnation in the log, and the cluster with it if nobody has begun one before.
-func (g *Group) begin(s Startup) {
+func (g bootstrap) begin(s Startup) {
 	boot := wire.Command{Op: wire.Boot}
 	switch {
 	case s.FirstToken && g.bootstraps():
@@ -73,7 +79,7 @@ func (g *Group) begin(s Startup) {
 
 // awaitGrace waits until a former cluster's leases have expired, and the clock has passed its tokens. The first incarnation in
 // the log proves both, since it has waited itself. It reports false if the node ends first.
-func (g *Group) awaitGrace(end time.Duration) bool {
+func (g bootstrap) awaitGrace(end time.Duration) bool {
 	ls := g.local
 	if left := end - ls.Age(); left > 0 && ls.AnnounceGrace(left) {
 		ls.Log.Info("new cluster: locks are granted after a grace period", "ttl", left.Round(time.Millisecond))
@@ -87,12 +93,12 @@ func (g *Group) awaitGrace(end time.Duration) bool {
 }
 
 // AnnounceGrace has Status count a grace period down, and reports whether it is the first.
-func (ls *State) AnnounceGrace(left time.Duration) bool {
+func (ls *Replica) AnnounceGrace(left time.Duration) bool {
 	return ls.graceEnd.Swap(int64(ls.Age()+left)) == 0
 }
 
 // GraceLeft returns for how long the cluster still waits for the leases of a former one, or 0.
-func (ls *State) GraceLeft() time.Duration {
+func (ls *Replica) GraceLeft() time.Duration {
 	if ls.Holder.IsReady() {
 		return 0
 	}
@@ -101,7 +107,7 @@ func (ls *State) GraceLeft() time.Duration {
 
 // outwait reports whether another cluster may have granted tokens since this replica stopped. If so, that cluster has lost
 // its quorum, and the clock has passed its tokens. If the survey has found it, its leases have expired too.
-func (g *Group) outwait(s *Survey, grace time.Duration) bool {
+func (g bootstrap) outwait(s *Survey, grace time.Duration) bool {
 	ls := g.local
 	if proc.IsClosed(s.ready) || g.Barrier(ls.Ctx) != nil || !ls.Sleep(session.TokenLead, s.ready) || proc.IsClosed(s.ready) {
 		return false
@@ -116,7 +122,7 @@ func (g *Group) outwait(s *Survey, grace time.Duration) bool {
 }
 
 // canAdvance reports whether the token counter can be raised to the clock.
-func (g *Group) canAdvance() (possible bool) {
+func (g bootstrap) canAdvance() (possible bool) {
 	g.Machine.View(func(state lockfsm.View) { // without a token, a backup has yet to be restored, which any batch would prevent
 		possible = state.Level() >= wire.AdvanceLevel && !state.Token().IsZero()
 	})
@@ -126,15 +132,15 @@ func (g *Group) canAdvance() (possible bool) {
 // bootstraps reports whether no incarnation of any process has begun in the group. An older version among
 // the initial members that are heard is not to stop at what it does not know: the cluster is then
 // bootstrapped as that version does it.
-func (g *Group) bootstraps() bool {
-	if g.local.MaxLevel < OriginLevel || g.bootstrapped() {
+func (g bootstrap) bootstraps() bool {
+	if g.bootstrapped() {
 		return false
 	}
 	// What is not seen here may only not have been applied yet.
 	if g.Barrier(g.local.Ctx) != nil || g.bootstrapped() {
 		return false
 	}
-	for id, level := range g.local.Host.Levels() {
+	for id, level := range g.local.Host().Levels() {
 		if level < OriginLevel {
 			g.local.Log.Warn("the tokens of this new cluster begin at 1, so stores that an earlier cluster used refuse them: "+
 				"an initial member has an older version", "replica", id, "level", level)
@@ -144,7 +150,7 @@ func (g *Group) bootstraps() bool {
 	return true
 }
 
-func (g *Group) bootstrapped() (begun bool) {
+func (g bootstrap) bootstrapped() (begun bool) {
 	g.Machine.View(func(state lockfsm.View) {
 		for range state.Registry().Processes() {
 			begun = true
@@ -158,7 +164,7 @@ func (g *Group) bootstrapped() (begun bool) {
 var saneClock = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
 
 // firstToken returns the token above which those of a new cluster begin.
-func (g *Group) firstToken(now time.Time) fencing.Token {
+func (g bootstrap) firstToken(now time.Time) fencing.Token {
 	token := min(session.TokenAt(now), limits.MaxRestoredToken)
 	if now.Before(saneClock[0]) || now.After(saneClock[1]) {
 		g.local.Log.Warn("the wall clock is wrong, and the tokens of this new cluster begin at its time: stores refuse them "+

@@ -16,7 +16,6 @@ import (
 // A Group is one Raft group with its state. It extends the holder's side of the group.
 type Group struct {
 	*session.Group
-	Engine raft.Engine // nil until Attach
 
 	local          *State
 	changes        changes // for those who watch
@@ -40,6 +39,9 @@ func newLocalGroup(ls *State, own *session.Group) *Group {
 	g.Machine.OnRestore(g.reconcile)
 	return g
 }
+
+// RaftLog returns the log of the group.
+func (g *Group) RaftLog() raft.Log { return g.local.logs.Log(g.Index) }
 
 // readRoundTrips is how many round trips a follower's read takes at most: two of its own, after two of the read before it.
 const readRoundTrips = 4

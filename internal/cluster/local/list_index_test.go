@@ -44,7 +44,7 @@ func namesAfter(t *testing.T, n *quorumlock.Node, prefix, after string, limit in
 // indexed returns how many names a node has in the index of each prefix.
 func indexed(n *quorumlock.Node) map[string]int {
 	sizes := make(map[string]int)
-	for prefix, x := range local.ProbeIndexes(probe.Parts(n).Local) {
+	for prefix, x := range local.ProbeIndexes(probe.Parts(n).Local.State) {
 		sizes[prefix] = x.Names
 	}
 	return sizes
@@ -156,7 +156,7 @@ func TestIndexExpires(t *testing.T) {
 			}
 		}
 		namesAfter(t, n, "a", "", 1)
-		tracked := local.ProbeIndexes(probe.Parts(n).Local)["a"].Tracked
+		tracked := local.ProbeIndexes(probe.Parts(n).Local.State)["a"].Tracked
 		poll("a")
 		require.True(t, tracked(), "it stays while it is used")
 		poll("a/000001")

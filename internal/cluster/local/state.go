@@ -2,36 +2,43 @@ package local
 
 import (
 	"crypto/rand"
-	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A State is this process's copy of the replicated state: on a replica that of the strict tier, and on the owner
-// of a slot that of the slot. It is the backend of the process's holder.
+// A State is this process's copy of the replicated state: of the strict tier on a replica, or of one slot of the fast tier
+// on the slot's owner. It is the backend of a session manager.
 type State struct {
 	*proc.Env
 	Holder *session.Holder
 	Groups []*Group
-	Host   raft.Host // nil until Attach
 
+	logs     Logs
 	hooks    Hooks
 	observer Observer
 	led      chan struct{} // has a token when this replica came to lead
 	indexes  listIndexes   // of names, while somebody lists
-	graceEnd atomic.Int64  // the age of this process at which a grace period ends; 0 without one
 }
 
-// New returns an empty state and its holder. The caller then calls Observe, starts an engine on Machines, and calls
-// Attach and Start.
-func New(e *proc.Env, cfg session.Config, hooks Hooks) *State {
-	ls := &State{Env: e, hooks: hooks, led: make(chan struct{}, 1)}
+// Logs are the logs that drive the state machines of a State.
+type Logs interface {
+	// Log returns the log of a group.
+	Log(group int) raft.Log
+	// RoundTrip is as in raft.Host.
+	RoundTrip(group int) time.Duration
+	// Close stops all logs.
+	Close() error
+}
+
+// New returns an empty state and its session manager. The caller then calls Observe, Identify and Start.
+func New(e *proc.Env, cfg session.Config, logs Logs, hooks Hooks) *State {
+	ls := &State{Env: e, logs: logs, hooks: hooks, led: make(chan struct{}, 1)}
 	ls.Holder = session.New(e, cfg, ls)
 	for _, g := range ls.Holder.Groups() {
 		ls.Groups = append(ls.Groups, newLocalGroup(ls, g))
@@ -51,50 +58,26 @@ func (ls *State) Machines() []raft.StateMachine {
 	return machines
 }
 
-// Attach takes the engine that drives the machines. It may have applied entries already.
-func (ls *State) Attach(host raft.Host, id raft.Identity) {
-	ls.Mu.Lock()
-	ls.Host = host
-	for i, g := range ls.Groups {
-		g.Engine = host.Group(i)
-	}
-	ls.Mu.Unlock()
-	ls.Identify(id)
-}
-
-// Identify says which incarnation this is, if Attach could not.
+// Identify sets the incarnation of this process.
 func (ls *State) Identify(id raft.Identity) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
 	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
-// Start begins this incarnation in each group, and expires leases in those that it leads.
-func (ls *State) Start(s Startup) {
+// Start boots this incarnation in each group, and expires leases in the groups that this process leads.
+func (ls *State) Start() { ls.start(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
+
+func (ls *State) start(boot func(*Group)) {
 	ls.Holder.Start()
 	for _, g := range ls.Groups {
-		ls.Goroutines.Go(func() { g.begin(s) })
+		ls.Goroutines.Go(func() { boot(g) })
 	}
 	ls.Goroutines.Go(ls.leaderLoop)
 }
 
 // GroupOf returns the group of a name.
 func (ls *State) GroupOf(name string) *Group { return ls.Groups[ls.Holder.GroupOf(name).Index] }
-
-// GroupStatus returns what this replica knows of each group.
-func (ls *State) GroupStatus() []locktype.GroupStatus {
-	all := make([]locktype.GroupStatus, len(ls.Groups))
-	for i, g := range ls.Groups {
-		of := &all[i]
-		of.Leader, of.Term = g.Engine.Leader()
-		of.Snapshot = g.Engine.Snapshotted()
-		g.Machine.View(func(state lockfsm.View) {
-			of.Applied, of.SnapshotAt = g.Machine.ProgressLocked()
-			of.Locks, of.Token, of.Waiting, of.Grants, of.Queued = state.Locks(), state.Token(), state.Waiting(), g.grants, g.queued
-		})
-	}
-	return all
-}
 
 // Leading returns the groups that this replica leads.
 func (ls *State) Leading() (groups []*Group) {

@@ -39,7 +39,7 @@ func TestNothingRunsForWhatIsOver(t *testing.T) {
 		for id, n := range nodes {
 			var times int
 			probe.View(n, 0, func(state lockfsm.View) { times = len(state.Times()) })
-			noted, next := local.ProbeTimers(probe.Parts(n).Local, 0)
+			noted, next := local.ProbeTimers(probe.Parts(n).Local.State, 0)
 			require.Equal(t, []int{0, 0, 0}, []int{times, noted, next}, id)
 		}
 		simtest.Settled(t, nodes)

@@ -73,7 +73,7 @@ func TestWatchOverGroups(t *testing.T) {
 			}
 		}
 		for group := range 3 {
-			require.Zero(t, local.ProbeWatching(probe.Parts(nodes[2]).Local, group), "nothing is kept when nobody watches")
+			require.Zero(t, local.ProbeWatching(probe.Parts(nodes[2]).Local.State, group), "nothing is kept when nobody watches")
 		}
 	})
 }
@@ -83,7 +83,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
 		n := nodes[1]
-		room := local.ProbeKeptChanges(probe.Parts(n).Local, 1)
+		room := local.ProbeKeptChanges(probe.Parts(n).Local.State, 1)
 		require.EqualValues(t, 10*local.ToldAtOnce, room)
 		name := simtest.NameIn(n, 0, "held")
 		_, err := n.Acquire(ctx, name)

@@ -99,7 +99,7 @@ func watchAll(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		}
 	}
 	for _, n := range nodes {
-		require.Zero(t, local.ProbeWatching(probe.Parts(n).Local, 0), "the ring is there only while somebody watches")
+		require.Zero(t, local.ProbeWatching(probe.Parts(n).Local.State, 0), "the ring is there only while somebody watches")
 	}
 }
 
@@ -203,13 +203,13 @@ func TestWatchEnds(t *testing.T) {
 		gone := func() {
 			t.Helper()
 			for id, n := range nodes {
-				require.Zero(t, local.ProbeWatching(probe.Parts(n).Local, 0), id)
+				require.Zero(t, local.ProbeWatching(probe.Parts(n).Local.State, 0), id)
 			}
 		}
 		for _, kind := range []quorumlock.EventKind{quorumlock.EventSnapshot, quorumlock.EventSynced} {
 			for e, err := range nodes[1].Watch(t.Context(), "") {
 				require.NoError(t, err)
-				require.True(t, local.ProbeWatching(probe.Parts(nodes[1]).Local, 0).Ring)
+				require.True(t, local.ProbeWatching(probe.Parts(nodes[1]).Local.State, 0).Ring)
 				if e.Kind == kind {
 					break
 				}
@@ -429,7 +429,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 		}
 		synctest.Wait()
 		for id, n := range l.Nodes {
-			require.Zero(t, local.ProbeWatching(probe.Parts(n).Local, 0).Watchers, "replica %d still watches", id)
+			require.Zero(t, local.ProbeWatching(probe.Parts(n).Local.State, 0).Watchers, "replica %d still watches", id)
 		}
 	})
 }

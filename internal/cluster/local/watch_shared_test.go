@@ -59,7 +59,7 @@ func TestManyReadersAreToldTheSame(t *testing.T) {
 		for i := range readers {
 			require.Equal(t, want, told[i])
 		}
-		require.Zero(t, local.ProbeWatching(probe.Parts(nodes[2]).Local, 0), "nothing is kept when nobody watches")
+		require.Zero(t, local.ProbeWatching(probe.Parts(nodes[2]).Local.State, 0), "nothing is kept when nobody watches")
 	})
 }
 

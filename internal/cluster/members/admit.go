@@ -199,7 +199,7 @@ func (ro *Roster) pairUnused(ctx context.Context, all []raft.Membership, storage
 	if slices.Contains(slices.Collect(maps.Values(pairs)), storage) { // since admit looked
 		return 0, errors.New("another member has just given it an id")
 	}
-	seen, _ := ro.local.Host.Storages() // such as a replica that waits for AddReplica
+	seen, _ := ro.local.Host().Storages() // such as a replica that waits for AddReplica
 	used := slices.AppendSeq(slices.Collect(maps.Keys(pairs)), maps.Keys(seen))
 	for _, m := range all {
 		used = slices.AppendSeq(append(used, m.IDs()...), maps.Keys(m.Removed))

@@ -27,7 +27,7 @@ func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Durati
 // tryMembership makes one attempt to read the membership.
 func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err error) {
 	err = g.roster.attempt(ctx, &g.roster.timeouts.read, g.roster.ElectionTimeout, raft.ReadWaits, func(ctx context.Context) (err error) {
-		m, err = g.Engine.Membership(ctx)
+		m, err = g.engine().Membership(ctx)
 		return err
 	})
 	return m, err
@@ -36,7 +36,7 @@ func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err
 // tryChange makes one attempt to change the membership.
 func (g *memberGroup) tryChange(ctx context.Context, at uint64, c raft.Change) error {
 	ro := g.roster
-	change := func(ctx context.Context) error { return g.Engine.Change(ctx, at, c) }
+	change := func(ctx context.Context) error { return g.engine().Change(ctx, at, c) }
 	if c.Kind == raft.PromoteMember { // the greeting that precedes it takes an election timeout if a voter is down
 		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWaits, change)
 	}

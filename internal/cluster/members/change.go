@@ -252,7 +252,7 @@ func (c *memberChange) alive(ctx context.Context, all []raft.Membership) map[uin
 		everybody = append(everybody, m.IDs()...)
 	}
 	slices.Sort(everybody)
-	return c.roster.local.Host.Alive(ctx, slices.Compact(everybody))
+	return c.roster.local.Host().Alive(ctx, slices.Compact(everybody))
 }
 
 // run looks at the membership of a group, has the plan say what is to be changed next,
@@ -325,7 +325,7 @@ func (c *memberChange) add(ctx context.Context, id uint64, address string) error
 // that address, say, or two processes run under that id.
 func (c *memberChange) awaits(id uint64, what string) {
 	c.waiting = fmt.Sprintf("replica %d %s", id, what)
-	if err := c.roster.local.Host.Unreachable()[id]; err != nil {
+	if err := c.roster.local.Host().Unreachable()[id]; err != nil {
 		c.waiting += fmt.Sprintf(" (%v)", err)
 	}
 }
@@ -336,7 +336,7 @@ func (c *memberChange) introduce(ctx context.Context, id uint64, address string)
 	if c.introduced {
 		return nil
 	}
-	err := c.roster.local.Host.Introduce(ctx, id, address)
+	err := c.roster.local.Host().Introduce(ctx, id, address)
 	c.introduced = err == nil
 	return err
 }
@@ -371,13 +371,13 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 // spare checks that the others go on without a voter, and has another lead than it.
 func (c *memberChange) spare(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
 	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id }) // a dead one would cost each group a timeout
-	alive := c.roster.local.Host.Alive(ctx, others)
+	alive := c.roster.local.Host().Alive(ctx, others)
 	if err := removable(m, id, alive); err != nil {
 		return err
 	}
 	_, up := otherVoters(m, id, alive)
 	for _, to := range up[:min(len(up), 2)] { // each try is a time without entries
-		if leader, _ := g.Engine.Leader(); leader != id {
+		if leader, _ := g.engine().Leader(); leader != id {
 			return nil
 		}
 		if err := g.offer(ctx, to); err != nil { // who declines: an election does it otherwise

@@ -27,7 +27,7 @@ const (
 // A DelayWatch measures the delays of this replica, and compares them with those that the others report.
 type DelayWatch struct {
 	*proc.Env
-	local *local.State
+	local *local.Replica
 	dir   string
 	probe *readProbe
 	// Outpaced rings after each sample while Slow holds.
@@ -61,13 +61,13 @@ func (w *DelayWatch) loop(onChange func(slow bool)) {
 		before := stall
 		stall = w.stall()
 		w.logStall(before, stall)
-		peers := w.local.Host.Delays()
+		peers := w.local.Host().Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
 			return id == w.ReplicaID() || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
 		})
 		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
 		report.Stall, report.ReadStall = stall, w.probe.stall()
-		w.local.Host.ReportDelays(report)
+		w.local.Host().ReportDelays(report)
 		if changed {
 			onChange(w.Slow())
 		}

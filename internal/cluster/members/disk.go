@@ -14,7 +14,7 @@ import (
 
 // pendingWrite is for how long a write has waited for the disk. Time for which the process did not run is not the disk's.
 func (w *DelayWatch) pendingWrite() time.Duration {
-	return max(w.local.Host.PendingWrite()-w.Scheduling.Worst(), 0)
+	return max(w.local.Host().PendingWrite()-w.Scheduling.Worst(), 0)
 }
 
 // stall is pendingWrite if that is long enough for a warning, and otherwise 0.

@@ -130,7 +130,7 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 	case len(displaced) == 0 || voters > limits.MaxVoters:
 		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
 	}
-	alive := h.local.Host.Alive(h.Ctx, m.IDs())
+	alive := h.local.Host().Alive(h.Ctx, m.IDs())
 	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.leaving[id] })
 	if i < 0 {
 		return nil, false, h.stillHeard(displaced[0])
@@ -144,7 +144,7 @@ func (h *healer) mayRaiseQuorum(voters []uint64) error {
 	if len(voters) >= len(h.list.peers) {
 		return cmp.Or(h.missing, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
 	}
-	alive := h.local.Host.Alive(h.Ctx, voters)
+	alive := h.local.Host().Alive(h.Ctx, voters)
 	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
 		return fmt.Errorf("another vote would raise the quorum while replica %d is silent: start it, with an empty directory if its disk is lost, "+
 			"or run `quorumlock members remove %[1]d`", voters[i])
@@ -182,7 +182,7 @@ func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*
 // zoneGain refuses to give this replica another's vote if the loss of this replica's zone would then lose quorum. Only the
 // zone's live voters count, since the successor of another lost one may start anywhere.
 func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
-	host, self := h.local.Host, h.ReplicaID()
+	host, self := h.local.Host(), h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
 	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
 		return nil
@@ -206,11 +206,11 @@ func (h *healer) removeReplaced() error {
 	}
 	for _, id := range h.replaces {
 		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-			at := h.local.Host.Places()[id]
+			at := h.local.Host().Places()[id]
 			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
 				return nil, true, nil
 			}
-			return h.removal(m, id, h.local.Host.Alive(h.Ctx, append(m.IDs(), id)))
+			return h.removal(m, id, h.local.Host().Alive(h.Ctx, append(m.IDs(), id)))
 		})
 		if err != nil {
 			return err

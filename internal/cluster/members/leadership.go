@@ -31,7 +31,7 @@ func (ro *Roster) TransferLeadership(ctx context.Context, to uint64, numbers []i
 	}
 	try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits))
 	defer cancel()
-	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.Engine.Transfer(try, to) })
+	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(try, to) })
 	switch {
 	case err == nil || errors.Is(err, errs.ErrClosed):
 		return err
@@ -54,7 +54,7 @@ func (g *memberGroup) offer(ctx context.Context, to uint64) error {
 	}
 	try, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Allowance(transferWaits))
 	defer cancel()
-	if err := g.Engine.Transfer(try, to); err != nil {
+	if err := g.engine().Transfer(try, to); err != nil {
 		g.roster.Log.Info("could not hand over leadership", "to", to, "err", err)
 	}
 	return nil
@@ -80,12 +80,12 @@ func (ro *Roster) resignLoop() {
 
 // resign asks the other replicas in turn to lead.
 func (g *memberGroup) resign() {
-	for _, id := range g.Engine.Successors() {
-		if leader, _ := g.Engine.Leader(); leader != g.roster.ReplicaID() {
+	for _, id := range g.engine().Successors() {
+		if leader, _ := g.engine().Leader(); leader != g.roster.ReplicaID() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2+g.roster.Scheduling.Allowance(transferWaits))
-		_ = g.Engine.Transfer(ctx, id) // or the next one
+		_ = g.engine().Transfer(ctx, id) // or the next one
 		cancel()
 	}
 }

@@ -49,7 +49,7 @@ func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
 		return 0, nil, err
 	}
 	now := g.Level()
-	speak := maps.Clone(g.roster.local.Host.Levels())
+	speak := maps.Clone(g.roster.local.Host().Levels())
 	next, speak[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {
 		if _, connected := speak[member.ID]; !connected {

@@ -21,7 +21,7 @@ import (
 // A Roster manages the members of the cluster from one replica: changes, votes, leadership and the feature level.
 type Roster struct {
 	*proc.Env
-	local    *local.State
+	local    *local.Replica
 	monitor  *Monitor
 	groups   []*memberGroup
 	moved    chan struct{}  // has a token when the members may have changed
@@ -38,7 +38,7 @@ type Roster struct {
 }
 
 // NewRoster returns the roster of a replica. It does nothing before Start is called.
-func NewRoster(ls *local.State, mon *Monitor) *Roster {
+func NewRoster(ls *local.Replica, mon *Monitor) *Roster {
 	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
 	ro.voting, ro.history.Env, ro.history.moved = make(chan struct{}), ls.Env, make(chan struct{}, 1)
 	for _, g := range ls.Groups {
@@ -103,7 +103,7 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 	logged := "" // why there is no vote yet
 	for pause := time.Duration(0); ro.Sleep(pause, ro.moved); {
 		pause = MemberPause
-		risks := ro.monitor.risks(ro.groups[0].Engine.Members())
+		risks := ro.monitor.risks(ro.groups[0].engine().Members())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
 				ro.Log.Warn(risk.about, "risk", risk.what)
@@ -135,8 +135,8 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var m raft.Membership
 	if g := ro.groups[0]; protocol.IsStale(ctx) {
-		for id, address := range g.Engine.Members() {
-			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host.Zone(id), Voting: true})
+		for id, address := range g.engine().Members() {
+			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
 		}
 	} else if known, err := g.membership(ctx); err != nil {
 		return nil, err
@@ -160,11 +160,13 @@ type memberGroup struct {
 	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
 }
 
+func (g *memberGroup) engine() raft.Engine { return g.roster.local.Engine(g.Index) }
+
 // membership is a look at the membership of a group that is linearizable.
 func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
 	left := false
 	err = g.RetryRead(ctx, func(try context.Context) (err error) {
-		m, err = g.Engine.Membership(try)
+		m, err = g.engine().Membership(try)
 		if left = errors.Is(err, raft.ErrLeft); left {
 			return nil
 		}

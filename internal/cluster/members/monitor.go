@@ -25,7 +25,7 @@ type Monitor struct {
 	*proc.Env
 	Delays *DelayWatch
 
-	local        *local.State
+	local        *local.Replica
 	address, dir string // of this replica
 	onOutage     func() // is called when who is missing has changed
 	quorum       quorumMonitor
@@ -43,7 +43,7 @@ type Monitor struct {
 }
 
 // NewMonitor returns the monitor of a replica with these options.
-func NewMonitor(ls *local.State, cfg *replica.Config) *Monitor {
+func NewMonitor(ls *local.Replica, cfg *replica.Config) *Monitor {
 	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool), probe: readProbe{local: ls}}
 	if mon.heals = len(cfg.Peers) > 0; mon.heals {
 		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
@@ -102,9 +102,9 @@ func (mon *Monitor) Voters() []locktype.ReplicaHealth {
 
 // voters is Voters, and also returns the RoundTrip of this replica's own contact.
 func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
-	voters, now := mon.local.Groups[0].Engine.Members(), mon.Clock.Now().Round(0)
+	voters, now := mon.local.Engine(0).Members(), mon.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
-	contacts := mon.local.Host.LastContacts(ids)
+	contacts := mon.local.Host().LastContacts(ids)
 	for _, id := range ids {
 		c := contacts[id]
 		r := locktype.ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
@@ -171,7 +171,7 @@ func (mon *Monitor) health() locktype.Health {
 	silence, now := max(mon.local.Holder.Silence(), mon.probe.silence()), mon.Clock.Now().Round(0)
 	voters, roundTrip := mon.voters()
 	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
-	catchingUp, refuses := mon.local.Host.CatchingUp(), mon.QuorumContext().Err() != nil
+	catchingUp, refuses := mon.local.Host().CatchingUp(), mon.QuorumContext().Err() != nil
 	silent := silence >= mon.LossTimeout() || refuses && !catchingUp
 	h := health.Assess(voters, mon.local.Holder.IsReady() && !refuses, silent, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !silent && heardMajority(voters) {
@@ -235,7 +235,7 @@ func lostItsDisk(r locktype.ReplicaHealth) bool {
 
 // predecessor returns the other replica that is recorded at an address, or 0.
 func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
-	for known, at := range mon.local.Host.Places() {
+	for known, at := range mon.local.Host().Places() {
 		if known != id && hostport.Same(at, address) {
 			other = max(other, known)
 		}
@@ -250,7 +250,7 @@ func (mon *Monitor) unadded() string {
 		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run %s, or call ReplaceReplica on a member",
 			dead, replica.ReplaceCommand(dead, mon.ReplicaID(), mon.address))
 	}
-	down := mon.local.Host.Unreachable()
+	down := mon.local.Host().Unreachable()
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(down[id].Error()))
 	}
@@ -282,7 +282,7 @@ func (mon *Monitor) noteOutage() {
 
 // tellWaiting logs, once for each, which replicas have met this one and are no members.
 func (mon *Monitor) tellWaiting(told map[uint64]bool) {
-	members, met := mon.local.Groups[0].Engine.Members(), mon.local.Host.Elections()
+	members, met := mon.local.Engine(0).Members(), mon.local.Host().Elections()
 	maps.DeleteFunc(met, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
 		return votes || told[id]
@@ -292,7 +292,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 	}
 	ctx, cancel := mon.Clock.WithTimeout(mon.Ctx, mon.ElectionTimeout+mon.Scheduling.Allowance(raft.ReadWaits))
 	defer cancel()
-	m, err := mon.local.Groups[0].Engine.Membership(ctx)
+	m, err := mon.local.Engine(0).Membership(ctx)
 	if err != nil {
 		return // the next poll finds them too
 	}
@@ -300,7 +300,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 		if told[id] = true; m.Member(id) != nil || m.Removed[id] {
 			continue
 		}
-		address := mon.local.Host.Places()[id]
+		address := mon.local.Host().Places()[id]
 		if dead := membersAt([]raft.Membership{m}, address); address != "" && len(dead) > 0 {
 			mon.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
 				"command", strings.Trim(replica.ReplaceCommand(dead[0], id, address), "`"))

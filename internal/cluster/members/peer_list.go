@@ -71,7 +71,7 @@ func (l *peerList) finishRemovals() error {
 
 // finishRemoval leaves a silent voter in a group that already lacks another, so that two removals do not add up.
 func (l *peerList) finishRemoval(id uint64) error {
-	c, alive := l.newRemoval(), l.local.Host.Alive(l.Ctx, []uint64{id})[id]
+	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
 	return c.each(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Votes(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
@@ -87,7 +87,7 @@ func (l *peerList) finishRemoval(id uint64) error {
 
 // shrink removes unlisted voters while more vote than are listed. Its error names the step that an operator has yet to take.
 func (l *peerList) shrink() error {
-	for first := l.groups[0]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.Engine.Members()))); {
+	for first := l.groups[0]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
 		m, err := first.membership(l.Ctx)
 		if err != nil {
 			return nil // the node has ended or has left the group, which Status says
@@ -118,7 +118,7 @@ func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
 	if len(unlisted) == 0 {
 		return nil, nil
 	}
-	alive, lists := l.local.Host.Alive(l.Ctx, voters), l.local.Host.PeerLists(l.Ctx)
+	alive, lists := l.local.Host().Alive(l.Ctx, voters), l.local.Host().PeerLists(l.Ctx)
 	runs := func(id uint64) bool {
 		_, answered := lists[id]
 		return answered || alive[id]

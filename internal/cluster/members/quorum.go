@@ -51,7 +51,7 @@ func (mon *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	m := &mon.quorum
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if mon.local.Holder.HearsLeaders() && !mon.local.Host.CatchingUp() { // one that waits for a snapshot can answer no call
+	if mon.local.Holder.HearsLeaders() && !mon.local.Host().CatchingUp() { // one that waits for a snapshot can answer no call
 		if m.since = 0; m.ctx.Err() != nil {
 			m.ctx, m.lose = context.WithCancelCause(context.Background())
 		}

@@ -11,7 +11,7 @@ import (
 // A readProbe tells whether there is a quorum when hearing a leader proves little. Leaders that get their answers too late step
 // down and are elected again, each before it counts as lost. A starved replica extends its timeouts, and hears them even longer.
 type readProbe struct {
-	local *local.State
+	local *local.Replica
 
 	mu      sync.Mutex
 	running bool
@@ -26,7 +26,7 @@ func (p *readProbe) starved() bool {
 
 // start makes linearizable reads until one succeeds, if there has been an election or this process is starved.
 func (p *readProbe) start() {
-	_, term := p.local.Groups[0].Engine.Leader()
+	_, term := p.local.Engine(0).Leader()
 	ready, starved := p.local.Holder.IsReady(), p.local.Holder.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
@@ -41,7 +41,7 @@ func (p *readProbe) start() {
 
 func (p *readProbe) run() {
 	ls := p.local
-	for ls.Groups[0].Engine.Barrier(ls.Ctx) != nil && ls.Sleep(ls.ElectionTimeout/4) {
+	for ls.Engine(0).Barrier(ls.Ctx) != nil && ls.Sleep(ls.ElectionTimeout/4) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +51,7 @@ func (p *readProbe) run() {
 // silence returns for how long no read of a ready replica has succeeded, less what the scheduling delay explains. Within one term
 // that counts only for a starved process: another one is more likely catching up.
 func (p *readProbe) silence() time.Duration {
-	_, term := p.local.Groups[0].Engine.Leader()
+	_, term := p.local.Engine(0).Leader()
 	pending, firstTerm := p.pending()
 	if pending == 0 || !p.local.Holder.IsReady() || !p.starved() && term == firstTerm {
 		return 0

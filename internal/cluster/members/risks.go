@@ -25,7 +25,7 @@ func (mon *Monitor) risks(voters map[uint64]string) (all []risk) {
 
 // electionRisk says which replicas have another election timeout than this one, or "".
 func (mon *Monitor) electionRisk() string {
-	own, others := mon.ElectionTimeout, mon.local.Host.Elections()
+	own, others := mon.ElectionTimeout, mon.local.Host().Elections()
 	differ := slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(id uint64) bool { return others[id] == own })
 	if len(differ) == 0 {
 		return ""
@@ -41,7 +41,7 @@ func (mon *Monitor) electionRisk() string {
 // addressRisk says that this replica's address, or that of another, cannot be dialled from
 // where the other one is, or "".
 func (mon *Monitor) addressRisk() string {
-	own, places := mon.address, mon.local.Host.Places()
+	own, places := mon.address, mon.local.Host().Places()
 	for _, id := range slices.Sorted(maps.Keys(places)) {
 		other := cmp.Or(places[id], own)
 		if id == mon.ReplicaID() || replica.Loopback(own) == replica.Loopback(other) {
@@ -65,7 +65,7 @@ func (mon *Monitor) zoneRisk(voters map[uint64]string) string {
 	}
 	zones := make(map[string]int)
 	for id := range voters {
-		if zone := mon.local.Host.Zone(id); zone != "" {
+		if zone := mon.local.Host().Zone(id); zone != "" {
 			zones[zone]++
 		}
 	}

@@ -3,11 +3,13 @@ package members
 import (
 	"testing"
 
+	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // An address of one machine beside those of others is warned of, and all on one machine are
@@ -26,7 +28,7 @@ func TestLoopbackAmongOthers(t *testing.T) {
 		{"a:1", "", false},
 	} {
 		mon := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own,
-			local: &local.State{Host: placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}}}}
+			local: replicaOn(placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}})}
 		require.Equal(t, tt.warns, mon.addressRisk() != "", "%+v: %s", tt, mon.addressRisk())
 	}
 }
@@ -57,7 +59,7 @@ func TestZoneRisk(t *testing.T) {
 		"aabbcc-": "",
 	}
 	for zones, want := range tests {
-		mon := &Monitor{local: &local.State{Host: zoned{zones: zones}}}
+		mon := &Monitor{local: replicaOn(zoned{zones: zones})}
 		voters := make(map[uint64]string)
 		for i := range zones {
 			voters[uint64(i+1)] = ""
@@ -82,4 +84,11 @@ func (z zoned) Zone(replica uint64) string {
 		return zone
 	}
 	return ""
+}
+
+// replicaOn returns a replica that has a host and no groups.
+func replicaOn(host raft.Host) *local.Replica {
+	r := local.NewReplica(proc.New(proc.Config{Clock: clock.New()}), session.Config{}, local.Hooks{})
+	r.Attach(host, raft.Identity{})
+	return r
 }

@@ -23,8 +23,8 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool 
 			return true
 		}
 		gone := make(map[uint64]bool)
-		departed := ro.local.Host.Departed()
-		voters := slices.Collect(maps.Keys(ro.groups[0].Engine.Members()))
+		departed := ro.local.Host().Departed()
+		voters := slices.Collect(maps.Keys(ro.groups[0].engine().Members()))
 		for _, id := range voters {
 			if since, ok := missing[id]; departed[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
 				gone[id] = true
@@ -35,7 +35,7 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool 
 		}
 		// The host's own timeout grows while no majority answers, and would delay the checks above.
 		round, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Allowance(raft.GreetWaits))
-		alive := ro.local.Host.Alive(round, voters)
+		alive := ro.local.Host().Alive(round, voters)
 		cancel()
 		there := 0
 		for _, id := range voters {

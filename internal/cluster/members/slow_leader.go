@@ -31,7 +31,7 @@ func (ro *Roster) slowLeaderLoop() {
 // takes a starved leader as long as the transfer.
 func (g *memberGroup) leaveToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
-	heirs := delays.Heirs(raft.DutyLeader, g.Engine.Successors())
+	heirs := delays.Heirs(raft.DutyLeader, g.engine().Successors())
 	if len(heirs) == 0 {
 		return nil
 	}
@@ -40,8 +40,8 @@ func (g *memberGroup) leaveToFaster() error {
 		"delay", proc.RoundDelay(own.Scheduling), "sync", proc.RoundDelay(own.Sync))
 	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits)+transferWaits*own.Sync)
 	defer cancel()
-	err := g.Engine.Transfer(ctx, heirs[0])
-	if leader, _ := g.Engine.Leader(); leader == ro.ReplicaID() {
+	err := g.engine().Transfer(ctx, heirs[0])
+	if leader, _ := g.engine().Leader(); leader == ro.ReplicaID() {
 		ro.Log.Info("could not hand over leadership", "to", heirs[0], "err", err)
 		return err
 	}

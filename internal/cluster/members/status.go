@@ -31,7 +31,7 @@ func (mon *Monitor) AddStatus(s *locktype.Status) {
 	for _, risk := range v.risks {
 		s.Warnings = append(s.Warnings, risk.what)
 	}
-	s.Warnings = append(s.Warnings, mon.local.Host.Warnings()...)
+	s.Warnings = append(s.Warnings, mon.local.Host().Warnings()...)
 	switch own, stall := mon.Delays.Own(), mon.Delays.stall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // whose summary is a warning already
 		s.Warnings = append(s.Warnings, mon.stallText(stall))
@@ -49,8 +49,8 @@ func (mon *Monitor) currentView() (clusterView, bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		voters := maps.Clone(mon.local.Groups[0].Engine.Members())
-		v = clusterView{mon.health(), voters, mon.local.Host.Unreachable(), mon.risks(voters)}
+		voters := maps.Clone(mon.local.Engine(0).Members())
+		v = clusterView{mon.health(), voters, mon.local.Host().Unreachable(), mon.risks(voters)}
 	}()
 	check := mon.Clock.Timer(statusWait)
 	defer check.Stop()
@@ -60,7 +60,7 @@ func (mon *Monitor) currentView() (clusterView, bool) {
 			return v, true
 		case <-check.C:
 		}
-		if mon.local.Host.PendingWrite() >= statusWait/2 {
+		if mon.local.Host().PendingWrite() >= statusWait/2 {
 			mon.blockedView.Store(&done)
 			return clusterView{}, false
 		}

@@ -17,7 +17,7 @@ func (ro *Roster) stepDownTimeout(ctx context.Context, waits int) (context.Conte
 func (ro *Roster) DeclineLeadership(ctx context.Context) {
 	ctx, cancel := ro.stepDownTimeout(ctx, transferWaits)
 	defer cancel()
-	ro.local.Host.DeclineLeadership(ctx)
+	ro.local.Host().DeclineLeadership(ctx)
 }
 
 // TransferAll has others lead the groups that this replica leads. It tries further targets for two election timeouts.
@@ -52,14 +52,14 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 }
 
 func (g *memberGroup) leads() bool {
-	leader, _ := g.Engine.Leader()
+	leader, _ := g.engine().Leader()
 	return leader == g.roster.ReplicaID()
 }
 
 // nextTarget returns the best successor that was not tried and has not said goodbye, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
-	departed := g.roster.local.Host.Departed()
-	for _, id := range g.Engine.Successors() {
+	departed := g.roster.local.Host().Departed()
+	for _, id := range g.engine().Successors() {
 		if !tried[id] && !departed[id] {
 			return id
 		}
@@ -77,17 +77,17 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Du
 	defer cancel()
 	request.Go(func() {
 		defer cancel()
-		_ = g.Engine.Transfer(ctx, to) // the loop below sees the outcome
+		_ = g.engine().Transfer(ctx, to) // the loop below sees the outcome
 	})
 	timer := ro.Clock.Timer(timeout + ro.Scheduling.Allowance(transferWaits))
 	defer timer.Stop()
 	for expired := false; ; {
 		changed := ro.changed.Wait()
-		switch leader, _ := g.Engine.Leader(); {
+		switch leader, _ := g.engine().Leader(); {
 		case leader != 0 && leader != ro.ReplicaID():
 			return
-		case leader != 0 && (expired || ctx.Err() != nil || ro.local.Host.Departed()[to]):
-			ro.Log.Info("could not hand over leadership", "to", to, "departed", ro.local.Host.Departed()[to])
+		case leader != 0 && (expired || ctx.Err() != nil || ro.local.Host().Departed()[to]):
+			ro.Log.Info("could not hand over leadership", "to", to, "departed", ro.local.Host().Departed()[to])
 			return
 		case ctx.Err() != nil:
 			return

@@ -79,7 +79,7 @@ const PairLevel = 4
 // decides, by whom its leader has met, and the others follow it: the log of each must have the
 // pair before it gives the vote, and two leaders may have met two storages.
 func (g *memberGroup) unpaired() (missing []wire.Paired) {
-	seen, paired := g.roster.local.Host.Storages()
+	seen, paired := g.roster.local.Host().Storages()
 	if g.Index > 0 {
 		seen = paired
 	}

@@ -1,115 +1,129 @@
-// Package memlog is the log of a group that has one replica and nothing on disk: an entry is applied as soon as it is
-// proposed, and the state is lost with the process.
+// Package memlog is the log of a group that has one replica and no disk. An entry is applied as soon as it is proposed,
+// and the state is lost with the process. Each slot of the fast tier has such a log.
 package memlog
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/link"
 )
 
-// A Log is the engine of its one group, and the host of that engine.
-type Log struct {
-	link.Host // for all that takes other replicas
+// ErrWouldBlock is returned by TryPropose when the log cannot apply an entry now. Nothing was applied.
+var ErrWouldBlock = errors.New("quorumlock: the slot cannot apply an entry now")
 
+// A Log implements raft.Log for a single replica, which is always the leader.
+type Log struct {
 	replica uint64
 	machine raft.StateMachine
-	admit   func() (later <-chan struct{}, err error)
+	admit   func() (retry <-chan struct{}, err error)
 
 	mu      sync.Mutex
-	index   uint64
-	stopped chan struct{} // closed once entries are applied again; nil while they are
+	index   uint64        // of the last entry
+	resumed chan struct{} // closed by Resume; nil unless the log is stopped
 }
 
-var _ raft.Host = (*Log)(nil)
+// New returns the log of a replica. Start must be called before its first use.
+func New(replica uint64) *Log { return &Log{replica: replica} }
 
-// New returns the log of a replica. It asks admit before each entry, one at a time. An error drops the entry. If admit returns a
-// channel, it is asked again once that is closed.
-func New(replica uint64, m raft.StateMachine, admit func() (later <-chan struct{}, err error)) *Log {
-	return &Log{Host: link.Host{NotReplica: raft.ErrClosed}, replica: replica, machine: m, admit: admit}
+// Start connects the state machine. The log calls admit before each entry and each barrier, never concurrently. An error
+// drops the entry. If admit returns a channel, the entry waits until that is closed, and admit is called again.
+func (l *Log) Start(m raft.StateMachine, admit func() (retry <-chan struct{}, err error)) {
+	l.machine, l.admit = m, admit
 }
 
-// Stop has no further entry applied: those that come wait. Those that are under way are applied, once it has returned.
+// Stop makes further entries wait. When it returns, no entry is being applied.
 func (l *Log) Stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stopped == nil {
-		l.stopped = make(chan struct{})
+	if l.resumed == nil {
+		l.resumed = make(chan struct{})
 	}
 }
 
-// Resume takes Stop back.
+// Resume undoes Stop.
 func (l *Log) Resume() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stopped != nil {
-		close(l.stopped)
-		l.stopped = nil
+	if l.resumed != nil {
+		close(l.resumed)
+		l.resumed = nil
 	}
 }
 
-// Apply has apply change the state in the place of the next entry.
+// Propose implements raft.Log.
+func (l *Log) Propose(ctx context.Context, entry []byte) error {
+	return l.run(ctx, func() { l.applyLocked(entry) })
+}
+
+// TryPropose is like Propose, but returns ErrWouldBlock instead of waiting.
+func (l *Log) TryPropose(entry []byte) error {
+	retry, err := l.tryRun(func() { l.applyLocked(entry) })
+	if retry != nil {
+		return ErrWouldBlock
+	}
+	return err
+}
+
+// Apply is like Propose for a caller that changes the state machine itself. apply gets the index of the entry.
 func (l *Log) Apply(ctx context.Context, apply func(index uint64)) error {
-	return l.do(ctx, func() {
+	return l.run(ctx, func() {
 		l.index++
 		apply(l.index)
 	})
 }
 
-// Group implements raft.Host.
-func (l *Log) Group(int) raft.Engine { return engine{l} }
+// Barrier implements raft.Log. Every entry is applied already, so it only needs to be admitted.
+func (l *Log) Barrier(ctx context.Context) error { return l.run(ctx, func() {}) }
 
-// Close implements raft.Host.
+// Leader implements raft.Log.
+func (l *Log) Leader() (replica, term uint64) { return l.replica, 1 }
+
+// Hears implements raft.Log.
+func (l *Log) Hears() bool { return true }
+
+// Log returns l, the log of the only group.
+func (l *Log) Log(int) raft.Log { return l }
+
+// RoundTrip returns 0, since no entry leaves the process.
+func (l *Log) RoundTrip(int) time.Duration { return 0 }
+
+// Close stops the log.
 func (l *Log) Close() error {
 	l.Stop()
 	return nil
 }
 
-type engine struct{ l *Log }
-
-func (e engine) Propose(ctx context.Context, entry []byte) error {
-	return e.l.Apply(ctx, func(index uint64) { e.l.machine.Apply([]raft.Entry{{Index: index, Cmd: entry}}) })
+func (l *Log) applyLocked(entry []byte) {
+	l.index++
+	l.machine.Apply([]raft.Entry{{Index: l.index, Cmd: entry}})
 }
 
-// Barrier returns nil if the log still counts.
-func (e engine) Barrier(ctx context.Context) error { return e.l.do(ctx, func() {}) }
-
-// do does something with the lock held, once it is admitted.
-func (l *Log) do(ctx context.Context, what func()) error {
+// run calls f with l.mu held, once the log runs and admits it.
+func (l *Log) run(ctx context.Context, f func()) error {
 	for {
-		later, err := l.try(what)
-		if later == nil {
+		retry, err := l.tryRun(f)
+		if retry == nil {
 			return err
 		}
 		select {
-		case <-later:
+		case <-retry:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-func (l *Log) try(what func()) (later <-chan struct{}, err error) {
+func (l *Log) tryRun(f func()) (retry <-chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stopped != nil {
-		return l.stopped, nil
+	if l.resumed != nil {
+		return l.resumed, nil
 	}
-	if later, err = l.admit(); later == nil && err == nil {
-		what()
+	if retry, err = l.admit(); retry == nil && err == nil {
+		f()
 	}
-	return later, err
-}
-
-func (e engine) Leader() (replica, term uint64)                    { return e.l.replica, 1 }
-func (e engine) Hears() bool                                       { return true }
-func (e engine) Snapshotted() uint64                               { return 0 }
-func (e engine) Successors() []uint64                              { return nil }
-func (e engine) Members() map[uint64]string                        { return map[uint64]string{e.l.replica: ""} }
-func (e engine) Transfer(context.Context, uint64) error            { return raft.ErrClosed }
-func (e engine) Change(context.Context, uint64, raft.Change) error { return raft.ErrClosed }
-func (e engine) Membership(context.Context) (raft.Membership, error) {
-	return raft.Membership{Members: []raft.Member{{ID: e.l.replica, Voting: true}}}, nil
+	return retry, err
 }

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// An Engine is the replicated log of one group.
+// A Log is what a state machine needs of the log of its group.
 //
 // What an engine says of a proposal only decides whether to propose again: whether it took
 // effect is learned from StateMachine.Apply, which every replica sees.
-type Engine interface {
+type Log interface {
 	// Propose asks for entry to be appended to the log. It returns nil once the
 	// entry was applied on this replica, ErrDropped when it is certain that it
 	// never will be, ErrClosed after Close, and any other error (ErrUnknown, or
@@ -32,6 +32,11 @@ type Engine interface {
 	// Hears reports whether this replica has heard the leader, or leads and has heard a
 	// majority, within the last election timeout. It is a hint, as Leader is.
 	Hears() bool
+}
+
+// An Engine is the Log of a Raft group, with its leadership and membership.
+type Engine interface {
+	Log
 
 	// Transfer asks that leadership move to another replica and returns when it
 	// has moved or ctx ended.

@@ -41,10 +41,10 @@ func output(t *testing.T, dir, program string, args ...string) []byte {
 }
 
 type listedPackage struct {
-	ImportPath, Name, Export  string
-	GoFiles, Imports          []string
-	TestImports, XTestImports []string
-	Module                    struct{ Path, Version string }
+	ImportPath, Name, Dir, Export string
+	GoFiles, Imports              []string
+	TestImports, XTestImports     []string
+	Module                        struct{ Path, Version string }
 }
 
 func (p listedPackage) public() bool {
@@ -54,7 +54,7 @@ func (p listedPackage) public() bool {
 func ours(path string) bool { return strings.HasPrefix(path+"/", rootModule+"/") }
 
 func goList(t *testing.T, tree string, args ...string) map[string]listedPackage {
-	out := output(t, tree, "go", append([]string{"list", "-json=ImportPath,Name,Export,GoFiles,Imports,TestImports,XTestImports,Module"}, args...)...)
+	out := output(t, tree, "go", append([]string{"list", "-json=ImportPath,Name,Dir,Export,GoFiles,Imports,TestImports,XTestImports,Module"}, args...)...)
 	packages := make(map[string]listedPackage)
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		var p listedPackage

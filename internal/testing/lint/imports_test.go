@@ -25,13 +25,13 @@ var mayImport = map[string][]string{
 	// Packages that other modules import.
 	"internal/boottime": {},
 	"internal/holdctx":  {"internal/pkg/errs"},
-	"internal/link":     {"fencing", "internal/engine/raft"},
+	"internal/link":     {"fencing"},
 	"internal/typed":    {},
 
 	// The replicated log, which knows nothing of locks.
 	"internal/engine/raft":    {},
 	"internal/engine/raftlog": {},
-	"internal/engine/memlog":  {"internal/engine/raft", "internal/link"},
+	"internal/engine/memlog":  {"internal/engine/raft"},
 	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/typed"},
 	"internal/engine/replica": {"internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
 

@@ -17,10 +17,10 @@ import (
 func Parts(n *quorumlock.Node) node.Parts { return (*node.Node)(n).Parts() }
 
 // Engine is the engine of one of a node's groups.
-func Engine(n *quorumlock.Node, group int) raft.Engine { return Parts(n).Local.Groups[group].Engine }
+func Engine(n *quorumlock.Node, group int) raft.Engine { return Parts(n).Local.Engine(group) }
 
 // Host is what a node's engines run in.
-func Host(n *quorumlock.Node) raft.Host { return Parts(n).Local.Host }
+func Host(n *quorumlock.Node) raft.Host { return Parts(n).Local.Host() }
 
 // View calls f with the state of a group, which does not change meanwhile.
 func View(n *quorumlock.Node, group int, f func(lockfsm.View)) {

@@ -1,0 +1,80 @@
+package local
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Replica is a State whose log is replicated by Raft. It adds access to the engine, and the cluster's bootstrap.
+type Replica struct {
+	*State
+	engines  engines
+	graceEnd atomic.Int64 // the Env.Age at which a grace period ends; 0 without one
+}
+
+// NewReplica returns an empty state. The caller adds observers, starts an engine on Machines, and then calls Attach and
+// Start.
+func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
+	r := new(Replica)
+	r.engines.set(noHost{}, cfg.Groups)
+	r.State = New(e, cfg, &r.engines, hooks)
+	return r
+}
+
+// Attach connects the engine that drives the state machines. The engine may have applied entries already.
+func (r *Replica) Attach(host raft.Host, id raft.Identity) {
+	r.engines.set(host, len(r.Groups))
+	r.Identify(id)
+}
+
+// Start boots this incarnation in each group, and expires leases in the groups that this replica leads.
+func (r *Replica) Start(s Startup) { r.start(func(g *Group) { bootstrap{g, r}.begin(s) }) }
+
+// Host returns the host of the engines. The result changes at Attach, so callers must not keep it.
+func (r *Replica) Host() raft.Host { return r.engines.current.Load().host }
+
+// Engine returns the engine of a group. As with Host, callers must not keep it.
+func (r *Replica) Engine(group int) raft.Engine { return r.engines.current.Load().groups[group] }
+
+// GroupStatus returns this replica's view of each group.
+func (r *Replica) GroupStatus() []locktype.GroupStatus {
+	all := make([]locktype.GroupStatus, len(r.Groups))
+	for i, g := range r.Groups {
+		s := &all[i]
+		s.Leader, s.Term = r.Engine(i).Leader()
+		s.Snapshot = r.Engine(i).Snapshotted()
+		g.Machine.View(func(state lockfsm.View) {
+			s.Applied, s.SnapshotAt = g.Machine.ProgressLocked()
+			s.Locks, s.Token, s.Waiting, s.Grants, s.Queued = state.Locks(), state.Token(), state.Waiting(), g.grants, g.queued
+		})
+	}
+	return all
+}
+
+// engines implements Logs with the host that is attached at the moment.
+type engines struct{ current atomic.Pointer[attachedHost] }
+
+type attachedHost struct {
+	host   raft.Host
+	groups []raft.Engine
+}
+
+func (e *engines) set(host raft.Host, groups int) {
+	a := &attachedHost{host: host}
+	for i := range groups {
+		a.groups = append(a.groups, host.Group(i))
+	}
+	e.current.Store(a)
+}
+
+func (e *engines) Log(group int) raft.Log { return e.current.Load().groups[group] }
+
+func (e *engines) RoundTrip(group int) time.Duration { return e.current.Load().host.RoundTrip(group) }
+
+func (e *engines) Close() error { return e.current.Load().host.Close() }
