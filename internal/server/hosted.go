@@ -23,9 +23,6 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// HostedLevel is the lowest feature level that knows hosted sessions.
-const HostedLevel = 7
-
 // hosting serves sessions of processes that do not run this library. This replica counts what they use, and keeps nothing
 // else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
 // argument is in docs/design/clients.md.
@@ -162,7 +159,7 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 
 // canHost returns nil if all replicas know hosted sessions, or numbered ones. This one may have to catch up first.
 func (g *serverGroup) canHost(ctx context.Context, numbered bool) error {
-	level, feature := byte(HostedLevel), "sessions over the wire"
+	level, feature := byte(ClientLevel), "sessions over the wire"
 	if numbered {
 		if g.srv.cfg.Slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
 			return nil

@@ -7,14 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// ClientLevel is the lowest feature level that knows clients.
-const ClientLevel = 6
-
-// ResumeLevel is the lowest one that knows clients that can be resumed.
-const ResumeLevel = 8
-
-// BundleLevel is the lowest feature level that knows entries with those of several clients.
-const BundleLevel = 8
+// ClientLevel is the lowest feature level of a release that serves clients and the lock service. It also has resumable
+// clients and bundles.
+const ClientLevel = 8
 
 const (
 	// maxFrames is how many frames a second are read of a client, and MaxIdle how many of its batches in a row

@@ -150,14 +150,13 @@ type relayed struct {
 // relay has an entry of a client proposed. Only limits.Window entries are under way: what comes meanwhile is gathered, and shares
 // the next one. So the log has as many entries for a thousand clients as for one.
 func (g *serverGroup) relay(r relayed) {
-	together := g.Level() >= BundleLevel
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
 	g.clients.waiting = append(g.clients.waiting, r)
 	p := &g.clients.pacer
 	p.count(g.srv.Age(), &r.of.active[g.Index])
 	held := p.holdsBack(len(g.clients.waiting)) && (g.clients.senders > 0 || p.pausing)
-	if g.clients.senders < limits.Window && !held || !together {
+	if g.clients.senders < limits.Window && !held {
 		g.addSenderLocked()
 	}
 }
@@ -198,8 +197,7 @@ func (g *serverGroup) endPause() {
 // relayAll proposes what clients want in the log, until nothing waits.
 func (g *serverGroup) relayAll() {
 	for {
-		together := g.Level() >= BundleLevel
-		some := g.nextRelayed(together)
+		some := g.nextRelayed()
 		if len(some) == 0 {
 			return
 		}
@@ -215,7 +213,7 @@ func (g *serverGroup) relayAll() {
 		for _, r := range some {
 			<-r.of.under
 		}
-		if together && g.pauses() {
+		if g.pauses() {
 			return
 		}
 	}
@@ -223,7 +221,7 @@ func (g *serverGroup) relayAll() {
 
 // nextRelayed takes what is to be proposed next, in the order in which it came. The first one may be of any length, and
 // the others have to fit in beside it: so what is short does not wait behind all that is long.
-func (g *serverGroup) nextRelayed(together bool) (some []relayed) {
+func (g *serverGroup) nextRelayed() (some []relayed) {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
 	left, bytes := g.clients.waiting[:0], 0
@@ -231,7 +229,7 @@ func (g *serverGroup) nextRelayed(together bool) (some []relayed) {
 	for _, r := range g.clients.waiting {
 		switch {
 		case len(some) == 0:
-		case !together, len(some) == wire.MaxBundle, bytes+len(r.entry) > limits.MaxBatchBytes, passedOver[r.of]:
+		case len(some) == wire.MaxBundle, bytes+len(r.entry) > limits.MaxBatchBytes, passedOver[r.of]:
 			if passedOver == nil {
 				passedOver = make(map[*served]bool)
 			}

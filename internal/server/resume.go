@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -69,9 +68,6 @@ func (s *served) resumeIn(g *serverGroup) (sessions.Process, error) {
 			return p, nil
 		case s.ctx.Err() != nil:
 			return p, s.ctx.Err()
-		case g.Level() < ResumeLevel:
-			return p, fmt.Errorf("%w: the cluster has feature level %d, and an identity needs %d: upgrade all replicas",
-				errs.ErrFormat, g.Level(), ResumeLevel)
 		case srv.Age()-begun > srv.ElectionTimeout:
 			return p, srv.local.NoQuorum()
 		case s.first == 0 && !confirmed:

@@ -98,12 +98,9 @@ func TestLongBatchesLetShortOnesPass(t *testing.T) {
 		return r
 	}
 	a1, a2, b1, a3, c1, c2 := add(a, limits.MaxClientEntry), add(a, limits.MaxClientEntry), add(b, 10), add(a, 10), add(c, limits.MaxBatchBytes-100), add(c, 100)
-	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed(true))
-	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(true), "in the order in which each client said them")
-	b1, c1 = add(b, 10), add(c, 10)
-	require.Equal(t, []relayed{b1}, g.nextRelayed(false), "an old replica knows no bundles")
-	require.Equal(t, []relayed{c1}, g.nextRelayed(false))
-	require.Empty(t, g.nextRelayed(true))
+	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed())
+	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(), "in the order in which each client said them")
+	require.Empty(t, g.nextRelayed())
 	require.Equal(t, -1, g.clients.senders)
 }
 

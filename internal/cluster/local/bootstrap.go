@@ -22,9 +22,6 @@ import (
 // bootstrappedEmpty is the origin of a cluster that was bootstrapped without a backup.
 var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Of: 1}
 
-// OriginLevel is the lowest feature level that knows what a bootstrap entry says.
-const OriginLevel = 3
-
 // A Startup says how an incarnation guards against another cluster that may have run in the place of its own. The argument is in
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
 type Startup struct {
@@ -129,25 +126,10 @@ func (g bootstrap) canAdvance() (possible bool) {
 	return possible && g.local.Clock.Now().Before(saneClock[1])
 }
 
-// bootstraps reports whether no incarnation of any process has begun in the group. An older version among
-// the initial members that are heard is not to stop at what it does not know: the cluster is then
-// bootstrapped as that version does it.
+// bootstraps reports whether no incarnation of any process has booted in the group. The barrier rules out an entry that is
+// committed but not applied here yet.
 func (g bootstrap) bootstraps() bool {
-	if g.bootstrapped() {
-		return false
-	}
-	// What is not seen here may only not have been applied yet.
-	if g.Barrier(g.local.Ctx) != nil || g.bootstrapped() {
-		return false
-	}
-	for id, level := range g.local.Host().Levels() {
-		if level < OriginLevel {
-			g.local.Log.Warn("the tokens of this new cluster begin at 1, so stores that an earlier cluster used refuse them: "+
-				"an initial member has an older version", "replica", id, "level", level)
-			return false
-		}
-	}
-	return true
+	return !g.bootstrapped() && g.Barrier(g.local.Ctx) == nil && !g.bootstrapped()
 }
 
 func (g bootstrap) bootstrapped() (begun bool) {

@@ -23,13 +23,13 @@ func TestOldReplicaIsSentANewerSnapshot(t *testing.T) {
 		simtest.GoesOn(t, c.Nodes)
 	}
 	o := c.Options[5]
-	probe.Tune(&o, 2, 30)
+	probe.Tune(&o, 3, 30)
 	old, err := quorumlock.Open(o)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	require.ErrorIs(t, old.Ready(ctx), quorumlock.ErrFormat)
-	require.ErrorContains(t, old.Ready(ctx), ", and this version supports at most 2")
+	require.ErrorContains(t, old.Ready(ctx), ", and this version supports at most 3")
 	simtest.GoesOn(t, c.Nodes)
 	require.NoError(t, old.Close())
 	c.OpenNodes(5)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -138,8 +137,7 @@ func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
 	})
 }
 
-// With an initial member of an older version that is heard, the cluster is bootstrapped as that version does
-// it, and nobody is stopped.
+// An initial member of the first release understands the bootstrap entry.
 func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simtest.NewLog(3, 3)
@@ -148,7 +146,7 @@ func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
 		for id := uint64(1); id <= 3; id++ {
 			o := s.Options(id)
 			if id == 1 {
-				probe.Tune(&o, local.OriginLevel-1, 0)
+				probe.Tune(&o, 3, 0)
 			}
 			nodes[id] = s.Open(t, o)
 		}

@@ -147,7 +147,7 @@ func named(name string) func(*quorumlock.Options) {
 	return func(o *quorumlock.Options) { o.Cluster = name }
 }
 
-func withoutID(o *quorumlock.Options) { probe.Tune(o, server.IdentityLevel-1, 0) }
+func withoutID(o *quorumlock.Options) { probe.Tune(o, 8, 0) }
 
 // lastWithoutID has replica 5 hold the feature level back.
 func lastWithoutID(o *quorumlock.Options) {

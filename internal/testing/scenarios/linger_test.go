@@ -367,7 +367,7 @@ func TestLingerCostsOneEntryMore(t *testing.T) {
 
 // While a replica of an older version may be there, a release releases.
 func TestLingerBelowItsLevel(t *testing.T) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { probe.Tune(o, session.LingerLevel-1, 0) },
+	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { probe.Tune(o, 3, 0) },
 		func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 			simtest.Elapse(time.Minute)
 			h := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Hour), quorumlock.LockDelay(time.Minute))
