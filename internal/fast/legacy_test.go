@@ -81,7 +81,7 @@ func (x *upgradeSim) foreignName() string {
 }
 
 func TestLegacyTokensKeepGrowing(t *testing.T) {
-	inUpgradeSim(t, 2, func(t *testing.T, x *upgradeSim) {
+	inUpgradeSim(t, 3, func(t *testing.T, x *upgradeSim) {
 		name := x.foreignName()
 		var old *quorumlock.Hold
 		for range 50 {

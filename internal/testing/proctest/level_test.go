@@ -20,7 +20,7 @@ import (
 // with a lock that changes hands all the time. The level rises when the last is new. One
 // that is started again as the old version stops with ErrFormat, and the others go on.
 func TestProcessesUpgrade(t *testing.T) {
-	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Level = 2 })
+	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Level = 3 })
 	var last fencing.Token
 	changeHands := func() {
 		t.Helper()
@@ -54,11 +54,11 @@ func TestProcessesUpgrade(t *testing.T) {
 			testenv.Eventually(t, "all are met", func() bool { return slices.Equal(want, ps.ask(id, "members", "").Levels) })
 		}
 	}
-	speak := []int{2, 2, 2, 2, 2}
+	speak := []int{3, 3, 3, 3, 3}
 	shown(speak...)
 	for id := uint64(1); id <= 5; id++ {
 		changeHands()
-		require.Equal(t, []int{2, 2, 2, 2, 2}, levels(), "replica %d is of the old version", id)
+		require.Equal(t, []int{3, 3, 3, 3, 3}, levels(), "replica %d is of the old version", id)
 		restart(id, 0)
 		ps.ready(id)
 		speak[id-1] = int(wire.Version)
@@ -67,9 +67,9 @@ func TestProcessesUpgrade(t *testing.T) {
 	testenv.Eventually(t, "the level rises", func() bool { return slices.Equal(speak, levels()) })
 	changeHands()
 
-	restart(3, 2)
+	restart(3, 3)
 	a := ps.await(ps.give(3, "ready", ""))
-	require.Contains(t, a.Err, fmt.Sprintf("level %d, and this version supports at most 2", wire.Version))
+	require.Contains(t, a.Err, fmt.Sprintf("level %d, and this version supports at most 3", wire.Version))
 	a = ps.await(ps.give(3, "acquire", "job"))
 	require.Contains(t, a.Err, quorumlock.ErrFormat.Error())
 	ps.kill(3)

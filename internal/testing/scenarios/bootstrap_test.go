@@ -3,6 +3,8 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,7 +100,7 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 func TestAnUpgradedClusterKeepsItsTokens(t *testing.T) {
 	for _, granted := range []bool{false, true} {
 		inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
-			want := fencing.Token(1)
+			want := nodes[1].Status().Groups[0].Token + 1
 			if granted {
 				h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 				require.NoError(t, err)
@@ -117,9 +119,18 @@ func TestAnUpgradedClusterKeepsItsTokens(t *testing.T) {
 }
 
 // A replica that has not read the log again yet when it comes back does not take the cluster for
-// a new one. It would stop one of an older version that is down.
+// a new one.
 func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
 	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
+		var bootstraps atomic.Int32
+		s.Alter(func() {
+			s.Committed = func(entry []byte) {
+				var e wire.Entry
+				if wire.DecodeEntry(entry, &e) == nil && slices.ContainsFunc(e.Commands, func(c wire.Command) bool { return c.Op == wire.Restore }) {
+					bootstraps.Add(1)
+				}
+			}
+		})
 		s.Cut(5)
 		for id := uint64(1); id <= 4; id++ {
 			s.Pause(id, true)
@@ -130,7 +141,8 @@ func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
 			s.Pause(id, false)
 			require.NoError(t, nodes[id].Ready(simtest.Soon(t)))
 		}
-		require.Equal(t, []int{2}, levelsInForce(nodes))
+		require.Zero(t, bootstraps.Load())
+		require.Equal(t, []int{3}, levelsInForce(nodes))
 		s.Heal()
 		require.NoError(t, nodes[5].Ready(simtest.Soon(t)))
 		require.NoError(t, nodes[5].Status().Err)

@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// inOldSim runs five nodes that speak only the lowest level over a simulated log. open
+// inOldSim runs five nodes that have the feature level of the first release over a simulated log. open
 // starts a replica anew, as one that speaks a level.
 func inOldSim(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(id uint64, level byte) *quorumlock.Node)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func inOldSim(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 			return nodes[id]
 		}
 		for _, id := range s.IDs() {
-			open(id, 2)
+			open(id, 3)
 		}
 		defer func() {
 			for _, n := range nodes {
@@ -87,29 +87,29 @@ func TestLevelRisesWithTheLastReplica(t *testing.T) {
 		for id := uint64(1); id <= 5; id++ {
 			load()
 			simtest.Elapse(10 * quorumlock.DefaultElectionTimeout)
-			require.Equal(t, []int{2}, levelsInForce(nodes), "replica %d is of the old version", id)
-			require.Zero(t, look()[3])
-			require.EqualValues(t, 2, snapshotOf(t, nodes[id])[0], "an old one could be sent it")
-			require.NoError(t, open(id, 3).Ready(simtest.Soon(t)))
-			require.Equal(t, 3, nodes[id].Status().MaxLevel)
+			require.Equal(t, []int{3}, levelsInForce(nodes), "replica %d is of the old version", id)
+			require.Zero(t, look()[8])
+			require.EqualValues(t, 3, snapshotOf(t, nodes[id])[0], "an old one could be sent it")
+			require.NoError(t, open(id, 8).Ready(simtest.Soon(t)))
+			require.Equal(t, 8, nodes[id].Status().MaxLevel)
 			all, err := nodes[1].Admin().Members(simtest.Soon(t))
 			require.NoError(t, err)
 			for _, m := range all {
-				require.Equal(t, m.ID <= id, m.MaxLevel == 3, "replica %d speaks %d", m.ID, m.MaxLevel)
+				require.Equal(t, m.ID <= id, m.MaxLevel == 8, "replica %d speaks %d", m.ID, m.MaxLevel)
 			}
 		}
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		synctest.Wait()
-		require.Equal(t, []int{3}, levelsInForce(nodes))
-		require.Equal(t, 1, look()[3], "one entry says so")
-		require.EqualValues(t, 3, snapshotOf(t, nodes[1])[0])
+		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.Equal(t, 1, look()[8], "one entry says so")
+		require.EqualValues(t, 8, snapshotOf(t, nodes[1])[0])
 		load()
 		simtest.Settled(t, nodes)
 
 		// One that is started as what it was stops there, and nobody else is harmed.
-		old := open(4, 2)
+		old := open(4, 3)
 		require.ErrorIs(t, old.Ready(simtest.Soon(t)), quorumlock.ErrFormat)
-		require.ErrorContains(t, old.Ready(simtest.Soon(t)), "level 3, and this version supports at most 2")
+		require.ErrorContains(t, old.Ready(simtest.Soon(t)), "level 8, and this version supports at most 3")
 		_, err := old.Acquire(simtest.Soon(t), "other")
 		require.ErrorIs(t, err, quorumlock.ErrFormat)
 		for id, n := range nodes {
@@ -117,7 +117,7 @@ func TestLevelRisesWithTheLastReplica(t *testing.T) {
 				require.NoError(t, n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }))
 			}
 		}
-		require.NoError(t, open(4, 3).Ready(simtest.Soon(t)))
+		require.NoError(t, open(4, 8).Ready(simtest.Soon(t)))
 		load()
 		simtest.Settled(t, nodes)
 	})
@@ -129,18 +129,18 @@ func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
 	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		s.Cut(5)
 		for id := uint64(1); id <= 5; id++ {
-			n := open(id, 3)
+			n := open(id, 8)
 			if id != 5 {
 				require.NoError(t, n.Ready(simtest.Soon(t)))
 			}
 		}
 		simtest.Elapse(10 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, []int{2}, levelsInForce(nodes))
+		require.Equal(t, 3, slices.Max(levelsInForce(nodes))) // replica 5 has applied nothing since its restart
 		s.Heal()
 		require.NoError(t, nodes[5].Ready(simtest.Soon(t)))
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		synctest.Wait()
-		require.Equal(t, []int{3}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, levelsInForce(nodes))
 	})
 }
 
@@ -148,10 +148,10 @@ func TestAReplicaThatIsDownHoldsTheLevelBack(t *testing.T) {
 func TestLevelIsThatOfTheLeast(t *testing.T) {
 	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		for id := uint64(1); id <= 5; id++ {
-			require.NoError(t, open(id, 3+byte(id%2)).Ready(simtest.Soon(t)))
+			require.NoError(t, open(id, 8+2*byte(id%2)).Ready(simtest.Soon(t)))
 		}
 		simtest.Elapse(5 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, []int{3}, levelsInForce(nodes))
+		require.Equal(t, []int{8}, levelsInForce(nodes))
 		for _, n := range nodes {
 			require.NoError(t, n.Status().Err)
 		}
@@ -163,11 +163,11 @@ func TestLevelIsThatOfTheLeast(t *testing.T) {
 func TestStoppedReplicaDoesNotLead(t *testing.T) {
 	inOldSim(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, open func(uint64, byte) *quorumlock.Node) {
 		for id := uint64(1); id <= 5; id++ {
-			require.NoError(t, open(id, 3).Ready(simtest.Soon(t)))
+			require.NoError(t, open(id, 8).Ready(simtest.Soon(t)))
 		}
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, []int{3}, levelsInForce(nodes))
-		require.ErrorIs(t, open(4, 2).Ready(simtest.Soon(t)), quorumlock.ErrFormat)
+		require.Equal(t, []int{8}, levelsInForce(nodes))
+		require.ErrorIs(t, open(4, 3).Ready(simtest.Soon(t)), quorumlock.ErrFormat)
 		_, err := nodes[5].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		for range 3 {
