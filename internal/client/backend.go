@@ -4,45 +4,33 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Propose implements session.Backend. It sends the entry if there is a link, and does not wait for its effect. What is lost is
-// sent again by whoever misses that.
-func (u *Uplink) Propose(ctx context.Context, group int, entry []byte) {
-	stream := u.Current()
-	if stream == nil {
-		return
-	}
-	if u.inSlot || outboxOf(stream).awaitRoom(ctx) { // a slot gets only renewals this way
-		sendOver(stream, protocol.GroupFrame(protocol.FrameEntry, group, entry))
-	}
-}
+// This file has the parts of session.Link that are the same for a Client and a SlotClient.
 
-// push is Propose in the goroutine of a caller. An owner in this process gets the entry as it is.
-func (u *Uplink) push(group int, e wire.Entry) {
+// frameBuffers has the buffers in which Push encodes frames. A link keeps no frame.
+var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// Push implements session.Link. It sends the entry if there is a link. The session manager retransmits what is lost.
+func (u *Conn) Push(group int, e wire.Entry) {
 	stream := u.Current()
 	if stream == nil {
-		return
-	}
-	if owner, ok := link.Near(stream).(protocol.InProcessServer); ok {
-		owner.ApplyEntry(group, e)
 		return
 	}
 	if out := outboxOf(stream); out != nil {
 		u.ackPushed(out, group, e.Batch)
 	}
-	room := frameRoom.Get().(*[]byte)
+	room := frameBuffers.Get().(*[]byte)
 	*room = wire.AppendEntry(append((*room)[:0], protocol.FrameEntry, byte(group)), &e)
 	sendOver(stream, *room)
-	frameRoom.Put(room)
+	frameBuffers.Put(room)
 }
 
 // A pushedBatch is the last batch that push has sent in a group.
@@ -53,7 +41,7 @@ type pushedBatch struct {
 }
 
 // ackPushed tells an outbox how far its peer has read. A batch is pushed only once all earlier ones of its group were applied.
-func (u *Uplink) ackPushed(out *outbox, group int, number uint64) {
+func (u *Conn) ackPushed(out *outbox, group int, number uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	last := &u.pushed[group]
@@ -64,65 +52,52 @@ func (u *Uplink) ackPushed(out *outbox, group int, number uint64) {
 }
 
 // Barrier implements session.Backend.
-func (u *Uplink) Barrier(ctx context.Context, group int) error {
+func (u *Conn) Barrier(ctx context.Context, group int) error {
 	return u.ask(ctx, protocol.Question{What: protocol.AskQuorum, Group: group}, new(any))
 }
 
-// Accepts implements session.Backend. In a slot, a replica forces locks through its client.
-func (u *Uplink) Accepts(self sessions.ID, c wire.Command) bool {
-	return protocol.ClientMayPropose(self.Replica, &c) || u.inSlot && (c.Op == wire.Revoke || c.Op == wire.Evict)
-}
-
 // Hears implements session.Backend.
-func (u *Uplink) Hears(group int) bool {
+func (u *Conn) Hears(group int) bool {
 	leader, _ := u.Leader(group)
 	return leader != 0 && u.Linked()
 }
 
-// RoundTrip implements session.Backend. A client does not measure it, and retries after Config.RetryPause.
-func (u *Uplink) RoundTrip(int) time.Duration { return 0 }
+// RoundTrip implements session.Backend. A client does not measure it, and retries after an election timeout.
+func (u *Conn) RoundTrip(int) time.Duration { return 0 }
 
 // Leader returns who leads a group, as the other end has said.
-func (u *Uplink) Leader(group int) (replica, term uint64) {
-	u.Holder.Mu.Lock()
-	defer u.Holder.Mu.Unlock()
-	return u.Holder.Groups()[group].LeaderLocked()
+func (u *Conn) Leader(group int) (replica, term uint64) {
+	u.manager.Mu.Lock()
+	defer u.manager.Mu.Unlock()
+	return u.manager.Groups()[group].LeaderLocked()
 }
 
 // NoQuorum implements session.Backend.
-func (u *Uplink) NoQuorum() error { return u.Holder.LastOutage() }
+func (u *Conn) NoQuorum() error { return u.inbox.LastOutage() }
 
 // Reconnected implements session.Backend. A client renews with each link, since the next one may end soon too: while all
 // replicas are restarted in turn, or there is no leader.
-func (u *Uplink) Reconnected(since time.Duration) bool {
+func (u *Conn) Reconnected(since time.Duration) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.since > since
 }
 
 // Holds implements session.Backend.
-func (u *Uplink) Holds(ctx context.Context, c session.ClaimRef) (bool, error) {
+func (u *Conn) Holds(ctx context.Context, c session.ClaimRef) (bool, error) {
 	info, err := u.Describe(ctx, c.Name)
 	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == c.Session && x.Hold == c.Seq }), err
 }
 
 // Blocker implements session.Backend. A client knows only what the notices of a claim have said.
-func (u *Uplink) Blocker(c session.ClaimRef) *locktype.HeldError {
+func (u *Conn) Blocker(c session.ClaimRef) *locktype.HeldError {
 	return &locktype.HeldError{Name: c.Name}
 }
 
 // LastTick implements session.Backend. It asks once: the claim has its answer already.
-func (u *Uplink) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
+func (u *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
 	if a, ok := u.try(ctx, protocol.Question{What: protocol.AskTick, Name: job}); ok && !a.Failed && a.Err() == nil {
 		_ = json.Unmarshal(a.Body, &info)
 	}
 	return info
-}
-
-// Release implements session.Backend.
-func (u *Uplink) Release() error {
-	if u.release != nil {
-		u.release()
-	}
-	return nil
 }

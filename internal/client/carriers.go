@@ -33,7 +33,7 @@ type carrier struct {
 // carriers choose the way of a client's links to slots. The best one goes straight to the owner, and any other replica relays.
 // The choice affects only speed: each link is checked by itself, however it is carried.
 type carriers struct {
-	u *Uplink // of the strict tier
+	u *Client // of the strict tier
 
 	mu        sync.Mutex // taken before Env.Mu
 	all       []*carrier // the newest first

@@ -25,7 +25,7 @@ const (
 var errForeign = errors.New("replica is of another cluster")
 
 // A home is the cluster that a client belongs to, and what the client has seen of others. Only the goroutine that
-// makes and reads its links changes it. A client of a slot has none: see slotLink.
+// makes and reads its links changes it.
 type home struct {
 	route    link.Route
 	remember func([]byte) error  // stores the cluster beside an identity; may be nil
@@ -77,14 +77,6 @@ func (h *home) moveIn(cluster protocol.ClusterRef, secret []byte) {
 	h.survey = nil
 }
 
-// asked returns the cluster that a hello asks for, or nil for any.
-func (h *home) asked() *protocol.ClusterRef {
-	if r := h.now.Load(); r.cluster.Name != "" {
-		return &r.cluster
-	}
-	return nil
-}
-
 // surveyLength is the number of attempts in which each address is tried twice.
 func (h *home) surveyLength() int {
 	addresses := assumedAddresses
@@ -94,18 +86,38 @@ func (h *home) surveyLength() int {
 	return max(2*addresses, minSurvey)
 }
 
-// attempt notes an attempt to link, which has shown nothing yet. renewed is when the cluster renewed the client last.
-func (h *home) attempt(renewed time.Duration) {
+// attempt records the start of a handshake, and returns the cluster that its hello asks for, or nil for any. renewed is when
+// the cluster last renewed the client.
+func (h *home) attempt(renewed time.Duration) *protocol.ClusterRef {
 	if renewed > h.since {
 		h.since, h.survey = renewed, nil
 	}
 	h.survey = append(h.survey, sighting{})
 	h.survey = h.survey[max(len(h.survey)-h.surveyLength(), 0):]
+	if r := h.now.Load(); r.cluster.Name != "" {
+		return &r.cluster
+	}
+	return nil
+}
+
+// matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
+func (h *home) matches(w *protocol.Welcome) bool {
+	own := h.now.Load().cluster
+	return !w.Stranger && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
+}
+
+// observe records the result of the current handshake, and returns own, which says whether w is of the client's cluster.
+func (h *home) observe(w *protocol.Welcome, own bool) bool {
+	seen := &h.survey[len(h.survey)-1]
+	if seen.own = own; !own {
+		seen.other = w.Cluster
+	}
+	return own
 }
 
 // succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's.
 func (h *home) succeededBy(w *protocol.Welcome) bool {
-	if len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
+	if !w.Serves && w.Refused != "" || len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
 		return false
 	}
 	// Every address was tried between two answers of it. So it was not just the first to answer when this host's network came back.
@@ -128,10 +140,7 @@ func (h *home) succeededBy(w *protocol.Welcome) bool {
 }
 
 // renewed returns when the last renewal was sent that the cluster acknowledged.
-func (u *Uplink) renewed() (last time.Duration) {
-	if u.Holder == nil {
-		return 0
-	}
+func (u *Client) renewed() (last time.Duration) {
 	for _, g := range u.Holder.Groups() {
 		last = max(last, g.Lease().Renewed)
 	}
@@ -139,19 +148,17 @@ func (u *Uplink) renewed() (last time.Duration) {
 }
 
 // trusts reports whether the client may still rely on its cluster, for itself or for a session.
-func (u *Uplink) trusts() bool {
-	return u.Holder != nil && (u.Holder.TrustsSessions() || u.Holder.Trust() < u.home.since+sessions.Trust(u.hello.TTL))
+func (u *Client) trusts() bool {
+	return u.Holder.TrustsSessions() || u.Holder.Trust() < u.home.since+sessions.Trust(u.hello.TTL)
 }
 
-// isHome reports whether a welcome is of the client's cluster.
-func (u *Uplink) isHome(w *protocol.Welcome) bool {
-	hr, own := u.Holder, u.home.now.Load().cluster
+// isHome is home.matches for a client that has been linked before, and so knows more.
+func (u *Client) isHome(w *protocol.Welcome) bool {
+	hr := u.Holder
 	switch {
-	case w.Stranger, own.Name != "" && w.Cluster != own.Name, hr != nil && w.Groups != len(hr.Groups()):
+	case !u.home.matches(w), w.Groups != len(hr.Groups()):
 		return false
-	case own.ID != "":
-		return w.ID == own.ID
-	case hr == nil || u.moved || w.Refused != "":
+	case u.home.now.Load().cluster.ID != "", u.moved, w.Refused != "":
 		return true
 	}
 	// A replica of an older version enrols anybody. The client's own cluster never lowers its number, and does not forget it
@@ -161,46 +168,53 @@ func (u *Uplink) isHome(w *protocol.Welcome) bool {
 	return w.Client == self || w.Client.Replica > self.Replica && !known
 }
 
-// checkHome returns an error unless a welcome is of the client's cluster. If another one has taken its place, the next
-// hello asks for that.
-func (u *Uplink) checkHome(w *protocol.Welcome) error {
-	h, hr := u.home, u.Holder
-	seen, own, other := &h.survey[len(h.survey)-1], h.now.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
-	if seen.own = u.isHome(w); seen.own {
-		return nil
+// skipForeign returns the error for a welcome from another cluster, and logs it once between two links.
+func (u *Client) skipForeign(w *protocol.Welcome) error {
+	own, other := u.home.now.Load().cluster, protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
+	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
+	if other == own {
+		err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
 	}
-	seen.other = w.Cluster
-	if !w.Serves && w.Refused != "" || u.trusts() || !h.succeededBy(w) {
-		err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
-		if other == own {
-			err = fmt.Errorf("%w of the name %s, or does not know this client", errForeign, own)
-		}
-		if !h.warned {
-			h.warned = true
-			u.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
-		}
-		return err
+	if !u.home.warned {
+		u.home.warned = true
+		u.log.Warn("an address leads to another cluster: it is skipped", "replica", w.Replica, "err", err)
 	}
-	if hr != nil && w.Groups != len(hr.Groups()) { // names would be looked for in the wrong groups
-		hr.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(hr.Groups())))
-		return errs.ErrGroups
-	}
+	return err
+}
+
+// follow binds the client to the cluster of w, which has replaced its own. The next hello asks for that cluster.
+func (u *Client) follow(w *protocol.Welcome) {
+	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
 	u.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
 	u.hello.Former, u.hello.Client = max(u.hello.Former, u.hello.Client), 0
 	if !u.Resumable() {
 		u.hello.Secret = newSecret()
 	}
-	h.moveIn(other, u.hello.Secret)
-	if hr != nil {
-		u.moved, h.since = true, hr.Trust()
-		u.onMove()
-		hr.LoseAll()
+	u.home.moveIn(other, u.hello.Secret)
+}
+
+// move is follow for a running client, which loses all its sessions. It returns the error of the current handshake.
+func (u *Client) move(w *protocol.Welcome) error {
+	hr := u.Holder
+	if w.Groups != len(hr.Groups()) { // names would be looked for in the wrong groups
+		hr.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(hr.Groups())))
+		return errs.ErrGroups
 	}
+	u.follow(w)
+	u.moved, u.home.since = true, hr.Trust()
+	u.onMove()
+	hr.LoseAll()
 	return errMoved
 }
 
+// accept records that the client's cluster has welcomed it.
+func (u *Client) accept(w *protocol.Welcome) {
+	u.home.warned = false
+	u.settle(protocol.ClusterRef{Name: w.Cluster, ID: w.ID})
+}
+
 // settle notes the cluster that has welcomed the client, or has got an id since.
-func (u *Uplink) settle(cluster protocol.ClusterRef) {
+func (u *Client) settle(cluster protocol.ClusterRef) {
 	h := u.home
 	r := *h.now.Load()
 	if r.cluster.ID == "" {

@@ -70,10 +70,10 @@ func TestPushAcknowledgesEarlierBatches(t *testing.T) {
 	s := newSocket(t)
 	out := newOutbox(s)
 	defer out.Close()
-	u, stream := &Uplink{pushed: make([]pushedBatch, 1)}, link.Stream(out)
+	u, stream := &Conn{pushed: make([]pushedBatch, 1)}, link.Stream(out)
 	u.stream.Store(&stream)
 	push := func(batch uint64) {
-		u.push(0, wire.Entry{Batch: batch, Commands: []wire.Command{{Op: wire.Acquire, Name: string(make([]byte, testFrame))}}})
+		u.Push(0, wire.Entry{Batch: batch, Commands: []wire.Command{{Op: wire.Acquire, Name: string(make([]byte, testFrame))}}})
 		<-s.frames
 	}
 	for batch := range uint64(100) {

@@ -20,38 +20,38 @@ import (
 )
 
 // Describe implements protocol.Reader and session.Backend.
-func (u *Uplink) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	return fetch[locktype.LockInfo](ctx, u, protocol.Question{What: protocol.AskLock, Name: name}, u.Holder.GroupOf(name))
+func (u *Conn) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
+	return fetch[locktype.LockInfo](ctx, u, protocol.Question{What: protocol.AskLock, Name: name}, u.manager.GroupOf(name))
 }
 
 // Sessions implements protocol.Reader.
-func (u *Uplink) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
+func (u *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return Ask[[]locktype.SessionInfo](ctx, u, protocol.Question{What: protocol.AskSessions})
 }
 
 // Jobs implements protocol.Reader.
-func (u *Uplink) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
+func (u *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
 	return Ask[[]locktype.JobInfo](ctx, u, protocol.Question{What: protocol.AskJobs, Prefix: prefix})
 }
 
 // Clients returns the clients that the cluster knows.
-func (u *Uplink) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+func (u *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return Ask[[]locktype.ClientInfo](ctx, u, protocol.Question{What: protocol.AskClients})
 }
 
 // Members returns the replicas of the cluster.
-func (u *Uplink) Members(ctx context.Context) ([]locktype.Member, error) {
+func (u *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
 	return fetch[[]locktype.Member](ctx, u, protocol.Question{What: protocol.AskMembers})
 }
 
 // Ask is fetch for a question about all groups.
-func Ask[T any](ctx context.Context, u *Uplink, q protocol.Question) (T, error) {
-	return fetch[T](ctx, u, q, u.Holder.Groups()...)
+func Ask[T any](ctx context.Context, u *Conn, q protocol.Question) (T, error) {
+	return fetch[T](ctx, u, q, u.manager.Groups()...)
 }
 
 // fetch has the replica behind the link of a client answer, once what calls of this process left to be done in some
 // groups is done.
-func fetch[T any](ctx context.Context, u *Uplink, q protocol.Question, groups ...*session.Group) (v T, err error) {
+func fetch[T any](ctx context.Context, u *Conn, q protocol.Question, groups ...*session.Group) (v T, err error) {
 	if err = check.Context(ctx); err != nil {
 		return v, err
 	}
@@ -62,8 +62,8 @@ func fetch[T any](ctx context.Context, u *Uplink, q protocol.Question, groups ..
 }
 
 // ask has a replica answer a question, and another one if need be, and reads the answer into v.
-func (u *Uplink) ask(ctx context.Context, q protocol.Question, v any) error {
-	hr, begun := u.Holder, u.Holder.Age()
+func (u *Conn) ask(ctx context.Context, q protocol.Question, v any) error {
+	hr, begun := u.manager, u.manager.Age()
 	for {
 		linked := hr.Changed.Wait()
 		a, ok := u.try(ctx, q)
@@ -86,7 +86,7 @@ func (u *Uplink) ask(ctx context.Context, q protocol.Question, v any) error {
 }
 
 // try asks once.
-func (u *Uplink) try(ctx context.Context, q protocol.Question) (a protocol.Answer, ok bool) {
+func (u *Conn) try(ctx context.Context, q protocol.Question) (a protocol.Answer, ok bool) {
 	i := u.pose(ctx, q, 1)
 	if i == nil {
 		return a, false
@@ -97,7 +97,7 @@ func (u *Uplink) try(ctx context.Context, q protocol.Question) (a protocol.Answe
 
 // An inquiry is a question that was sent over one link.
 type inquiry struct {
-	u       *Uplink
+	u       *Conn
 	stream  link.Stream
 	number  uint64
 	offset  uint64               // of the link's outbox, before the question
@@ -108,7 +108,7 @@ type inquiry struct {
 
 // pose sends a question that has so many answers at once, at most. It returns nil if there is no link, or if ctx ends while the
 // link is full.
-func (u *Uplink) pose(ctx context.Context, q protocol.Question, answers int) *inquiry {
+func (u *Conn) pose(ctx context.Context, q protocol.Question, answers int) *inquiry {
 	if !outboxOf(u.Current()).awaitRoom(ctx) {
 		return nil
 	}
@@ -122,9 +122,7 @@ func (u *Uplink) pose(ctx context.Context, q protocol.Question, answers int) *in
 	i.number, q.Number = u.asked, u.asked
 	u.questions[i.number] = i.answers
 	u.mu.Unlock()
-	if u.inSlot {
-		u.Holder.Wake()
-	}
+	u.role.beforeQuery()
 	i.offset = outboxOf(i.stream).offset()
 	i.followUp(q)
 	return i
@@ -143,7 +141,7 @@ func (i *inquiry) nextAnswer(ctx context.Context) (a protocol.Answer, ok bool) {
 			outboxOf(i.stream).ack(i.offset)
 		}
 	case <-ctx.Done():
-	case <-i.u.Holder.Ctx.Done():
+	case <-i.u.manager.Ctx.Done():
 	}
 	return a, ok
 }
@@ -155,7 +153,7 @@ func (i *inquiry) drop() {
 }
 
 // answered passes an answer on to whoever still waits for it.
-func (u *Uplink) answered(a protocol.Answer) error {
+func (u *Conn) answered(a protocol.Answer) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	c := u.questions[a.Number]
@@ -171,7 +169,7 @@ func (u *Uplink) answered(a protocol.Answer) error {
 }
 
 // ListAfter implements protocol.Reader. When the link ends, another replica goes on after the last name.
-func (u *Uplink) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
+func (u *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		q, over := protocol.Question{What: protocol.AskLocks, Prefix: prefix, After: after}, false
 		err := Stream(ctx, u, func() *protocol.Question {
@@ -197,7 +195,7 @@ func (u *Uplink) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 
 // Watch implements protocol.Reader. When the link ends, another replica begins anew, after EventMissed: it has applied
 // all that the former one has told.
-func (u *Uplink) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
+func (u *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	begun, over := false, false
 	err := Stream(ctx, u, func() *protocol.Question {
 		if over || begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
@@ -226,8 +224,8 @@ func (u *Uplink) Watch(ctx context.Context, prefix string, yield func(locktype.E
 }
 
 // Stream asks a question that has many answers, over one link after the other, until there is none to ask.
-func Stream[T any](ctx context.Context, u *Uplink, next func() *protocol.Question, each func(T) bool) error {
-	hr, err := u.Holder, check.Context(ctx)
+func Stream[T any](ctx context.Context, u *Conn, next func() *protocol.Question, each func(T) bool) error {
+	hr, err := u.manager, check.Context(ctx)
 	for err == nil {
 		if err = hr.Flush(ctx); err != nil {
 			break

@@ -15,12 +15,12 @@ import (
 )
 
 // SlotDialer returns the way to the owner of a slot: any replica knows it.
-func (u *Uplink) SlotDialer(h protocol.SlotHello) link.Dial {
+func (u *Client) SlotDialer(h protocol.SlotHello) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) { return u.dialSlot(ctx, h) }
 }
 
 // dialSlot asks any replica for a link to a slot.
-func (u *Uplink) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
+func (u *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link.Stream, err error) {
 	u.carriers.awaitOwner(ctx, hello.Slot)
 	l := &slotLink{ways: &u.carriers, slot: hello.Slot, over: u.carriers.choose(hello.Slot)}
 	if l.over != nil {
@@ -94,30 +94,4 @@ func carried(stream link.Stream) *mux.Stream {
 	}
 	s, _ := stream.(*mux.Stream)
 	return s
-}
-
-// hearInline has the frames of a welcomed link acted on by whoever delivers them, if that is in this process.
-func (u *Uplink) hearInline(stream link.Stream) {
-	l, _ := stream.(*slotLink)
-	hear := func(frame []byte) bool { return (l == nil || l.of.left.Err() == nil) && u.hear(frame) == nil }
-	if s := carried(stream); s != nil {
-		s.Inline(hear)
-	}
-	link.Direct(stream, hear, u)
-}
-
-// mayRest reports whether a client of a slot may become dormant, as far as its link is concerned. Env.Mu is held.
-func (u *Uplink) mayRest() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.spared && u.Current() != nil && len(u.questions) == 0
-}
-
-// retireDormant ends a dormant client whose link has ended, and reports whether it did. Thousands of them would reconnect
-// for nothing until the slot has an owner again. The next call opens another.
-func (u *Uplink) retireDormant(ended link.Stream) bool {
-	if l, ok := ended.(*slotLink); ok && l.moving.Load() {
-		return false
-	}
-	return u.Holder.Dormant() && u.Retire()
 }

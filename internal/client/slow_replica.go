@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
-
-// How often a client waits for a processor in a handshake, and between the arrival of an acknowledgement and its effect.
-const greetWaits, acknowledgeWaits = 8, 2
 
 // maxLeaveElections bounds the pause between two attempts to leave a slow replica, in election timeouts.
 const maxLeaveElections = 64
@@ -20,8 +18,9 @@ type departure struct {
 	wanted atomic.Bool                 // the replica behind the link has said so
 	next   atomic.Pointer[link.Stream] // a connection for the next hello, or nil
 
-	mu        sync.Mutex
-	pause, at time.Duration // after the last attempt, and when the next is due, as Env.Age counts
+	mu    sync.Mutex
+	retry backoff.Exponential // the delays between attempts
+	at    time.Duration       // when the next attempt is due, by Env.Age
 }
 
 // due reports whether to make an attempt now. The pause doubles, since the next address may be slow too, or the same replica.
@@ -31,23 +30,22 @@ func (d *departure) due(now, election time.Duration) bool {
 	if !d.wanted.Load() || now < d.at {
 		return false
 	}
-	if now > d.at+maxLeaveElections*election {
-		d.pause = 0
+	if d.at == 0 || now > d.at+maxLeaveElections*election {
+		d.retry = backoff.Exponential{Min: election, Max: maxLeaveElections * election}
 	}
-	d.pause = min(max(2*d.pause, election), maxLeaveElections*election)
-	d.at = now + d.pause
+	d.at = now + d.retry.Next()
 	return true
 }
 
 // leaveSlow ends the link to a slow replica, and reports whether it did. It does so only once it has a connection that was made
 // quickly: a slow replica is better than none, and may be too slow for another handshake.
-func (u *Uplink) leaveSlow(stream link.Stream) bool {
+func (u *Client) leaveSlow(stream link.Stream) bool {
 	hr, d := u.Holder, &u.departure
-	if u.inSlot || !d.due(hr.Age(), hr.ElectionTimeout) || u.carriers.addresses() < 2 {
+	if !d.due(hr.Age(), hr.ElectionTimeout) || u.carriers.addresses() < 2 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(hr.Ctx, hr.ElectionTimeout/4)
-	next, err := u.dial(ctx)
+	next, err := u.home.route.Dial(ctx)
 	cancel()
 	if err != nil {
 		return false
@@ -66,9 +64,9 @@ func (u *Uplink) leaveSlow(stream link.Stream) bool {
 }
 
 // nextStream returns the connection that leaveSlow has made, or makes one.
-func (u *Uplink) nextStream(ctx context.Context) (link.Stream, error) {
+func (u *Client) nextStream(ctx context.Context) (link.Stream, error) {
 	if next := u.departure.next.Swap(nil); next != nil {
 		return *next, nil
 	}
-	return u.dial(ctx)
+	return u.home.route.Dial(ctx)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // AddStatus fills in the health, the leaders and the link.
-func (u *Uplink) AddStatus(s *locktype.Status) {
+func (u *Client) AddStatus(s *locktype.Status) {
 	s.Health, s.Groups = u.Poll(), make([]locktype.GroupStatus, len(u.Holder.Groups()))
 	for i := range s.Groups {
 		s.Groups[i].Leader, s.Groups[i].Term = u.Leader(i)
@@ -18,7 +18,7 @@ func (u *Uplink) AddStatus(s *locktype.Status) {
 }
 
 // AddStats fills in the counters of the link. The first call starts the counting.
-func (u *Uplink) AddStats(s *locktype.Stats) {
+func (u *Client) AddStats(s *locktype.Stats) {
 	u.metered.On.Store(true)
 	s.LinkReceived, s.LinkSent = u.metered.Received.Load(), u.metered.Sent.Load()
 	if u.Linked() {
@@ -27,7 +27,7 @@ func (u *Uplink) AddStats(s *locktype.Stats) {
 }
 
 // Poll implements health.Source. A client does not know the voters.
-func (u *Uplink) Poll() locktype.Health {
+func (u *Client) Poll() locktype.Health {
 	hr := u.Holder
 	silence, now := hr.Silence(), hr.Clock.Now().Round(0)
 	h := health.Assess(nil, hr.IsReady(), silence >= hr.LossTimeout(), now.Add(-silence), now)
@@ -43,18 +43,9 @@ func (u *Uplink) Poll() locktype.Health {
 }
 
 // WarnNoMajority implements health.Source.
-func (u *Uplink) WarnNoMajority(h *locktype.Health) {
+func (u *Client) WarnNoMajority(h *locktype.Health) {
 	u.Holder.Log.Warn("nothing can be locked", "health", h.String())
 }
 
 // Available implements health.Source. A client has nothing to add.
-func (u *Uplink) Available() {}
-
-// miss notes what the client is told of who is missing, or "".
-func (u *Uplink) miss(missing string) {
-	var outage *locktype.NoQuorumError
-	if missing != "" {
-		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: missing}}
-	}
-	u.Holder.SetOutage(outage)
-}
+func (u *Client) Available() {}

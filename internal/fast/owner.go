@@ -106,7 +106,7 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 
 // Forward implements server.Slots. Even a call that needs no link opens one, which keeps the slot from being released as idle.
 func (t *Owner) Forward(ctx context.Context, slot int, call server.SlotCall) error {
-	return t.ask(ctx, slot, func(c *client.Uplink) error {
+	return t.ask(ctx, slot, func(c *client.SlotClient) error {
 		if o := t.owning(slot); o != nil {
 			if call.AskDirectly(ctx, o.server) {
 				return nil
@@ -115,7 +115,7 @@ func (t *Owner) Forward(ctx context.Context, slot int, call server.SlotCall) err
 				return c.Holder.NoAnswer(ctx.Err())
 			}
 		}
-		return client.Stream(ctx, c, func() *protocol.Question { return call.Next(c.Linked()) }, call.Answer)
+		return client.Stream(ctx, c.Conn, func() *protocol.Question { return call.Next(c.Linked()) }, call.Answer)
 	})
 }
 

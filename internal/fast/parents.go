@@ -19,7 +19,7 @@ func (t *Owner) NoteLevelLocked(level byte) {
 		return
 	}
 	for c := range t.clients { // their sessions were opened before an upgrade
-		t.local.Goroutines.Go(c.Holder.Groups()[0].Bind)
+		t.local.Goroutines.Go(c.Holder.Bind)
 	}
 }
 

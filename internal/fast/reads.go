@@ -24,7 +24,7 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 	if !shard.IsFast(name) {
 		return t.strict.Describe(ctx, name)
 	}
-	err = t.ask(ctx, shard.SlotOf(name), func(c *client.Uplink) error {
+	err = t.ask(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
 		info, err = c.Describe(ctx, name)
 		return err
 	})
@@ -85,7 +85,7 @@ func (t *Tier) list(ctx context.Context, prefix, after string) iter.Seq2[locktyp
 func (t *Tier) listSlot(ctx context.Context, slot int, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		last := after
-		err := t.ask(ctx, slot, func(c *client.Uplink) error {
+		err := t.ask(ctx, slot, func(c *client.SlotClient) error {
 			for l, err := range c.ListAfter(ctx, prefix, last) {
 				if err != nil || !yield(l, nil) {
 					return err
@@ -191,7 +191,7 @@ func (t *Tier) watch(ctx context.Context, prefix string, yield func(locktype.Eve
 // watchSlot is Watch for one slot. A client of the slot is retired during a long outage, and then the next one goes on.
 func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield func(locktype.Event, error) bool) {
 	begun := false
-	err := t.ask(ctx, slot, func(c *client.Uplink) (ended error) {
+	err := t.ask(ctx, slot, func(c *client.SlotClient) (ended error) {
 		if begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			return nil
 		}
@@ -210,8 +210,8 @@ func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield fun
 func askOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Question) (v T, err error) {
 	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
 	defer cancel()
-	err = t.ask(ctx, slot, func(c *client.Uplink) (err error) {
-		v, err = client.Ask[T](ctx, c, q)
+	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
+		v, err = client.Ask[T](ctx, c.Conn, q)
 		return err
 	})
 	return v, err

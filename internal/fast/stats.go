@@ -14,16 +14,16 @@ import (
 // A fastCount has the clients of slots, and what those that have ended had counted.
 type fastCount struct {
 	mu      sync.Mutex // taken before all locks of the clients, and with none held
-	clients map[*client.Uplink]struct{}
+	clients map[*client.SlotClient]struct{}
 	past    locktype.Stats
 }
 
 // begins has a client of a slot counted.
-func (f *fastCount) begins(c *client.Uplink, parent *session.Holder) {
+func (f *fastCount) begins(c *client.SlotClient, parent *session.Holder) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.clients == nil {
-		f.clients = make(map[*client.Uplink]struct{})
+		f.clients = make(map[*client.SlotClient]struct{})
 	}
 	f.clients[c] = struct{}{}
 	if parent.IsCounting() {
@@ -31,7 +31,7 @@ func (f *fastCount) begins(c *client.Uplink, parent *session.Holder) {
 	}
 }
 
-func (f *fastCount) ended(c *client.Uplink) {
+func (f *fastCount) ended(c *client.SlotClient) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.clients, c)

@@ -31,8 +31,8 @@ type Tier struct {
 	holder  *session.Holder // in the strict tier
 	strict  protocol.Reader
 	dialer  func(protocol.SlotHello) link.Dial
-	binding func() (sessions.ID, bool)                 // as in holder.Config
-	using   [shard.Slots]atomic.Pointer[client.Uplink] // its clients of slots; nil while it uses none
+	binding func() (sessions.ID, bool)                     // see session.SlotConfig.Host
+	using   [shard.Slots]atomic.Pointer[client.SlotClient] // its clients of slots; nil while it uses none
 	counts  fastCount
 
 	mu      sync.Mutex // taken before Env.Mu
@@ -42,11 +42,11 @@ type Tier struct {
 
 // NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
 func NewTier(hr *session.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	return &Tier{holder: hr, strict: strict, dialer: dialer}
+	return &Tier{holder: hr, strict: strict, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
 }
 
 // clients yields the clients of the slots that are in use.
-func (t *Tier) clients(yield func(*client.Uplink) bool) {
+func (t *Tier) clients(yield func(*client.SlotClient) bool) {
 	for slot := range t.using {
 		if c := t.using[slot].Load(); c != nil && !yield(c) {
 			return
@@ -57,7 +57,7 @@ func (t *Tier) clients(yield func(*client.Uplink) bool) {
 // HasSession reports whether an acquire in a slot need not open a link or a session first. A nil s stands for the node's own.
 func (t *Tier) HasSession(slot int, s *session.Session) bool {
 	c := t.using[slot].Load()
-	return c != nil && c.Holder.HasSession(s)
+	return c != nil && c.Holder.HasChildOf(s)
 }
 
 // Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
@@ -67,7 +67,7 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Reques
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
 	}
 	slot := shard.SlotOf(r.Name)
-	if s, err = t.holder.SessionForSlots(ctx, s); err != nil {
+	if s, err = t.holder.ParentSession(ctx, s); err != nil {
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
 	// A call that knows of no place in a queue loses nothing with its session in the slot, which may have been dormant. It waits for
@@ -97,10 +97,10 @@ func (t *Tier) acquireOnce(
 func (t *Tier) acquireIn(
 	ctx context.Context, slot int, s *session.Session, r session.Request, wait bool,
 ) (h *session.Hold, queued bool, err error) {
-	err = t.ask(ctx, slot, func(c *client.Uplink) (err error) {
+	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
 		var own *session.Session
 		if s != nil {
-			if own, err = s.InSlot(ctx, c.Holder); err != nil {
+			if own, err = c.Holder.ChildOf(ctx, s); err != nil {
 				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 			}
 		}
@@ -111,7 +111,7 @@ func (t *Tier) acquireIn(
 }
 
 // ask asks a slot for something, by this process's client of it.
-func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.Uplink) error) error {
+func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.SlotClient) error) error {
 	for {
 		c, err := t.client(ctx, slot)
 		if err != nil {
@@ -136,7 +136,7 @@ func clientEnded(err error) bool {
 }
 
 // client returns this process's client of a slot.
-func (t *Tier) client(ctx context.Context, slot int) (*client.Uplink, error) {
+func (t *Tier) client(ctx context.Context, slot int) (*client.SlotClient, error) {
 	for {
 		if c := t.using[slot].Load(); c != nil {
 			return c, nil
@@ -212,7 +212,7 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 	if err := hr.Err(); err != nil {
 		c.Holder.Fail(err)
 	}
-	_ = c.Shutdown(hr.Ctx, nil)
+	_ = c.Shutdown(hr.Ctx)
 }
 
 // LoseAll ends every session in the tier, since this client has left its cluster.
@@ -232,7 +232,7 @@ func (t *Tier) AddStatus(s *locktype.Status) {
 
 // Manage asks the owner of a fast name's slot for an operator's command about it.
 func (t *Tier) Manage(ctx context.Context, name string, c wire.Command) error {
-	return t.ask(ctx, shard.SlotOf(name), func(own *client.Uplink) error { return own.Holder.GroupOf(name).Call(ctx, name, c) })
+	return t.ask(ctx, shard.SlotOf(name), func(own *client.SlotClient) error { return own.Holder.GroupOf(name).Call(ctx, name, c) })
 }
 
 // Evict ends a session of a slot. No two slots have a client with the same number, and neither has the strict tier.
@@ -245,7 +245,7 @@ func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 		if s.Owner == 0 {
 			continue
 		}
-		if err := t.ask(ctx, s.Slot, func(own *client.Uplink) error { return own.Holder.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+		if err := t.ask(ctx, s.Slot, func(own *client.SlotClient) error { return own.Holder.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}

@@ -12,12 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A clientRole is the composition of a process without a replica: a link and its holder, and the fast tier.
 type clientRole struct {
-	up   *client.Uplink
+	up   *client.Client
 	fast *fast.Tier
 }
 
@@ -27,8 +28,8 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 	if err != nil {
 		return nil, err
 	}
-	tier := fast.NewTier(up.Holder, up, up.SlotDialer)
-	n := newNode(up.Holder, tier, tier, c.Tracer, &clientRole{up: up, fast: tier})
+	tier := fast.NewTier(up.Holder.Holder, up, up.SlotDialer)
+	n := newNode(up.Holder.Holder, tier, tier, c.Tracer, &clientRole{up: up, fast: tier})
 	if err := up.Start(ctx, tier.LoseAll); err != nil {
 		return nil, err
 	}
@@ -47,6 +48,8 @@ func (r *clientRole) leader() uint64 {
 	leader, _ := r.up.Leader(0)
 	return leader
 }
+
+func (r *clientRole) resumed() []*session.Hold { return r.up.Holder.Resumed() }
 
 func (r *clientRole) addStatus(s *locktype.Status) { r.up.AddStatus(s) }
 

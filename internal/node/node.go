@@ -62,7 +62,7 @@ func (n *Node) Detach(ctx context.Context) error {
 }
 
 // Resumed implements quorumlock.Node.Resumed.
-func (n *Node) Resumed() []*session.Hold { return n.holder.Resumed() }
+func (n *Node) Resumed() []*session.Hold { return n.role.resumed() }
 
 // OpenSession implements quorumlock.Node.OpenSession.
 func (n *Node) OpenSession(ctx context.Context, opts ...session.SessionOption) (*session.Session, error) {
@@ -144,6 +144,7 @@ type role interface {
 
 	shutdown(ctx context.Context) error
 	detach(ctx context.Context) error
+	resumed() []*session.Hold
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.

@@ -234,4 +234,6 @@ func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.
 	return r.monitor.WithQuorum(ctx)
 }
 
+func (r *replicaRole) resumed() []*session.Hold { return nil }
+
 func (r *replicaRole) detach(context.Context) error { return errNotResumable }

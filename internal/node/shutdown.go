@@ -66,6 +66,9 @@ func receive(c <-chan error) error {
 func (r *replicaRole) leave(ctx context.Context) error {
 	ls := r.local
 	quorumLost, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone, r.fast.Leave)
+	if quorumLost {
+		ls.Holder.WarnQuorumLost()
+	}
 	r.roster.DeclineLeadership(ctx)
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next

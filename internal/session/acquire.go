@@ -35,12 +35,6 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 	if err != nil {
 		return nil, err
 	}
-	if parent := s.holder.cfg.parent; parent != nil { // it is of a slot, which must not be asked for the names of others
-		if err := s.Err(); err != nil && err != errs.ErrRetired {
-			return nil, r.Refused(err)
-		}
-		return parent.router.Route(ctx, s.whole, r, wait)
-	}
 	return s.holder.router.Route(ctx, s, r, wait)
 }
 
@@ -78,7 +72,7 @@ func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold,
 		hr.answers.Put(answer) // nobody knows of it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 	}
-	h.session.g.sendEntry(&next)
+	h.session.g.sendInline(&next)
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		<-answer
 	} else if !took(answer) {
@@ -109,10 +103,10 @@ func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold,
 }
 
 // beginClaim queues a claim to be sent, and returns what will have a token when it was
-// answered. What its caller is to send for it is in next: see nextPushLocked.
+// answered. What its caller is to send for it is in next: see dispatchInlineLocked.
 func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
 	g := hr.GroupOf(r.Name)
-	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.cfg.Resumable) {
+	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.resumable) {
 		r.Options.Linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
 	}
 	if r.Options.Linger > 0 && !hr.pacer.mayLinger() {
@@ -142,12 +136,10 @@ func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told ch
 		hr.stats.refused(locktype.RefusalQuota)
 		return nil, told, next, err
 	}
-	g.pushes = true
 	h.session = s.inLocked(g)
 	hr.stats.asked(&r)
-	h.askLocked()
-	g.pushes = false
-	return h, told, g.nextPushLocked(), nil
+	h.addLocked()
+	return h, told, g.dispatchInlineLocked(), nil
 }
 
 // gaveUp tells a caller whose ctx ended what it had waited for, and whether in the queue.

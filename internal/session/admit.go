@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,19 +18,7 @@ const StrictLane = shard.Slots
 
 // HasSession reports whether an acquire for s, or for the node's own session if that is nil, need not open one here first.
 func (hr *Holder) HasSession(s *Session) bool {
-	parent := hr.cfg.parent
-	if s == nil && parent != nil && hr.quotas.PerSession() { // see SessionForSlots
-		if s = parent.own.Load(); s == nil {
-			return false
-		}
-	}
-	if s == nil {
-		s = hr.own.Load()
-	} else if parent != nil {
-		parent.Mu.Lock()
-		s = s.inSlots[hr]
-		parent.Mu.Unlock()
-	}
+	s = cmp.Or(s, hr.own.Load())
 	return s != nil && !proc.IsClosed(s.done)
 }
 

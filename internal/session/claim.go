@@ -126,6 +126,12 @@ func (c *claim) answer() (queued bool, refusal error) {
 // askLocked gives it a number and queues it to be sent. One of which nothing is left, although
 // nobody has answered it, is asked for again in this way.
 func (c *claim) askLocked() {
+	c.addLocked()
+	c.session.g.proposer.wake()
+}
+
+// addLocked is like askLocked, but leaves it to the caller to dispatch.
+func (c *claim) addLocked() {
 	g := c.session.g
 	switch c.state() {
 	case claimNew:
@@ -140,7 +146,6 @@ func (c *claim) askLocked() {
 	c.to(claimAsked)
 	c.session.claims.add(c)
 	g.proposer.acquires = append(g.proposer.acquires, c)
-	g.proposer.wake()
 }
 
 // sendLocked notes in which batch it is sent, or returns false if it was withdrawn.
@@ -165,18 +170,18 @@ func (c *claim) standLocked() {
 
 // grantLocked hands the lock to the call that waits for it; of several names, the last one
 // does. The state machine's lock is held, too.
-func (c *claim) grantLocked(name string, token fencing.Token, lingers bool) {
+func (c *claim) grantLocked(name string, token fencing.Token, lingers bool, src effectSource) {
 	early := lingers && !c.session.holder.pacer.admitLinger(token)
 	if !c.unanswered() {
 		return
 	}
 	if m := c.more.Load(); m == nil {
 		c.token = token
-	} else if !c.obtainLocked(m, name, token) {
+	} else if !c.obtainLocked(m, name, token, src) {
 		return
 	}
 	hr := c.session.holder
-	c.session.reliesLocked()
+	hr.policy.grantedLocked(c.session.Session)
 	hr.stats.leavesQueue(c)
 	hr.stats.granted(c)
 	if hr.quotas != nil && c.wait {
@@ -260,6 +265,13 @@ func (c *claim) loseLocked(cause error) {
 
 // releaseLocked gives a lock back, if it was not before, or returns how it was lost.
 func (c *claim) releaseLocked() (lost error) {
+	lost = c.addReleaseLocked()
+	c.session.g.proposer.wake()
+	return lost
+}
+
+// addReleaseLocked is like releaseLocked, but leaves it to the caller to dispatch.
+func (c *claim) addReleaseLocked() (lost error) {
 	c.session.holder.distrustLocked(c.session.Session)
 	if c.overdue() {
 		c.loseLocked(errs.ErrMaxHold)
@@ -272,7 +284,7 @@ func (c *claim) releaseLocked() (lost error) {
 		if c.parts() != nil {
 			c.releasePartsLocked()
 		} else {
-			c.sayLocked(wire.Release)
+			c.session.g.proposer.addUrgent(c.about(wire.Command{Op: wire.Release}))
 		}
 	case s == claimLost && c.overdue() && errors.Is(c.over(), errs.ErrMaxHold): // the cluster keeps it for a little longer, for nobody
 		c.to(claimReleasing)
@@ -450,7 +462,7 @@ func (c *claim) overdue() bool {
 // obtainLocked notes what a grant brought, and reports whether it was all that was asked
 // for. The effects of one entry bring all names. Env.Mu and the state machine's lock
 // are held.
-func (c *claim) obtainLocked(m *holdMore, name string, token fencing.Token) (all bool) {
+func (c *claim) obtainLocked(m *holdMore, name string, token fencing.Token, src effectSource) (all bool) {
 	hr := c.session.holder
 	if name == "" { // a slot's owner leaves it out
 		name = c.name
@@ -464,10 +476,7 @@ func (c *claim) obtainLocked(m *holdMore, name string, token fencing.Token) (all
 		return false
 	}
 	if m.Mode == queue.Counted {
-		m.slots, _ = machine.PermitsAndValue(c.session.g.Machine.ViewLocked(), c.session.id, c.name, c.seq)
-		if told := c.session.g.told; told != nil {
-			m.slots = machine.Permits(told.Slots)
-		}
+		m.slots = src.permits(c)
 	}
 	if m.MaxHold > 0 {
 		// The leader counts from when it applied the start, which is later.
@@ -576,9 +585,6 @@ func (x *claim) command() wire.Command {
 		Name: x.name, Mode: uint8(queue.Exclusive), Wait: x.wait, Limit: uint64(x.limit)}
 	m := x.more.Load()
 	if m == nil || !m.asked {
-		if x.session.holder.inSlot() { // its owner may see the command itself
-			c.Lock = lockfsm.Hash(c.Name)
-		}
 		return c
 	}
 	c.Op, c.Name, c.Mode = wire.Take, "", uint8(m.Mode)

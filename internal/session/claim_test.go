@@ -30,7 +30,7 @@ var claimSteps = []struct {
 	{"ask", (*claim).askLocked, map[claimState]claimState{claimNew: claimAsked, claimSent: claimAsked, claimQueued: claimAsked}},
 	{"send", func(c *claim) { c.sendLocked(7) }, map[claimState]claimState{claimAsked: claimSent}},
 	{"stand", (*claim).standLocked, map[claimState]claimState{claimSent: claimQueued}},
-	{"grant", func(c *claim) { c.grantLocked(c.name, 42, false) }, map[claimState]claimState{claimSent: claimGranted, claimQueued: claimGranted}},
+	{"grant", func(c *claim) { c.grantLocked(c.name, 42, false, nil) }, map[claimState]claimState{claimSent: claimGranted, claimQueued: claimGranted}},
 	{"refuse", func(c *claim) { c.refuseLocked(errs.ErrHeld) }, map[claimState]claimState{claimSent: claimGone, claimQueued: claimGone}},
 	{"abandon", func(c *claim) { c.abandon() }, map[claimState]claimState{claimAsked: claimGone, claimSent: claimAbandoned, claimQueued: claimAbandoned}},
 	{"end", func(c *claim) { c.endLocked(errEnded) },
@@ -144,7 +144,7 @@ func TestClaimDiagram(t *testing.T) {
 func TestClaimReleaseAfterMaxHold(t *testing.T) {
 	for cause, want := range map[error]claimState{errs.ErrMaxHold: claimReleasing, errs.ErrRevoked: claimLost} {
 		c, _ := newTestClaim()
-		for _, step := range []func(){c.askLocked, func() { c.sendLocked(1) }, func() { c.grantLocked("job", 1, false) }} {
+		for _, step := range []func(){c.askLocked, func() { c.sendLocked(1) }, func() { c.grantLocked("job", 1, false, nil) }} {
 			step()
 		}
 		c.session.holder.Trust = func() time.Duration { return 2 * time.Second }
@@ -218,6 +218,6 @@ func newTestHold() *Hold {
 	h := &Hold{claim: claim{session: c.session, name: c.name, told: told}}
 	h.askLocked()
 	h.sendLocked(1)
-	h.grantLocked(h.name, 1, false)
+	h.grantLocked(h.name, 1, false, nil)
 	return h
 }

@@ -30,47 +30,53 @@ type dormancy struct {
 }
 
 // Dormant reports whether this is a dormant client of a slot.
-func (hr *Holder) Dormant() bool {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	return hr.dormancy.dormant
+func (m *SlotManager) Dormant() bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.dormancy.dormant
+}
+
+// WokeAt returns when dormancy last ended, by the lease clock, or 0.
+func (m *SlotManager) WokeAt() time.Duration {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.dormancy.woke
 }
 
 // ParkWatch reports whether the loop that watches the link may end, since the client is dormant. If so, watch is run in a new
 // goroutine when it is needed again, unless over is closed.
-func (hr *Holder) ParkWatch(watch func(), over <-chan struct{}) bool {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	if hr.dormancy.dormant && !proc.IsClosed(over) { // else it could displace that of the next link
-		hr.dormancy.watch = watch
+func (m *SlotManager) ParkWatch(watch func(), over <-chan struct{}) bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if m.dormancy.dormant && !proc.IsClosed(over) { // else it could displace that of the next link
+		m.dormancy.watch = watch
 	}
-	return hr.dormancy.dormant
+	return m.dormancy.dormant
 }
 
-// parkRenewalsLocked reports whether renewLoop is to end.
-func (g *Group) parkRenewalsLocked() bool {
-	hr := g.holder
-	if !g.restLocked() && !g.coastingLocked() {
+// pauseRenewalsLocked reports whether renewLoop is to end.
+func (m *SlotManager) pauseRenewalsLocked() bool {
+	if !m.restLocked() && !m.coastingLocked() {
 		return false
 	}
-	if hr.dormancy.unlooped = true; !hr.dormancy.dormant {
-		hr.setAlarmLocked()
+	if m.dormancy.unlooped = true; !m.dormancy.dormant {
+		m.setAlarmLocked()
 	}
 	return true
 }
 
 // restLocked makes a client of a slot dormant if it is idle, and reports whether it is dormant. It first needs a renewal since
 // it woke, or calls that give up early would never find that the link is silent.
-func (g *Group) restLocked() bool {
-	hr, d := g.holder, &g.holder.dormancy
-	if d.dormant || d.unrenewed || hr.cfg.mayRest == nil || !g.idleLocked() || !hr.cfg.mayRest() {
+func (m *SlotManager) restLocked() bool {
+	d := &m.dormancy
+	if d.dormant || d.unrenewed || !m.idleLocked() || !m.link.AllowsDormancy() {
 		return d.dormant
 	}
 	d.dormant = true
 	if d.alarm != nil {
 		d.alarm.Stop()
 	}
-	for _, p := range g.sessions {
+	for _, p := range m.group.sessions {
 		p.dormant = true
 		p.timer.Stop()
 	}
@@ -78,11 +84,11 @@ func (g *Group) restLocked() bool {
 }
 
 // idleLocked reports whether the group has no claim, and nothing in flight.
-func (g *Group) idleLocked() bool {
-	if len(g.proposer.sent) > 0 || !g.proposer.empty() || len(g.calls.under) > 0 || g.renewing != nil || !g.IsReady() {
+func (m *SlotManager) idleLocked() bool {
+	if len(m.group.proposer.sent) > 0 || !m.group.proposer.empty() || len(m.group.calls.under) > 0 || m.group.renewing != nil || !m.group.IsReady() {
 		return false
 	}
-	for _, p := range g.sessions {
+	for _, p := range m.group.sessions {
 		if p.state != sessionOpen || p.claims.len() > 0 {
 			return false
 		}
@@ -91,19 +97,19 @@ func (g *Group) idleLocked() bool {
 }
 
 // coastingLocked reports whether a client of a slot has a batch in flight, and neither a hold nor a place in a queue.
-func (g *Group) coastingLocked() bool {
-	return g.holder.cfg.mayRest != nil && len(g.proposer.sent) > 0 && !g.hasStakeLocked() && g.holder.cfg.mayRest()
+func (m *SlotManager) coastingLocked() bool {
+	return len(m.group.proposer.sent) > 0 && !m.hasStakeLocked() && m.link.AllowsDormancy()
 }
 
 // HasStake reports whether a client of a slot knows of a hold or a place in a queue, which it would lose with its trust.
-func (hr *Holder) HasStake() bool {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	return hr.groups[0].hasStakeLocked()
+func (m *SlotManager) HasStake() bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.hasStakeLocked()
 }
 
-func (g *Group) hasStakeLocked() bool {
-	for _, p := range g.sessions {
+func (m *SlotManager) hasStakeLocked() bool {
+	for _, p := range m.group.sessions {
 		for c := range p.claims.all() {
 			if s := c.state(); s == claimGranted || s == claimReturned || s == claimQueued {
 				return true
@@ -114,72 +120,72 @@ func (g *Group) hasStakeLocked() bool {
 }
 
 // Wake ends the dormancy of a client that is about to ask a question: only renewals show that the link still works.
-func (hr *Holder) Wake() {
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
-	hr.wakeLocked()
+func (m *SlotManager) Wake() {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.wakeLocked()
 }
 
-func (hr *Holder) wakeLocked() {
-	d := &hr.dormancy
+func (m *SlotManager) wakeLocked() {
+	d := &m.dormancy
 	if !d.dormant {
 		return
 	}
-	now := hr.Trust()
+	now := m.Trust()
 	d.dormant, d.unrenewed, d.sporadic, d.woke = false, true, now-d.woke >= busyGap, now
-	hr.setAlarmLocked()
+	m.setAlarmLocked()
 }
 
-func (hr *Holder) setAlarmLocked() {
-	switch d, soon := &hr.dormancy, hr.ElectionTimeout/4; {
-	case hr.ErrLocked() != nil:
+func (m *SlotManager) setAlarmLocked() {
+	switch d, soon := &m.dormancy, m.ElectionTimeout/4; {
+	case m.ErrLocked() != nil:
 	case d.alarm == nil:
-		d.alarm = hr.Clock.AfterFunc(soon, hr.groups[0].ringAlarm)
+		d.alarm = m.Clock.AfterFunc(soon, m.ringAlarm)
 	default:
 		d.alarm.Reset(soon)
 	}
 }
 
 // ringAlarm starts the loops that are needed now.
-func (g *Group) ringAlarm() {
-	hr, d := g.holder, &g.holder.dormancy
-	hr.Mu.Lock()
-	defer hr.Mu.Unlock()
+func (m *SlotManager) ringAlarm() {
+	d := &m.dormancy
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	switch {
-	case g.restLocked():
-	case !g.coastingLocked():
-		hr.startLoopsLocked()
+	case m.restLocked():
+	case !m.coastingLocked():
+		m.startLoopsLocked()
 	default:
-		if hr.Trust()-max(d.woke, g.heartbeat.since) >= hr.ElectionTimeout {
-			hr.startWatchLocked()
+		if m.Trust()-max(d.woke, m.group.heartbeat.since) >= m.ElectionTimeout {
+			m.startWatchLocked()
 		}
-		hr.setAlarmLocked()
+		m.setAlarmLocked()
 	}
 }
 
-func (hr *Holder) startLoopsLocked() {
-	hr.startWatchLocked()
-	if d := &hr.dormancy; d.unlooped && hr.ErrLocked() == nil {
+func (m *SlotManager) startLoopsLocked() {
+	m.startWatchLocked()
+	if d := &m.dormancy; d.unlooped && m.ErrLocked() == nil {
 		d.unlooped = false
-		hr.Goroutines.Go(hr.renewLoop)
+		m.Goroutines.Go(m.renewLoop)
 	}
 }
 
-func (hr *Holder) startWatchLocked() {
-	if d := &hr.dormancy; d.watch != nil && hr.ErrLocked() == nil {
-		hr.Goroutines.Go(d.watch)
+func (m *SlotManager) startWatchLocked() {
+	if d := &m.dormancy; d.watch != nil && m.ErrLocked() == nil {
+		m.Goroutines.Go(d.watch)
 		d.watch = nil
 	}
 }
 
 // renewedAwakeLocked is called when a renewal has extended the trust in the sessions.
-func (g *Group) renewedAwakeLocked() {
-	d := &g.holder.dormancy
+func (m *SlotManager) renewedAwakeLocked() {
+	d := &m.dormancy
 	if !d.unrenewed || d.dormant {
 		return
 	}
 	d.unrenewed = false
-	for _, p := range g.sessions {
+	for _, p := range m.group.sessions {
 		p.rouseLocked()
 	}
 }
@@ -193,10 +199,10 @@ func (s *Session) rouseLocked() {
 	}
 }
 
-// reliesLocked is called for each grant. With little trust in a slot, the next renewal cannot wait for the alarm.
-func (s *Session) reliesLocked() {
+// grantedLocked implements leasePolicy. If the local lease is short, the next renewal cannot wait for the alarm.
+func (m *SlotManager) grantedLocked(s *Session) {
 	s.rouseLocked()
-	if hr := s.holder; hr.dormancy.unlooped && hr.groups[0].heartbeat.span < hr.ElectionTimeout {
-		hr.startLoopsLocked()
+	if m.dormancy.unlooped && m.lease.limit < m.ElectionTimeout {
+		m.startLoopsLocked()
 	}
 }

@@ -27,12 +27,12 @@ func (g *Group) ApplyLocked(e *lockfsm.Effect) {
 		g.holder.stats.ended(e.Cause)
 	}
 	if e.Session.Replica == g.holder.self.Replica && e.Session.Epoch == g.holder.self.Epoch {
-		g.applyOwnLocked(e)
+		g.applyOwnLocked(e, stateSource{g.Machine})
 	}
 }
 
 // applyOwnLocked acts on an effect of this process's own.
-func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
+func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 	switch e.Kind {
 	case lockfsm.Booted:
 		if e.Cause != 0 {
@@ -41,7 +41,9 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
 		}
 		g.begunLocked()
 	case lockfsm.Renewed:
-		g.acknowledgedLocked(e)
+		if g.heartbeat.ack(e.N) {
+			g.holder.policy.renewedLocked(g, time.Duration(e.Hold)*time.Millisecond)
+		}
 	case lockfsm.Batch:
 		g.batchAppliedLocked(e)
 	case lockfsm.Opened:
@@ -52,17 +54,14 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
 		}
 	case lockfsm.Granted:
 		if c := g.claimLocked(e); c != nil {
-			c.grantLocked(e.Name, e.Token, e.N > 0)
+			c.grantLocked(e.Name, e.Token, e.N > 0, src)
 		}
 	case lockfsm.Queued:
 		if c := g.claimLocked(e); c != nil {
 			c.standLocked()
-			if g.told != nil {
-				c.aside().queued = g.heldLocked()
-			}
 		}
 	case lockfsm.Refused:
-		g.refuseLocked(g.claimLocked(e), e.Name, e.Cause)
+		g.refuseLocked(g.claimLocked(e), e.Name, e.Cause, src)
 	case lockfsm.Lost, lockfsm.Left:
 		if c := g.claimLocked(e); c != nil {
 			c = c.presentLocked()
@@ -98,36 +97,18 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect) {
 	}
 }
 
-func (g *Group) acknowledgedLocked(e *lockfsm.Effect) {
-	h := &g.heartbeat
-	if !h.ack(e.N) {
-		return
-	}
-	h.span = Trusted(time.Duration(e.Hold) * time.Millisecond)
-	if h.since >= h.extendFrom {
-		g.extendAllLocked()
-	}
-	g.renewedAwakeLocked()
-}
-
-// extendGap is the least gain in trust, for each session, that is worth extending them all.
-const extendGap = 2 * time.Microsecond
-
-// extendAllLocked extends the trust in all sessions. Every batch is a renewal, so a process with thousands of sessions skips
-// those that follow closely. That only shortens its trust, by at most a twentieth of an election timeout.
-func (g *Group) extendAllLocked() {
-	gap := min(time.Duration(len(g.sessions))*extendGap, g.holder.ElectionTimeout/20)
-	if g.holder.inSlot() { // few of its batches are renewals, and each brings a new span
-		gap = 0
-	}
+// extendAllLocked extends the local lease of all sessions. It returns false if an inherited session may need the very next
+// renewal to be confirmed.
+func (g *Group) extendAllLocked() (complete bool) {
+	complete = true
 	for _, p := range g.sessions {
 		if p.former && !p.opened {
 			g.confirmLocked(p)
-			gap = 0 // it may have to wait for the next renewal
+			complete = false
 		}
 		g.holder.extendLocked(p)
 	}
-	g.heartbeat.extendFrom = g.heartbeat.since + gap
+	return complete
 }
 
 // batchAppliedLocked ends the sending of a batch that was applied, now or before. One that came
@@ -136,13 +117,8 @@ func (g *Group) extendAllLocked() {
 func (g *Group) batchAppliedLocked(e *lockfsm.Effect) {
 	switch e.Cause {
 	case lockfsm.CauseStranger:
-		if g.told == nil { // a client begins anew with its next link
-			g.holder.FailLocked(errReplaced(g.holder.self))
-		}
+		g.holder.FailLocked(errReplaced(g.holder.self))
 	case lockfsm.CauseGap:
-		if g.told != nil {
-			g.resendSoonLocked()
-		}
 	default:
 		g.holder.stats.settled(g.proposer.sent[e.N])
 		g.proposer.settle(e.N)
@@ -182,7 +158,7 @@ func (g *Group) claimLocked(e *lockfsm.Effect) *claim {
 }
 
 // refuseLocked tells a call why it cannot have the lock: of several, the one named.
-func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause) {
+func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause, src effectSource) {
 	if c == nil {
 		return
 	}
@@ -191,25 +167,15 @@ func (g *Group) refuseLocked(c *claim, name string, why lockfsm.Cause) {
 		return
 	}
 	g.holder.stats.refused(refusalOf(why))
-	switch state := g.Machine.ViewLocked(); why {
+	switch why {
 	case lockfsm.CauseHeld:
-		if g.told != nil {
-			c.refuseLocked(g.heldLocked())
-			return
-		}
-		c.refuseLocked(g.Machine.RefusalLocked(c.inLog(state), name))
+		c.refuseLocked(src.heldError(c, name))
 	case lockfsm.CauseMode, lockfsm.CauseLimit:
-		if g.told != nil {
-			held := g.heldLocked()
-			c.refuseLocked(modeError(c, name, held.Mode, held.Limit))
-			return
-		}
-		l := state.Queue(name)
-		if l == nil {
+		if mode, limit, ok := src.lockMode(name); ok {
+			c.refuseLocked(modeError(c, name, mode, limit))
+		} else {
 			c.refuseLocked(errs.ErrMode)
-			return
 		}
-		c.refuseLocked(modeError(c, name, machine.ModeOf(l), int(l.Limit())))
 	default:
 		c.refuseLocked(machine.ErrorOf(why))
 	}

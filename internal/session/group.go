@@ -31,12 +31,10 @@ type Group struct {
 	proposer     proposer
 	sessions     map[uint64]*groupSession // of this process's sessions, by number
 	senders      int                      // that are at work
-	pushes       bool                     // who holds Env.Mu calls push afterwards
-	direct       directBatch
+	inline       inlineBatch
 	heartbeat    heartbeat
 	renewing     <-chan struct{} // closed by what acknowledges the renewal under way; nil if none is
 	inherited    bool            // it has seen what a former incarnation has left
-	noticeState
 }
 
 func newGroup(hr *Holder, index int) *Group {
@@ -50,7 +48,6 @@ func newGroup(hr *Holder, index int) *Group {
 	}
 	g.proposer.prepare(g.dispatchLocked, g.unwantedLocked)
 	g.proposer.onSettle = g.settledLocked
-	g.Machine.OnRestore(g.reconcileExcerpt) // a replica, whose machine has the whole state, takes its place
 	g.heartbeat.news = make(chan struct{})
 	g.termCtx, g.termStop = context.WithCancel(hr.Ctx)
 	return g
@@ -77,7 +74,7 @@ func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
 // Boot proposes the entry that begins this incarnation, until it is applied or the node ends.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.deliver(g.booted, func() []byte { return g.holder.encode(wire.Entry{Commands: commands}) })
+	_ = g.deliver(g.booted, g.holder.sending.retry, func() []byte { return g.holder.encode(wire.Entry{Commands: commands}) })
 }
 
 // BootAbove is Boot for an incarnation that asks for nothing until it has raised the token counter to floor.
@@ -87,7 +84,7 @@ func (g *Group) BootAbove(floor fencing.Token) {
 	g.noteLocked(b)
 	g.holder.Mu.Unlock()
 	g.Boot([]wire.Command{{Op: wire.Boot}})
-	_ = g.deliver(b.settled, func() []byte { return g.encodeBatch(b) })
+	_ = g.deliverBatch(b)
 }
 
 // ProposeOnce makes one attempt to append an entry of this process, of at least a version of the format. It ends when
@@ -156,9 +153,7 @@ func (g *Group) begunLocked() {
 func (g *Group) settleReadyLocked() {
 	if proc.IsClosed(g.booted) && !proc.IsClosed(g.ready) && len(g.proposer.sent) == 0 && !g.RestoringLocked() {
 		close(g.ready)
-		if !g.proposer.empty() {
-			g.dispatchLocked()
-		}
+		g.dispatchLocked()
 		if f := g.holder.cfg.OnReady; f != nil && g.holder.IsReady() {
 			f(g.holder.self)
 		}
@@ -179,11 +174,4 @@ func (g *Group) restoredPartLocked(e *lockfsm.Effect) {
 		return
 	}
 	g.settleReadyLocked()
-}
-
-// resendLocked has everything that is under way sent again at once. Env.Mu is held.
-func (g *Group) resendLocked() {
-	g.termStop()
-	g.termCtx, g.termStop = context.WithCancel(g.holder.Ctx)
-	g.retryDirectLocked()
 }

@@ -140,18 +140,16 @@ func (h *Hold) Release(ctx context.Context) error {
 	}
 	hr, g := h.session.holder, h.session.g
 	hr.Mu.Lock()
-	g.pushes = true
-	lost := h.releaseLocked()
-	g.pushes = false
-	next := g.nextPushLocked()
+	lost := h.addReleaseLocked()
+	next := g.dispatchInlineLocked()
 	if lost != nil {
 		hr.Mu.Unlock()
-		g.sendEntry(&next) // after MaxHold there is a release all the same
+		g.sendInline(&next) // after MaxHold there is a release all the same
 		return lost
 	}
 	freed := h.freedLocked()
 	hr.Mu.Unlock()
-	g.sendEntry(&next)
+	g.sendInline(&next)
 	if ctx.Err() == nil {
 		return hr.awaitFreed(ctx, h, freed)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -19,17 +20,26 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Holder has the sessions, claims and holds of one process in one cluster, or in one slot of the fast tier.
+// A Holder is the session manager: it has the sessions, lock requests and holds of one process in one cluster. A replica
+// uses it directly. RemoteManager extends it for a client.
 type Holder struct {
 	*proc.Env
-	cfg      Config
-	backend  Backend
-	router   Router
-	groups   []*Group
-	quotas   *quota.Set // nil if there are none
-	pacer    tokenPacer
-	gate     *admission.Gate // shared with the node's holders in slots
-	measures bool            // it reports round trips to the gate, which only clients do
+	cfg     Config
+	backend Backend
+	router  Router
+	policy  leasePolicy
+	sending sendConfig
+	groups  []*Group
+	quotas  *quota.Set // nil if there are none
+	pacer   tokenPacer
+
+	gate           *admission.Gate                       // admission control for the whole node
+	lane           int                                   // this manager's lane in the gate
+	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
+
+	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
+	maxSessions int           // 0 for any number
+	resumable   bool          // the next incarnation takes over the sessions
 
 	// Every call reads these, and none takes the mutex for it.
 	own      atomic.Pointer[Session]                // the node's own
@@ -52,52 +62,34 @@ type Holder struct {
 	sessions              map[uint64]*Session
 	lastSession, lastHold uint64 // the last numbers given out
 	stats                 *stats // nil while nobody has asked for them
-	dormancy              dormancy
 	undo                  func(group int, c *wire.Command, hold uint64)
-	// What a former incarnation held. Of unsure ones nobody can say how much of their MaxHold is left.
-	inherited, unsure []*Hold
 }
 
-// A Config has what differs between the holders of replicas, clients and slots.
+// A Config has the options of a session manager.
 type Config struct {
 	Groups     int
 	Quotas     *quota.Set
 	OnJeopardy func(s *Session, until time.Time) // may be nil
 	OnReady    func(self sessions.ID)            // is called once all groups are ready, with Env.Mu held; may be nil
-
-	ProcessTTL  time.Duration // after which the cluster forgets a process that is not renewed; 0 for never
-	MaxSessions int           // 0 for any number
-	RetryPause  time.Duration // before a proposal is repeated; 0 for an exponential backoff
-	Lane        int           // of a client, or a client of a slot: see StrictLane
-	Resumable   bool          // the next incarnation takes over the sessions
-
-	// Push sends an entry over the link of a client, in its caller's goroutine. It takes a value, since a pointer would escape
-	// to the heap. It is nil on a replica.
-	Push func(group int, e wire.Entry)
-
-	// parent is set in a slot of the fast tier: it is this process's holder in the strict tier. Callers send their batches
-	// themselves there, and trust lasts no longer than the slot's owner promises.
-	parent *Holder
-	// binding returns the incarnation of the replica in which a client of a slot lives, if the owner is to be told. May be nil.
-	binding func() (sessions.ID, bool)
-	// mayRest reports whether the link lets a client of a slot become dormant. Env.Mu is held.
-	mayRest func() bool
 }
 
-// New returns a holder that sends nothing before Start is called.
+// New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
 func New(e *proc.Env, cfg Config, b Backend) *Holder {
+	hr := newHolder(e, cfg, b, sendConfig{
+		window: limits.Window, idleSenders: limits.Window, batchRetry: backoff.Default(), retry: backoff.Default(),
+	})
+	hr.policy, hr.gate = ttlLease{hr}, admission.New(e, shard.Slots)
+	return hr
+}
+
+func newHolder(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Holder {
 	hr := &Holder{
-		Env: e, cfg: cfg, backend: b, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
+		Env: e, cfg: cfg, backend: b, sending: sending, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
 		sessions: make(map[uint64]*Session),
-		work:     make(chan *Group, limits.Window),
+		work:     make(chan *Group, sending.idleSenders),
 		wanted:   make(chan struct{}, 1),
 		started:  make(chan struct{}),
-		resting:  limits.Window,
-	}
-	if cfg.parent != nil {
-		hr.gate, hr.measures = cfg.parent.gate, cfg.parent.measures
-	} else {
-		hr.gate, hr.measures = admission.New(e, shard.Slots), cfg.Push != nil
+		resting:  sending.idleSenders,
 	}
 	for i := range cfg.Groups {
 		hr.groups = append(hr.groups, newGroup(hr, i))
@@ -118,10 +110,7 @@ func (hr *Holder) IdentifyLocked(self sessions.ID, backup string) {
 func (hr *Holder) Start() {
 	close(hr.started)
 	hr.Goroutines.Go(hr.renewLoop)
-	if hr.inSlot() { // callers send there
-		return
-	}
-	for range limits.Window {
+	for range hr.sending.idleSenders {
 		hr.Goroutines.Go(func() { hr.sendLoop(nil) })
 	}
 }
@@ -153,9 +142,6 @@ func (hr *Holder) ID() sessions.ID {
 
 // Groups returns the groups in order. The caller must not change the slice.
 func (hr *Holder) Groups() []*Group { return hr.groups }
-
-// inSlot reports whether this is a client of a slot of the fast tier.
-func (hr *Holder) inSlot() bool { return hr.cfg.parent != nil }
 
 // Ready waits until this process may ask for something in every group.
 func (hr *Holder) Ready(ctx context.Context) error {
@@ -214,9 +200,6 @@ func (hr *Holder) FailLocked(err error) {
 	}
 	if hr.kept.timer != nil {
 		hr.kept.timer.Stop()
-	}
-	if hr.dormancy.alarm != nil {
-		hr.dormancy.alarm.Stop()
 	}
 	for _, s := range hr.sessions {
 		hr.endSessionLocked(s, err)

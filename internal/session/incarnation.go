@@ -20,7 +20,7 @@ var errAnew = fmt.Errorf("%w: the cluster has forgotten this client", errs.ErrSe
 
 // BeginIncarnation begins a new incarnation under the number that the cluster gave, since it has forgotten the former
 // one: nothing of that is left there, and nothing that it said will be applied. first is as for CountFromLocked.
-func (hr *Holder) BeginIncarnation(client sessions.ID, first uint64) {
+func (hr *RemoteManager) BeginIncarnation(client sessions.ID, first uint64) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	for _, s := range hr.sessions {
@@ -46,7 +46,7 @@ func (hr *Holder) BeginIncarnation(client sessions.ID, first uint64) {
 }
 
 // LoseAll ends every open session and every call, since the client has left its cluster.
-func (hr *Holder) LoseAll() {
+func (hr *RemoteManager) LoseAll() {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	for _, s := range hr.sessions {
@@ -61,7 +61,7 @@ func (hr *Holder) LoseAll() {
 
 // CountFromLocked begins the numbers of an incarnation that can be resumed: see sessions.Numbers. For any other client, first
 // is 0. Env.Mu is held.
-func (hr *Holder) CountFromLocked(first uint64) {
+func (hr *RemoteManager) CountFromLocked(first uint64) {
 	if first == 0 {
 		return
 	}
@@ -75,9 +75,9 @@ func (hr *Holder) CountFromLocked(first uint64) {
 
 // inheritLocked makes what a former incarnation has left this client's own, as if it had asked for it and not heard of the grants
 // yet. Env.Mu is held.
-func (g *Group) inheritLocked(state lockfsm.View, p *sessions.Process) {
-	hr := g.holder
-	if !hr.cfg.Resumable || g.inherited {
+func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
+	hr := g.manager
+	if !hr.resumable || g.inherited {
 		return
 	}
 	g.inherited = true
@@ -88,7 +88,7 @@ func (g *Group) inheritLocked(state lockfsm.View, p *sessions.Process) {
 			s = hr.newSessionLocked(own.ID.Seq, SessionOptions{TTL: own.TTL, Owner: own.Owner, MaxWaits: -1, Remote: true})
 			s.former = true
 		}
-		part := s.partLocked(g)
+		part := s.partLocked(g.Group)
 		part.batch = p.Batch
 		state.Claims(own.ID, func(x *queue.Claim, name string) {
 			name = strings.Clone(name)
@@ -133,7 +133,7 @@ func inheritedOptions(x *queue.Claim) AcquireOptions {
 // relies on a session until S + trust at most, where S is the moment before it sent a renewal that was applied before
 // this incarnation began. So a lease from now is enough, as it is for the leader. Until then, nothing that this
 // client does may free a lock. See docs/design/clients.md.
-func (hr *Holder) TakeOver(ctx context.Context, relied bool) error {
+func (hr *RemoteManager) TakeOver(ctx context.Context, relied bool) error {
 	if err := hr.Ready(ctx); err != nil {
 		return err
 	}
@@ -191,12 +191,11 @@ func (hr *Holder) TakeOver(ctx context.Context, relied bool) error {
 }
 
 // Resumed returns the holds that TakeOver has taken over.
-func (hr *Holder) Resumed() []*Hold { return slices.Clone(hr.inherited) }
+func (hr *RemoteManager) Resumed() []*Hold { return slices.Clone(hr.inherited) }
 
 // Detach ends all sessions for this process without telling the cluster, so that the next incarnation finds them. Waits end.
-func (hr *Holder) Detach(ctx context.Context) error {
+func (hr *RemoteManager) Detach(ctx context.Context) error {
 	hr.Mu.Lock()
-	hr.draining = true
 	for _, s := range hr.sessions {
 		if s.state == sessionOver {
 			continue
@@ -209,8 +208,8 @@ func (hr *Holder) Detach(ctx context.Context) error {
 			}
 		})
 		s.former = true // so its end is not told
-		hr.endSessionLocked(s, errs.ErrClosed)
 	}
+	hr.drainLocked(errs.ErrClosed, func(*Session) bool { return true })
 	for _, g := range hr.groups {
 		g.proposer.owe()
 	}

@@ -2,27 +2,24 @@ package session
 
 import (
 	"encoding/json"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
 )
-
-// noticeState is the state of a group whose effects come over a link.
-type noticeState struct {
-	told      *wire.Notice                             // the effect that is applied; nil for one of the replica in this process
-	resending bool                                     // it is about to send again what is under way
-	verdicts  map[protocol.RequestID]*protocol.Verdict // on what was left out of batches
-}
 
 // Adopt settles what is under way from what a replica shows of its state, as after a snapshot, and sends the rest
 // again. The replica shows nothing if it has just what the client said that it knows. The replica may be behind the one before. That does no harm: what it shows or tells a second time is
 // about claims, calls and sessions whose numbers are never used again.
-func (g *Group) Adopt(excerpt []byte) error {
+func (m *RemoteManager) Adopt(group int, excerpt []byte) error {
+	g := m.remoteGroups[group]
 	g.holder.Mu.Lock()
 	former := g.verdicts // of another link, over which no decision comes any more
 	g.verdicts = nil
@@ -40,12 +37,13 @@ func (g *Group) Adopt(excerpt []byte) error {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
 	g.resendLocked()
+	g.dispatchLocked()
 	proc.Signal(g.holder.wanted)
 	return nil
 }
 
 // resendSoonLocked is resendLocked after a pause, since what is missing may be under way. Env.Mu is held.
-func (g *Group) resendSoonLocked() {
+func (g *remoteGroup) resendSoonLocked() {
 	if g.resending {
 		return
 	}
@@ -58,16 +56,20 @@ func (g *Group) resendSoonLocked() {
 	})
 }
 
-// ApplyNotices acts on effects that a replica tells of, in the order of the log. In a slot it then sends the next batch.
-func (g *Group) ApplyNotices(notices []wire.Notice) {
+// ApplyNotices applies the effects that a replica reports, in log order, and may then send the next batch. notices must
+// have all effects of an entry or none.
+func (m *RemoteManager) ApplyNotices(group int, notices []wire.Notice) {
+	m.remoteGroups[group].applyNotices(notices, func() {})
+}
+
+// applyNotices implements ApplyNotices. It calls afterLocked last, with Env.Mu still held.
+func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 	var next wire.Entry
 	g.Machine.Update(func() {
 		hr := g.holder
 		hr.Mu.Lock()
 		defer hr.Mu.Unlock()
 		hr.stats.entered()
-		g.pushes = hr.inSlot()
-		defer func() { g.told, g.pushes = nil, false }()
 		applied := make([]*batch, 0, limits.Window)
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
@@ -77,25 +79,35 @@ func (g *Group) ApplyNotices(notices []wire.Notice) {
 			if b := g.proposer.sent[e.N]; b != nil && e.Kind == lockfsm.Batch && e.Cause == 0 {
 				applied = append(applied, b)
 			}
-			g.told = &notices[i]
-			g.applyOwnLocked(&e)
+			g.applyNoticeLocked(&e, (*noticeSource)(&notices[i]))
 		}
-		for _, b := range applied { // and all effects of its entry were among the notices
+		for _, b := range applied { // all effects of its entry were among the notices
 			g.missLocked(b)
 		}
-		if !hr.inSlot() {
-			return
-		}
-		if next = g.nextPushLocked(); hr.dormancy.sporadic {
-			g.restLocked()
-		}
+		next = g.dispatchInlineLocked()
+		afterLocked()
 	})
-	g.sendEntry(&next)
+	g.sendInline(&next)
+}
+
+func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
+	switch {
+	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseStranger: // the next link starts a new incarnation
+	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
+		g.resendSoonLocked()
+	default:
+		g.applyOwnLocked(e, n)
+	}
+	if e.Kind == lockfsm.Queued {
+		if c := g.claimLocked(e); c != nil {
+			c.aside().queued = n.held()
+		}
+	}
 }
 
 // missLocked finds what a replica took out of a batch before it was applied: it had no effect, and never will
 // have one under its number. Env.Mu is held.
-func (g *Group) missLocked(b *batch) {
+func (g *remoteGroup) missLocked(b *batch) {
 	for i := range b.commands {
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Acquire, c.Op == wire.Take, c.Op == wire.Linger:
@@ -109,7 +121,7 @@ func (g *Group) missLocked(b *batch) {
 }
 
 // missedLocked tells a call why it was refused, or asks again under another number. Env.Mu is held.
-func (g *Group) missedLocked(o protocol.RequestID) {
+func (g *remoteGroup) missedLocked(o protocol.RequestID) {
 	v, why := g.verdicts[o], error(nil)
 	if v != nil {
 		why = v.Err()
@@ -134,7 +146,7 @@ func (g *Group) missedLocked(o protocol.RequestID) {
 }
 
 // claimOf returns an acquire that was sent and has had no answer, or nil. Env.Mu is held.
-func (g *Group) claimOf(o protocol.RequestID) *claim {
+func (g *remoteGroup) claimOf(o protocol.RequestID) *claim {
 	if p := g.sessions[o.Session]; p != nil {
 		if c := p.claims.get(o.Hold); c != nil && c.state() == claimSent {
 			return c
@@ -144,7 +156,7 @@ func (g *Group) claimOf(o protocol.RequestID) *claim {
 }
 
 // batchOf returns which batch carries a request that has had no answer, or 0. Env.Mu is held.
-func (g *Group) batchOf(o protocol.RequestID) uint64 {
+func (g *remoteGroup) batchOf(o protocol.RequestID) uint64 {
 	if c := g.claimOf(o); c != nil {
 		return c.batch
 	} else if x := g.calls.under[o.Call]; x != nil {
@@ -154,7 +166,8 @@ func (g *Group) batchOf(o protocol.RequestID) uint64 {
 }
 
 // ApplyVerdict notes a verdict. It takes effect once the batch was applied: another replica may have let the request pass.
-func (g *Group) ApplyVerdict(v *protocol.Verdict) {
+func (m *RemoteManager) ApplyVerdict(v *protocol.Verdict) {
+	g := m.remoteGroups[v.Group]
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
 	batch := g.batchOf(v.RequestID)
@@ -170,11 +183,23 @@ func (g *Group) ApplyVerdict(v *protocol.Verdict) {
 	}
 }
 
-// heldLocked returns what a replica told of who has a lock. Env.Mu is held.
-func (g *Group) heldLocked() *locktype.HeldError {
+// A noticeSource is the effectSource of one notice.
+type noticeSource wire.Notice
+
+// held decodes what the replica has reported about the lock's holders.
+func (n *noticeSource) held() *locktype.HeldError {
 	e := new(locktype.HeldError)
-	if json.Unmarshal([]byte(g.told.Detail), e) != nil {
-		e.Name = string([]byte(g.told.Name))
+	if json.Unmarshal([]byte(n.Detail), e) != nil {
+		e.Name = strings.Clone(n.Name)
 	}
 	return e
 }
+
+func (n *noticeSource) heldError(*claim, string) error { return n.held() }
+
+func (n *noticeSource) lockMode(string) (mode queue.Mode, limit int, ok bool) {
+	held := n.held()
+	return held.Mode, held.Limit, true
+}
+
+func (n *noticeSource) permits(*claim) []int { return machine.Permits(n.Slots) }

@@ -68,9 +68,6 @@ func (hr *Holder) Silence() time.Duration {
 
 // LastOutage is ErrNoQuorum with who is missing, as far as it is known already.
 func (hr *Holder) LastOutage() error {
-	if parent := hr.cfg.parent; parent != nil && parent.outage.Load() != nil { // a slot has no owner without a majority
-		hr = parent
-	}
 	if outage := hr.outage.Load(); outage != nil {
 		return outage
 	}

@@ -49,12 +49,17 @@ func (s *proposer) prepare(wake func(), unwanted func(*wire.Command) bool) {
 // say queues a command that gives something back. But for a release, for which its
 // caller waits, and a start, it does so for a call that returns before it is applied.
 func (s *proposer) say(c wire.Command) {
+	s.addUrgent(c)
+	s.wake()
+}
+
+// addUrgent is like say, but leaves it to the caller to dispatch.
+func (s *proposer) addUrgent(c wire.Command) {
 	s.urgent = append(s.urgent, c)
 	s.said++
 	if c.Op != wire.Release && c.Op != wire.Start {
 		s.owe()
 	}
-	s.wake()
 }
 
 // owe notes that calls have returned although not all was applied that was said for them.
@@ -163,7 +168,7 @@ func (s *proposer) settle(number uint64) {
 		delete(s.sent, number)
 		if b.settled != nil {
 			close(b.settled)
-		} else if !b.tried && cap(b.commands) <= maxSpareCommands { // who has sent it needs it no more
+		} else if cap(b.commands) <= maxSpareCommands { // who has sent it needs it no more
 			s.spare = b
 		}
 		s.applied = max(s.applied, b.through)

@@ -19,6 +19,7 @@ import (
 func (g *Group) ReconcileLocked() {
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.holder.self.Replica, g.holder.self.Epoch); p != nil {
+		g.reconcileProcessLocked(p)
 		g.reconcileClaimsLocked(state, p)
 		g.reconcileCallsLocked(state, p)
 	} else if proc.IsClosed(g.booted) { // else this incarnation has not begun yet
@@ -27,25 +28,29 @@ func (g *Group) ReconcileLocked() {
 }
 
 // reconcileExcerpt is ReconcileLocked for what a replica shows over a link. It runs with the state machine's lock held.
-func (g *Group) reconcileExcerpt() {
+func (g *remoteGroup) reconcileExcerpt() {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
 	g.BeginEntryLocked()
 	state := g.Machine.ViewLocked()
 	if p := state.Registry().Process(g.holder.self.Replica, g.holder.self.Epoch); p != nil {
+		g.reconcileProcessLocked(p)
+		g.inheritLocked(state, p)
 		g.reconcileClaimsLocked(state, p)
 		g.doubtLocked(state, p.Batch)
 		g.reconcileCallsLocked(state, p)
 	}
 }
 
+// reconcileProcessLocked records that this incarnation has booted, and its last renewal. It comes first, since the local
+// lease of a session that is confirmed counts from that renewal.
+func (g *Group) reconcileProcessLocked(p *sessions.Process) {
+	g.begunLocked()
+	g.holder.policy.restoredLocked(g, p.Renewal)
+}
+
 // reconcileClaimsLocked settles the sessions and their claims.
 func (g *Group) reconcileClaimsLocked(state lockfsm.View, p *sessions.Process) {
-	g.begunLocked()
-	if !g.holder.inSlot() { // else the owner has said it, and for how long
-		g.heartbeat.ack(p.Renewal) // first, since the trust in a session that is confirmed counts from it
-	}
-	g.inheritLocked(state, p)
 	g.reconcileSessionsLocked(state, p)
 	for _, own := range g.sessions {
 		for _, c := range slices.SortedFunc(own.claims.all(), byNumber) {
@@ -107,7 +112,7 @@ func (g *Group) reconcileClaimLocked(state lockfsm.View, c *claim) {
 			if p.Queue() != nil {
 				name = p.Queue().Name
 			}
-			c.grantLocked(name, p.Token, own.Is(queue.Lingers))
+			c.grantLocked(name, p.Token, own.Is(queue.Lingers), stateSource{g.Machine})
 		}
 		if own.Mode != queue.Exclusive {
 			c.moreLocked().Mode = own.Mode // it may have been downgraded
@@ -176,7 +181,7 @@ func (c *claim) sumLocked(sum *lockfsm.Sum) {
 // doubtLocked settles calls of a client that a replica may have left out of their batch, and said so over a link that has ended. The
 // state shows which ticks it has claimed. To claim one once more, or to ask a holder once more, does no harm. What else was
 // asked for is not asked again, since it could undo what others did in between.
-func (g *Group) doubtLocked(state lockfsm.View, applied uint64) {
+func (g *remoteGroup) doubtLocked(state lockfsm.View, applied uint64) {
 	for number, x := range g.calls.under {
 		if x.batch == 0 || x.batch > applied {
 			continue

@@ -11,16 +11,13 @@ import (
 // A heartbeat is how this process shows that it lives: numbered renewals, each with
 // the moment before it was sent. All sessions of the process live by it.
 type heartbeat struct {
-	last   uint64        // number of the last renewal made
-	sent   [256]renewal  // the last ones made; one that is older than these is not counted when it comes
-	acked  uint64        // number of the last renewal acknowledged
-	since  time.Duration // when that one was sent
-	span   time.Duration // of a client of a slot: for how long it may rely on the owner from then on
-	pushed time.Duration // of such a client: when a batch was a renewal last, as Env.Age counts,
-	wall   int64         // and in Unix milliseconds, since to read that clock each time takes long
-	news   chan struct{} // closed, and made anew, at each acknowledgement
+	last  uint64        // number of the last renewal made
+	sent  [256]renewal  // the last ones made; one that is older than these is not counted when it comes
+	acked uint64        // number of the last renewal acknowledged
+	since time.Duration // when that one was sent
+	news  chan struct{} // closed, and made anew, at each acknowledgement
 
-	extendFrom time.Duration // a renewal that was sent earlier extends no session: see extendAllLocked
+	extendFrom time.Duration // a renewal that was sent earlier extends no session: see ttlLease.renewedLocked
 }
 
 type renewal struct {
@@ -68,11 +65,11 @@ func (hr *Holder) renewLoop() {
 }
 
 // nextRenewals returns the groups in which a renewal is due, and how long it is until
-// the next one is: negative for never. A client of a slot may need no loop for now.
+// the next one is: negative for never. The lease policy may need no loop for now.
 func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
-	if hr.inSlot() && hr.groups[0].parkRenewalsLocked() {
+	if hr.policy.pauseRenewalsLocked() {
 		return 0, nil, true
 	}
 	wait = -1
@@ -102,21 +99,18 @@ func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group, parked bool)
 // shortestTTLLocked is that of the sessions that this process has in the group, and of the process itself if it is
 // a client, which is to stay known. Env.Mu is held.
 func (g *Group) shortestTTLLocked() (shortest time.Duration) {
-	shortest = g.holder.cfg.ProcessTTL
+	shortest = g.holder.processTTL
 	for _, p := range g.sessions {
 		if p.opened && p.state == sessionOpen && (shortest == 0 || p.ttl < shortest) {
 			shortest = p.ttl
 		}
 	}
-	if g.holder.inSlot() && g.heartbeat.span > 0 {
-		shortest = min(shortest, g.heartbeat.span*5/4) // as if the trust in a session were as long
-	}
-	return shortest
+	return g.holder.policy.renewalTTLLocked(shortest)
 }
 
 // renew renews until the next acknowledgement.
 func (g *Group) renew() {
-	_ = g.deliver(g.renewing, func() []byte {
+	_ = g.deliver(g.renewing, g.holder.sending.retry, func() []byte {
 		speaker, k := g.nextRenewal()
 		return g.holder.encode(wire.Entry{Replica: speaker.Replica, Epoch: speaker.Epoch, Renewal: k})
 	})
@@ -144,7 +138,6 @@ func (g *Group) nextRenewalLocked() (k uint64) {
 // A Lease is how a process stands in a group, by the trust clock.
 type Lease struct {
 	Renewed     time.Duration // when the last acknowledged renewal was sent; 0 if there is none
-	Woke        time.Duration // when a client of a slot was dormant last; 0 for never
 	Acked       bool          // this incarnation has seen a renewal applied
 	ShortestTTL time.Duration // of the process and its sessions
 	TrustEnd    time.Duration // when that one ends unless it is renewed
@@ -155,5 +148,5 @@ func (g *Group) Lease() Lease {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
 	h, ttl := &g.heartbeat, g.shortestTTLLocked()
-	return Lease{Renewed: h.since, Woke: g.holder.dormancy.woke, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.since + g.trustLocked(ttl)}
+	return Lease{Renewed: h.since, Acked: h.acked != 0, ShortestTTL: ttl, TrustEnd: h.since + g.holder.policy.durationLocked(ttl)}
 }

@@ -32,7 +32,7 @@ type Session struct {
 	maxWaits   uint64   // places in queues that it may have
 	remote     bool     // its holder is not in this process
 	closesLast bool     // see SessionOptions
-	whole      *Session // of one in a slot of the fast tier: which it stands for; nil for the node's own
+	parent     *Session // the session that this one stands for, or nil: see SlotManager
 
 	done    chan struct{}
 	settled chan struct{} // closed once the cluster has opened or refused it
@@ -46,14 +46,14 @@ type Session struct {
 	inGroups []*groupSession      // by group; nil where it was never needed
 	left     int                  // parts that the cluster has not ended
 	former   bool                 // a former incarnation may still rely on it
-	dormant  bool                 // it has no claim that was granted, and outlives its trust: see dormancy.go
+	dormant  bool                 // the lease policy lets it outlive its local lease, since it holds nothing
 	cause    error                // why it is over
 	timer    *clock.Timer         // wakes at the next moment at which trust may be in doubt
 	troubled bool                 // trust was in doubt since the last renewal
 	warned   bool                 // a goroutine calls OnJeopardy
 	warnFor  time.Time            // what it is to tell next; zero for nothing
 	quota    quota.Account        // of the quotas that are per session
-	inSlots  map[*Holder]*Session // what it is in slots of the fast tier, by this process's clients of them
+	children map[*Holder]*Session // the sessions that stand for this one in other managers
 }
 
 type sessionState uint8
@@ -135,8 +135,8 @@ func (hr *Holder) beginSession(o SessionOptions) (*Session, error) {
 		return nil, hr.ErrLocked()
 	case hr.draining:
 		return nil, errs.ErrClosed
-	case hr.cfg.MaxSessions > 0 && len(hr.sessions) >= hr.cfg.MaxSessions:
-		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, hr.cfg.MaxSessions)
+	case hr.maxSessions > 0 && len(hr.sessions) >= hr.maxSessions:
+		return nil, fmt.Errorf("%w: a client may have %d sessions", errs.ErrBusy, hr.maxSessions)
 	}
 	// In one group now, to be sure of a majority, and not in the same one as all others.
 	first := o.FirstGroup
@@ -149,7 +149,7 @@ func (hr *Holder) beginSession(o SessionOptions) (*Session, error) {
 	hr.lastSession++
 	s := hr.newSessionLocked(hr.lastSession, o)
 	s.inLocked(first)
-	if hr.cfg.ProcessTTL > 0 && s.ttl > hr.cfg.ProcessTTL {
+	if hr.processTTL > 0 && s.ttl > hr.processTTL {
 		for _, g := range hr.groups { // a group in which it has no session forgets the client sooner, and then it is a stranger to all
 			s.inLocked(g)
 		}
@@ -182,7 +182,7 @@ func (s *Session) inLocked(g *Group) *groupSession {
 	if p := s.inGroups[g.Index]; p != nil {
 		return p
 	}
-	g.bindLocked()
+	s.holder.policy.openingLocked(g)
 	g.proposer.ask(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
 	return s.partLocked(g)
 }
@@ -242,13 +242,13 @@ func (s *Session) Close(ctx context.Context) error {
 func (s *Session) close(ctx context.Context) error {
 	s.holder.Mu.Lock()
 	s.holder.endSessionLocked(s, errs.ErrSessionClosed)
-	inSlots, retired := slices.Collect(maps.Values(s.inSlots)), s.cause == errs.ErrRetired
+	children, retired := slices.Collect(maps.Values(s.children)), s.cause == errs.ErrRetired
 	s.holder.Mu.Unlock()
 	if retired { // it held nothing, and its holder may be closed
 		return nil
 	}
 	err := s.holder.await(ctx, s)
-	for _, own := range inSlots {
+	for _, own := range children {
 		err = errors.Join(err, own.Close(ctx))
 	}
 	return err

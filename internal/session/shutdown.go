@@ -45,10 +45,6 @@ func (hr *Holder) CloseSessions(
 	if err = errors.Join(err, tierErr); err == nil || context.Cause(waiting) != errQuorumLost {
 		return false, err
 	}
-	if !hr.inSlot() {
-		hr.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
-			"they are free once replicas run again, at the latest after the TTL")
-	}
 	return true, nil
 }
 
@@ -56,13 +52,23 @@ func (hr *Holder) CloseSessions(
 func (hr *Holder) drain(match func(*Session) bool) []*Session {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
+	hr.drainLocked(errs.ErrClosed, match)
+	return slices.Collect(maps.Values(hr.sessions))
+}
+
+func (hr *Holder) drainLocked(cause error, match func(*Session) bool) {
 	hr.draining = true
 	for _, s := range hr.sessions {
 		if match(s) {
-			hr.endSessionLocked(s, errs.ErrClosed)
+			hr.endSessionLocked(s, cause)
 		}
 	}
-	return slices.Collect(maps.Values(hr.sessions))
+}
+
+// WarnQuorumLost logs that CloseSessions has given up on the strict tier.
+func (hr *Holder) WarnQuorumLost() {
+	hr.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
+		"they are free once replicas run again, at the latest after the TTL")
 }
 
 var errQuorumLost = errors.New("quorumlock: no majority is left")

@@ -7,8 +7,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // alive reports whether the session can be trusted by the clock. One that is still
@@ -29,18 +27,14 @@ func (hr *Holder) distrustLocked(s *Session) {
 		return
 	}
 	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(hr.Scheduling.Worst()))
-	why := hr.LastOutage()
-	if hr.inSlot() && hr.groups[0].heartbeat.span > hr.ElectionTimeout { // else the owner was about to lose the slot, and said so
-		why = ownerLost{}
-	}
-	why = hr.blameStarvation(why, hr.groups[0].trustLocked(s.ttl))
+	why := hr.blameStarvation(hr.policy.expiryCauseLocked(), hr.policy.durationLocked(s.ttl))
 	hr.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, why))
 }
 
 // extendLocked counts the trust in a session's part from the last renewal that its group has
 // acknowledged. Env.Mu is held.
 func (hr *Holder) extendLocked(p *groupSession) {
-	until := max(p.g.heartbeat.since+p.g.trustLocked(p.ttl), 1) // 0 would have no end: see alive
+	until := max(p.g.heartbeat.since+hr.policy.durationLocked(p.ttl), 1) // 0 would have no end: see alive
 	if !p.opened || p.state != sessionOpen || until <= p.until {
 		return
 	}
@@ -79,11 +73,7 @@ func (hr *Holder) doubtIn(s *Session) time.Duration {
 	if s.troubled {
 		return s.remaining()
 	}
-	trust := sessions.Trust(s.ttl)
-	if hr.inSlot() {
-		trust = hr.groups[0].trustLocked(s.ttl)
-	}
-	return s.remaining() - trust/2
+	return s.remaining() - hr.policy.durationLocked(s.ttl)/2
 }
 
 // doubt is called when trust in a session may be in doubt.
@@ -98,9 +88,7 @@ func (hr *Holder) doubt(s *Session) {
 		s.troubled = true
 		hr.stats.lateRenewal()
 		until := hr.Clock.Now().Add(s.remaining())
-		if !hr.inSlot() { // trust in a slot runs out in many small steps
-			hr.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
-		}
+		hr.policy.jeopardyLocked(s, until)
 		hr.warnLocked(s, until)
 	}
 	s.timer.Reset(max(hr.doubtIn(s), time.Millisecond))
@@ -134,14 +122,6 @@ func (hr *Holder) nextWarning(s *Session) (until time.Time, ok bool) {
 	return until, s.warned
 }
 
-// trustLocked is for how long a session can be relied on from the last renewal. Env.Mu is held.
-func (g *Group) trustLocked(ttl time.Duration) time.Duration {
-	if g.holder.inSlot() {
-		return min(sessions.Trust(ttl), g.heartbeat.span)
-	}
-	return sessions.Trust(ttl)
-}
-
 // TrustsSessions reports whether any session can still be relied on.
 func (hr *Holder) TrustsSessions() bool {
 	hr.Mu.Lock()
@@ -153,13 +133,3 @@ func (hr *Holder) TrustsSessions() bool {
 	}
 	return false
 }
-
-// ownerLost is ErrNoQuorum for a lock of the fast tier, whose quorum is the one replica that has it.
-type ownerLost struct{}
-
-func (ownerLost) Error() string {
-	return "the replica that granted it was lost or cannot be reached, and a fast lock is lost with it: acquire it again, " +
-		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
-}
-
-func (ownerLost) Unwrap() error { return errs.ErrNoQuorum }

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // Who may list one prefix does not see all sessions by naming that prefix.
@@ -198,9 +199,9 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 
 // openSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
 func openSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*session.Holder, error) {
-	c, err := client.OpenSlot(probe.Parts(n).Holder, slot, dial, nil)
+	c, err := client.OpenSlot(probe.Parts(n).Holder, slot, dial, func() (sessions.ID, bool) { return sessions.ID{}, false })
 	if err != nil {
 		return nil, err
 	}
-	return c.Holder, nil
+	return c.Holder.Holder, nil
 }

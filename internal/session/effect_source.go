@@ -1,0 +1,37 @@
+package session
+
+import (
+	"github.com/quorumlock/quorumlock/internal/state/machine"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// An effectSource supplies the details that an effect does not carry. A replica reads them from its state machine, and a
+// client finds them in the notice.
+type effectSource interface {
+	// heldError returns the error of a request that was rejected because name is held.
+	heldError(c *claim, name string) error
+	// lockMode returns the mode in which name is in use, and the limit of a counted lock.
+	lockMode(name string) (mode queue.Mode, limit int, ok bool)
+	// permits returns the permits of a granted request for a counted lock.
+	permits(c *claim) []int
+}
+
+// A stateSource is the effectSource of a group's state machine. The caller must hold the state machine's lock.
+type stateSource struct{ machine *machine.Machine }
+
+func (s stateSource) heldError(c *claim, name string) error {
+	return s.machine.RefusalLocked(c.inLog(s.machine.ViewLocked()), name)
+}
+
+func (s stateSource) lockMode(name string) (mode queue.Mode, limit int, ok bool) {
+	l := s.machine.ViewLocked().Queue(name)
+	if l == nil {
+		return 0, 0, false
+	}
+	return machine.ModeOf(l), int(l.Limit()), true
+}
+
+func (s stateSource) permits(c *claim) []int {
+	permits, _ := machine.PermitsAndValue(s.machine.ViewLocked(), c.session.id, c.name, c.seq)
+	return permits
+}

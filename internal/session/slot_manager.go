@@ -1,0 +1,219 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A SlotManager is the session manager of a process in one slot of the fast tier. A slot is a partition of the fast names,
+// which one replica owns and serves from memory.
+//
+// Each session here is the child of a session in the parent manager, and ends with it. The SlotManager is its own
+// leasePolicy: a local lease never outlasts the owner's (slot_lease.go), and an idle manager stops renewing (dormancy.go).
+type SlotManager struct {
+	*RemoteManager
+	parent *Holder // the process's manager in the strict tier
+	group  *Group  // the only one
+	link   SlotLink
+	host   func() (sessions.ID, bool) // see SlotConfig.Host
+
+	// Env.Mu guards these.
+	lease    chainedLease
+	dormancy dormancy
+}
+
+// A SlotLink is the Backend of a SlotManager.
+type SlotLink interface {
+	Link
+	// AllowsDormancy reports whether the link is up and idle, and its owner tolerates a pause in renewals. The caller holds
+	// Env.Mu.
+	AllowsDormancy() bool
+}
+
+// A SlotConfig has the parameters of a SlotManager.
+type SlotConfig struct {
+	Slot       int
+	ProcessTTL time.Duration // see NewRemote
+	// Host returns the incarnation of the replica in this process, or false if the slot's owner is not to know of one. The
+	// owner ends the client's sessions when that incarnation ends.
+	Host func() (sessions.ID, bool)
+}
+
+// NewSlot returns the session manager of parent's process in a slot.
+func NewSlot(e *proc.Env, parent *Holder, cfg SlotConfig, l SlotLink) *SlotManager {
+	hr := newHolder(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
+		// A process may have thousands of these managers, so no sender stays idle. A link loses nothing until it breaks, and
+		// retransmissions would only add to an overload.
+		window: 1, maxInline: math.MaxInt, batchRetry: backoff.Exponential{Min: noTimeout, Max: noTimeout},
+	})
+	m := &SlotManager{RemoteManager: newRemote(hr, cfg.ProcessTTL, l), parent: parent, group: hr.groups[0], link: l, host: cfg.Host}
+	hr.gate, hr.observeLatency, hr.lane = parent.gate, parent.observeLatency, cfg.Slot
+	hr.policy, hr.router = m, m
+	return m
+}
+
+// Route implements Router. A session that the program got from a fast hold may ask for any name, so the request goes
+// through the parent.
+func (m *SlotManager) Route(ctx context.Context, s *Session, r Request, wait bool) (*Hold, error) {
+	if err := s.Err(); err != nil && err != errs.ErrRetired {
+		return nil, r.Refused(err)
+	}
+	return m.parent.router.Route(ctx, s.parent, r, wait)
+}
+
+// ApplyNotices is RemoteManager.ApplyNotices. A manager that is rarely used then becomes dormant at once.
+func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
+	m.remoteGroups[group].applyNotices(notices, func() {
+		if m.dormancy.sporadic {
+			m.restLocked()
+		}
+	})
+}
+
+// Adopt is RemoteManager.Adopt. The next batch is a renewal, since the new link may lead to another owner.
+func (m *SlotManager) Adopt(group int, excerpt []byte) error {
+	m.Mu.Lock()
+	m.dormancy.unrenewed = true
+	m.Mu.Unlock()
+	return m.RemoteManager.Adopt(group, excerpt)
+}
+
+// LastOutage is Holder.LastOutage. It prefers the parent's, since a slot has no owner while the cluster has no quorum.
+func (m *SlotManager) LastOutage() error {
+	if outage := m.parent.outage.Load(); outage != nil {
+		return outage
+	}
+	return m.Holder.LastOutage()
+}
+
+// ParentSession returns the session on whose behalf a fast name is acquired, given the caller's, which is nil for the
+// node's default session. It returns nil if each slot uses a default session of its own. With per-session quotas they
+// cannot, since one session must count both tiers.
+func (hr *Holder) ParentSession(ctx context.Context, s *Session) (*Session, error) {
+	if s == nil && hr.quotas.PerSession() {
+		return hr.ownSession(ctx)
+	}
+	return s, nil
+}
+
+// HasChildOf reports whether an acquire for a session of the parent, or for its default session if that is nil, finds an
+// open session in the slot.
+func (m *SlotManager) HasChildOf(s *Session) bool {
+	if s == nil && !m.quotas.PerSession() { // see ParentSession
+		return m.HasSession(nil)
+	}
+	if s = cmp.Or(s, m.parent.own.Load()); s == nil {
+		return false
+	}
+	child := s.child(m.Holder)
+	return child != nil && m.HasSession(child)
+}
+
+func (s *Session) child(in *Holder) *Session {
+	s.holder.Mu.Lock()
+	defer s.holder.Mu.Unlock()
+	return s.children[in]
+}
+
+// ChildOf returns the session that stands for s in the slot, and opens it if necessary.
+func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error) {
+	if child := s.child(m.Holder); child != nil && child.Err() == nil {
+		return child, nil
+	}
+	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: -1, Remote: s.remote}
+	if s.maxWaits != anyNumber {
+		o.MaxWaits = int(s.maxWaits)
+	}
+	child, err := m.OpenSessionWith(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	child.quota, child.parent = s.quota, s
+	discard := func() { m.Go(func() { _ = child.Close(m.Ctx) }) }
+	s.holder.Mu.Lock()
+	defer s.holder.Mu.Unlock()
+	switch other := s.children[m.Holder]; {
+	case s.state == sessionOver:
+		err = s.cause
+	case other != nil && !proc.IsClosed(other.done): // a concurrent call was first
+		discard()
+		return other, nil
+	}
+	if err != nil || !m.Go(child.followParent) {
+		discard()
+		return nil, cmp.Or(err, errs.ErrClosed)
+	}
+	if s.children == nil {
+		s.children = make(map[*Holder]*Session)
+	}
+	s.children[m.Holder] = child
+	return child, nil
+}
+
+// followParent ends a child session when its parent ends, or unregisters it if it ends first.
+func (s *Session) followParent() {
+	parent := s.parent
+	select {
+	case <-parent.done:
+		if err := parent.holder.Err(); err != nil { // a node that stops releases nothing: its holders may still be working
+			s.holder.Fail(err)
+			return
+		}
+		s.End(parent.Err())
+	case <-s.done:
+		parent.holder.Mu.Lock()
+		defer parent.holder.Mu.Unlock()
+		if parent.children[s.holder] == s {
+			delete(parent.children, s.holder)
+		}
+	}
+}
+
+// openingLocked implements leasePolicy. It tells the owner which replica hosts this client. That is repeated for each
+// session, since the slot may have a new table, or the client a new number.
+func (m *SlotManager) openingLocked(g *Group) {
+	if host, ok := m.host(); ok {
+		g.proposer.say(wire.Command{Op: wire.Bind, More: &wire.More{Who: host}})
+	}
+}
+
+// Bind tells the owner which replica hosts this client, for the sessions that are open already.
+func (m *SlotManager) Bind() {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.openingLocked(m.group)
+}
+
+// Retire ends all sessions and refuses new ones, and reports whether it did. It does nothing if there is a lock request, or
+// if busy, which is called with Env.Mu held, returns true.
+func (m *SlotManager) Retire(busy func() bool) bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if holds, waits := m.claimsLocked(); busy() || holds+waits > 0 {
+		return false
+	}
+	m.drainLocked(errs.ErrRetired, func(*Session) bool { return true })
+	return true
+}
+
+// Retired reports whether new sessions are refused.
+func (m *SlotManager) Retired() bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.draining
+}
+
+// LastClaim returns the number of the last lock request.
+func (m *SlotManager) LastClaim() uint64 {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.lastHold
+}
