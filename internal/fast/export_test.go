@@ -31,7 +31,7 @@ func (s SlotProbe) Settled() error {
 func (s SlotProbe) Hold() *session.Hold { return s.o.hold }
 
 // Log is the log of the slot's table.
-func (s SlotProbe) Log() *memlog.Log { return s.o.term.Log }
+func (s SlotProbe) Log() *memlog.Log { return s.o.log }
 
 // View calls f with the slot's table.
 func (s SlotProbe) View(f func(lockfsm.View)) { s.o.table.Groups[0].Machine.View(f) }
@@ -66,7 +66,7 @@ func (s SlotProbe) DropSpareTokens() {
 
 // OpenHosted does what a call does that has found its hosted session unknown in the slot.
 func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.HostedQuestion) error {
-	return server.ProbeOpenHosted(ctx, s.o.server, q)
+	return server.ProbeOpenHosted(ctx, s.o.service, q)
 }
 
 // ProbeSlotAt returns a slot of a replica, which must own it or try to.

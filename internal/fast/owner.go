@@ -104,11 +104,11 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.CompactFunc(all, func(a, b locktype.SessionInfo) bool { return a.ID == b.ID }), nil
 }
 
-// Forward implements server.Slots. Even a call that needs no link opens one, which keeps the slot from being released as idle.
-func (t *Owner) Forward(ctx context.Context, slot int, call server.SlotCall) error {
+// Forward implements lockservice.Forwarder. Even a call that needs no link opens one, which keeps the slot from being released as idle.
+func (t *Owner) Forward(ctx context.Context, slot int, call *server.SlotCall) error {
 	return t.ask(ctx, slot, func(c *client.SlotClient) error {
 		if o := t.owning(slot); o != nil {
-			if call.AskDirectly(ctx, o.server) {
+			if call.AskDirectly(ctx, o.service) {
 				return nil
 			}
 			if ctx.Err() != nil {

@@ -33,9 +33,10 @@ type ownedSlot struct {
 	delay   time.Duration // of the slot's lock: what this owner or one before it promised is over then
 	session *session.Session
 	hold    *session.Hold
-	term    server.SlotTerm
+	log     *memlog.Log
 	table   *local.State // nil until it is open
-	server  *server.Server
+	server  *server.SlotServer
+	service *server.SlotService
 
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
@@ -117,14 +118,14 @@ func (o *ownedSlot) stop(ctx context.Context) bool {
 		<-o.stopping
 		return false
 	}
-	o.term.Log.Stop()
+	o.log.Stop()
 	return true
 }
 
 // goOn has the slot go on, if this replica still has it.
 func (o *ownedSlot) goOn() {
 	if o.hold.Err() == nil {
-		o.term.Log.Resume()
+		o.log.Resume()
 	} else {
 		o.table.Holder.Fail(errs.ErrClosed)
 	}
@@ -184,25 +185,21 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	}
 	c := o.t.local.Config
 	c.ReplicaID, c.Cluster, c.Log = o.t.local.ReplicaID(), cluster, c.Log.With("slot", o.slot)
-	o.term.Log = memlog.New(c.ReplicaID)
-	ls := local.New(proc.New(c), session.Config{Groups: 1}, o.term.Log, local.Hooks{
+	o.log = memlog.New(c.ReplicaID)
+	ls := local.New(proc.New(c), session.Config{Groups: 1}, o.log, local.Hooks{
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})
-	o.term.Slot, o.term.Left = o.slot, o.hold.Remaining
-	srv := server.New(ls, server.Config{
-		Reader: ls, Quorum: context.Background, Slot: &o.term,
-		Members: func(context.Context) ([]locktype.Member, error) {
-			return []locktype.Member{{ID: c.ReplicaID, Voting: true}}, nil
-		},
-	})
+	tenants := server.NewRegistry(ls, shard.Slots)
+	service := server.NewSlotService(ls, tenants, o.hold.Remaining)
+	srv := server.NewSlot(ls, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
 	if err := o.openLog(ctx, ls.Groups[0], table, id.Epoch); err != nil {
 		ls.Abort()
 		return err
 	}
 	ls.Identify(id)
-	o.table, o.server = ls, srv
+	o.table, o.server, o.service = ls, srv, service
 	ls.Start()
 	return ls.Holder.Ready(ctx)
 }
@@ -217,8 +214,8 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 	}
 	o.provide(fsm)
 	g.OnLeader(self, 1)
-	o.term.Log.Start(fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
-	return o.term.Log.Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
+	return o.log.Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
 // amendOverdue adds what the strict tier knows to what is over in the slot.

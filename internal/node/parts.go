@@ -16,7 +16,7 @@ type Parts struct {
 
 	// Of a replica alone.
 	Local        *local.Replica
-	Server       *server.Server
+	Server       *server.ReplicaServer
 	Owner        *fast.Owner
 	Roster       *members.Roster
 	Dir          string

@@ -25,7 +25,8 @@ import (
 // A replicaRole is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
 type replicaRole struct {
 	local   *local.Replica
-	server  *server.Server
+	server  *server.ReplicaServer
+	service *server.ReplicaService
 	roster  *members.Roster
 	monitor *members.Monitor
 	fast    *fast.Owner
@@ -171,7 +172,11 @@ func newReplica(c Config, engine *replica.Config) *replicaRole {
 	r.monitor = members.NewMonitor(r.local, engine)
 	r.roster = members.NewRoster(r.local, r.monitor)
 	r.fast = fast.NewOwner(r.local, r.monitor)
-	r.server = server.New(r.local.State, server.Config{Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast})
+	tenants := server.NewRegistry(r.local.State, 1)
+	r.server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
+		Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast,
+	})
+	r.service = server.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
 	return r
 }
 
@@ -218,6 +223,7 @@ func (r *replicaRole) addStatus(s *locktype.Status) {
 
 func (r *replicaRole) addStats(s *locktype.Stats) {
 	r.server.AddStats(s)
+	r.service.AddStats(s)
 	r.fast.AddStats(s)
 	r.roster.AddStats(s)
 }
@@ -227,7 +233,7 @@ func (r *replicaRole) serve(ctx context.Context, caller *link.Caller, s link.Str
 }
 
 func (r *replicaRole) hosting(caller *link.Caller) link.NumberedHosting {
-	return r.server.Hosting(caller)
+	return r.service.Hosting(caller)
 }
 
 func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -105,3 +105,7 @@ func FormatID(id [16]byte) string {
 	}
 	return hex.EncodeToString(id[:])
 }
+
+// ClientLevel is the lowest feature level of a release that serves clients and the lock service. It also has resumable
+// clients and bundles.
+const ClientLevel = 8

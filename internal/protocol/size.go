@@ -62,3 +62,6 @@ func Chunks(locks []locktype.LockInfo) iter.Seq[[]locktype.LockInfo] {
 		}
 	}
 }
+
+// MaxHoldersReported is how many holders of a lock are reported to a client that does not get it.
+const MaxHoldersReported = 16

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -98,12 +97,12 @@ func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted ma
 	switch {
 	case verb != link.VerbAcquire:
 		return nil
-	case s.full != nil || s.tally.quotas == nil:
+	case s.full != nil || !s.usage.HasQuotas():
 		return s.full
 	}
 	id := protocol.RequestID{Group: g.Index, Session: x.Session, Hold: x.Hold}
 	if counted[id] {
-		return errNumberReused
+		return ErrNumberReused
 	}
 	counted[id] = true
 	kept := make([]string, len(names))
@@ -112,7 +111,5 @@ func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted ma
 	}
 	s.srv.Mu.Lock()
 	defer s.srv.Mu.Unlock()
-	return s.tally.admit(id, batch, kept, x.Wait)
+	return s.usage.Admit(id, batch, kept, x.Wait)
 }
-
-var errNumberReused = fmt.Errorf("%w: two requests under one number", protocol.ErrMalformed)

@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -66,7 +65,7 @@ func (s *served) answerTo(ctx context.Context, q protocol.Question) protocol.Ans
 	case q.What == protocol.AskDetach:
 		err = s.detach(ctx)
 	default:
-		v, err = s.srv.readFor(ctx, q)
+		v, err = s.read(ctx, q)
 	}
 	if a.Unknown = errors.Is(err, protocol.ErrMalformed); err != nil {
 		a.Failed = !a.Unknown
@@ -97,31 +96,24 @@ func (s *served) mayAsk(ctx context.Context, q protocol.Question, whole string) 
 	return s.may(ctx, link.VerbList, q.Prefix)
 }
 
-// readFor answers a question, as this replica would answer its own process.
-func (srv *Server) readFor(ctx context.Context, q protocol.Question) (any, error) {
+// read answers a query as this replica would answer its own process.
+func (s *served) read(ctx context.Context, q protocol.Question) (any, error) {
+	srv := s.srv
 	switch q.What {
 	case protocol.AskLock:
-		return srv.cfg.Reader.Describe(ctx, q.Name)
+		return srv.reader.Describe(ctx, q.Name)
 	case protocol.AskSessions:
-		return srv.cfg.Reader.Sessions(ctx)
-	case protocol.AskClients:
-		return srv.Clients(ctx)
-	case protocol.AskMembers:
-		return srv.cfg.Members(ctx)
+		return srv.reader.Sessions(ctx)
 	case protocol.AskJobs:
-		return srv.cfg.Reader.Jobs(ctx, q.Prefix)
+		return srv.reader.Jobs(ctx, q.Prefix)
 	case protocol.AskTick:
 		return srv.local.LastTick(ctx, q.Name), nil
-	case protocol.AskSlot:
-		if srv.cfg.Slot != nil {
-			return srv.countSlot(), nil
-		}
 	case protocol.AskQuorum:
 		if q.Group >= 0 && q.Group < len(srv.groups) {
 			return nil, srv.groups[q.Group].Barrier(ctx)
 		}
 	}
-	return nil, protocol.ErrMalformed
+	return srv.role.query(ctx, s, q)
 }
 
 // hearOfStream begins a stream of answers, ends it, or goes on with it. What has ended already is of no interest.
@@ -185,7 +177,7 @@ func (w *answering) run() {
 	case w.question.What == protocol.AskWatch:
 		w.tellEvents()
 	case w.question.What == protocol.AskHosted:
-		w.s.replyLast(w.s.answerHosted(w.ctx, w.question))
+		w.s.replyLast(w.s.answerTo(w.ctx, w.question))
 	default:
 		w.tellLocks()
 	}
@@ -272,18 +264,4 @@ func (w *answering) tellEvents() {
 		size, length = size+1+len(e.Locks), length+protocol.EventSize(&e)
 		return size < protocol.StreamBatch && length < protocol.ChunkSize || flush()
 	}, flush)
-}
-
-// countSlot is what the owner of a slot says of it.
-func (srv *Server) countSlot() (s locktype.SlotInfo) {
-	srv.groups[0].Machine.View(func(state lockfsm.View) {
-		s.Names = state.Locks()
-		for p := range state.Registry().Processes() {
-			for own := range p.Sessions() {
-				holds, waits := state.Counts(own.ID)
-				s.Holds, s.Waits = s.Holds+holds, s.Waits+waits
-			}
-		}
-	})
-	return s
 }

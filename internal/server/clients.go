@@ -18,12 +18,12 @@ type linkedTo struct {
 }
 
 // Clients returns the clients that the cluster knows, in the order of their numbers.
-func (srv *Server) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	live, err := srv.cfg.Reader.Sessions(ctx)
+func (srv *ReplicaServer) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+	live, err := srv.reader.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := srv.groups[0].describeClients()
+	all := srv.describeClients()
 	for _, s := range live {
 		i, found := slices.BinarySearchFunc(all, s.Replica, func(c locktype.ClientInfo, id uint64) int { return cmp.Compare(c.ID, id) })
 		if !found {
@@ -37,48 +37,48 @@ func (srv *Server) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 }
 
 // noteRouteLocked follows what an effect says of the links of clients. Env.Mu is held.
-func (g *serverGroup) noteRouteLocked(e *lockfsm.Effect) {
+func (srv *ReplicaServer) noteRouteLocked(e *lockfsm.Effect) {
 	switch {
 	case e.Kind == lockfsm.Enrolled && e.Cause == 0:
-		g.linkedLocked(e.Session.Replica, 0)
+		srv.linkedLocked(e.Session.Replica, 0)
 	case e.Kind == lockfsm.Linked:
-		g.linkedLocked(e.Session.Replica, e.N)
+		srv.linkedLocked(e.Session.Replica, e.N)
 	case e.Kind == lockfsm.Dropped:
-		delete(g.srv.routes, e.Session.Replica)
+		delete(srv.routes, e.Session.Replica)
 	}
 }
 
 // linkedLocked notes through which replica a client speaks. Env.Mu is held.
-func (g *serverGroup) linkedLocked(client, to uint64) {
-	if g.srv.routes == nil {
-		g.srv.routes = make(map[uint64]linkedTo)
+func (srv *ReplicaServer) linkedLocked(client, to uint64) {
+	if srv.routes == nil {
+		srv.routes = make(map[uint64]linkedTo)
 	}
-	now, known := g.srv.routes[client]
+	now, known := srv.routes[client]
 	if !known {
-		g.rememberLocked(client)
+		srv.rememberLocked(client)
 	}
 	if known && now.to != to {
-		now.since = g.srv.Clock.Now().Round(0)
+		now.since = srv.Clock.Now().Round(0)
 	}
 	now.to = to
-	g.srv.routes[client] = now
+	srv.routes[client] = now
 }
 
 // describeClients tells which clients the group knows, without their sessions.
-func (g *serverGroup) describeClients() (all []locktype.ClientInfo) {
-	g.Machine.View(func(state lockfsm.View) {
-		g.srv.Mu.Lock()
-		defer g.srv.Mu.Unlock()
+func (srv *ReplicaServer) describeClients() (all []locktype.ClientInfo) {
+	srv.groups[0].Machine.View(func(state lockfsm.View) {
+		srv.Mu.Lock()
+		defer srv.Mu.Unlock()
 		for p := range state.Registry().Processes() {
 			if !wire.IsClient(p) {
 				continue
 			}
-			l := g.srv.routes[p.Replica]
-			if self := g.srv.ReplicaID(); g.srv.served[p.Replica] != nil && l.to != self {
+			l := srv.routes[p.Replica]
+			if self := srv.ReplicaID(); srv.served[p.Replica] != nil && l.to != self {
 				l = linkedTo{to: self} // the others are told in a moment
 			}
 			c := locktype.ClientInfo{ID: p.Replica, TTL: p.TTL, Replica: l.to, LinkedAt: l.since}
-			if renewed, ok := g.RenewedAtLocked(p.Replica, p.Epoch); ok {
+			if renewed, ok := srv.groups[0].RenewedAtLocked(p.Replica, p.Epoch); ok {
 				c.RenewedAt = renewed.Round(0)
 			}
 			all = append(all, c)

@@ -21,7 +21,7 @@ type reprieve struct {
 
 // SpareDormant postpones the expiry of dormant clients of a slot, and returns the rest of those whose lease ends soon. Those are linked, and hold and
 // wait for nothing, so nobody waits for them either. A later expiry is always safe.
-func (srv *Server) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
+func (srv *SlotServer) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
 	g := srv.groups[0]
 	return slices.DeleteFunc(ending, func(e sessions.Expiry) (spared bool) {
 		if g.HasClaims(e.Replica, e.Epoch) {

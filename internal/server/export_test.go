@@ -15,27 +15,27 @@ type GuestUse struct {
 }
 
 // ProbeGuests are the guests of a replica, by name.
-func ProbeGuests(srv *Server) map[string]GuestUse {
+func ProbeGuests(srv *ReplicaServer) map[string]GuestUse {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	all := make(map[string]GuestUse)
-	for name, g := range srv.guests {
-		all[name] = GuestUse{Links: g.links, Quotas: quota.ProbeShared(g.quotas), Enrolments: g.enrolments}
+	for name, g := range srv.tenants.AllLocked() {
+		all[name] = GuestUse{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrolments: g.Enrolments}
 	}
 	return all
 }
 
-// ProbeBoundGuests sets how many locks, waits and sessions each present guest of a replica may have, in place of maxGuestUse.
-func ProbeBoundGuests(srv *Server, most int) {
+// ProbeBoundGuests sets how many locks, waits and sessions each present guest of a replica may have.
+func ProbeBoundGuests(srv *ReplicaServer, most int) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	for _, g := range srv.guests {
-		g.most, g.spare, g.again = most, 0, 0
+	for _, g := range srv.tenants.AllLocked() {
+		g.SetLimitLocked(most)
 	}
 }
 
 // ProbeOpenQuestions are the questions with many answers that a replica keeps for its clients.
-func ProbeOpenQuestions(srv *Server) (kept []protocol.Question) {
+func ProbeOpenQuestions(srv *ReplicaServer) (kept []protocol.Question) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, s := range srv.served {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -16,7 +17,7 @@ import (
 
 func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
-	g := &serverGroup{srv: newTestServer(), Group: &local.Group{Group: &session.Group{Machine: m}}}
+	g := &serviceGroup{srv: &service{Env: new(proc.Env)}, Group: &local.Group{Group: &session.Group{Machine: m}}}
 	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.HostedEpoch, Seq: 1}
 	u := &hostedUse{calls: make(map[link.Claim][]*hostedCall)}
 	g.srv.hosted = map[uint64]*hostedUse{id.Replica: u}

@@ -1,65 +1,75 @@
 package server
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/benbjohnson/clock"
-
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// welcome makes a client known, and has it told what concerns it from now on.
-func (s *served) welcome(late *clock.Timer) error {
-	frame, err := s.stream.Receive()
-	if err != nil {
-		return err
-	}
-	if s.srv.cfg.Slots != nil && (s.carried || len(frame) > 0 && (frame[0] == protocol.FrameSlot || frame[0] == protocol.FrameCarrier)) {
-		late.Stop()
-		return s.serveFastTier(frame)
-	}
+// welcome runs the handshake that starts with frame. From then on the client gets the notices that concern it.
+func (s *served) welcome(frame []byte) (w protocol.Welcome, err error) {
 	full := s.enter()
 	if len(frame) == 0 || frame[0] != protocol.FrameHello {
-		return fmt.Errorf("%w: no hello", protocol.ErrMalformed)
+		return w, fmt.Errorf("%w: no hello", protocol.ErrMalformed)
 	}
 	if err := protocol.ReadJSON(frame, &s.hello); err != nil {
-		return err
+		return w, err
 	}
 	srv := s.srv
-	w := protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
+	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
 	if s.hello.Mark != 0 {
 		s.readAhead()
 	}
-	if err = s.screen(&w, full); err == nil {
+	if err = srv.role.screen(s, &w, full); err == nil {
 		s.id, err = s.enrol()
 	}
 	if err == nil && s.hello.Mark != 0 {
 		err = s.resume(&w)
 	}
-	if s.ctx.Err() != nil { // nobody has denied anything
-		return err
+	if s.ctx.Err() != nil { // an error that the end of the link has caused is no rejection
+		return w, context.Cause(s.ctx)
 	}
 	if err != nil {
 		w.Refused, w.TakenOver = err.Error(), err == errs.ErrTakenOver
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
+		return w, errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
-	w.Client, w.Dormancy = s.id, srv.cfg.Slot != nil && s.hello.Dormancy
-	if slots := srv.cfg.Slots; slots != nil {
-		w.Streams, w.Owners = true, slots.LikelyOwners()
-	}
+	w.Client = s.id
+	srv.role.describe(s, &w)
 	if err := s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)); err != nil {
-		return err
+		return w, err
 	}
+	return w, s.subscribe()
+}
+
+// authorize checks that there is capacity for the client, and that the application lets it connect. full is ErrFull or nil.
+func (s *served) authorize(w *protocol.Welcome, full error) (allowed bool, err error) {
+	if full != nil {
+		return false, full
+	}
+	if err := s.may(s.ctx, link.VerbConnect, ""); err != nil {
+		w.Refusal = protocol.RefusalFor(err)
+		return false, err
+	}
+	if !s.srv.local.Holder.IsReady() { // a backup may have to be restored before anything is granted
+		return true, errEarly
+	}
+	return true, nil
+}
+
+// subscribe replaces the client's previous link, and sends it the leaders and its snapshots.
+func (s *served) subscribe() error {
+	srv := s.srv
 	srv.Mu.Lock()
 	if before := srv.served[s.id.Replica]; before != nil {
 		if before.follows(s) {
@@ -67,30 +77,28 @@ func (s *served) welcome(late *clock.Timer) error {
 			return errAbandoned
 		}
 		before.end(errOtherLink)
-		before.tally.clear()
+		before.usage.Clear()
+		before.usage.Tenant.RemoveClientLocked(before.id)
 	}
 	if srv.served == nil {
 		srv.served = make(map[uint64]*served)
 	}
 	srv.served[s.id.Replica] = s
+	s.usage.Tenant.AddClientLocked(s.id)
 	for _, g := range srv.groups {
 		s.putLocked(outgoing{frame: g.leaderFrameLocked()})
 	}
 	srv.Mu.Unlock()
-	if now := srv.clusterRef(); now.ID != w.ID { // IdentityLoop may have missed this link
-		s.put(protocol.JSONFrame(protocol.FrameCluster, now))
-	}
 	for _, g := range srv.groups {
 		g.show(s)
 	}
-	srv.groups[0].passOn(s, 0) // which tells all replicas of the link
 	return nil
 }
 
 // enrol returns who a client is, and makes it known if it is not. It tries for an election timeout.
 func (s *served) enrol() (id sessions.ID, err error) {
 	srv, h := s.srv, &s.hello
-	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < ClientLevel {
+	if len(h.Secret) != sha256.Size || h.TTL < time.Millisecond || h.Level < protocol.ClientLevel {
 		return id, fmt.Errorf("%w: secret of %d bytes, TTL %v, level %d", protocol.ErrMalformed, len(h.Secret), h.TTL, h.Level)
 	}
 	deadline := srv.Age() + srv.ElectionTimeout
@@ -111,28 +119,28 @@ func (s *served) enrol() (id sessions.ID, err error) {
 func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Duration) (id sessions.ID, err error) {
 	srv, ctx, h := s.srv, s.ctx, &s.hello
 	key := keyOf(s.caller.Name, h.Secret)
-	for id = g.client(key); id.IsZero(); id = g.client(key) {
+	for id = g.Client(key); id.IsZero(); id = g.Client(key) {
 		switch {
 		case ctx.Err() != nil:
 			return id, ctx.Err()
-		case g.Level() < ClientLevel:
+		case g.Level() < protocol.ClientLevel:
 			return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
-				errs.ErrFormat, g.Level(), ClientLevel)
+				errs.ErrFormat, g.Level(), protocol.ClientLevel)
 		case srv.Age() > deadline:
 			return id, srv.local.NoQuorum()
 		}
-		if err := s.guest.enrolments.Wait(ctx); err != nil {
+		if err := s.usage.Tenant.Enrolments.Wait(ctx); err != nil {
 			return id, err
 		}
 		number := first.Replica
 		if first.IsZero() {
-			if number, err = g.numberAbove(max(h.Client, h.Former)); err != nil {
+			if number, err = srv.role.clientNumber(g, max(h.Client, h.Former)); err != nil {
 				return id, err
 			}
 		}
 		g.ProposeCommands(wire.Command{
 			Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
-		if g.client(key).IsZero() { // it was dropped
+		if g.Client(key).IsZero() { // it was dropped
 			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}
 	}
@@ -147,14 +155,4 @@ func keyOf(name string, secret []byte) [16]byte {
 		sum = sha256.Sum256(append([]byte(name+"\x00"), sum[:]...))
 	}
 	return [16]byte(sum[:16])
-}
-
-func (g *serverGroup) client(key [16]byte) (id sessions.ID) {
-	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
-	return id
-}
-
-func (g *serverGroup) nextClient() (next, request uint64) {
-	g.Machine.View(func(state lockfsm.View) { next, request = state.NextClient() })
-	return next, request
 }

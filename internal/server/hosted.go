@@ -19,7 +19,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -27,17 +26,12 @@ import (
 // else of them: each call finds in the state machine what earlier ones have left, whichever replica they came to. The
 // argument is in docs/design/clients.md.
 type hosting struct {
-	srv    *Server
+	srv    *service
 	caller *link.Caller
 	relay  *proc.Broadcast // in a slot, signals each entry of the replica that relays the calls; nil if none does
 }
 
-// Hosting returns the hosted sessions of a caller.
-func (srv *Server) Hosting(caller *link.Caller) link.NumberedHosting {
-	return hosting{srv: srv, caller: caller}
-}
-
-// Open implements link.NumberedHosting, as all exported methods of hosting.
+// Open implements link.NumberedHosting for router, as do the other exported methods.
 func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openAs(ctx, wire.OpenHosted, owner, ttl)
 }
@@ -79,12 +73,12 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 	if err := groups[0].openHosted(ctx, c); err != nil {
 		return s, err
 	}
-	if s.id = groups[0].client(c.More.Storage); s.id.IsZero() {
+	if s.id = groups[0].Client(c.More.Storage); s.id.IsZero() {
 		return s, errNotHosted
 	}
 	s.id.Seq, c.Replica = 1, s.id.Replica
 	faults := make([]error, len(groups))
-	err = proc.Parallel(groups[1:], func(g *serverGroup) error {
+	err = proc.Parallel(groups[1:], func(g *serviceGroup) error {
 		faults[g.Index] = g.openHosted(ctx, c)
 		return faults[g.Index]
 	})
@@ -104,8 +98,8 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", errs.ErrNoQuorum)
 
 // openHosted opens a session in one group, under a new client number if c has none.
-func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
-	if err := g.canHost(ctx, c.Op == wire.OpenNumbered); err != nil {
+func (g *serviceGroup) openHosted(ctx context.Context, c wire.Command) error {
+	if err := g.srv.tier.awaitLevel(ctx, g, c.Op == wire.OpenNumbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
@@ -125,27 +119,33 @@ func (g *serverGroup) openHosted(ctx context.Context, c wire.Command) error {
 	}
 }
 
+func (g *serviceGroup) nextClient() (next, request uint64) {
+	g.Machine.View(func(state lockfsm.View) { next, request = state.NextClient() })
+	return next, request
+}
+
 // use returns what is counted of a session here, or nil if it has ended. If it is new, its guest has a place for it already.
 func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 	srv, first := h.srv, false
 	srv.groups[0].Machine.View(func(state lockfsm.View) {
 		srv.Mu.Lock()
 		defer srv.Mu.Unlock()
-		g := srv.guestLocked(h.caller)
+		g := srv.tenants.GetLocked(h.caller)
 		u = srv.hosted[s.id.Replica]
 		if first = u == nil && state.Registry().Session(s.id) != nil; first {
-			u = &hostedUse{tally: g.newTally(), opened: isNew, calls: make(map[link.Claim][]*hostedCall)}
+			u = &hostedUse{Usage: g.NewUsage(), opened: isNew, calls: make(map[link.Claim][]*hostedCall)}
 			if srv.hosted == nil {
 				srv.hosted = make(map[uint64]*hostedUse)
 			}
 			srv.hosted[s.id.Replica] = u
-			g.served++
+			g.Served++
+			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.HostedEpoch})
 		} else if isNew {
-			g.opened--
-			srv.forgetGuestLocked(g)
+			g.Opened--
+			srv.tenants.RemoveIfIdleLocked(g)
 		}
 	})
-	if first && !isNew && u.quotas != nil {
+	if first && !isNew && u.HasQuotas() {
 		for _, g := range srv.groups {
 			g.Machine.Update(func() {
 				srv.Mu.Lock()
@@ -157,15 +157,8 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 	return u
 }
 
-// canHost returns nil if all replicas know hosted sessions, or numbered ones. This one may have to catch up first.
-func (g *serverGroup) canHost(ctx context.Context, numbered bool) error {
-	level, feature := byte(ClientLevel), "sessions over the wire"
-	if numbered {
-		if g.srv.cfg.Slot != nil { // the session shows that the cluster has the level, and the entry raises that of the slot
-			return nil
-		}
-		level, feature = lockfsm.NumberedLevel, "numbered sessions"
-	}
+// awaitLevel returns nil if the group has a feature level. This replica may have to catch up first.
+func (g *serviceGroup) awaitLevel(ctx context.Context, level byte, feature string) error {
 	if g.Level() >= level {
 		return nil
 	}
@@ -189,7 +182,7 @@ type spoken struct {
 }
 
 // speak has the cluster do something for a hosted session.
-func (g *serverGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
+func (g *serviceGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
 	for {
 		more := *c.More
 		c.More = &more
@@ -223,7 +216,7 @@ func (h hosting) find(ctx context.Context, secret string) (s hostedSession, err 
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.srv.groups[0]
-	if err := g.canHost(ctx, false); err != nil {
+	if err := g.srv.tier.awaitLevel(ctx, g, false); err != nil {
 		return s, err
 	}
 	for late := range 2 {
@@ -281,7 +274,7 @@ func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []lin
 }
 
 // lostHolds returns the holds of a session that were forced out and not released yet, and whether it lives in all groups.
-func (srv *Server) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
+func (srv *service) lostHolds(s hostedSession) (lost []link.Claim, live bool) {
 	live = true
 	for _, g := range srv.groups {
 		g.Machine.View(func(state lockfsm.View) {
@@ -306,15 +299,15 @@ func errForcedOut(lost []link.Claim) error {
 
 // untilRound returns how long it is from a moment to come to the next round. Renewals of many sessions share an
 // entry that way.
-func (srv *Server) untilRound(ttl, from time.Duration) time.Duration {
+func (srv *service) untilRound(ttl, from time.Duration) time.Duration {
 	round := min(ttl/32, srv.ElectionTimeout/8)
 	return from + round - (srv.Age()+from)%round
 }
 
 // speakInAll does something for the session in one group, and renews it in all others: its caller has one lease for
 // whatever it holds. With no group, it says the same in all.
-func (srv *Server) speakInAll(ctx context.Context, s hostedSession, in *serverGroup, c wire.Command) (said spoken, err error) {
-	err = proc.Parallel(srv.groups, func(g *serverGroup) (err error) {
+func (srv *service) speakInAll(ctx context.Context, s hostedSession, in *serviceGroup, c wire.Command) (said spoken, err error) {
+	err = proc.Parallel(srv.groups, func(g *serviceGroup) (err error) {
 		switch in {
 		case g:
 			said, err = g.speak(ctx, c)
@@ -333,42 +326,18 @@ func (srv *Server) speakInAll(ctx context.Context, s hostedSession, in *serverGr
 }
 
 // leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
-// began. This replica sent the last renewal later. The owner of a slot can promise nothing beyond the time for which it owns that.
-func (srv *Server) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
-	lease := sessions.Trust(s.ttl) + session.Trusted(sent-begun)
-	if own := srv.cfg.Slot; own != nil {
-		now := srv.Trust()
-		lease = max(min(lease, session.Trusted(now-begun+own.Left())), 0)
-	}
-	return lease
+// began. This replica sent the last renewal later.
+func (srv *service) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
+	return srv.tier.limitLease(sessions.Trust(s.ttl)+session.Trusted(sent-begun), begun)
 }
 
-// Close asks the slots also if the session has ended: this may be the repeat of a call that did not reach them all.
-func (h hosting) Close(ctx context.Context, secret string) error {
+// close closes a session in all groups.
+func (h hosting) close(ctx context.Context, secret string) error {
 	s, err := h.find(ctx, secret)
 	if err == nil {
 		_, err = h.srv.speakInAll(ctx, s, nil, s.about(wire.Close, "", 0))
 	}
-	if h.srv.cfg.Slots != nil && (err == nil || errors.Is(err, errs.ErrSessionExpired)) {
-		return cmp.Or(h.closeInSlots(ctx, secret), err)
-	}
 	return err
-}
-
-// hostedPage is how many locks a caller is shown at once.
-const hostedPage = 1000
-
-func (h hosting) Page(ctx context.Context, prefix, after string) (any, error) {
-	page := make([]locktype.LockInfo, 0, hostedPage)
-	for l, err := range h.srv.cfg.Reader.ListAfter(ctx, prefix, after) {
-		if err != nil {
-			return nil, err
-		}
-		if page = append(page, l); len(page) == hostedPage {
-			break
-		}
-	}
-	return page, nil
 }
 
 // A hostedSession is one of them, as the state machine has it.

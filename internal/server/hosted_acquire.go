@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -32,7 +31,7 @@ type hostedClaim struct {
 	abandoned     bool // it ends soon, unless a call rejoins it
 }
 
-func (g *serverGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
+func (g *serviceGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim) {
 	g.Machine.View(func(state lockfsm.View) {
 		var c *queue.Claim
 		if s.numbered {
@@ -47,39 +46,27 @@ func (g *serverGroup) hosted(s hostedSession, which link.Claim) (own hostedClaim
 	return own
 }
 
-func (h hosting) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
-	return h.AcquireClaim(ctx, secret, link.Claim{Name: name}, wait, options)
+// newAcquire checks the arguments of an acquire, and finds its session.
+func (h hosting) newAcquire(
+	ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption,
+) (x *hostedCall, err error) {
+	x = &hostedCall{srv: h.srv, relay: h.relay, number: c.Number, begun: h.srv.Trust()}
+	x.until = x.begun + wait
+	if x.request, err = h.srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options); err != nil {
+		return nil, err
+	}
+	if x.session, err = h.find(ctx, secret); err != nil {
+		return nil, err
+	}
+	return x, x.session.check(c.Number)
 }
 
-func (h hosting) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	return h.acquire(ctx, wire.Take, secret, c, wait, options)
-}
-
-// acquire serves a request by wire.Take or wire.Rejoin.
-func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	srv := h.srv
-	x := hostedCall{srv: srv, relay: h.relay, number: c.Number, begun: srv.Trust()}
-	r, err := srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options.([]session.AcquireOption))
-	if err != nil {
-		return link.Grant{}, err
-	}
-	if x.session, err = h.find(ctx, secret); err == nil {
-		err = x.session.check(c.Number)
-	}
-	if err != nil {
-		return link.Grant{}, err
-	}
-	if srv.cfg.Slots != nil && shard.IsFast(c.Name) {
-		o := &r.Options
-		return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.HostedQuestion{
-			Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
-			Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
-		})
-	}
+// acquire serves an acquire from this service's state. op is wire.Take or wire.Rejoin.
+func (h hosting) acquire(ctx context.Context, op wire.Op, x *hostedCall) (link.Grant, error) {
 	if x.use = h.use(x.session, false); x.use == nil {
 		return link.Grant{}, errNotHosted
 	}
-	x.group, x.request, x.until = srv.groupOf(c.Name), r, x.begun+wait
+	x.group = h.srv.groupOf(x.request.Name)
 	x.listen()
 	defer x.leave()
 	return x.acquire(ctx, op)
@@ -87,14 +74,14 @@ func (h hosting) acquire(ctx context.Context, op wire.Op, secret string, c link.
 
 // A hostedCall is an acquire of a hosted session that is under way here.
 type hostedCall struct {
-	srv     *Server
-	group   *serverGroup
+	srv     *service
+	group   *serviceGroup
 	session hostedSession
 	use     *hostedUse
 	request session.Request
 	number  uint64        // the caller's; 0 for none
 	news    chan struct{} // has a token when something was done to the session's claim
-	counted *charge       // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
+	counted *Reservation  // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
 
 	relay      *proc.Broadcast // see hosting
 	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal fell due; nil while none is due
@@ -160,7 +147,7 @@ func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error
 			err = x.ask(ctx, wire.Rejoin)
 		case own.token != 0:
 			var lease time.Duration
-			if lease, err = x.lease(ctx); err == nil {
+			if lease, err = x.srv.tier.grantLease(ctx, x); err == nil {
 				return link.Grant{Token: own.token, Slots: own.slots, Lease: lease}, nil
 			}
 		case x.session.numbered && x.srv.Trust() >= x.due() && (own.tries || x.srv.Trust() < x.until):
@@ -257,31 +244,10 @@ func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
 	return nil
 }
 
-// lease returns that of a grant. It counts from before the request, less an eighth of the wait for the caller's clock, so
-// little or nothing may be left of it. Then the session is renewed once more, with a reprieve for what its TTL does not cover.
-// That is at most the lease of twice the TTL, since a dead caller keeps all its locks for so long.
-func (x *hostedCall) lease(ctx context.Context) (time.Duration, error) {
-	srv, s := x.srv, x.session
-	lease, waited, least := srv.leaseOf(s, x.begun, x.sent), srv.Trust()-x.begun, sessions.Trust(s.ttl)/2
-	if lease-waited >= least || s.numbered || srv.cfg.Slot != nil ||
-		slices.ContainsFunc(srv.groups, func(g *serverGroup) bool { return g.Level() < lockfsm.NumberedLevel }) {
-		return lease, nil
-	}
-	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
-	margin := waited - session.Trusted(waited)
-	if reprieve := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond); session.Trusted(reprieve) > max(covered, margin) {
-		c.More.Delay, covered = session.Milliseconds(reprieve), session.Trusted(reprieve)
-	}
-	_, err := srv.speakInAll(ctx, s, nil, c)
-	return session.Trusted(waited) + covered, err
-}
-
 // undoLocked takes back what came of a command for a hosted session whose caller has gone. Env.Mu is held.
-func (g *serverGroup) undoLocked(c *wire.Command, hold uint64) {
-	if c.Op != wire.OnBehalf && g.srv.cfg.Slot == nil { // in a slot, another call may have opened the same one
-		s := hostedSession{id: g.Machine.ViewLocked().Client(c.More.Storage)}
-		s.id.Seq = 1
-		g.RevertLocked(s.about(wire.Close, "", 0))
+func (g *serviceGroup) undoLocked(c *wire.Command, hold uint64) {
+	if c.Op != wire.OnBehalf {
+		g.srv.tier.undoOpenLocked(g, c)
 	} else if hold != 0 && c.Hold == 0 { // a numbered claim is its caller's to end
 		g.RevertLocked(hostedSession{id: c.More.Who}.cancel(c.Name, spoken{hold, c.More.Call}))
 	}
@@ -300,7 +266,7 @@ func (x *hostedCall) refused(err error) error {
 		case lockfsm.CauseEnded:
 			err = errClaimEnded(name, x.number)
 		case lockfsm.CauseHeld:
-			err = machine.HeldError(state, name, maxTold)
+			err = machine.HeldError(state, name, protocol.MaxHoldersReported)
 		case lockfsm.CauseMode, lockfsm.CauseLimit:
 			if l := state.Queue(name); l != nil {
 				err = &locktype.ModeError{

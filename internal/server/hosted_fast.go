@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -11,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -24,9 +24,17 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A slotCall is a request of a hosted session on its way to the owner of a slot.
-type slotCall struct {
-	srv      *Server
+// A Forwarder takes calls from a replica to the owners of the slots of the fast tier.
+type Forwarder interface {
+	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
+	OwnerOf(slot int) uint64
+	// Forward sends a call to the owner of a slot, and again to each new owner until it is answered.
+	Forward(ctx context.Context, slot int, call *SlotCall) error
+}
+
+// A SlotCall is a request of a hosted session on its way to the owner of a slot.
+type SlotCall struct {
+	srv      *service
 	session  hostedSession
 	question protocol.HostedQuestion
 	arrived  time.Duration // by the trust clock
@@ -37,8 +45,9 @@ type slotCall struct {
 	told   *protocol.HostedAnswer // nil until the owner has answered
 }
 
-// Next implements SlotCall.
-func (c *slotCall) Next(linked bool) *protocol.Question {
+// Next returns the query to send, or nil to stop. It is called again whenever the link to the owner ends. linked says whether
+// there is a link now.
+func (c *SlotCall) Next(linked bool) *protocol.Question {
 	if c.told != nil {
 		return nil
 	}
@@ -55,14 +64,14 @@ func (c *slotCall) Next(linked bool) *protocol.Question {
 	return &protocol.Question{What: protocol.AskHosted, Hosted: q}
 }
 
-// Answer implements SlotCall.
-func (c *slotCall) Answer(a protocol.HostedAnswer) bool {
+// Answer records the response, and reports that no more are wanted.
+func (c *SlotCall) Answer(a protocol.HostedAnswer) bool {
 	c.told = &a
 	return false
 }
 
-// AskDirectly implements SlotCall.
-func (c *slotCall) AskDirectly(ctx context.Context, owner *Server) bool {
+// AskDirectly asks an owner in this process, in the calling goroutine. It reports whether the owner has answered.
+func (c *SlotCall) AskDirectly(ctx context.Context, owner *SlotService) bool {
 	if !owner.Enter() {
 		return false
 	}
@@ -71,7 +80,7 @@ func (c *slotCall) AskDirectly(ctx context.Context, owner *Server) bool {
 	if q == nil {
 		return true
 	}
-	a, ok := owner.answerHosted(ctx, q.Hosted, nil)
+	a, ok := owner.Answer(ctx, q.Hosted, nil)
 	if ok {
 		c.told = &a
 	}
@@ -79,14 +88,14 @@ func (c *slotCall) AskDirectly(ctx context.Context, owner *Server) bool {
 }
 
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
-func (h hosting) askSlot(
+func (h router) askSlot(
 	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion,
 ) (link.Grant, error) {
 	key := h.key(secret)
 	q.Session, q.Owner, q.TTL, q.Guest = hex.EncodeToString(key[:]), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
-	c := &slotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
-	err := h.srv.cfg.Slots.Forward(ctx, slot, c)
+	c := &SlotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
+	err := h.replica.slots.Forward(ctx, slot, c)
 	told := c.told
 	switch {
 	case err != nil:
@@ -113,12 +122,12 @@ func (h hosting) askSlot(
 
 // closeInSlots frees what a hosted session has in the fast tier. It waits for each owner until that has answered, or has
 // lost the slot and so its table.
-func (h hosting) closeInSlots(ctx context.Context, secret string) error {
+func (h router) closeInSlots(ctx context.Context, secret string) error {
 	srv := h.srv
 	var all errgroup.Group
 	for slot := range shard.Slots {
 		all.Go(func() error {
-			for srv.cfg.Slots.OwnerOf(slot) != 0 {
+			for h.replica.slots.OwnerOf(slot) != 0 {
 				try, cancel := srv.Clock.WithTimeout(ctx, srv.ElectionTimeout/2)
 				_, err := h.askSlot(try, slot, hostedSession{}, secret, srv.Trust(), protocol.HostedQuestion{Op: wire.Close})
 				again := try.Err() != nil && ctx.Err() == nil
@@ -136,21 +145,47 @@ func (h hosting) closeInSlots(ctx context.Context, secret string) error {
 	return all.Wait()
 }
 
-// answerHosted answers a question of the replica at the other end of the link.
-func (s *served) answerHosted(ctx context.Context, q protocol.Question) protocol.Answer {
-	a, ok := s.srv.answerHosted(ctx, q.Hosted, &s.entries)
-	if !ok {
-		return protocol.Answer{Number: q.Number, Failed: true}
-	}
-	body, err := json.Marshal(a)
-	return protocol.Answer{Number: q.Number, Failed: err != nil, Body: body}
+// A SlotService is the lock service of one slot of the fast tier, on the replica that owns the slot. It serves the calls that
+// replicas forward to it. Each session here stands for a session of the strict tier.
+type SlotService struct {
+	*service
+	remaining func() time.Duration // how long this replica certainly still owns the slot
 }
 
-// answerHosted answers as the owner of the slot. It reports false for a failure that is not about the lock, after which the next
-// owner is to be asked. relay is as in hosting.
-func (srv *Server) answerHosted(ctx context.Context, q *protocol.HostedQuestion, relay *proc.Broadcast) (a protocol.HostedAnswer, ok bool) {
+// NewSlotService returns the lock service of a slot, and makes it an observer of the slot's state.
+func NewSlotService(ls *local.State, tenants *Registry, remaining func() time.Duration) *SlotService {
+	sl := &SlotService{remaining: remaining}
+	sl.service = newService(ls, tenants, sl)
+	return sl
+}
+
+// awaitLevel does not wait for numbered sessions. The session in the strict tier shows that the cluster has their level, and the
+// entry raises that of the slot.
+func (sl *SlotService) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+	if numbered {
+		return nil
+	}
+	return g.awaitLevel(ctx, protocol.ClientLevel, "sessions over the wire")
+}
+
+// limitLease ends a lease before this replica can lose the slot.
+func (sl *SlotService) limitLease(lease, begun time.Duration) time.Duration {
+	now := sl.Trust()
+	return max(min(lease, session.Trusted(now-begun+sl.remaining())), 0)
+}
+
+func (sl *SlotService) grantLease(_ context.Context, x *hostedCall) (time.Duration, error) {
+	return sl.leaseOf(x.session, x.begun, x.sent), nil
+}
+
+// undoOpenLocked leaves the session to expire, since another call may have opened the same one.
+func (sl *SlotService) undoOpenLocked(*serviceGroup, *wire.Command) {}
+
+// Answer serves a forwarded call. It returns false for a failure that is not about the lock, after which the next owner is to be
+// asked. relay is as in hosting.
+func (sl *SlotService) Answer(ctx context.Context, q *protocol.HostedQuestion, relay *proc.Broadcast) (a protocol.HostedAnswer, ok bool) {
 	var err error
-	h := hosting{srv, &link.Caller{Host: "hosted, " + q.Guest, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
+	h := hosting{sl.service, &link.Caller{Host: "hosted, " + q.Guest, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
 	a.Grant, err = h.inSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
@@ -178,13 +213,20 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link
 			if q.Rejoin && h.srv.groups[0].Level() >= lockfsm.NumberedLevel {
 				op = wire.Rejoin
 			}
-			g, err = h.acquire(ctx, op, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
+			var x *hostedCall
+			x, err = h.newAcquire(ctx, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
 				*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 			}})
+			if err == nil {
+				g, err = h.acquire(ctx, op, x)
+			}
 		case wire.Release:
-			err = h.release(ctx, q.Session, c, q.Token, arrived)
+			var r hostedRelease
+			if r, err = h.newRelease(ctx, q.Session, c, q.Token, arrived); err == nil {
+				err = r.run(ctx)
+			}
 		default:
-			err = h.Close(ctx, q.Session)
+			err = h.close(ctx, q.Session)
 		}
 	}
 	// A numbered release opens the session too, so that its Acquire has no effect if it is still on its way.

@@ -14,7 +14,7 @@ import (
 
 // A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. Env.Mu guards all of it.
 type hostedUse struct {
-	tally
+	Usage
 	opened bool                         // here
 	over   bool                         // it has ended
 	calls  map[link.Claim][]*hostedCall // that are under way here, by the name that they want and their number, if any
@@ -33,13 +33,13 @@ func (u *hostedUse) wakeLocked() {
 func (h hosting) enter(ctx context.Context) error {
 	srv := h.srv
 	srv.Mu.Lock()
-	guest, left := srv.guestLocked(h.caller), h.caller.MaxClients
-	for _, g := range srv.guests {
-		left -= g.opened
+	guest, left := srv.tenants.GetLocked(h.caller), h.caller.MaxClients
+	for _, g := range srv.tenants.AllLocked() {
+		left -= g.Opened
 	}
-	full := guest.opened >= left
+	full := guest.Opened >= left
 	if !full {
-		guest.opened++
+		guest.Opened++
 	}
 	srv.Mu.Unlock()
 	if full {
@@ -48,7 +48,7 @@ func (h hosting) enter(ctx context.Context) error {
 	}
 	patience, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if guest.enrolments.Wait(patience) == nil {
+	if guest.Enrolments.Wait(patience) == nil {
 		return nil
 	}
 	h.use(hostedSession{}, true)
@@ -59,29 +59,23 @@ func (h hosting) enter(ctx context.Context) error {
 }
 
 // count admits the call to the bounds of its guest, unless it asks again for what the session has.
-func (x *hostedCall) count() error {
+func (x *hostedCall) count() (err error) {
 	if x.look().seq != 0 {
 		return nil
 	}
-	if err := x.srv.spend(x.use.guest, 1); err != nil {
+	if err := x.srv.tenants.Spend(x.use.Tenant, 1); err != nil {
 		return err
 	}
 	x.srv.Mu.Lock()
 	defer x.srv.Mu.Unlock()
-	q := x.use.quotas
-	if q == nil || x.counted != nil {
-		return nil
+	if x.use.HasQuotas() && x.counted == nil {
+		x.counted, err = x.use.Reserve(x.request.Name, x.until > x.begun)
 	}
-	c := x.use.newCharge([]string{x.request.Name}, x.until > x.begun)
-	if err := q.Admit(c.ticket, c.wait); err != nil {
-		return err
-	}
-	x.counted = c
-	return nil
+	return err
 }
 
 // tellHostedLocked has calls look again that an effect concerns, and keeps count of what it changes. Env.Mu is held.
-func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
+func (g *serviceGroup) tellHostedLocked(e *lockfsm.Effect) {
 	u := g.srv.hosted[e.Session.Replica]
 	if u == nil {
 		return
@@ -98,7 +92,7 @@ func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
 			}
 		}
 	}
-	u.follow(g.Index, e)
+	u.Follow(g.Index, e)
 	if e.Kind == lockfsm.Ended {
 		g.recountHostedLocked(e.Session.Replica)
 	}
@@ -106,7 +100,7 @@ func (g *serverGroup) tellHostedLocked(e *lockfsm.Effect) {
 
 // recountHostedLocked counts what a session has by what the state shows, and has its calls look again. The state machine's
 // lock and Env.Mu are held.
-func (g *serverGroup) recountHostedLocked(client uint64) {
+func (g *serviceGroup) recountHostedLocked(client uint64) {
 	u := g.srv.hosted[client]
 	if u == nil {
 		return
@@ -116,29 +110,30 @@ func (g *serverGroup) recountHostedLocked(client uint64) {
 	if p == nil {
 		p = new(sessions.Process)
 	}
-	u.recount(g.Index, g.Machine.ViewLocked(), p)
+	u.Recount(g.Index, g.Machine.ViewLocked(), p)
 	u.over = u.over || g.Index == 0 && p.Len() == 0
 	g.srv.forgetHostedLocked(client)
 }
 
 // forgetHostedLocked forgets a session that has ended, once no call looks for it. Env.Mu is held.
-func (srv *Server) forgetHostedLocked(client uint64) {
+func (srv *service) forgetHostedLocked(client uint64) {
 	u := srv.hosted[client]
 	if u == nil || !u.over || len(u.calls) > 0 {
 		return
 	}
 	delete(srv.hosted, client)
-	u.clear()
-	u.guest.served--
+	u.Clear()
+	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.HostedEpoch})
+	u.Tenant.Served--
 	if u.opened {
-		u.guest.opened--
+		u.Tenant.Opened--
 	}
-	srv.forgetGuestLocked(u.guest)
+	srv.tenants.RemoveIfIdleLocked(u.Tenant)
 }
 
 func (x *hostedCall) uncountLocked() {
 	if x.counted != nil {
-		x.use.quotas.Release(x.counted.ticket, x.counted.waiting())
+		x.use.Cancel(x.counted)
 		x.counted = nil
 	}
 }

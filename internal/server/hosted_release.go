@@ -10,8 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
@@ -20,33 +18,24 @@ import (
 // was stopped finds the request in its socket, and the end of the connection behind it.
 const hangUpTime = 5 * time.Millisecond
 
-func (h hosting) Release(ctx context.Context, secret, name string, token fencing.Token) error {
-	return h.ReleaseClaim(ctx, secret, link.Claim{Name: name}, token)
-}
-
-func (h hosting) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
-	return h.release(ctx, secret, c, token, h.srv.Trust())
-}
-
-// release serves a request that reached the cluster at a moment of the trust clock.
-func (h hosting) release(ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration) error {
+// newRelease checks the arguments of a release, and finds its session. arrived is when the request reached the cluster, by
+// the lease clock.
+func (h hosting) newRelease(
+	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
+) (r hostedRelease, err error) {
 	if err := check.Call(ctx, c.Name); err != nil {
-		return err
+		return r, err
 	}
 	s, err := h.find(ctx, secret)
-	if err == nil {
-		err = s.check(c.Number)
-	}
 	if err != nil {
-		return err
+		return r, err
 	}
-	if h.srv.cfg.Slots != nil && shard.IsFast(c.Name) {
-		_, err := h.askSlot(ctx, shard.SlotOf(c.Name), s, secret, arrived,
-			protocol.HostedQuestion{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
-		return err
-	}
-	r := hostedRelease{h.srv.groupOf(c.Name), s, c, token, arrived}
-	if s.numbered {
+	return hostedRelease{h.srv.groupOf(c.Name), s, c, token, arrived}, s.check(c.Number)
+}
+
+// run serves the release from this service's state.
+func (r *hostedRelease) run(ctx context.Context) (err error) {
+	if r.session.numbered {
 		err = r.byNumber(ctx)
 	} else {
 		err = r.byName(ctx)
@@ -54,17 +43,17 @@ func (h hosting) release(ctx context.Context, secret string, c link.Claim, token
 	switch {
 	case !errors.Is(err, errs.ErrNotHeld):
 		return err
-	case s.numbered && token == 0:
-		return fmt.Errorf("release %q, number %d: %w", c.Name, c.Number, errs.ErrNotHeld)
+	case r.session.numbered && r.token == 0:
+		return fmt.Errorf("release %q, number %d: %w", r.claim.Name, r.claim.Number, errs.ErrNotHeld)
 	}
-	return fmt.Errorf("release %q, token %s: %w", c.Name, token, err)
+	return fmt.Errorf("release %q, token %s: %w", r.claim.Name, r.token, err)
 }
 
 var errOtherToken = fmt.Errorf("%w: the claim with this number has another token, and goes on", errs.ErrNotHeld)
 
 // A hostedRelease is a release of a hosted session that is under way here.
 type hostedRelease struct {
-	group   *serverGroup
+	group   *serviceGroup
 	session hostedSession
 	claim   link.Claim
 	token   fencing.Token // 0 for any
@@ -120,7 +109,7 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 }
 
 // hostedOrLost is hosted, or else the hold that was forced out and not released yet.
-func (g *serverGroup) hostedOrLost(s hostedSession, c link.Claim) hostedClaim {
+func (g *serviceGroup) hostedOrLost(s hostedSession, c link.Claim) hostedClaim {
 	own := g.hosted(s, c)
 	if own.seq != 0 {
 		return own

@@ -7,10 +7,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// ClientLevel is the lowest feature level of a release that serves clients and the lock service. It also has resumable
-// clients and bundles.
-const ClientLevel = 8
-
 const (
 	// maxFrames is how many frames a second are read of a client, and MaxIdle how many of its batches in a row
 	// may have no effect. An honest client comes near neither.
@@ -18,15 +14,11 @@ const (
 	// maxQuestions is how many reads of a client may be under way, and maxStreams how many watches and lists.
 	maxQuestions = 64
 	maxStreams   = 1000
-	// maxTold is of how many holders a client is told that does not get a lock.
-	maxTold = 16
 	// maxLate is how many requests of a client may wait for a decision of the application.
 	maxLate = 1 << 13
 	// maxWaiting is how many bytes may wait for a client that is slow to read, beside what it is shown of the
 	// state. Beyond that its link ends, and it is shown the state when it comes again.
 	maxWaiting = 32 << 20
-	// MaxEnrolments is how many new clients a second a guest may bring, and EnrolmentBurst how many at once.
-	MaxEnrolments, EnrolmentBurst = 512, 4096
 )
 
 var (

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/benbjohnson/clock"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
@@ -16,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -42,7 +42,6 @@ type served struct {
 	body      []byte     // of whoever sends: room for notices
 	near      bool       // it is in this process
 	carried   bool       // it is a stream of another connection
-	impatient bool       // hearInline runs
 	streamsOf streams    // of who reads alone
 	sending   sync.Mutex // see transmit
 
@@ -59,11 +58,15 @@ type served struct {
 	idle     int             // how many of its batches had no effect since the last one that had
 	reprieve reprieve
 	streams  map[uint64]*answering // questions with many answers, by number
-	tally
+	usage    Usage
+
+	full error // why the last entry gets none of its locks, or nil; only the goroutine that handles entries uses it
 }
 
-// Serve serves a client until its link or this node ends.
-func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+// serve sets a link up, calls run with its first frame, and cleans up after it. run must stop the handshake's timer.
+func (srv *Server) serve(
+	ctx context.Context, caller *link.Caller, stream link.Stream, run func(s *served, first []byte, handshakeTimer *clock.Timer) error,
+) error {
 	if !srv.Enter() {
 		return srv.Err()
 	}
@@ -85,30 +88,11 @@ func (srv *Server) Serve(ctx context.Context, caller *link.Caller, stream link.S
 		<-closed
 	}()
 
-	late := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() { s.end(errHandshake) })
-	err := s.welcome(late)
-	late.Stop()
+	timer := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() { s.end(errHandshake) })
+	defer timer.Stop()
+	first, err := s.stream.Receive()
 	if err == nil {
-		defer s.endWithQuorum()()
-	}
-	if caller.Replica {
-		link.Direct(stream, s.hearEntry, s)
-	}
-	if inner, ok := stream.(*mux.Stream); ok && err == nil {
-		inner.Inline(s.hearInline)
-	}
-	for pace := rate.NewLimiter(maxFrames, maxFrames); err == nil; {
-		var frame []byte
-		if frame, err = s.receive(); err == nil && protocol.IsStreams(frame) && srv.cfg.Slots != nil {
-			err = s.hearStreams(frame)
-			continue
-		}
-		if err == nil {
-			err = s.hear(frame)
-		}
-		if err == nil && !caller.Replica {
-			err = pace.Wait(s.ctx)
-		}
+		err = run(s, first, timer)
 	}
 	s.end(err)
 	if err = context.Cause(s.ctx); errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlow) || errors.Is(err, errHandshake) {
@@ -138,8 +122,26 @@ func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream li
 	return s
 }
 
-// hear acts on a frame of the client.
-func (s *served) hear(frame []byte) error {
+// receiveLoop handles the frames of a client until its link fails. handleStreams takes those of multiplexed streams, which
+// have their own rate limit. It is nil if the link may have none.
+func (s *served) receiveLoop(handleStreams func(s *served, frame []byte) error) (err error) {
+	for pace := rate.NewLimiter(maxFrames, maxFrames); err == nil; {
+		var frame []byte
+		switch frame, err = s.receive(); {
+		case err != nil:
+		case handleStreams != nil && protocol.IsStreams(frame):
+			err = handleStreams(s, frame)
+		default:
+			if err = s.handleFrame(frame, true); err == nil && !s.caller.Replica {
+				err = pace.Wait(s.ctx)
+			}
+		}
+	}
+	return err
+}
+
+// handleFrame handles an entry or a query of the client.
+func (s *served) handleFrame(frame []byte, mayBlock bool) error {
 	if len(frame) > 0 {
 		switch frame[0] {
 		case protocol.FrameEntry:
@@ -147,7 +149,7 @@ func (s *served) hear(frame []byte) error {
 			if err != nil {
 				return err
 			}
-			return s.propose(s.srv.groups[group], entry)
+			return s.srv.role.handleEntry(s, s.srv.groups[group], entry, mayBlock)
 		case protocol.FrameQuestion:
 			var q protocol.Question
 			if err := protocol.ReadJSON(frame, &q); err != nil {
@@ -159,37 +161,29 @@ func (s *served) hear(frame []byte) error {
 	return fmt.Errorf("%w: unknown", protocol.ErrMalformed)
 }
 
-// hearEntry is hear in the goroutine of who sends the frame, if that is in this process. It leaves questions to the link's own.
-func (s *served) hearEntry(frame []byte) bool {
-	if len(frame) == 0 || frame[0] != protocol.FrameEntry {
-		return false
+// decode decodes an entry of the client into e, and checks that the client may propose it. checkCommand rejects commands
+// that belong in another log.
+func (s *served) decode(g *serverGroup, entry []byte, e *wire.Entry, checkCommand func(*serverGroup, *wire.Command) error) error {
+	switch err := wire.DecodeEntry(entry, e); {
+	case err != nil:
+		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
+	case e.Replica != s.id.Replica || e.Epoch != s.id.Epoch:
+		return fmt.Errorf("%w: it speaks as %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
+	case wire.VersionOf(entry) > g.Level():
+		return fmt.Errorf("%w: entry of version %d", protocol.ErrMalformed, wire.VersionOf(entry))
+	case e.At < -1<<45 || e.At >= 1<<47: // the years 855 to 6429: readers get the time in JSON, which has none beyond 9999
+		return fmt.Errorf("%w: entry with the time %d", protocol.ErrMalformed, e.At)
+	case e.Batch == 0 && len(e.Commands) > 0, len(e.Commands) > limits.MaxBatchCommands, len(entry) > limits.MaxClientEntry:
+		return fmt.Errorf("%w: batch %d of %d commands, %d bytes", protocol.ErrMalformed, e.Batch, len(e.Commands), len(entry))
 	}
-	if err := s.hear(frame); err != nil {
-		s.end(err)
+	for i := range e.Commands {
+		c := &e.Commands[i]
+		if !protocol.ClientMayPropose(s.id.Replica, c) {
+			return fmt.Errorf("%w: no client may %s", protocol.ErrMalformed, c.Op)
+		}
+		if err := checkCommand(g, c); err != nil {
+			return err
+		}
 	}
-	return true
-}
-
-// ApplyEntry is hearEntry for an entry that was not made a frame.
-func (s *served) ApplyEntry(group int, e wire.Entry) {
-	err := s.here(func() error {
-		return s.srv.cfg.Slot.Log.Apply(s.ctx, func(index uint64) { s.srv.groups[group].Machine.ApplyDecoded(index, &e) })
-	})
-	if err != nil {
-		s.end(err)
-	}
-}
-
-// endWithQuorum has a link end when this replica loses its quorum, after a notice that says who is missing.
-func (s *served) endWithQuorum() (stop func() bool) {
-	quorum := s.srv.cfg.Quorum()
-	return context.AfterFunc(quorum, func() {
-		why := context.Cause(quorum)
-		outage, _ := errors.AsType[*locktype.NoQuorumError](why)
-		s.srv.Mu.Lock()
-		defer s.srv.Mu.Unlock()
-		_, term := s.srv.groups[0].LeaderLocked()
-		notice := protocol.LeaderNotice{Term: term, Missing: outage.Health.Summary}
-		s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameLeader, notice), last: why})
-	})
+	return nil
 }

@@ -14,15 +14,8 @@ import (
 
 // EffectApplied implements local.Observer.
 func (srv *Server) EffectApplied(group int, e *lockfsm.Effect) {
-	g := srv.groups[group]
-	if group == 0 { // which knows all clients
-		g.noteRouteLocked(e)
-	}
 	if len(srv.served) > 0 {
-		g.tellLocked(e)
-	}
-	if len(srv.hosted) > 0 {
-		g.tellHostedLocked(e)
+		srv.groups[group].tellLocked(e)
 	}
 }
 
@@ -36,9 +29,6 @@ func (srv *Server) StateReplaced(group int) {
 		if s.shown[group] {
 			g.showLocked(s)
 		}
-	}
-	for client := range srv.hosted {
-		g.recountHostedLocked(client)
 	}
 }
 
@@ -86,7 +76,7 @@ func (g *serverGroup) showLocked(s *served) {
 		return
 	}
 	s.batch[g.Index] = p.Batch
-	s.tally.recount(g.Index, state, p)
+	s.usage.Recount(g.Index, state, p)
 	var excerpt []byte // none if the client knows it all
 	sum, recalls := state.Sum(p, s.hello.Level)
 	known := !s.shown[g.Index] && g.Index < len(s.hello.Known) && s.hello.Known[g.Index] == sum
@@ -94,7 +84,7 @@ func (g *serverGroup) showLocked(s *served) {
 		excerpt, recalls = state.Excerpt(s.id, s.hello.Level)
 	}
 	s.shown[g.Index] = true
-	if known || s.srv.cfg.Slot != nil {
+	if _, limited := s.srv.role.leaseLimit(); known || limited { // a snapshot shows the renewal, but no limit
 		g.tellLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: s.id, N: p.Renewal})
 	}
 	s.putLocked(outgoing{frame: protocol.GroupFrame(protocol.FrameState, g.Index, excerpt)})
@@ -130,15 +120,17 @@ func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 			s.batch[g.Index], s.idle = e.N, 0
 		}
 	}
-	s.tally.follow(g.Index, e)
+	s.usage.Follow(g.Index, e)
 	notice, held := protocol.NoticeOf(g.Index, e), (*locktype.HeldError)(nil)
 	if e.Kind == lockfsm.Released || e.Kind == lockfsm.Lost || e.Kind == lockfsm.Left || e.Plain && s.caller.Replica {
 		// The client knows it by the number, and the name may be good no longer than the effect. A replica that passes
 		// a link on counts grants by their names.
 		notice.Name = ""
 	}
-	if own := g.srv.cfg.Slot; own != nil && e.Kind == lockfsm.Renewed {
-		notice.Hold = uint64(max(own.Left(), 0) / time.Millisecond)
+	if e.Kind == lockfsm.Renewed {
+		if limit, limited := g.srv.role.leaseLimit(); limited {
+			notice.Hold = uint64(limit / time.Millisecond)
+		}
 	}
 	switch state := g.Machine.ViewLocked(); {
 	case e.Kind == lockfsm.Granted && !e.Plain:
@@ -167,7 +159,7 @@ func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 func (g *serverGroup) blockerLocked(state lockfsm.View, name string) *locktype.HeldError {
 	held := g.blockers[name]
 	if held == nil {
-		held = machine.HeldError(state, name, maxTold)
+		held = machine.HeldError(state, name, protocol.MaxHoldersReported)
 		if l := state.Queue(name); l != nil {
 			held.Mode = machine.ModeOf(l)
 		}

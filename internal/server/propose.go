@@ -16,32 +16,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// propose proposes an entry of the client, once. The client repeats it until it hears of its effects.
-func (s *served) propose(g *serverGroup, entry []byte) error {
-	if s.caller.Replica { // which asks for nothing that it may not
-		return s.proposeHere(g, entry)
-	}
+// handleEntry implements role. A replica handles no frame inline, so it may always block.
+func (r *ReplicaServer) handleEntry(s *served, g *serverGroup, entry []byte, _ bool) error {
 	var e wire.Entry
-	if err := wire.DecodeEntry(entry, &e); err != nil {
-		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
-	}
-	if err := s.check(g, entry, &e); err != nil {
+	if err := s.decode(g, entry, &e, checkStrictCommand); err != nil {
 		return err
-	}
-	if s.srv.cfg.Slot != nil { // nothing to gather for, or to wait for
-		if err := s.weigh(g, &e); err != nil {
-			return err
-		}
-		if s.full != nil {
-			entry = s.admit(g, entry, &e)
-		}
-		return s.proposeHere(g, entry)
 	}
 	known := e.Batch == 0 || s.knows(g, e.Batch)
 	// Of a client that always has something to say, there would be no renewal to tell others where its link is.
 	if now := s.srv.Age(); known || g.Index == 0 && e.Renewal > 0 && now-s.passed > s.hello.TTL {
 		s.passed = now
-		g.passOn(s, e.Renewal)
+		r.relays[g.Index].passOn(s, e.Renewal)
 	}
 	if known {
 		return nil
@@ -49,47 +34,26 @@ func (s *served) propose(g *serverGroup, entry []byte) error {
 	if err := s.weigh(g, &e); err != nil {
 		return err
 	}
-	if s.gate != nil || s.tally.quotas != nil || s.full != nil {
+	if s.gate != nil || s.usage.HasQuotas() || s.full != nil {
 		entry = s.admit(g, entry, &e)
 	}
 	select {
 	case s.under <- struct{}{}:
-		g.relay(relayed{s, entry})
+		r.relays[g.Index].add(relayed{s, entry})
 	case <-s.ctx.Done():
 	}
 	return nil
 }
 
-// check returns what is wrong with an entry that a client wants in the log.
-func (s *served) check(g *serverGroup, entry []byte, e *wire.Entry) error {
-	switch {
-	case e.Replica != s.id.Replica || e.Epoch != s.id.Epoch:
-		return fmt.Errorf("%w: it speaks as %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
-	case wire.VersionOf(entry) > g.Level():
-		return fmt.Errorf("%w: entry of version %d", protocol.ErrMalformed, wire.VersionOf(entry))
-	case e.At < -1<<45 || e.At >= 1<<47: // the years 855 to 6429: whoever reads is told it in JSON, which has none beyond 9999
-		return fmt.Errorf("%w: entry with the time %d", protocol.ErrMalformed, e.At)
-	case e.Batch == 0 && len(e.Commands) > 0, len(e.Commands) > limits.MaxBatchCommands, len(entry) > limits.MaxClientEntry:
-		return fmt.Errorf("%w: batch %d of %d commands, %d bytes", protocol.ErrMalformed, e.Batch, len(e.Commands), len(entry))
-	}
-	for i := range e.Commands {
-		if c := &e.Commands[i]; !protocol.ClientMayPropose(s.id.Replica, c) && !(s.caller.Replica && (c.Op == wire.Revoke || c.Op == wire.Evict)) {
-			return fmt.Errorf("%w: no client may %s", protocol.ErrMalformed, c.Op)
-		} else if own := s.srv.cfg.Slot; own != nil && !own.takes(c) {
-			return fmt.Errorf("%w: %s of something else in slot %d", protocol.ErrMalformed, c.Op, own.Slot)
-		} else if own == nil && !g.takes(c) {
-			return fmt.Errorf("%w: %s of something else in group %d", protocol.ErrMalformed, c.Op, g.Index)
-		}
+// checkStrictCommand rejects a command about a name of another group or of the fast tier, which would get two holders.
+func checkStrictCommand(g *serverGroup, c *wire.Command) error {
+	verb, names := Accesses(c)
+	if slices.ContainsFunc(names, func(name string) bool {
+		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
+	}) {
+		return fmt.Errorf("%w: %s of something else in group %d", protocol.ErrMalformed, c.Op, g.Index)
 	}
 	return nil
-}
-
-// takes reports whether a group is to hear a command of a client. A name that is granted elsewhere would have two holders.
-func (g *serverGroup) takes(c *wire.Command) bool {
-	verb, names := Accesses(c)
-	return !slices.ContainsFunc(names, func(name string) bool {
-		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.SlotPrefix))
-	})
 }
 
 // knows reports whether a batch was applied, and the client told so.
@@ -109,30 +73,9 @@ func (s *served) idleLocked() {
 	}
 }
 
-// proposeHere applies an entry in a slot.
-func (s *served) proposeHere(g *serverGroup, entry []byte) error {
-	if !s.impatient {
-		return s.here(func() error { return s.srv.cfg.Slot.Log.Propose(s.ctx, entry) })
-	}
-	return s.here(func() error { return s.srv.cfg.Slot.Log.TryPropose(entry) })
-}
-
-// here tells the client of the effects of what apply does, without waking anybody.
-func (s *served) here(apply func() error) error {
-	s.srv.Mu.Lock()
-	writes := !s.writing
-	s.writing = true
-	s.srv.Mu.Unlock()
-	err := apply()
-	s.entries.Notify()
-	if writes {
-		s.writeFor(4)
-	}
-	return err
-}
-
 // A relay is what a replica has to say for clients in one group. Env.Mu guards it.
 type relay struct {
+	*serverGroup
 	renewals map[uint64]wire.Command // for the next entry; nil if none is due
 	round    *clock.Timer            // ends the gathering for that entry
 	roundEnd time.Duration           // when, as Env.Age counts
@@ -147,34 +90,34 @@ type relayed struct {
 	entry []byte
 }
 
-// relay has an entry of a client proposed. Only limits.Window entries are under way: what comes meanwhile is gathered, and shares
+// add has an entry of a client proposed. Only limits.Window entries are under way: what comes meanwhile is gathered, and shares
 // the next one. So the log has as many entries for a thousand clients as for one.
-func (g *serverGroup) relay(r relayed) {
+func (g *relay) add(r relayed) {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
-	g.clients.waiting = append(g.clients.waiting, r)
-	p := &g.clients.pacer
+	g.waiting = append(g.waiting, r)
+	p := &g.pacer
 	p.count(g.srv.Age(), &r.of.active[g.Index])
-	held := p.holdsBack(len(g.clients.waiting)) && (g.clients.senders > 0 || p.pausing)
-	if g.clients.senders < limits.Window && !held {
+	held := p.holdsBack(len(g.waiting)) && (g.senders > 0 || p.pausing)
+	if g.senders < limits.Window && !held {
 		g.addSenderLocked()
 	}
 }
 
-func (g *serverGroup) addSenderLocked() {
-	g.clients.senders++
+func (g *relay) addSenderLocked() {
+	g.senders++
 	g.srv.Goroutines.Go(g.relayAll)
 }
 
 // pauses ends the work of a sender whose bundle was applied, if the next one is to wait for more entries.
-func (g *serverGroup) pauses() bool {
+func (g *relay) pauses() bool {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
-	p := &g.clients.pacer
-	if !p.holdsBack(len(g.clients.waiting)) {
+	p := &g.pacer
+	if !p.holdsBack(len(g.waiting)) {
 		return false
 	}
-	if g.clients.senders--; g.clients.senders > 0 || p.pausing {
+	if g.senders--; g.senders > 0 || p.pausing {
 		return true
 	}
 	if p.pausing = true; p.timer == nil {
@@ -185,17 +128,17 @@ func (g *serverGroup) pauses() bool {
 	return true
 }
 
-func (g *serverGroup) endPause() {
+func (g *relay) endPause() {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
-	g.clients.pacer.pausing = false
-	if len(g.clients.waiting) > 0 && g.clients.senders == 0 && g.srv.ErrLocked() == nil {
+	g.pacer.pausing = false
+	if len(g.waiting) > 0 && g.senders == 0 && g.srv.ErrLocked() == nil {
 		g.addSenderLocked()
 	}
 }
 
 // relayAll proposes what clients want in the log, until nothing waits.
-func (g *serverGroup) relayAll() {
+func (g *relay) relayAll() {
 	for {
 		some := g.nextRelayed()
 		if len(some) == 0 {
@@ -221,12 +164,12 @@ func (g *serverGroup) relayAll() {
 
 // nextRelayed takes what is to be proposed next, in the order in which it came. The first one may be of any length, and
 // the others have to fit in beside it: so what is short does not wait behind all that is long.
-func (g *serverGroup) nextRelayed() (some []relayed) {
+func (g *relay) nextRelayed() (some []relayed) {
 	g.srv.Mu.Lock()
 	defer g.srv.Mu.Unlock()
-	left, bytes := g.clients.waiting[:0], 0
+	left, bytes := g.waiting[:0], 0
 	var passedOver map[*served]bool // whose order would change
-	for _, r := range g.clients.waiting {
+	for _, r := range g.waiting {
 		switch {
 		case len(some) == 0:
 		case len(some) == wire.MaxBundle, bytes+len(r.entry) > limits.MaxBatchBytes, passedOver[r.of]:
@@ -241,9 +184,9 @@ func (g *serverGroup) nextRelayed() (some []relayed) {
 		}
 		some = append(some, r)
 	}
-	clear(g.clients.waiting[len(left):])
-	if g.clients.waiting = left; len(some) == 0 {
-		g.clients.senders--
+	clear(g.waiting[len(left):])
+	if g.waiting = left; len(some) == 0 {
+		g.senders--
 	}
 	return some
 }
@@ -256,7 +199,7 @@ const renewalWaits = 8
 
 // passOn puts the renewals of clients into one entry a round. The first renewal of a link, and one that follows a lost one,
 // shorten the round: their client may have little trust left. So does starvation, since a full round leaves no time for it.
-func (g *serverGroup) passOn(s *served, renewal uint64) {
+func (g *relay) passOn(s *served, renewal uint64) {
 	srv := g.srv
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
@@ -269,21 +212,21 @@ func (g *serverGroup) passOn(s *served, renewal uint64) {
 		last.passed = renewal
 	}
 	end := srv.Age() + round
-	if g.clients.renewals == nil {
-		g.clients.renewals = make(map[uint64]wire.Command)
-		g.clients.round, g.clients.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
-	} else if end < g.clients.roundEnd && g.clients.round.Stop() {
-		g.clients.round, g.clients.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
+	if g.renewals == nil {
+		g.renewals = make(map[uint64]wire.Command)
+		g.round, g.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
+	} else if end < g.roundEnd && g.round.Stop() {
+		g.round, g.roundEnd = srv.Clock.AfterFunc(round, g.passAll), end
 	}
-	renewal = max(renewal, g.clients.renewals[s.id.Replica].Renewal)
-	g.clients.renewals[s.id.Replica] = wire.Command{Op: wire.Renew, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: renewal}
+	renewal = max(renewal, g.renewals[s.id.Replica].Renewal)
+	g.renewals[s.id.Replica] = wire.Command{Op: wire.Renew, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: renewal}
 }
 
-func (g *serverGroup) passAll() {
+func (g *relay) passAll() {
 	srv := g.srv
 	srv.Mu.Lock()
-	renewals := slices.Collect(maps.Values(g.clients.renewals))
-	g.clients.renewals = nil
+	renewals := slices.Collect(maps.Values(g.renewals))
+	g.renewals = nil
 	srv.local.Holder.CountRenewalsLocked(len(renewals))
 	srv.Mu.Unlock()
 	if !srv.Enter() {

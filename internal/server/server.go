@@ -11,84 +11,59 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Server serves other processes from a local.State: Go clients over links, and hosted sessions.
+// A Server serves Go clients from a local.State. It has what ReplicaServer and SlotServer share: the links of clients, their
+// handshakes, their queries and their notices.
 type Server struct {
 	*proc.Env
-	cfg        Config
+	role       role
 	local      *local.State
+	reader     protocol.Reader
+	tenants    *Registry
 	groups     []*serverGroup
-	complaints rate.Sometimes // about clients
-	metered    link.Meter     // of links
-	showing    sync.Mutex     // held while a client is shown the state for the first time; taken before all others
+	complaints rate.Sometimes // limits the warnings about clients
+	metered    link.Meter     // counts the bytes of links
+	showing    sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
 
 	// Env.Mu guards all below.
-	served        map[uint64]*served    // clients whose links end here
-	linked        int                   // how many there are, with those that are not known yet
-	relayed       int                   // links of clients to slots of the fast tier that this replica passes on
-	hosted        map[uint64]*hostedUse // sessions of other languages that were served here, by client
-	guests        map[string]*guest     // to whom they belong
-	routes        map[uint64]linkedTo   // through which replicas clients speak
-	slow          bool                  // see SetSlow
-	acquaintances acquaintances         // clients that the state does not have
+	served map[uint64]*served // the links, by client number
+	linked int                // the number of links, including those in their handshake
+	slow   bool               // see SetSlow
 }
 
-// A Config has what differs between the server of a replica and that of a slot.
-type Config struct {
-	Reader  protocol.Reader // on a replica, of both tiers
-	Members func(ctx context.Context) ([]locktype.Member, error)
-	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
-
-	// One of these is nil.
-	Slots Slots     // on a replica
-	Slot  *SlotTerm // in a slot
+// A role is the part of a server that differs between a replica and a slot of the fast tier.
+type role interface {
+	// screen returns why a client is rejected, and fills in what the client needs to know then. full is ErrFull or nil.
+	screen(s *served, w *protocol.Welcome, full error) error
+	// clientNumber returns the number to request for a new client, given the highest one that it has had before.
+	clientNumber(g *serverGroup, former uint64) (uint64, error)
+	// describe adds the server's capabilities to the welcome of an accepted client.
+	describe(s *served, w *protocol.Welcome)
+	// handleEntry makes one attempt to get an entry of a client into the log. The client repeats it until it sees the effects.
+	handleEntry(s *served, g *serverGroup, entry []byte, mayBlock bool) error
+	// leaseLimit returns the longest lease that an acknowledgement may give now, or false if there is no limit.
+	leaseLimit() (time.Duration, bool)
+	// query answers the queries that only this role knows. For any other it returns protocol.ErrMalformed.
+	query(ctx context.Context, s *served, q protocol.Question) (any, error)
 }
 
-// Slots is the way from a replica to the owners of the slots of the fast tier.
-type Slots interface {
-	// Dial returns the way to the owner of a slot.
-	Dial(h protocol.SlotHello) link.Dial
-	// Serve serves a client of a slot that this replica owns, until the stream ends.
-	Serve(h protocol.SlotHello, s link.Stream)
-	// OwnerOf returns the replica that owns a slot as far as this one knows, or 0.
-	OwnerOf(slot int) uint64
-	// LikelyOwners returns who owns each slot or would be asked to, as of a moment ago. The caller does not change it.
-	LikelyOwners() []uint64
-	// Forward puts a call to the owner of a slot.
-	Forward(ctx context.Context, slot int, call SlotCall) error
-}
-
-// A SlotCall is what Slots.Forward sends. It is no pair of functions, since each variable that they share would be allocated.
-type SlotCall interface {
-	// Next returns the question to ask, or nil to stop. It is called again whenever the link ends, and is told whether there is one.
-	Next(linked bool) *protocol.Question
-	// Answer takes an answer, and reports whether it wants more.
-	Answer(a protocol.HostedAnswer) bool
-	// AskDirectly asks the server of a slot in this process, in the calling goroutine. It reports whether that has answered.
-	AskDirectly(ctx context.Context, owner *Server) bool
-}
-
-// A serverGroup is a group with what is under way in it for clients.
+// A serverGroup is one group of a server's state.
 type serverGroup struct {
 	*local.Group
 	srv *Server
 
-	// Env.Mu guards these.
-	clients  relay                          // what it has to say for clients
-	blockers map[string]*locktype.HeldError // what clients are told of locks that an entry did not give them
+	blockers map[string]*locktype.HeldError // caches the holders of the locks that the current entry did not grant; guarded by Env.Mu
 }
 
-// New returns the server of a state, and makes it the state's observer.
-func New(ls *local.State, cfg Config) *Server {
-	srv := &Server{Env: ls.Env, cfg: cfg, local: ls, complaints: rate.Sometimes{First: 10, Interval: time.Second}}
+func newServer(ls *local.State, tenants *Registry, reader protocol.Reader, r role) *Server {
+	srv := &Server{
+		Env: ls.Env, role: r, local: ls, reader: reader, tenants: tenants, complaints: rate.Sometimes{First: 10, Interval: time.Second},
+	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})
 	}
-	ls.Observe(srv)
-	ls.Holder.OnAbandoned(func(group int, c *wire.Command, hold uint64) { srv.groups[group].undoLocked(c, hold) })
 	return srv
 }
 
@@ -96,28 +71,9 @@ func (srv *Server) groupOf(name string) *serverGroup {
 	return srv.groups[srv.local.GroupOf(name).Index]
 }
 
-// checkQuorum returns an error that says who is missing if this replica knows that it has no quorum. Env.Mu is not held.
-func (srv *Server) checkQuorum() error {
-	if srv.cfg.Quorum().Err() != nil {
-		return srv.local.NoQuorum()
-	}
-	return nil
-}
-
 // Links returns how many clients are linked, or about to be.
 func (srv *Server) Links() int {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	return srv.linked
-}
-
-// AddStats fills in the counters of links and hosted sessions. The first call starts the counting.
-func (srv *Server) AddStats(s *locktype.Stats) {
-	srv.metered.On.Store(true)
-	srv.Mu.Lock()
-	defer srv.Mu.Unlock()
-	s.Links, s.LinkReceived, s.LinkSent = len(srv.served), srv.metered.Received.Load(), srv.metered.Sent.Load()
-	for _, g := range srv.guests {
-		s.Hosted += g.opened
-	}
 }

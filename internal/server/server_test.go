@@ -90,18 +90,18 @@ func TestLinkThatEndsTellsNoPartOfAnEntry(t *testing.T) {
 }
 
 func TestLongBatchesLetShortOnesPass(t *testing.T) {
-	g := &serverGroup{srv: newTestServer()}
+	g := &relay{serverGroup: &serverGroup{srv: newTestServer()}}
 	a, b, c := &served{}, &served{}, &served{}
 	add := func(of *served, size int) relayed {
 		r := relayed{of, make([]byte, size)}
-		g.clients.waiting = append(g.clients.waiting, r)
+		g.waiting = append(g.waiting, r)
 		return r
 	}
 	a1, a2, b1, a3, c1, c2 := add(a, limits.MaxClientEntry), add(a, limits.MaxClientEntry), add(b, 10), add(a, 10), add(c, limits.MaxBatchBytes-100), add(c, 100)
 	require.Equal(t, []relayed{a1, b1, c1}, g.nextRelayed())
 	require.Equal(t, []relayed{a2, a3, c2}, g.nextRelayed(), "in the order in which each client said them")
 	require.Empty(t, g.nextRelayed())
-	require.Equal(t, -1, g.clients.senders)
+	require.Equal(t, -1, g.senders)
 }
 
 // A refusal of a hosted session has the text of its cause, and nothing that others have said.

@@ -21,7 +21,7 @@ import (
 
 // serveFastTier serves a link to a slot, or a carrier of such links, for as long as this replica has a quorum. Without one
 // it may not reach the owner either. hello is the first frame.
-func (s *served) serveFastTier(hello []byte) error {
+func (srv *ReplicaServer) serveFastTier(s *served, hello []byte) error {
 	if len(hello) == 0 || hello[0] != protocol.FrameSlot && s.carried {
 		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
 	}
@@ -32,20 +32,20 @@ func (s *served) serveFastTier(hello []byte) error {
 	refuse := func(err error, r protocol.Refusal) error {
 		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error(), Refusal: r})))
 	}
-	if err := s.srv.checkQuorum(); err != nil {
+	if err := srv.checkQuorum(); err != nil {
 		return refuse(err, protocol.Refusal{})
 	}
-	quorum := s.srv.cfg.Quorum()
+	quorum := srv.cfg.Quorum()
 	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
-	defer s.leaveSlot()
+	defer srv.leaveSlot(s)
 	vouch := func() error {
-		if err := s.vouch(&h); err != nil {
+		if err := srv.vouch(s, &h); err != nil {
 			return refuse(err, protocol.Refusal{})
 		}
 		return nil
 	}
 	admit := func() (err error) {
-		if err = s.enterSlot(); err == nil {
+		if err = srv.enterSlot(s); err == nil {
 			err = s.may(s.ctx, link.VerbConnect, "")
 		}
 		if err != nil {
@@ -64,28 +64,28 @@ func (s *served) serveFastTier(hello []byte) error {
 		return err
 	}
 	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
-	switch slots := s.srv.cfg.Slots; {
+	switch slots := srv.cfg.Slots; {
 	case hello[0] == protocol.FrameCarrier:
-		return s.carry()
-	case s.gate == nil && s.tally.quotas == nil && slots.OwnerOf(h.Slot) == s.srv.ReplicaID(): // there is nothing to decide
+		return srv.carry(s)
+	case s.gate == nil && !s.usage.HasQuotas() && slots.OwnerOf(h.Slot) == srv.ReplicaID(): // there is nothing to decide
 		slots.Serve(h, s.stream)
 		return errSlotEnded
 	}
-	return s.relay(h)
+	return srv.relay(s, h)
 }
 
 var errSlotEnded = errors.New("quorumlock: the link to the slot has ended")
 
 // relay links a client of this replica to the owner of a slot. This replica decides what the client may do, and the owner
 // bounds what it can use up.
-func (s *served) relay(h protocol.SlotHello) error {
-	to, err := s.srv.cfg.Slots.Dial(h)(s.ctx)
+func (srv *ReplicaServer) relay(s *served, h protocol.SlotHello) error {
+	to, err := srv.cfg.Slots.Dial(h)(s.ctx)
 	if err != nil {
 		return err
 	}
 	defer to.Close()
 	defer context.AfterFunc(s.ctx, to.Close)()
-	counts := s.tally.quotas != nil
+	counts := s.usage.HasQuotas()
 	shown := make(chan struct{}) // closed once what the client has in the slot is counted
 	s.work.Go(func() {
 		var client sessions.ID
@@ -133,13 +133,13 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 	switch {
 	case len(frame) < 2:
 		return nil, protocol.ErrMalformed
-	case frame[0] == protocol.FrameEntry && (s.gate != nil || s.tally.quotas != nil):
+	case frame[0] == protocol.FrameEntry && (s.gate != nil || s.usage.HasQuotas()):
 		var e wire.Entry
 		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 		}
 		return protocol.GroupFrame(protocol.FrameEntry, 0, s.admit(s.srv.groups[0], frame[2:], &e)), nil
-	case frame[0] == protocol.FrameHello && s.tally.quotas != nil: // what it has is counted from what it is shown
+	case frame[0] == protocol.FrameHello && s.usage.HasQuotas(): // what it has is counted from what it is shown
 		var h map[string]json.RawMessage
 		err := protocol.ReadJSON(frame, &h)
 		delete(h, "Known")
@@ -162,30 +162,29 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 
 // enterSlot finds room for a link to a slot. There is room for one to each slot beside the link of each client, and half of it for one
 // guest at most, unless it has more clients here.
-func (s *served) enterSlot() error {
-	srv, all := s.srv, shard.Slots*s.caller.MaxClients
+func (srv *ReplicaServer) enterSlot(s *served) error {
+	all := shard.Slots * s.caller.MaxClients
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	g := srv.guestLocked(s.caller)
-	if srv.relayed >= all || g.relayed >= max(all/2, shard.Slots*g.links) {
+	g := srv.tenants.GetLocked(s.caller)
+	if srv.relayed >= all || g.Relayed >= max(all/2, shard.Slots*g.Links) {
 		return ErrFull
 	}
 	srv.relayed++
-	g.relayed++
-	s.tally = g.newTally()
+	g.Relayed++
+	s.usage = g.NewUsage()
 	return nil
 }
 
-func (s *served) leaveSlot() {
-	srv := s.srv
+func (srv *ReplicaServer) leaveSlot(s *served) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
-	if g := s.guest; g != nil {
-		s.clear()
-		s.tally = tally{}
+	if g := s.usage.Tenant; g != nil {
+		s.usage.Clear()
+		s.usage = Usage{}
 		srv.relayed--
-		g.relayed--
-		srv.forgetGuestLocked(g)
+		g.Relayed--
+		srv.tenants.RemoveIfIdleLocked(g)
 	}
 }
 
@@ -208,7 +207,7 @@ func (s *served) countTold(client *sessions.ID, frame []byte) error {
 		s.srv.Mu.Lock()
 		defer s.srv.Mu.Unlock()
 		if p := state.View().Registry().Process(client.Replica, client.Epoch); p != nil {
-			s.tally.recount(0, state.View(), p)
+			s.usage.Recount(0, state.View(), p)
 		}
 	case protocol.FrameNotices:
 		notices, err := wire.DecodeNotices(frame[1:])
@@ -219,7 +218,7 @@ func (s *served) countTold(client *sessions.ID, frame []byte) error {
 		defer s.srv.Mu.Unlock()
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
-			s.tally.follow(0, &e)
+			s.usage.Follow(0, &e)
 		}
 	}
 	return nil

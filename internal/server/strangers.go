@@ -7,7 +7,6 @@ import (
 	"maps"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -72,20 +71,17 @@ type probation struct {
 }
 
 // rememberLocked remembers a client beyond its time in the state. The state machine's lock and Env.Mu are held.
-func (g *serverGroup) rememberLocked(client uint64) {
-	registry := g.Machine.ViewLocked().Registry()
-	if id := registry.Present(client); g.srv.cfg.Slot == nil && !id.IsZero() && id.Epoch != wire.HostedEpoch {
-		g.srv.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
+func (srv *ReplicaServer) rememberLocked(client uint64) {
+	registry := srv.groups[0].Machine.ViewLocked().Registry()
+	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.HostedEpoch {
+		srv.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
 
 // isStranger reports whether a client may be of another cluster. home is the cluster that it asks for, if it names one. A
 // client that returns and knows no id is judged by whether this log has seen its secret.
-func (s *served) isStranger(home *protocol.ClusterRef, secret []byte, returns bool) bool {
-	srv := s.srv
+func (srv *ReplicaServer) isStranger(s *served, home *protocol.ClusterRef, secret []byte, returns bool) bool {
 	switch {
-	case srv.cfg.Slot != nil: // the replica that passes the link on has looked
-		return false
 	case home != nil && home.ID != "":
 		return *home != srv.clusterRef()
 	case home != nil && home.Name != srv.Cluster:
@@ -94,7 +90,7 @@ func (s *served) isStranger(home *protocol.ClusterRef, secret []byte, returns bo
 		return false
 	}
 	key := keyOf(s.caller.Name, secret)
-	if !srv.groups[0].client(key).IsZero() {
+	if !srv.groups[0].Client(key).IsZero() {
 		return false
 	}
 	srv.Mu.Lock()
@@ -102,17 +98,10 @@ func (s *served) isStranger(home *protocol.ClusterRef, secret []byte, returns bo
 	return !srv.acquaintances.recent[key] && !srv.acquaintances.older[key]
 }
 
-// screen returns why a client is not served here, and fills in what it needs to choose its cluster. full is the result of enter.
-func (s *served) screen(w *protocol.Welcome, full error) (err error) {
-	srv, h := s.srv, &s.hello
-	if err = full; err == nil {
-		err = s.may(s.ctx, link.VerbConnect, "")
-		w.Refusal = protocol.RefusalFor(err)
-	}
-	allowed := err == nil
-	if err == nil && !srv.local.Holder.IsReady() { // a backup may have to be restored before anything is granted
-		err = errEarly
-	}
+// screen implements role. It also fills in what the client needs to choose its cluster.
+func (srv *ReplicaServer) screen(s *served, w *protocol.Welcome, full error) error {
+	h := &s.hello
+	allowed, err := s.authorize(w, full)
 	if err == nil {
 		err = srv.checkQuorum()
 	}
@@ -121,7 +110,7 @@ func (s *served) screen(w *protocol.Welcome, full error) (err error) {
 	}
 	id := srv.local.Identity()
 	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent)
-	if w.Stranger = s.isStranger(h.Home, h.Secret, h.Client != 0); !w.Stranger {
+	if w.Stranger = srv.isStranger(s, h.Home, h.Secret, h.Client != 0); !w.Stranger {
 		return err
 	}
 	if h.Link != 0 { // it decides for itself, and comes back as a new client
@@ -141,13 +130,12 @@ func (s *served) screen(w *protocol.Welcome, full error) (err error) {
 	return err
 }
 
-// numberAbove returns what an Enrol must request for the client to get a higher number than it had, here or in another
-// cluster. With the same number it would take this cluster's renewals for those of its sessions. The tables of a slot have
-// numbers of their own, which use up tokens.
-func (g *serverGroup) numberAbove(former uint64) (request uint64, err error) {
+// clientNumber implements role. It returns what an Enrol must request for the client to get a higher number than it had, here or in another
+// cluster. With the same number it would take this cluster's renewals for those of its sessions.
+func (srv *ReplicaServer) clientNumber(g *serverGroup, former uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		var next uint64
-		if next, request = state.NextClient(); next > former || g.srv.cfg.Slot != nil {
+		if next, request = state.NextClient(); next > former {
 			return
 		}
 		// Whatever a client claims, half of the numbers are left.
@@ -162,15 +150,15 @@ func (g *serverGroup) numberAbove(former uint64) (request uint64, err error) {
 }
 
 // vouch tells a client that wants a slot that this replica is of its cluster. It returns errStranger if it is not.
-func (s *served) vouch(h *protocol.SlotHello) error {
+func (srv *ReplicaServer) vouch(s *served, h *protocol.SlotHello) error {
 	home, secret := h.Home, h.Secret
 	h.Home, h.Secret = nil, nil // they do not concern the owner
 	switch {
 	case home == nil: // of an older version
 		return nil
-	case s.isStranger(home, secret, true):
+	case srv.isStranger(s, home, secret, true):
 		return errStranger
 	}
-	v := protocol.Vouch{ClusterRef: s.srv.clusterRef(), Replica: s.srv.ReplicaID(), Owners: s.srv.cfg.Slots.LikelyOwners()}
+	v := protocol.Vouch{ClusterRef: srv.clusterRef(), Replica: srv.ReplicaID(), Owners: srv.cfg.Slots.LikelyOwners()}
 	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

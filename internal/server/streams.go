@@ -1,11 +1,8 @@
 package server
 
 import (
-	"errors"
-
 	"golang.org/x/time/rate"
 
-	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -32,8 +29,8 @@ type streams struct {
 	pace *rate.Limiter
 }
 
-// hearStreams acts on a frame of the streams of this connection.
-func (s *served) hearStreams(frame []byte) error {
+// handleStreams acts on a frame of the streams of this connection.
+func (r *ReplicaServer) handleStreams(s *served, frame []byte) error {
 	if s.streamsOf.Conn == nil {
 		pace, idle := rate.NewLimiter(maxRecords, maxRecords), 2*limits.FastIdle*s.srv.ElectionTimeout
 		if s.id.Replica != 0 { // the client's own link ends with its lease
@@ -44,7 +41,7 @@ func (s *served) hearStreams(frame []byte) error {
 			Contended: func() bool { return proc.IsLocked(&s.sending) },
 			Accept: func(stream *mux.Stream) {
 				if pace.WaitN(s.ctx, streamCost) == nil {
-					_ = s.srv.Serve(s.ctx, s.caller, stream) // which logs what is worth it
+					_ = r.Serve(s.ctx, s.caller, stream) // which logs what is worth it
 				}
 			},
 		})}
@@ -65,16 +62,14 @@ func (s *served) closeStreams() {
 
 // transmit sends a frame over a connection that the outbox and the streams share.
 func (s *served) transmit(frame []byte) error {
-	if s.srv.cfg.Slots != nil {
-		s.sending.Lock()
-		defer s.sending.Unlock()
-	}
+	s.sending.Lock()
+	defer s.sending.Unlock()
 	return s.stream.Send(frame)
 }
 
 // carry serves a connection that has only streams.
-func (s *served) carry() error {
-	if err := s.hearStreams([]byte{protocol.FrameStreams}); err != nil { // which starts the idle timeout
+func (r *ReplicaServer) carry(s *served) error {
+	if err := r.handleStreams(s, []byte{protocol.FrameStreams}); err != nil { // which starts the idle timeout
 		return err
 	}
 	for {
@@ -83,34 +78,10 @@ func (s *served) carry() error {
 			err = protocol.ErrMalformed
 		}
 		if err == nil {
-			err = s.hearStreams(frame)
+			err = r.handleStreams(s, frame)
 		}
 		if err != nil {
 			return err
 		}
 	}
-}
-
-// hearInline is hear in the goroutine that reads the connection of a stream, and must not wait. It leaves to the link's own
-// goroutine the questions of clients, which are rate-limited, and entries that the slot cannot apply now: it is paused, or short of tokens.
-func (s *served) hearInline(frame []byte) bool {
-	if s.caller.Replica && len(frame) > 0 && frame[0] == protocol.FrameQuestion {
-		if err := s.hear(frame); err != nil {
-			s.end(err)
-		}
-		return true
-	}
-	if len(frame) < 2 || frame[0] != protocol.FrameEntry || frame[1] != 0 {
-		return false
-	}
-	s.impatient = true
-	err := s.propose(s.srv.groups[0], frame[2:])
-	s.impatient = false
-	if errors.Is(err, memlog.ErrWouldBlock) {
-		return false
-	}
-	if err != nil {
-		s.end(err)
-	}
-	return true
 }

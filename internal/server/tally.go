@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -11,17 +12,39 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A tally is what a client has that counts for the quotas of its guest. Env.Mu guards it, and its methods need that.
-type tally struct {
-	guest   *guest
-	quotas  *quota.Set                          // nil if there are none
-	account quota.Account                       // has the use of those that are for each client
-	claims  map[tallySession]map[uint64]*charge // by session first, whose end must not look at the claims of others
-	fresh   []protocol.RequestID                // of which nothing was heard
-	applied map[int]uint64                      // by group: the last batch whose effects were followed
+// A Usage is what one client has that counts towards the quotas of its tenant. The caller of each method must hold Env.Mu.
+type Usage struct {
+	Tenant *Tenant // nil in the zero Usage
 
-	full error // why the guest gets none of the locks that a client's last entry asked for, or nil; its link alone uses this
+	quotas  *quota.Set                               // nil if there are none
+	account quota.Account                            // has the use of those that are for each client
+	claims  map[tallySession]map[uint64]*Reservation // by session first, whose end must not look at the claims of others
+	fresh   []protocol.RequestID                     // of which nothing was heard
+	applied map[int]uint64                           // by group: the last batch whose effects were followed
 }
+
+// NewUsage returns the empty usage of a new client of the tenant.
+func (t *Tenant) NewUsage() Usage {
+	return Usage{Tenant: t, quotas: t.Quotas, applied: make(map[int]uint64), account: t.Quotas.NewAccount()}
+}
+
+// HasQuotas reports whether there is anything to count. It needs no lock.
+func (t *Usage) HasQuotas() bool { return t.quotas != nil }
+
+// Reserve counts a request that has no number yet, until Cancel is called. There must be quotas.
+func (t *Usage) Reserve(name string, wait bool) (*Reservation, error) {
+	c := t.newCharge([]string{name}, wait)
+	if err := t.quotas.Admit(c.ticket, wait); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Cancel undoes Reserve.
+func (t *Usage) Cancel(c *Reservation) { t.quotas.Release(c.ticket, c.waiting()) }
+
+// ErrNumberReused is returned by Admit for a second request under the same number.
+var ErrNumberReused = fmt.Errorf("%w: two requests under one number", protocol.ErrMalformed)
 
 // A tallySession is a client's session in one group.
 type tallySession struct {
@@ -31,22 +54,22 @@ type tallySession struct {
 
 func sessionOf(id protocol.RequestID) tallySession { return tallySession{id.Group, id.Session} }
 
-func (t *tally) find(id protocol.RequestID) *charge { return t.claims[sessionOf(id)][id.Hold] }
+func (t *Usage) find(id protocol.RequestID) *Reservation { return t.claims[sessionOf(id)][id.Hold] }
 
 // newCharge returns the charge of a request for some names, which is not counted yet.
-func (t *tally) newCharge(names []string, wait bool) *charge {
-	return &charge{ticket: quota.Ticket{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+func (t *Usage) newCharge(names []string, wait bool) *Reservation {
+	return &Reservation{ticket: quota.Ticket{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
 }
 
-// admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
+// Admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
 // accept once the first has ended.
-func (t *tally) admit(id protocol.RequestID, batch uint64, names []string, wait bool) error {
+func (t *Usage) Admit(id protocol.RequestID, batch uint64, names []string, wait bool) error {
 	if batch <= t.applied[id.Group] { // it has no effect
 		return nil
 	}
 	if c := t.find(id); c != nil {
 		if had := c.ticket.Names; c.batch != batch || had[0] != names[0] || c.wait != wait || len(names) > 1 && !slices.Equal(had, names) {
-			return errNumberReused
+			return ErrNumberReused
 		}
 		return nil
 	}
@@ -60,19 +83,19 @@ func (t *tally) admit(id protocol.RequestID, batch uint64, names []string, wait 
 	return nil
 }
 
-func (t *tally) note(id protocol.RequestID, c *charge) {
+func (t *Usage) note(id protocol.RequestID, c *Reservation) {
 	if t.claims == nil {
-		t.claims = make(map[tallySession]map[uint64]*charge)
+		t.claims = make(map[tallySession]map[uint64]*Reservation)
 	}
 	s := sessionOf(id)
 	if t.claims[s] == nil {
-		t.claims[s] = make(map[uint64]*charge)
+		t.claims[s] = make(map[uint64]*Reservation)
 	}
 	t.claims[s][id.Hold] = c
 }
 
 // drop gives back what a claim counted for.
-func (t *tally) drop(id protocol.RequestID) {
+func (t *Usage) drop(id protocol.RequestID) {
 	if c := t.find(id); c != nil {
 		t.quotas.Release(c.ticket, c.waiting())
 		s := sessionOf(id)
@@ -82,21 +105,21 @@ func (t *tally) drop(id protocol.RequestID) {
 	}
 }
 
-func (t *tally) dropSession(s tallySession) {
+func (t *Usage) dropSession(s tallySession) {
 	for _, c := range t.claims[s] {
 		t.quotas.Release(c.ticket, c.waiting())
 	}
 	delete(t.claims, s)
 }
 
-func (t *tally) clear() {
+func (t *Usage) Clear() {
 	for s := range t.claims {
 		t.dropSession(s)
 	}
 }
 
-// follow keeps count of what an effect changes.
-func (t *tally) follow(group int, e *lockfsm.Effect) {
+// Follow keeps count of what an effect changes.
+func (t *Usage) Follow(group int, e *lockfsm.Effect) {
 	if t.quotas == nil {
 		return
 	}
@@ -147,8 +170,8 @@ func (t *tally) follow(group int, e *lockfsm.Effect) {
 	}
 }
 
-// recount counts what the state of a group has of the client.
-func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
+// Recount counts what the state of a group has of the client.
+func (t *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 	if t.quotas == nil {
 		return
 	}
@@ -182,8 +205,8 @@ func (t *tally) recount(group int, state lockfsm.View, p *sessions.Process) {
 	}
 }
 
-// A charge is a request of a client that counts for the quotas.
-type charge struct {
+// A Reservation is a request of a client that counts for the quotas.
+type Reservation struct {
 	ticket quota.Ticket // has all its names, also if that is one
 	batch  uint64
 	wait   bool
@@ -191,7 +214,7 @@ type charge struct {
 }
 
 // waiting reports whether it counts as a waiter.
-func (c *charge) waiting() bool { return c.wait && c.state != chargeGranted }
+func (c *Reservation) waiting() bool { return c.wait && c.state != chargeGranted }
 
 // A chargeState says what the log has made of a request.
 type chargeState uint8

@@ -26,10 +26,14 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	for i := range effects {
 		e := &effects[i]
 		g.trackLocked(e)
-		ls.observer.EffectApplied(g.Index, e)
+		for _, o := range ls.observers {
+			o.EffectApplied(g.Index, e)
+		}
 		g.ApplyLocked(e)
 	}
-	ls.observer.EntryApplied(g.Index)
+	for _, o := range ls.observers {
+		o.EntryApplied(g.Index)
+	}
 }
 
 // trackLocked keeps what a replica knows beside the state: when leases and times began, and the counters.
@@ -81,7 +85,9 @@ func (g *Group) reconcile() {
 	}
 	g.ahead = lookAhead{}
 	g.timers.keep(state.Times(), g.local.Clock.Now())
-	g.local.observer.StateReplaced(g.Index)
+	for _, o := range g.local.observers {
+		o.StateReplaced(g.Index)
+	}
 	g.ReconcileLocked()
 }
 

@@ -87,7 +87,9 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 	if replica != 0 {
 		ls.Holder.SetOutage(nil)
 	}
-	ls.observer.LeaderChanged(g.Index)
+	for _, o := range ls.observers {
+		o.LeaderChanged(g.Index)
+	}
 	if g.leadsLocked() {
 		g.monitor.Lead(ls.Clock.Now())
 		g.ahead = lookAhead{}
@@ -129,4 +131,10 @@ func (g *Group) HasClaims(replica, epoch uint64) (has bool) {
 		}
 	})
 	return has
+}
+
+// Client returns the client that the group knows by a key, or the zero ID.
+func (g *Group) Client(key [16]byte) (id sessions.ID) {
+	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
+	return id
 }

@@ -19,11 +19,11 @@ type State struct {
 	Holder *session.Holder
 	Groups []*Group
 
-	logs     Logs
-	hooks    Hooks
-	observer Observer
-	led      chan struct{} // has a token when this replica came to lead
-	indexes  listIndexes   // of names, while somebody lists
+	logs      Logs
+	hooks     Hooks
+	observers []Observer
+	led       chan struct{} // has a token when this replica came to lead
+	indexes   listIndexes   // of names, while somebody lists
 }
 
 // Logs are the logs that drive the state machines of a State.
@@ -46,8 +46,8 @@ func New(e *proc.Env, cfg session.Config, logs Logs, hooks Hooks) *State {
 	return ls
 }
 
-// Observe sets the observer.
-func (ls *State) Observe(o Observer) { ls.observer = o }
+// Observe adds an observer.
+func (ls *State) Observe(o Observer) { ls.observers = append(ls.observers, o) }
 
 // Machines returns the state machines of the groups.
 func (ls *State) Machines() []raft.StateMachine {

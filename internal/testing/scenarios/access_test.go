@@ -17,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -279,7 +278,7 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: server.ClientLevel}
+		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: protocol.ClientLevel}
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
 			mine, theirs := link.Pipe()
 			ended := make(chan error)

@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
@@ -80,7 +79,7 @@ func (x *lineage) close(t *testing.T) {
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, x *lineage)) {
 	simtest.RunWithClientsOf(t, groups, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, l.Nodes, server.ClientLevel)
+		simtest.AwaitFeatureLevel(t, l.Nodes, protocol.ClientLevel)
 		x := newLineage(l, quorumlock.Options{}, 1)
 		defer x.close(t)
 		test(t, s, l, x)

@@ -39,7 +39,8 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 				require.ErrorIs(t, (*protocol.Answer).Err(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
 			}
 			a := fast.Ask(protocol.Question{What: what, Prefix: quorumlock.FastPrefix})
-			require.NoError(t, (*protocol.Answer).Err(&a))
+			require.NoError(t, a.Refusal.Err())
+			require.Equal(t, what != protocol.AskSessions, a.Unknown, "a slot has sessions, but only a replica lists %s", what)
 		}
 		a := strict.Ask(protocol.Question{What: protocol.AskJobs, Prefix: "mine/"})
 		require.NoError(t, (*protocol.Answer).Err(&a))

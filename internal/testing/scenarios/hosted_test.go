@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -295,7 +295,7 @@ func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
 // A new cluster is ready a moment before its feature level rises. The first call waits for that.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		require.Less(t, nodes[1].Status().Level, server.ClientLevel)
+		require.Less(t, nodes[1].Status().Level, protocol.ClientLevel)
 		_, _, err := link.HostSessions(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
 		require.NoError(t, err)
 	})

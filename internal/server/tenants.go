@@ -1,0 +1,143 @@
+package server
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// MaxEnrolments is how many new clients a tenant may register per second, and EnrolmentBurst how many at once.
+	MaxEnrolments, EnrolmentBurst = 512, 4096
+	// defaultLimit is how many holds, waits and sessions the clients of a tenant may have through one replica, unless the tenant
+	// has a quota for all names that allows more.
+	defaultLimit = 1 << 22
+)
+
+// A Tenant is a set of clients and lock-service sessions that share their limits: see link.Caller. Env.Mu guards all fields.
+type Tenant struct {
+	Links   int // links of its clients
+	Relayed int // links of its clients to slots
+	Served  int // lock-service sessions that were served here
+	Opened  int // those of them that were opened here
+
+	Enrolments *rate.Limiter // limits new clients and lock-service sessions
+	Quotas     *quota.Set    // nil if there are none
+
+	name      string
+	clients   map[sessions.ID]struct{} // whose holds, waits and sessions count towards limit
+	limit     int
+	budget    int           // how many more they may request before they are counted again
+	nextCount time.Duration // the earliest time of that count, by the lease clock
+}
+
+// AddClientLocked counts a client towards the tenant's limit from now on.
+func (t *Tenant) AddClientLocked(id sessions.ID) { t.clients[id] = struct{}{} }
+
+// RemoveClientLocked undoes AddClientLocked.
+func (t *Tenant) RemoveClientLocked(id sessions.ID) { delete(t.clients, id) }
+
+// SetLimitLocked sets how many holds, waits and sessions the tenant's clients may have in total.
+func (t *Tenant) SetLimitLocked(limit int) { t.limit, t.budget, t.nextCount = limit, 0, 0 }
+
+func (t *Tenant) idle() bool { return t.Links+t.Relayed+t.Served+t.Opened == 0 }
+
+// A Registry has the tenants of one replica, or of one slot of the fast tier.
+type Registry struct {
+	*proc.Env
+	local        *local.State
+	limitDivisor int
+	tenants      map[string]*Tenant // guarded by Env.Mu
+}
+
+// NewRegistry returns an empty registry. limitDivisor is the number of slots that share a tenant's limit, or 1 on a replica.
+func NewRegistry(ls *local.State, limitDivisor int) *Registry {
+	return &Registry{Env: ls.Env, local: ls, limitDivisor: limitDivisor, tenants: make(map[string]*Tenant)}
+}
+
+// GetLocked returns the tenant of a caller, and creates it if necessary.
+func (r *Registry) GetLocked(c *link.Caller) *Tenant {
+	name := c.Guest()
+	if t := r.tenants[name]; t != nil {
+		return t
+	}
+	quotas, _ := c.Quotas.([]locktype.Quota)
+	t := &Tenant{
+		name: name, Enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), Quotas: quota.New(r.Now, quotas),
+		clients: make(map[sessions.ID]struct{}),
+	}
+	limit := defaultLimit / r.limitDivisor
+	for _, q := range quotas {
+		if q.Prefix == "" && !q.PerSession {
+			limit = max(limit, q.Holds)
+		}
+	}
+	t.SetLimitLocked(limit)
+	r.tenants[name] = t
+	return t
+}
+
+// AllLocked yields the tenants by name.
+func (r *Registry) AllLocked() iter.Seq2[string, *Tenant] { return maps.All(r.tenants) }
+
+// RemoveIfIdleLocked removes a tenant that has nothing left here. It waits until the tenant's rate limiter would be full
+// again, so that reconnecting gains nothing.
+func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
+	if !t.idle() {
+		return
+	}
+	r.Clock.AfterFunc(EnrolmentBurst/MaxEnrolments*time.Second, func() {
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
+		if t.idle() && r.tenants[t.name] == t {
+			delete(r.tenants, t.name)
+		}
+	})
+}
+
+// Spend returns an error if n more holds, waits or sessions would exceed the tenant's limit. The state is counted only when
+// the budget from the last count is used up, so an acquire costs almost nothing.
+func (r *Registry) Spend(t *Tenant, n int) error {
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	if now := r.Trust(); t.budget < n && now >= t.nextCount {
+		clients := slices.Collect(maps.Keys(t.clients))
+		r.Mu.Unlock()
+		used := r.count(clients)
+		r.Mu.Lock()
+		t.budget, t.nextCount = t.limit-used, now+time.Second
+	}
+	if t.budget < n {
+		return &locktype.QuotaError{Quota: locktype.Quota{Holds: t.limit}, Bound: locktype.QuotaHolds, Names: n}
+	}
+	t.budget -= n
+	return nil
+}
+
+// count returns the total of the holds, waits and sessions of some clients.
+func (r *Registry) count(clients []sessions.ID) (used int) {
+	for _, g := range r.local.Groups {
+		g.Machine.View(func(state lockfsm.View) {
+			for _, id := range clients {
+				if p := state.Registry().Process(id.Replica, id.Epoch); p != nil {
+					for s := range p.Sessions() {
+						holds, waits := state.Counts(s.ID)
+						used += 1 + holds + waits
+					}
+				}
+			}
+		})
+	}
+	return used
+}
