@@ -9,9 +9,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -80,7 +80,7 @@ func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
 		require.NoError(s.T, s.At(1).Release(s.Ctx, id, name, s.Grant(id, name, 0).Token))
 		require.Empty(s.T, s.Claims(name))
 		s.Heal()
-		require.ErrorIs(s.T, (<-zombie).Err, server.ErrDelayed)
+		require.ErrorIs(s.T, (<-zombie).Err, lockservice.ErrDelayed)
 		require.Empty(s.T, s.Claims(name))
 	})
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -66,7 +66,7 @@ func (s SlotProbe) DropSpareTokens() {
 
 // OpenHosted does what a call does that has found its hosted session unknown in the slot.
 func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.HostedQuestion) error {
-	return server.ProbeOpenHosted(ctx, s.o.service, q)
+	return lockservice.ProbeOpenHosted(ctx, s.o.service, q)
 }
 
 // ProbeSlotAt returns a slot of a replica, which must own it or try to.

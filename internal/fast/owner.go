@@ -17,12 +17,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -105,7 +105,7 @@ func (t *Owner) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 }
 
 // Forward implements lockservice.Forwarder. Even a call that needs no link opens one, which keeps the slot from being released as idle.
-func (t *Owner) Forward(ctx context.Context, slot int, call *server.SlotCall) error {
+func (t *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCall) error {
 	return t.ask(ctx, slot, func(c *client.SlotClient) error {
 		if o := t.owning(slot); o != nil {
 			if call.AskDirectly(ctx, o.service) {

@@ -11,11 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -36,7 +38,7 @@ type ownedSlot struct {
 	log     *memlog.Log
 	table   *local.State // nil until it is open
 	server  *server.SlotServer
-	service *server.SlotService
+	service *lockservice.SlotService
 
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
@@ -190,8 +192,8 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		NoQuorum: func() error { return errs.ErrNoQuorum }, Guard: o.supply.guard, Amend: o.amendOverdue,
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})
-	tenants := server.NewRegistry(ls, shard.Slots)
-	service := server.NewSlotService(ls, tenants, o.hold.Remaining)
+	tenants := tenant.NewRegistry(ls, shard.Slots)
+	service := lockservice.NewSlotService(ls, tenants, o.hold.Remaining)
 	srv := server.NewSlot(ls, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
 	if err := o.openLog(ctx, ls.Groups[0], table, id.Epoch); err != nil {

@@ -13,9 +13,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -26,7 +28,7 @@ import (
 type replicaRole struct {
 	local   *local.Replica
 	server  *server.ReplicaServer
-	service *server.ReplicaService
+	service *lockservice.ReplicaService
 	roster  *members.Roster
 	monitor *members.Monitor
 	fast    *fast.Owner
@@ -172,11 +174,11 @@ func newReplica(c Config, engine *replica.Config) *replicaRole {
 	r.monitor = members.NewMonitor(r.local, engine)
 	r.roster = members.NewRoster(r.local, r.monitor)
 	r.fast = fast.NewOwner(r.local, r.monitor)
-	tenants := server.NewRegistry(r.local.State, 1)
+	tenants := tenant.NewRegistry(r.local.State, 1)
 	r.server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast,
 	})
-	r.service = server.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
+	r.service = lockservice.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
 	return r
 }
 

@@ -110,5 +110,5 @@ type HostedAnswer struct {
 	Held  *locktype.HeldError  `json:",omitempty"`
 	Mode  *locktype.ModeError  `json:",omitempty"`
 	Quota *locktype.QuotaError `json:",omitempty"`
-	Late  bool                 `json:",omitempty"` // see server.ErrDelayed
+	Late  bool                 `json:",omitempty"` // see lockservice.ErrDelayed
 }

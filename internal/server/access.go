@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -102,7 +103,7 @@ func (s *served) count(g *serverGroup, batch uint64, x *wire.Command, counted ma
 	}
 	id := protocol.RequestID{Group: g.Index, Session: x.Session, Hold: x.Hold}
 	if counted[id] {
-		return ErrNumberReused
+		return tenant.ErrNumberReused
 	}
 	counted[id] = true
 	kept := make([]string, len(names))

@@ -1,6 +1,6 @@
-// Package server owns what a replica, or the owner of a slot of the fast tier, keeps for other processes: the
-// links of Go clients, hosted sessions, and the access rules and bounds of both.
+// Package server serves Go clients. A client connects to a replica, or to the owner of a slot of the fast tier, over a
+// stream of frames called a link.
 //
-// It proposes the entries of clients, and tells each of them its effects. The argument is in
-// docs/design/clients.md.
+// The server authorizes and proposes the client's log entries, sends it the effects that concern it, and answers its
+// queries. The argument is in docs/design/clients.md.
 package server

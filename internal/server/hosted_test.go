@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/server"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -49,8 +50,8 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
 		enrolments := server.ProbeGuests(probe.Parts(n).Server)["greedy"].Enrolments
-		enrolments.ReserveN(time.Now(), server.EnrolmentBurst)
-		enrolments.ReserveN(time.Now(), 2*server.MaxEnrolments)
+		enrolments.ReserveN(time.Now(), tenant.EnrolmentBurst)
+		enrolments.ReserveN(time.Now(), 2*tenant.MaxEnrolments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.Equal(t, 1, n.Stats().Hosted)

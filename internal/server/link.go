@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -58,7 +59,7 @@ type served struct {
 	idle     int             // how many of its batches had no effect since the last one that had
 	reprieve reprieve
 	streams  map[uint64]*answering // questions with many answers, by number
-	usage    Usage
+	usage    tenant.Usage
 
 	full error // why the last entry gets none of its locks, or nil; only the goroutine that handles entries uses it
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -48,7 +49,7 @@ type Slots interface {
 }
 
 // NewReplica returns the server of a replica, and makes it an observer of the state.
-func NewReplica(ls *local.State, tenants *Registry, cfg ReplicaConfig) *ReplicaServer {
+func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *ReplicaServer {
 	r := &ReplicaServer{cfg: cfg}
 	r.Server = newServer(ls, tenants, cfg.Reader, r)
 	for _, g := range r.groups {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -21,7 +22,7 @@ type Server struct {
 	role       role
 	local      *local.State
 	reader     protocol.Reader
-	tenants    *Registry
+	tenants    *tenant.Registry
 	groups     []*serverGroup
 	complaints rate.Sometimes // limits the warnings about clients
 	metered    link.Meter     // counts the bytes of links
@@ -57,7 +58,7 @@ type serverGroup struct {
 	blockers map[string]*locktype.HeldError // caches the holders of the locks that the current entry did not grant; guarded by Env.Mu
 }
 
-func newServer(ls *local.State, tenants *Registry, reader protocol.Reader, r role) *Server {
+func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, r role) *Server {
 	srv := &Server{
 		Env: ls.Env, role: r, local: ls, reader: reader, tenants: tenants, complaints: rate.Sometimes{First: 10, Interval: time.Second},
 	}

@@ -103,10 +103,3 @@ func TestLongBatchesLetShortOnesPass(t *testing.T) {
 	require.Empty(t, g.nextRelayed())
 	require.Equal(t, -1, g.senders)
 }
-
-// A refusal of a hosted session has the text of its cause, and nothing that others have said.
-func TestHostedRefusalIsItsCause(t *testing.T) {
-	err := &hostedRefusal{lockfsm.CauseHeld}
-	require.ErrorIs(t, err, errs.ErrHeld)
-	require.EqualError(t, err, errs.ErrHeld.Error())
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -181,7 +182,7 @@ func (srv *ReplicaServer) leaveSlot(s *served) {
 	defer srv.Mu.Unlock()
 	if g := s.usage.Tenant; g != nil {
 		s.usage.Clear()
-		s.usage = Usage{}
+		s.usage = tenant.Usage{}
 		srv.relayed--
 		g.Relayed--
 		srv.tenants.RemoveIfIdleLocked(g)

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -39,7 +40,7 @@ type SlotConfig struct {
 }
 
 // NewSlot returns the server of a slot, and makes it an observer of the slot's state.
-func NewSlot(ls *local.State, tenants *Registry, cfg SlotConfig) *SlotServer {
+func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *SlotServer {
 	sl := &SlotServer{cfg: cfg}
 	sl.Server = newServer(ls, tenants, ls, sl)
 	ls.Observe(sl)

@@ -46,9 +46,11 @@ var mayImport = map[string][]string{
 	"internal/cluster/members":   role("internal/cluster/local", "internal/cluster/health", "internal/protocol", "internal/engine/..."),
 	"internal/cluster/backup":    role("internal/cluster/local", "internal/session", "internal/engine/..."),
 	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/link"),
-	"internal/server":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
-	"internal/fast":              role("internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
-	"internal/node":              role("internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
+	"internal/server/tenant":     role("internal/session/quota", "internal/protocol", "internal/cluster/local", "internal/link"),
+	"internal/lockservice":       role("internal/server/tenant", "internal/session", "internal/protocol", "internal/cluster/local", "internal/link"),
+	"internal/server":            role("internal/server/tenant", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
+	"internal/fast":              role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
+	"internal/node":              role("internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
 	".":                          role("internal/node", "internal/cluster/backup", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
 	// Packages built on the public API.

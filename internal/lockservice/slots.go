@@ -1,4 +1,4 @@
-package server
+package lockservice
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -153,7 +154,7 @@ type SlotService struct {
 }
 
 // NewSlotService returns the lock service of a slot, and makes it an observer of the slot's state.
-func NewSlotService(ls *local.State, tenants *Registry, remaining func() time.Duration) *SlotService {
+func NewSlotService(ls *local.State, tenants *tenant.Registry, remaining func() time.Duration) *SlotService {
 	sl := &SlotService{remaining: remaining}
 	sl.service = newService(ls, tenants, sl)
 	return sl

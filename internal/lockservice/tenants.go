@@ -1,4 +1,4 @@
-package server
+package lockservice
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -14,7 +15,7 @@ import (
 
 // A hostedUse is what a replica counts of a hosted session that it has served, until the session ends. Env.Mu guards all of it.
 type hostedUse struct {
-	Usage
+	tenant.Usage
 	opened bool                         // here
 	over   bool                         // it has ended
 	calls  map[link.Claim][]*hostedCall // that are under way here, by the name that they want and their number, if any
@@ -55,7 +56,7 @@ func (h hosting) enter(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, MaxEnrolments)
+	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.MaxEnrolments)
 }
 
 // count admits the call to the bounds of its guest, unless it asks again for what the session has.

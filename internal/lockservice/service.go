@@ -1,4 +1,4 @@
-package server
+package lockservice
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
@@ -18,7 +19,7 @@ type service struct {
 	*proc.Env
 	tier       tier
 	local      *local.State
-	tenants    *Registry
+	tenants    *tenant.Registry
 	groups     []*serviceGroup
 	complaints rate.Sometimes // limits the warnings about callers
 
@@ -43,7 +44,7 @@ type serviceGroup struct {
 	srv *service
 }
 
-func newService(ls *local.State, tenants *Registry, t tier) *service {
+func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
 	srv := &service{Env: ls.Env, tier: t, local: ls, tenants: tenants, complaints: rate.Sometimes{First: 10, Interval: time.Second}}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})

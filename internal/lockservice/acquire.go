@@ -1,4 +1,4 @@
-package server
+package lockservice
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -79,9 +80,9 @@ type hostedCall struct {
 	session hostedSession
 	use     *hostedUse
 	request session.Request
-	number  uint64        // the caller's; 0 for none
-	news    chan struct{} // has a token when something was done to the session's claim
-	counted *Reservation  // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
+	number  uint64              // the caller's; 0 for none
+	news    chan struct{}       // has a token when something was done to the session's claim
+	counted *tenant.Reservation // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
 
 	relay      *proc.Broadcast // see hosting
 	relayAlive <-chan struct{} // closed at the relay's first entry after a renewal fell due; nil while none is due

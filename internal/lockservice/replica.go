@@ -1,4 +1,4 @@
-package server
+package lockservice
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -29,7 +30,7 @@ type ReplicaService struct {
 }
 
 // NewReplicaService returns the lock service of a replica, and makes it an observer of the state.
-func NewReplicaService(ls *local.State, tenants *Registry, reader protocol.Reader, slots Forwarder) *ReplicaService {
+func NewReplicaService(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder) *ReplicaService {
 	r := &ReplicaService{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
 	return r
