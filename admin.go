@@ -2,10 +2,17 @@ package quorumlock
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -16,9 +23,7 @@ import (
 // Each call takes effect for the whole cluster, and can be made on any replica. When ctx
 // ends first, a call returns at once with an error that matches ctx's error. Its change may
 // still take effect a moment later, and repeating the call is harmless.
-type Admin node.Admin
-
-func (a *Admin) impl() *node.Admin { return (*node.Admin)(a) }
+type Admin struct{ node *Node }
 
 // AddReplica adds a new replica to the cluster, and returns once it is a member. Start the
 // replica with Options.Join and an empty Dir, before or after the call. id must never have
@@ -34,7 +39,17 @@ func (a *Admin) impl() *node.Admin { return (*node.Admin)(a) }
 // removed; nothing was changed then. If ctx ends first they match ctx's error, and
 // ErrUnfinished or ErrNoQuorum: the change may still be made a moment later.
 func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error {
-	return a.impl().AddReplica(ctx, id, address)
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if err := members.Check(id, address); err != nil {
+		return err
+	}
+	r, err := a.node.impl().Replica()
+	if err != nil {
+		return err
+	}
+	return r.Roster.AddReplica(ctx, id, address)
 }
 
 // RemoveReplica removes a replica from the cluster permanently, dead or alive, and returns
@@ -51,7 +66,14 @@ func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error
 // If ctx ends first the error matches ctx's error, and ErrUnfinished or ErrNoQuorum: the
 // change may still be made a moment later.
 func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
-	return a.impl().RemoveReplica(ctx, id)
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	r, err := a.node.impl().Replica()
+	if err != nil {
+		return err
+	}
+	return r.Roster.RemoveReplica(ctx, id)
 }
 
 // ReplaceReplica replaces a dead replica by a new one. It removes the dead one, adds the
@@ -64,7 +86,20 @@ func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 // add the new one first and then remove the old one. Other errors are those of
 // RemoveReplica and AddReplica.
 func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
-	return a.impl().ReplaceReplica(ctx, r)
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if err := members.Check(r.ID, r.Address); err != nil {
+		return err
+	}
+	if r.ID == r.Dead {
+		return fmt.Errorf("%w: %d is the one to be replaced: the new one needs an id that was never used", ErrUsedReplica, r.ID)
+	}
+	own, err := a.node.impl().Replica()
+	if err != nil {
+		return err
+	}
+	return own.Roster.ReplaceReplica(ctx, r)
 }
 
 // TransferLeadership makes replica to the leader of the given groups, or of all groups if
@@ -81,7 +116,19 @@ func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
 // error too if ctx ended first (leadership may still move a moment later); ctx's error if
 // no majority answered before, see ErrNoQuorum; or ErrClosed.
 func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int) error {
-	return a.impl().TransferLeadership(ctx, to, groups...)
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	for _, i := range groups {
+		if all := len(a.node.impl().Manager().Groups()); i < 0 || i >= all {
+			return fmt.Errorf("%w: no group %d of %d", ErrGroups, i, all)
+		}
+	}
+	r, err := a.node.impl().Replica()
+	if err != nil {
+		return err
+	}
+	return r.Roster.TransferLeadership(ctx, to, groups)
 }
 
 // ForceRelease ends the hold of a name that has this token, without its holder's consent.
@@ -97,21 +144,21 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 // ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown
 // whether the hold ends: see ErrNoQuorum.
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
-	return a.impl().ForceRelease(ctx, name, token, audit)
+	return a.force(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, More: &wire.More{Token: token}})
 }
 
 // ForceClose ends a session without its owner's consent, and with it all its holds and
 // waits. It returns ErrNotHeld if there is no such session; other errors are those of
 // ForceRelease.
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.impl().ForceClose(ctx, id, audit)
+	return a.force(ctx, "", audit, wire.Command{Op: wire.Evict, More: &wire.More{Who: id}})
 }
 
 // RequestYield asks the holders of a name to give it up: they receive the request on
 // Hold.YieldRequests, and decide. It returns ErrNotHeld if nobody holds the name; other
 // errors are those of ForceRelease.
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
-	return a.impl().RequestYield(ctx, name, audit)
+	return a.force(ctx, name, audit, wire.Command{Op: wire.Ask, Name: name, More: &wire.More{}})
 }
 
 // Resize changes the number of permits of a counted lock that is in use. Added permits are
@@ -124,7 +171,13 @@ func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) erro
 // an error matching ctx's error if ctx ended first; or on a client ErrNoQuorum if its link ended
 // first. In the last two cases it is unknown whether the limit changes.
 func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
-	return a.impl().Resize(ctx, name, limit)
+	if err := check.Call(ctx, name); err != nil {
+		return err
+	}
+	if limit < 1 || limit > wire.MaxPermits {
+		return check.InvalidLimit(limit)
+	}
+	return a.manage(ctx, name, wire.Command{Op: wire.Resize, Name: name, More: &wire.More{Of: uint64(limit)}})
 }
 
 // Members returns the replicas of the cluster in the order of their ids. It is
@@ -132,12 +185,24 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 // what the replicas report about themselves, are as this replica knows them. Status.Groups
 // has the leaders. With AllowStale it shows those with a vote. Errors match ErrClosed, or ctx's error when ctx ended first: see
 // ErrNoQuorum.
-func (a *Admin) Members(ctx context.Context) ([]Member, error) { return a.impl().Members(ctx) }
+func (a *Admin) Members(ctx context.Context) ([]Member, error) {
+	return a.node.impl().Role().Members(ctx)
+}
 
 // CheckQuorum asks all Raft groups at once whether a majority answers. It returns one
 // result for each group, in the order of Status.Groups: nil, ErrClosed, or an error
 // matching ctx's error if ctx ended first, see ErrNoQuorum.
-func (a *Admin) CheckQuorum(ctx context.Context) []error { return a.impl().CheckQuorum(ctx) }
+func (a *Admin) CheckQuorum(ctx context.Context) []error {
+	groups := a.node.impl().Manager().Groups()
+	answers := make([]error, len(groups))
+	_ = proc.Parallel(groups, func(g *session.Group) error { // each has an error of its own
+		if answers[g.Index] = check.Context(ctx); answers[g.Index] == nil {
+			answers[g.Index] = g.Barrier(ctx)
+		}
+		return nil
+	})
+	return answers
+}
 
 // ForgetJob makes the cluster forget a job and its last tick. Any tick of it can then be
 // claimed again, old ones too. Use it for a job that nobody runs any more, and after a
@@ -148,7 +213,10 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error { return a.impl().Check
 // It returns ErrNotHeld for an unknown job, and on a client ErrNoQuorum if its link ended before
 // the answer: the job may be forgotten or not. Other errors are those of ClaimTick.
 func (a *Admin) ForgetJob(ctx context.Context, job string) error {
-	return a.impl().ForgetJob(ctx, job)
+	if err := check.Call(ctx, job); err != nil {
+		return err
+	}
+	return a.node.impl().Manager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.Forget, Name: job, More: &wire.More{}})
 }
 
 // Backup writes the state of the cluster to w while the cluster goes on: everything that
@@ -161,4 +229,53 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 // until Backup returns. When ctx ends, Backup returns after the next write to w with
 // ErrBackup and ctx's error; what w has then is recognised as an incomplete backup. Other
 // errors are those of w, of that file and of Describe.
-func (a *Admin) Backup(ctx context.Context, w io.Writer) error { return a.impl().Backup(ctx, w) }
+func (a *Admin) Backup(ctx context.Context, w io.Writer) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if w == nil {
+		return fmt.Errorf("%w: nil writer", ErrBackup)
+	}
+	r, err := a.node.impl().Replica()
+	if err != nil {
+		return ErrNotReplica // also on a client that is closed
+	}
+	return r.Backup(ctx, w)
+}
+
+// force checks and sends a command that overrides a holder.
+func (a *Admin) force(ctx context.Context, name string, audit Audit, c wire.Command) error {
+	if err := check.Context(ctx); err != nil {
+		return err
+	}
+	if c.Op != wire.Evict {
+		if err := check.Name(name); err != nil {
+			return err
+		}
+	}
+	if err := check.Audit(audit); err != nil {
+		return err
+	}
+	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.Ask { // the owner of a slot would end the link
+		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
+	}
+	c.More.By, c.More.Reason = audit.By, audit.Reason
+	if c.Op != wire.Evict {
+		return a.manage(ctx, name, c)
+	}
+	err := a.node.impl().Manager().Evict(ctx, c)
+	if errors.Is(err, ErrNotHeld) {
+		if inSlot := a.node.impl().Tier().Evict(ctx, c); !errors.Is(inSlot, ErrNotHeld) {
+			return inSlot
+		}
+	}
+	return err
+}
+
+// manage asks for something about a name, in the tier of that.
+func (a *Admin) manage(ctx context.Context, name string, c wire.Command) error {
+	if shard.IsFast(name) {
+		return a.node.impl().Tier().Manage(ctx, name, c)
+	}
+	return a.node.impl().Manager().GroupOf(name).Call(ctx, name, c)
+}

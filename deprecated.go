@@ -161,7 +161,7 @@ func (e alsoErrPermits) Unwrap() []error { return []error{e.error, ErrPermits} }
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	// Admin.Members leaves both unset, so that its results stay equal across an election.
 	members, err := n.Admin().Members(ctx)
-	leader := n.impl().FirstLeader()
+	leader := n.impl().Role().Leader()
 	for i := range members {
 		m := &members[i]
 		m.Leader, m.NoVote = m.ID == leader, m.NonVoting
@@ -256,5 +256,5 @@ func (h *Hold) Upgrade(ctx context.Context) error {
 // Deprecated: Use [Node.Do] or [Node.Acquire]. Code under a Locker has no fencing token, and
 // keeps running after the lock is lost.
 func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
-	return n.impl().Locker(name, lost)
+	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
 }

@@ -21,13 +21,20 @@ func init() {
 		return (*Node)(n), err
 	}
 	link.Serve = func(ctx context.Context, n any, c *link.Caller, s link.Stream) error {
-		return unwrap(n).Serve(ctx, c, s)
+		r, err := unwrap(n).Replica()
+		if err != nil {
+			return err
+		}
+		return r.Server.Serve(ctx, c, s)
 	}
-	link.Cluster = func(n any) string { return unwrap(n).ClusterName() }
+	link.Cluster = func(n any) string { return unwrap(n).Manager().Cluster }
 	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return unwrap(n).Hosting(caller) }
 	link.HostNumbered = func(n any, caller *link.Caller) link.NumberedHosting { return unwrap(n).Hosting(caller) }
 	link.WithQuorum = func(ctx context.Context, n any) (context.Context, context.CancelFunc) {
-		return unwrap(n).WithQuorum(ctx)
+		if r, err := unwrap(n).Replica(); err == nil {
+			return r.Monitor.WithQuorum(ctx)
+		}
+		return context.WithCancel(ctx)
 	}
 	link.CheckQuotas = func(quotas any) error {
 		return check.Collect(func(fault func(string, ...any)) { quota.Check(fault, quotas.([]Quota)) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -16,7 +17,7 @@ import (
 // name, Holders and Waiters are empty. Errors match ErrInvalid, ErrClosed, or ctx's error
 // if ctx ended first: see ErrNoQuorum.
 func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
-	return n.impl().Describe(ctx, name)
+	return n.impl().Reader().Describe(ctx, name)
 }
 
 // List yields the locks in use whose names begin with prefix, in the order of their names.
@@ -39,14 +40,14 @@ func (n *Node) Describe(ctx context.Context, name string) (LockInfo, error) {
 // An error ends the sequence, as its last pair, with a zero LockInfo. Errors are those of
 // Describe.
 func (n *Node) List(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
-	return n.impl().List(ctx, prefix)
+	return n.ListAfter(ctx, prefix, "")
 }
 
 // ListAfter is List for the names that sort after a name, which need not be in use. To read
 // a list in pages, stop after each page and pass its last name to the next call. Each call
 // is a list of its own, and skips the earlier names at no cost.
 func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[LockInfo, error] {
-	return n.impl().ListAfter(ctx, prefix, after)
+	return n.impl().Reader().ListAfter(ctx, prefix, after)
 }
 
 // Watch yields every change of the locks whose names begin with prefix, in the order of the
@@ -70,7 +71,13 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 // its last pair: ctx's error, which also matches ErrNoQuorum if the snapshot could not
 // begin, or ErrClosed.
 func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error] {
-	return n.impl().Watch(ctx, prefix)
+	return func(yield func(Event, error) bool) {
+		if err := check.Context(ctx); err != nil {
+			yield(Event{}, err)
+			return
+		}
+		n.impl().Reader().Watch(ctx, prefix, yield)
+	}
 }
 
 // Sessions returns the live sessions in the order of their ids. It is linearizable, and its
@@ -80,22 +87,24 @@ func (n *Node) Watch(ctx context.Context, prefix string) iter.Seq2[Event, error]
 // A process has a session of its own in each slot of the fast tier that it uses. Of these, Sessions shows those that hold or wait for
 // something, unless the owner of the slot does not answer within an election timeout: see Node.Slots.
 func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
-	return n.impl().Sessions(ctx)
+	return n.impl().Reader().Sessions(ctx)
 }
 
 // Clients returns the clients that the cluster knows, in the order of their numbers. It is linearizable but for what
 // concerns links, and its errors are those of Describe.
-func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) { return n.impl().Clients(ctx) }
+func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
+	return n.impl().Role().Clients(ctx)
+}
 
 // Jobs returns the jobs whose names begin with prefix, in the order of their names. It is
 // linearizable, and its errors are those of Describe.
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
-	return n.impl().Jobs(ctx, prefix)
+	return n.impl().Reader().Jobs(ctx, prefix)
 }
 
 // Slots returns the slots of the fast tier, in order. Who owns them is linearizable, and the errors are those of Describe. Each owner
 // has an election timeout to say what is in its slot.
-func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.impl().Slots(ctx) }
+func (n *Node) Slots(ctx context.Context) ([]SlotInfo, error) { return n.impl().Tier().Slots(ctx) }
 
 // AllowStale returns a context with which Describe, List, Watch, Sessions, Clients, Jobs and Admin.Members ask nobody on a
 // replica. They show what it has applied, which may be out of date, and nothing of the fast tier. It is for people who look

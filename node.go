@@ -2,10 +2,14 @@ package quorumlock
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // A Node is this process's replica of the cluster, and the way to its locks. It is safe for
@@ -37,7 +41,7 @@ func Open(opts Options) (*Node, error) {
 // error matching ctx's error if ctx ends first (see ErrNoQuorum), or the reason why this
 // node will never be ready: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat,
 // ErrBackup or ErrClosed.
-func (n *Node) Ready(ctx context.Context) error { return n.impl().Ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error { return n.impl().Role().Ready(ctx) }
 
 // Acquire takes the lock of a name, and waits in arrival order until it is free. The hold
 // belongs to the node's own session.
@@ -51,7 +55,7 @@ func (n *Node) Ready(ctx context.Context) error { return n.impl().Ready(ctx) }
 // returns the hold. Other errors match ErrInvalid, ErrMode, ErrPermits, ErrQueueFull,
 // ErrBusy, ErrQuota, ErrSessionExpired, ErrRevoked or ErrClosed.
 func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return asHold(n.impl().Acquire(ctx, name, opts...))
+	return n.acquire(ctx, []string{name}, true, opts)
 }
 
 // TryAcquire takes the lock of a name if it is free and nobody waits for it. Otherwise it
@@ -62,7 +66,7 @@ func (n *Node) Acquire(ctx context.Context, name string, opts ...AcquireOption) 
 // TryAcquire waits for its answer. If the process has died, TryAcquire waits until its lease
 // ends, for up to the TTL. Give ctx a deadline.
 func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Hold, error) {
-	return asHold(n.impl().TryAcquire(ctx, name, opts...))
+	return n.acquire(ctx, []string{name}, false, opts)
 }
 
 // Do runs fn while it holds the lock of a name, and releases the lock when fn returns or
@@ -75,7 +79,23 @@ func (n *Node) TryAcquire(ctx context.Context, name string, opts ...AcquireOptio
 // node has ended. With a nil fn, Do returns an error matching ErrInvalid and does not ask for
 // the lock. A release that could not be confirmed is not an error: it continues in the background.
 func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...AcquireOption) (err error) {
-	return n.impl().Do(ctx, name, fn, opts...)
+	if fn == nil {
+		return check.Nil("fn")
+	}
+	h, err := n.Acquire(ctx, name, opts...)
+	if err != nil {
+		return err
+	}
+	held, cancel := h.Context(ctx)
+	defer func() {
+		lost := h.Err()
+		cancel()
+		_ = h.Release(ctx)
+		if lost != nil {
+			err = holdctx.JoinLoss(ctx, err, lost)
+		}
+	}()
+	return fn(held, h.Token())
 }
 
 // AcquireAll takes the locks of several names at once, at most MaxNames, in any order. It
@@ -96,21 +116,30 @@ func (n *Node) Do(ctx context.Context, name string, fn func(ctx context.Context,
 // MinHold run from the grant in each group. A LockDelay applies to the lost names, not to
 // those released with them.
 func (n *Node) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return asHold(n.impl().AcquireAll(ctx, names, opts...))
+	return n.acquire(ctx, names, true, opts)
 }
 
 // TryAcquireAll takes the locks of several names if all of them are free, and otherwise
 // none. Names in different groups are taken group by group, and released if a later one is
 // not free. See AcquireAll and TryAcquire.
 func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*Hold, error) {
-	return asHold(n.impl().TryAcquireAll(ctx, names, opts...))
+	return n.acquire(ctx, names, false, opts)
+}
+
+// acquire checks the arguments of an acquire, and runs it for the node's default session.
+func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
+	r, err := n.impl().Manager().CheckRequest(ctx, names, opts)
+	if err != nil {
+		return nil, err
+	}
+	return asHold(n.impl().Route(ctx, nil, r, wait))
 }
 
 // OpenSession opens a session. When ctx ends first, it leaves no session behind, and
 // returns an error matching ctx's error: see ErrNoQuorum. Other errors match ErrOptions for
 // a TTL or owner outside their limits, ErrBusy or ErrClosed.
 func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
-	s, err := n.impl().OpenSession(ctx, opts...)
+	s, err := n.impl().Manager().OpenSession(ctx, opts...)
 	return (*Session)(s), err
 }
 
@@ -126,7 +155,8 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // or if another cluster has replaced its own. Other errors match ErrInvalid, ErrTooManyJobs,
 // ErrBusy and ErrClosed.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	return n.impl().ClaimTick(ctx, job, tick)
+	won, _, err := n.impl().Manager().ClaimTick(ctx, job, tick)
+	return won, err
 }
 
 // ClaimTime claims the run of a job that is planned for a time. planned is the time that the
@@ -139,7 +169,22 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 // is claimed, or if the last claimed time is. In the second case every claim would fail
 // until that time. Correct the clock, then call Admin.ForgetJob.
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
-	return n.impl().ClaimTime(ctx, job, planned)
+	if planned.IsZero() {
+		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
+	}
+	now := n.impl().Manager().Clock.Now()
+	if planned.Sub(now) > limits.MaxTickAhead {
+		return false, &TickError{Job: job, Planned: planned, Now: now}
+	}
+	won, last, err := n.impl().Manager().ClaimTick(ctx, job, planned.UnixMilli())
+	if err != nil || won {
+		return won, err
+	}
+	now = n.impl().Manager().Clock.Now() // others may have claimed later runs while this claim waited
+	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
+		return false, &TickError{Job: job, Planned: planned, Now: now, Last: last}
+	}
+	return false, nil
 }
 
 // Status returns what this replica knows. It asks no other replica and does not block, so
@@ -152,7 +197,7 @@ func (n *Node) Status() Status { return n.impl().Status() }
 func (n *Node) Stats() Stats { return n.impl().Stats() }
 
 // Admin returns the handle for administering the cluster, for operators and their tools.
-func (n *Node) Admin() *Admin { return (*Admin)(n.impl().Admin()) }
+func (n *Node) Admin() *Admin { return &Admin{n} }
 
 // Resumed returns the holds that a client with an identity (see remote.Options) has taken over from its former process. They
 // belong to the same sessions and have new tokens, so that stores refuse what the former process still writes. It
@@ -160,8 +205,10 @@ func (n *Node) Admin() *Admin { return (*Admin)(n.impl().Admin()) }
 // of which nobody knows how much is left: they are released.
 func (n *Node) Resumed() []*Hold {
 	var holds []*Hold
-	for _, h := range n.impl().Resumed() {
-		holds = append(holds, (*Hold)(h))
+	if c, ok := n.impl().Client(); ok {
+		for _, h := range c.Holder.Resumed() {
+			holds = append(holds, (*Hold)(h))
+		}
 	}
 	return holds
 }
@@ -173,7 +220,18 @@ func (n *Node) Resumed() []*Hold {
 //
 // If ctx ends first, the error matches ctx's error. The next process then has to wait until this one cannot
 // rely on the locks any more, as after a crash. The node is closed in any case.
-func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
+func (n *Node) Detach(ctx context.Context) error {
+	if ctx == nil {
+		return check.Nil("ctx")
+	}
+	return holdctx.Outlast(ctx, ErrClosed, func(ctx context.Context) error {
+		c, ok := n.impl().Client()
+		if !ok || !c.Resumable() {
+			return fmt.Errorf("%w: Detach is for clients with an identity", ErrOptions)
+		}
+		return c.Detach(ctx)
+	})
+}
 
 // Shutdown ends the node cleanly. It closes every session, so that the next waiters get
 // their locks at once, hands over its slots of the fast tier and its leadership, tells the
@@ -198,7 +256,12 @@ func (n *Node) Detach(ctx context.Context) error { return n.impl().Detach(ctx) }
 // lost, its calls return ErrClosed and its port is closed, but its directory stays locked.
 // Call Close to wait for the end. After ctx has ended, Shutdown waits for a stop that is
 // not known to hang for at most a second.
-func (n *Node) Shutdown(ctx context.Context) error { return n.impl().Shutdown(ctx) }
+func (n *Node) Shutdown(ctx context.Context) error {
+	if ctx == nil {
+		return check.Nil("ctx")
+	}
+	return holdctx.Outlast(ctx, ErrClosed, n.impl().Role().Shutdown)
+}
 
 // Close stops the node at once. Its holds are lost, its calls return ErrClosed, and no
 // goroutine of it is left when Close returns. The cluster is not told: the locks are free
@@ -206,4 +269,4 @@ func (n *Node) Shutdown(ctx context.Context) error { return n.impl().Shutdown(ct
 // idempotent, and every call waits for the end. The node's callbacks may call it. It does
 // not wait for them, except for the Logger's handler, for at most a second. It does wait
 // for a write to the disk, however long that hangs.
-func (n *Node) Close() error { return n.impl().Close() }
+func (n *Node) Close() error { return n.impl().Manager().Close() }

@@ -21,11 +21,10 @@ func (t *Tier) Leave(ctx context.Context) error {
 
 // Leave is Tier.Leave, and also hands this replica's slots over.
 func (t *Owner) Leave(ctx context.Context) error {
+	t.refuseClients() // from here on, own takes no further slot
 	t.mu.Lock()
-	t.beginLeave()
 	owned := t.owned
 	t.mu.Unlock()
-	t.refuseClients()
 	return inEachSlot(func(slot int) error {
 		err := t.release(ctx, slot)
 		if o := owned[slot]; o != nil {
@@ -53,7 +52,7 @@ func inEachSlot(do func(slot int) error) error {
 func (t *Tier) refuseClients() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leaving = true
+	t.beginLeave()
 }
 
 // release closes this process's client of a slot.

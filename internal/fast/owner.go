@@ -42,16 +42,13 @@ type Owner struct {
 	trunks  trunks
 	likely  atomic.Pointer[likelyOwners]
 
-	mu         sync.Mutex // taken before Env.Mu
-	owned      [shard.Slots]*ownedSlot
-	staying    context.Context // ends, under mu, when this replica begins to shut down
-	beginLeave context.CancelFunc
+	mu    sync.Mutex // taken before Env.Mu
+	owned [shard.Slots]*ownedSlot
 }
 
 // NewOwner returns the tier of a replica.
 func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
 	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
-	t.staying, t.beginLeave = context.WithCancel(ls.Ctx)
 	t.Tier = NewTier(ls.Holder, ls, t.Dial)
 	t.binding = func() (sessions.ID, bool) { return t.self, t.binds.Load() }
 	return t

@@ -22,7 +22,7 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 		return info, err
 	}
 	if !shard.IsFast(name) {
-		return t.strict.Describe(ctx, name)
+		return t.Reader.Describe(ctx, name)
 	}
 	err = t.ask(ctx, shard.SlotOf(name), func(c *client.SlotClient) error {
 		info, err = c.Describe(ctx, name)
@@ -31,28 +31,18 @@ func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInf
 	return info, err
 }
 
-// Sessions implements protocol.Reader. The replica behind a client's link adds those of the tier.
-func (t *Tier) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	return t.strict.Sessions(ctx)
-}
-
-// Jobs implements protocol.Reader. Jobs are strict.
-func (t *Tier) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return t.strict.Jobs(ctx, prefix)
-}
-
 // ListAfter implements protocol.Reader.
 func (t *Tier) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	if !protocol.IsStale(ctx) && (shard.IsFast(prefix) || strings.HasPrefix(shard.FastPrefix, prefix)) {
 		return t.list(ctx, prefix, after)
 	}
-	return t.strict.ListAfter(ctx, prefix, after)
+	return t.Reader.ListAfter(ctx, prefix, after)
 }
 
 // Watch implements protocol.Reader.
 func (t *Tier) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	if !shard.IsFast(prefix) {
-		t.strict.Watch(ctx, prefix, yield)
+		t.Reader.Watch(ctx, prefix, yield)
 		return
 	}
 	for t.watch(ctx, prefix, yield) {
@@ -64,7 +54,7 @@ func (t *Tier) list(ctx context.Context, prefix, after string) iter.Seq2[locktyp
 	return func(yield func(locktype.LockInfo, error) bool) {
 		var sources []iter.Seq2[locktype.LockInfo, error]
 		if !shard.IsFast(prefix) {
-			sources = append(sources, t.strict.ListAfter(ctx, prefix, after))
+			sources = append(sources, t.Reader.ListAfter(ctx, prefix, after))
 		}
 		slots, err := t.slotOwners(ctx)
 		for _, s := range slots {
@@ -243,7 +233,7 @@ func (t *Tier) slotOwners(ctx context.Context) ([]locktype.SlotInfo, error) {
 	for slot := range all {
 		all[slot].Slot = slot
 	}
-	for l, err := range t.strict.ListAfter(ctx, shard.SlotPrefix, "") {
+	for l, err := range t.Reader.ListAfter(ctx, shard.SlotPrefix, "") {
 		if err != nil {
 			return nil, err
 		}

@@ -28,8 +28,9 @@ const FastLevel = 8
 
 // A Tier is a process's way into the fast tier: it has a client for each slot that is in use. It wraps the reader of the strict tier.
 type Tier struct {
+	protocol.Reader // of the strict tier; Tier overrides the reads that may concern fast names
+
 	holder  *session.Holder // in the strict tier
-	strict  protocol.Reader
 	dialer  func(protocol.SlotHello) link.Dial
 	binding func() (sessions.ID, bool)                     // see session.SlotConfig.Host
 	using   [shard.Slots]atomic.Pointer[client.SlotClient] // its clients of slots; nil while it uses none
@@ -37,12 +38,16 @@ type Tier struct {
 
 	mu      sync.Mutex // taken before Env.Mu
 	opening [shard.Slots]*slotOpening
-	leaving bool // this node shuts down
+
+	staying    context.Context // ends, under mu, when the node starts to shut down
+	beginLeave context.CancelFunc
 }
 
 // NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
 func NewTier(hr *session.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	return &Tier{holder: hr, strict: strict, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+	t := &Tier{Reader: strict, holder: hr, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+	t.staying, t.beginLeave = context.WithCancel(hr.Ctx)
+	return t
 }
 
 // clients yields the clients of the slots that are in use.
@@ -174,7 +179,7 @@ func (t *Tier) open(slot int) *slotOpening {
 		close(o.done)
 		return o
 	}
-	if t.leaving { // nobody would free what a new client holds
+	if t.staying.Err() != nil { // nobody would free what a new client holds
 		return &slotOpening{done: proc.Closed, err: errs.ErrClosed}
 	}
 	t.opening[slot] = o
@@ -193,7 +198,7 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 		t.counts.begins(c, hr)
 	}
 	t.mu.Lock()
-	if err == nil && !t.leaving { // else Leave has missed it, and nobody is to use it
+	if err == nil && t.staying.Err() == nil { // else Leave has missed it, and nobody is to use it
 		t.using[slot].Store(c)
 	}
 	t.opening[slot] = nil

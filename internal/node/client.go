@@ -1,10 +1,8 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -12,13 +10,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A clientRole is the composition of a process without a replica: a link and its holder, and the fast tier.
-type clientRole struct {
-	up   *client.Client
+// A Client is a node without a replica: a link to the cluster, and clients of the slots of the fast tier.
+type Client struct {
+	*client.Client
 	fast *fast.Tier
 }
 
@@ -29,56 +26,35 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 		return nil, err
 	}
 	tier := fast.NewTier(up.Holder.Holder, up, up.SlotDialer)
-	n := newNode(up.Holder.Holder, tier, tier, c.Tracer, &clientRole{up: up, fast: tier})
+	n := newNode(up.Holder.Holder, tier, tier, c.Tracer, &Client{up, tier})
 	if err := up.Start(ctx, tier.LoseAll); err != nil {
 		return nil, err
 	}
 	return n, nil
 }
 
-func (r *clientRole) clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	return r.up.Clients(ctx)
+// Ready implements Role.
+func (c *Client) Ready(ctx context.Context) error { return c.Holder.Ready(ctx) }
+
+// Shutdown implements Role.
+func (c *Client) Shutdown(ctx context.Context) error { return c.Client.Shutdown(ctx, c.fast.Leave) }
+
+// Detach releases the fast locks of a resumable client, and leaves the strict ones for its next incarnation.
+func (c *Client) Detach(ctx context.Context) error {
+	return errors.Join(c.fast.Leave(ctx), c.Client.Detach(ctx))
 }
 
-func (r *clientRole) members(ctx context.Context) ([]locktype.Member, error) {
-	return r.up.Members(ctx)
-}
-
-func (r *clientRole) leader() uint64 {
-	leader, _ := r.up.Leader(0)
+// Leader implements Role.
+func (c *Client) Leader() uint64 {
+	leader, _ := c.Client.Leader(0)
 	return leader
 }
 
-func (r *clientRole) resumed() []*session.Hold { return r.up.Holder.Resumed() }
+func (c *Client) addStatus(s *locktype.Status) { c.AddStatus(s) }
 
-func (r *clientRole) addStatus(s *locktype.Status) { r.up.AddStatus(s) }
-
-func (r *clientRole) addStats(s *locktype.Stats) {
-	r.up.AddStats(s)
-	r.fast.AddStats(s)
-}
-
-func (r *clientRole) serve(context.Context, *link.Caller, link.Stream) error {
-	return cmp.Or(r.up.Holder.Err(), errs.ErrNotReplica)
-}
-
-func (r *clientRole) hosting(*link.Caller) link.NumberedHosting { return noHosting{} }
-
-func (r *clientRole) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithCancel(ctx)
-}
-
-func (r *clientRole) shutdown(ctx context.Context) error {
-	return r.up.Shutdown(ctx, r.fast.Leave)
-}
-
-var errNotResumable = fmt.Errorf("%w: Detach is for clients with an identity", errs.ErrOptions)
-
-func (r *clientRole) detach(ctx context.Context) error {
-	if !r.up.Resumable() {
-		return errNotResumable
-	}
-	return errors.Join(r.fast.Leave(ctx), r.up.Detach(ctx))
+func (c *Client) addStats(s *locktype.Stats) {
+	c.AddStats(s)
+	c.fast.AddStats(s)
 }
 
 // noHosting refuses every call of a hosted session: only a replica can serve them.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,9 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/fast"
-	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -18,58 +17,65 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Node is a replica or a client, as quorumlock.Node shows it: one role, and what both roles share.
+// A Node is the parts that quorumlock.Node is made of. That type has the same fields, so they are unexported, and its methods
+// reach them through the accessors below.
 type Node struct {
 	holder *session.Holder
 	tier   *fast.Tier
-	reader protocol.Reader // of both tiers
-	tracer Tracer          // may be nil
-	role   role
+	reader protocol.Reader
+	tracer Tracer // may be nil
+	role   Role
 }
 
-func newNode(hr *session.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r role) *Node {
+// A Role is what both a Replica and a Client can do, each in its own way.
+type Role interface {
+	// Ready waits until the node can grant locks.
+	Ready(ctx context.Context) error
+	// Shutdown releases the node's locks and closes it.
+	Shutdown(ctx context.Context) error
+	// Clients and Members list the cluster's clients and replicas.
+	Clients(ctx context.Context) ([]locktype.ClientInfo, error)
+	Members(ctx context.Context) ([]locktype.Member, error)
+	// Leader returns the leader of the first group, as far as this process knows.
+	Leader() uint64
+
+	addStatus(s *locktype.Status)
+	addStats(s *locktype.Stats)
+}
+
+func newNode(hr *session.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
 	n := &Node{holder: hr, tier: tier, reader: rd, tracer: tracer, role: r}
 	hr.SetRouter(n)
 	return n
 }
 
-// Ready implements quorumlock.Node.Ready.
-func (n *Node) Ready(ctx context.Context) error {
-	err := n.holder.Ready(ctx)
-	if r, ok := n.role.(*replicaRole); ok && err == nil {
-		return r.roster.AwaitVote(ctx)
+// Manager returns the session manager of the strict tier.
+func (n *Node) Manager() *session.Holder { return n.holder }
+
+// Tier returns the node's access to the fast tier.
+func (n *Node) Tier() *fast.Tier { return n.tier }
+
+// Reader returns the reader of both tiers.
+func (n *Node) Reader() protocol.Reader { return n.reader }
+
+// Role returns the node's Replica or Client.
+func (n *Node) Role() Role { return n.role }
+
+// Replica returns the node's Replica. For a client it returns ErrNotReplica, or the reason why the client has failed.
+func (n *Node) Replica() (*Replica, error) {
+	if r, ok := n.role.(*Replica); ok {
+		return r, nil
 	}
-	return err
+	return nil, cmp.Or(n.holder.Err(), errs.ErrNotReplica)
 }
 
-// Shutdown implements quorumlock.Node.Shutdown.
-func (n *Node) Shutdown(ctx context.Context) error {
-	if ctx == nil {
-		return check.Nil("ctx")
-	}
-	return holdctx.Outlast(ctx, errs.ErrClosed, n.role.shutdown)
+// Client returns the node's Client, or false for a replica.
+func (n *Node) Client() (*Client, bool) {
+	c, ok := n.role.(*Client)
+	return c, ok
 }
 
-// Close implements quorumlock.Node.Close.
-func (n *Node) Close() error { return n.holder.Close() }
-
-// Detach implements quorumlock.Node.Detach.
-func (n *Node) Detach(ctx context.Context) error {
-	if ctx == nil {
-		return check.Nil("ctx")
-	}
-	return holdctx.Outlast(ctx, errs.ErrClosed, n.role.detach)
-}
-
-// Resumed implements quorumlock.Node.Resumed.
-func (n *Node) Resumed() []*session.Hold { return n.role.resumed() }
-
-// OpenSession implements quorumlock.Node.OpenSession.
-func (n *Node) OpenSession(ctx context.Context, opts ...session.SessionOption) (*session.Session, error) {
-	return n.holder.OpenSession(ctx, opts...)
-}
-
-// Status implements quorumlock.Node.Status.
+// Status collects the status of all parts.
 func (n *Node) Status() locktype.Status {
 	var s locktype.Status
 	n.role.addStatus(&s)
@@ -101,50 +107,19 @@ func fillDeprecated(s *locktype.Status) {
 	}
 }
 
-// Stats implements quorumlock.Node.Stats.
+// Stats collects the counters of all parts.
 func (n *Node) Stats() locktype.Stats {
 	s := n.holder.Stats()
 	n.role.addStats(&s)
 	return s
 }
 
-// ClusterName returns Options.Cluster.
-func (n *Node) ClusterName() string { return n.holder.Cluster }
-
-// FirstLeader returns who leads the first group, as far as this process knows.
-func (n *Node) FirstLeader() uint64 { return n.role.leader() }
-
-// Serve serves a client until its link or this node ends.
-func (n *Node) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
-	return n.role.serve(ctx, caller, s)
-}
-
-// Hosting returns the hosted sessions of a caller.
-func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting { return n.role.hosting(caller) }
-
-// WithQuorum implements link.WithQuorum.
-func (n *Node) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
-	return n.role.withQuorum(ctx)
-}
-
-// A role is what a replica and a client do differently.
-type role interface {
-	clients(ctx context.Context) ([]locktype.ClientInfo, error)
-	members(ctx context.Context) ([]locktype.Member, error)
-	// leader returns who leads the first group, as far as this process knows.
-	leader() uint64
-	addStatus(s *locktype.Status)
-	addStats(s *locktype.Stats)
-
-	// serve serves a client until its link or the node ends.
-	serve(ctx context.Context, caller *link.Caller, s link.Stream) error
-	hosting(caller *link.Caller) link.NumberedHosting
-	// withQuorum implements link.WithQuorum.
-	withQuorum(ctx context.Context) (context.Context, context.CancelFunc)
-
-	shutdown(ctx context.Context) error
-	detach(ctx context.Context) error
-	resumed() []*session.Hold
+// Hosting returns the lock service for one caller.
+func (n *Node) Hosting(caller *link.Caller) link.NumberedHosting {
+	if r, err := n.Replica(); err == nil {
+		return r.Service.Hosting(caller)
+	}
+	return noHosting{}
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.

@@ -26,8 +26,8 @@ type Parts struct {
 // Parts returns the roles that the node is composed of.
 func (n *Node) Parts() Parts {
 	p := Parts{Holder: n.holder, Tier: n.tier}
-	if r, ok := n.role.(*replicaRole); ok {
-		p.Local, p.Server, p.Owner, p.Roster, p.Dir, p.Certificates = r.local, r.server, r.fast, r.roster, r.dir, r.certificates
+	if r, ok := n.role.(*Replica); ok {
+		p.Local, p.Server, p.Owner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
 	}
 	return p
 }

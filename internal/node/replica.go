@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
@@ -12,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/fast"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -24,13 +24,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A replicaRole is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
-type replicaRole struct {
+// A Replica is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
+type Replica struct {
 	local   *local.Replica
-	server  *server.ReplicaServer
-	service *lockservice.ReplicaService
-	roster  *members.Roster
-	monitor *members.Monitor
+	Server  *server.ReplicaServer
+	Service *lockservice.ReplicaService
+	Roster  *members.Roster
+	Monitor *members.Monitor
 	fast    *fast.Owner
 
 	dir          string
@@ -67,7 +67,7 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 	return n, nil
 }
 
-func (r *replicaRole) openNow(engine replica.Config) error {
+func (r *Replica) openNow(engine replica.Config) error {
 	host, id, err := r.openEngine(engine)
 	if err != nil {
 		return err
@@ -82,14 +82,14 @@ func (r *replicaRole) openNow(engine replica.Config) error {
 }
 
 // openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
-func (r *replicaRole) openOnceNamed(engine replica.Config) error {
+func (r *Replica) openOnceNamed(engine replica.Config) error {
 	newcomer, err := replica.NewNewcomer(engine)
 	if err != nil {
 		return err
 	}
 	ls := r.local
 	join := func() error {
-		engine, err := newcomer.Run(ls.Ctx, r.monitor.SetWait)
+		engine, err := newcomer.Run(ls.Ctx, r.Monitor.SetWait)
 		if err = errors.Join(err, newcomer.Close()); err != nil {
 			return err
 		}
@@ -113,23 +113,23 @@ func (r *replicaRole) openOnceNamed(engine replica.Config) error {
 	return nil
 }
 
-func (r *replicaRole) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
+func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
 	return r.open(engine, r.local.Machines(), raft.Events{
-		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.roster.OnMembers, Departed: r.roster.OnDeparted,
-		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.roster.Admit, NoMajority: r.monitor.OnNoMajority,
+		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.Roster.OnMembers, Departed: r.Roster.OnDeparted,
+		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.Roster.Admit, NoMajority: r.Monitor.OnNoMajority,
 		Ready: r.local.Holder.IsReady,
 	})
 }
 
 // start starts the roles on an engine that runs.
-func (r *replicaRole) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
+func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
 	ls := r.local
 	r.fast.Identify(ls.Holder.ID())
 	startup.FirstToken = id.Backup == "" // what is restored from a backup brings its own tokens
 	ls.Start(startup)
-	r.roster.Start(id, engine)
-	r.monitor.Start(r.server.BroadcastOutage, r.server.SetSlow)
-	ls.Goroutines.Go(r.server.IdentityLoop)
+	r.Roster.Start(id, engine)
+	r.Monitor.Start(r.Server.BroadcastOutage, r.Server.SetSlow)
+	ls.Goroutines.Go(r.Server.IdentityLoop)
 	ls.Goroutines.Go(r.warnIfAlone)
 	if id.Backup != "" && r.restore != nil {
 		ls.Goroutines.Go(func() { r.restore.Run(ls, id.Backup, startup.Grace) })
@@ -141,7 +141,7 @@ func (r *replicaRole) start(engine *replica.Config, id raft.Identity, startup lo
 
 // warnIfAlone warns of a cluster of one, since several of them look healthy and exclude nobody. It waits until the replica is
 // ready: only the log says whether the cluster has grown or shrunk since its bootstrap.
-func (r *replicaRole) warnIfAlone() {
+func (r *Replica) warnIfAlone() {
 	ls := r.local
 	if ls.Holder.Ready(ls.Ctx) != nil {
 		return
@@ -155,64 +155,78 @@ func (r *replicaRole) warnIfAlone() {
 
 const certificateRisk = "the TLS certificate names a replica id, which a lost disk would end: to heal, it must name the host of Address instead"
 
-func (r *replicaRole) cannotHeal() bool {
+func (r *Replica) cannotHeal() bool {
 	return r.heals && r.certificates != nil && r.certificates.NamesReplica()
 }
 
 // newReplica wires the roles together. Nothing runs yet.
-func newReplica(c Config, engine *replica.Config) *replicaRole {
+func newReplica(c Config, engine *replica.Config) *Replica {
 	e := proc.New(c.Process)
-	r := &replicaRole{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0, grace: c.Grace}
+	r := &Replica{dir: engine.Dir, certificates: engine.Certificates, heals: len(engine.Peers) > 0, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
 		Groups: engine.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
 	}, local.Hooks{
-		NoQuorum: func() error { return r.monitor.NoQuorum() },
+		NoQuorum: func() error { return r.Monitor.NoQuorum() },
 		OnLevel:  func(level byte) { r.fast.NoteLevelLocked(level) },
-		OnLead:   func(group int) { r.roster.PairStorages(group) },
+		OnLead:   func(group int) { r.Roster.PairStorages(group) },
 	})
-	r.monitor = members.NewMonitor(r.local, engine)
-	r.roster = members.NewRoster(r.local, r.monitor)
-	r.fast = fast.NewOwner(r.local, r.monitor)
+	r.Monitor = members.NewMonitor(r.local, engine)
+	r.Roster = members.NewRoster(r.local, r.Monitor)
+	r.fast = fast.NewOwner(r.local, r.Monitor)
 	tenants := tenant.NewRegistry(r.local.State, 1)
-	r.server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
-		Reader: r.fast, Members: r.roster.List, Quorum: r.monitor.QuorumContext, Slots: r.fast,
+	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
+		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
 	})
-	r.service = lockservice.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
+	r.Service = lockservice.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
 	return r
 }
 
-func (r *replicaRole) onLeader(group int, leader, term uint64) {
-	r.roster.OnLeader()
+func (r *Replica) onLeader(group int, leader, term uint64) {
+	r.Roster.OnLeader()
 	switch changed := r.local.Groups[group].OnLeader(leader, term); {
 	case changed && leader == 0:
-		r.monitor.OnLeaderless()
+		r.Monitor.OnLeaderless()
 	case changed && group == 0:
 		r.local.Log.Info("leader", "replica", leader, "term", term)
 	}
 }
 
-func (r *replicaRole) onSynced(took time.Duration) {
+func (r *Replica) onSynced(took time.Duration) {
 	r.local.Holder.CountSync(took)
-	r.monitor.Delays.Synced(took)
+	r.Monitor.Delays.Synced(took)
 }
 
-func (r *replicaRole) clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	return r.server.Clients(ctx)
+// Ready implements Role. A replica with a list of peers also waits for its vote.
+func (r *Replica) Ready(ctx context.Context) error {
+	if err := r.local.Holder.Ready(ctx); err != nil {
+		return err
+	}
+	return r.Roster.AwaitVote(ctx)
 }
 
-func (r *replicaRole) members(ctx context.Context) ([]locktype.Member, error) {
-	return r.roster.List(ctx)
+// Backup writes a backup of the cluster to w.
+func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
+	return backup.Write(ctx, r.local, r.dir, w)
 }
 
-func (r *replicaRole) leader() uint64 {
+// Clients implements Role.
+func (r *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+	return r.Server.Clients(ctx)
+}
+
+// Members implements Role.
+func (r *Replica) Members(ctx context.Context) ([]locktype.Member, error) { return r.Roster.List(ctx) }
+
+// Leader implements Role.
+func (r *Replica) Leader() uint64 {
 	leader, _ := r.local.Engine(0).Leader()
 	return leader
 }
 
-func (r *replicaRole) addStatus(s *locktype.Status) {
-	r.monitor.AddStatus(s)
-	r.roster.AddStatus(s)
+func (r *Replica) addStatus(s *locktype.Status) {
+	r.Monitor.AddStatus(s)
+	r.Roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.Identity().ID)
 	if r.certificates != nil {
@@ -223,25 +237,9 @@ func (r *replicaRole) addStatus(s *locktype.Status) {
 	}
 }
 
-func (r *replicaRole) addStats(s *locktype.Stats) {
-	r.server.AddStats(s)
-	r.service.AddStats(s)
+func (r *Replica) addStats(s *locktype.Stats) {
+	r.Server.AddStats(s)
+	r.Service.AddStats(s)
 	r.fast.AddStats(s)
-	r.roster.AddStats(s)
+	r.Roster.AddStats(s)
 }
-
-func (r *replicaRole) serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
-	return r.server.Serve(ctx, caller, s)
-}
-
-func (r *replicaRole) hosting(caller *link.Caller) link.NumberedHosting {
-	return r.service.Hosting(caller)
-}
-
-func (r *replicaRole) withQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
-	return r.monitor.WithQuorum(ctx)
-}
-
-func (r *replicaRole) resumed() []*session.Hold { return nil }
-
-func (r *replicaRole) detach(context.Context) error { return errNotResumable }

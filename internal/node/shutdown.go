@@ -20,8 +20,8 @@ const (
 	stopPoll     = 10 * time.Millisecond
 )
 
-// shutdown runs in the background, since any of its steps may wait for the disk.
-func (r *replicaRole) shutdown(ctx context.Context) error {
+// Shutdown runs in the background, since any of its steps may wait for the disk.
+func (r *Replica) Shutdown(ctx context.Context) error {
 	ls := r.local
 	left, stopped := make(chan error, 1), make(chan error, 1)
 	go func() {
@@ -63,20 +63,20 @@ func receive(c <-chan error) error {
 }
 
 // leave gives up, in this order, the locks, the slots and the leadership: each step needs what the later ones give up.
-func (r *replicaRole) leave(ctx context.Context) error {
+func (r *Replica) leave(ctx context.Context) error {
 	ls := r.local
-	quorumLost, err := ls.Holder.CloseSessions(ctx, r.roster.AwaitQuorumGone, r.fast.Leave)
+	quorumLost, err := ls.Holder.CloseSessions(ctx, r.Roster.AwaitQuorumGone, r.fast.Leave)
 	if quorumLost {
 		ls.Holder.WarnQuorumLost()
 	}
-	r.roster.DeclineLeadership(ctx)
+	r.Roster.DeclineLeadership(ctx)
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next
 		defer close(said)
 		ls.Host().Goodbye()
 	}()
 	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
-		r.roster.TransferAll(ctx)
+		r.Roster.TransferAll(ctx)
 	}
 	select {
 	case <-said:
@@ -93,7 +93,7 @@ func (r *replicaRole) leave(ctx context.Context) error {
 
 // abandon ends at once what callers and peers can see of a replica that is still stopping. The engine keeps the directory locked
 // until it has stopped, and Close waits for that.
-func (r *replicaRole) abandon(ctx context.Context) error {
+func (r *Replica) abandon(ctx context.Context) error {
 	ls := r.local
 	pending := ls.Host().PendingWrite()
 	ls.Holder.Fail(errs.ErrClosed)

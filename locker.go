@@ -1,28 +1,22 @@
-package node
+package quorumlock
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/session"
 )
 
-// Locker implements quorumlock.Node.Locker.
-func (n *Node) Locker(name string, lost func(err error)) sync.Locker {
-	return &syncLocker{n: n, name: name, lost: lost, turn: make(chan struct{}, 1)}
-}
-
+// A syncLocker is the result of Node.Locker.
 type syncLocker struct {
 	n    *Node
 	name string
 	lost func(error)
 	turn chan struct{} // admits one goroutine at a time, since Unlock cannot say whose hold it means
-	hold atomic.Pointer[session.Hold]
+	hold atomic.Pointer[Hold]
 }
 
 // Lock implements sync.Locker.
@@ -35,12 +29,12 @@ func (l *syncLocker) Lock() {
 			return
 		}
 		// A running node returns ErrFormat for a fast name until all replicas are upgraded.
-		upgrading := errors.Is(err, errs.ErrFormat) && l.n.holder.Err() == nil
+		upgrading := errors.Is(err, errs.ErrFormat) && l.n.impl().Manager().Err() == nil
 		if !errs.Retryable(err) && !upgrading {
 			<-l.turn
 			panic(err)
 		}
-		l.n.holder.Sleep(retry.Next())
+		l.n.impl().Manager().Sleep(retry.Next())
 	}
 }
 
@@ -51,7 +45,7 @@ func (l *syncLocker) Unlock() {
 		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
 	}
 	defer func() { <-l.turn }()
-	err := hold.ReleaseNoWait()
+	err := hold.impl().ReleaseNoWait()
 	if err == nil {
 		return
 	}

@@ -1,0 +1,55 @@
+package node
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// A Tracer is quorumlock.Tracer with the types of this package.
+type Tracer interface {
+	AcquireStart(ctx context.Context, names []string, mode queue.Mode, try bool) context.Context
+	AcquireEnd(ctx context.Context, h *session.Hold, queued bool, err error)
+}
+
+// Route implements session.Router. It tells the tracer, if there is one.
+func (n *Node) Route(ctx context.Context, s *session.Session, r session.Request, wait bool) (*session.Hold, error) {
+	if n.tracer == nil {
+		h, _, err := n.acquire(ctx, s, r, wait)
+		return h, err
+	}
+	names := r.Names
+	if names == nil {
+		names = []string{r.Name}
+	}
+	if own := n.tracer.AcquireStart(ctx, names, r.Options.Mode, !wait); own != nil {
+		ctx = own
+	}
+	h, queued, err := n.acquire(ctx, s, r, wait)
+	n.tracer.AcquireEnd(ctx, h, queued, err)
+	return h, err
+}
+
+func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Request, wait bool) (h *session.Hold, queued bool, err error) {
+	if r.Options.Linger == 0 { // a lingering lock may be granted from memory
+		err := n.admit(ctx, s, &r)
+		defer r.Ticket.Release()
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	if r.IsFast() {
+		return n.tier.Acquire(ctx, s, r, wait)
+	}
+	return n.holder.Acquire(ctx, s, r, wait)
+}
+
+func (n *Node) admit(ctx context.Context, s *session.Session, r *session.Request) error {
+	if !r.IsFast() {
+		return n.holder.Admit(ctx, r, session.StrictLane, n.holder.HasSession(s))
+	}
+	slot := shard.SlotOf(r.Name)
+	return n.holder.Admit(ctx, r, slot, n.tier.HasSession(slot, s))
+}
