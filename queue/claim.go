@@ -11,9 +11,9 @@ import (
 type Mode uint8
 
 const (
-	Exclusive Mode = 1 // alone
-	Shared    Mode = 2 // beside others in this mode
-	Counted   Mode = 3 // beside others in this mode, as long as there are permits
+	Exclusive Mode = 1 // a single holder
+	Shared    Mode = 2 // any number of shared holders
+	Counted   Mode = 3 // a semaphore: as many holders as the permits allow
 )
 
 // String returns the mode's name in lower case.
@@ -25,49 +25,48 @@ func (m Mode) String() string {
 	return "mode?"
 }
 
-// Valid reports whether m is a mode that this version knows.
+// Valid reports whether m is a mode that this version supports.
 func (m Mode) Valid() bool { return m >= Exclusive && m <= Counted }
 
-// A Claim is one acquisition of one name, from its place in the queue to the end of its
-// hold. Its identity is (Session, Seq), never the session alone: two goroutines of
-// one session exclude each other as two processes do. An acquisition of several
-// names is a claim on each, which are joined.
+// A Claim is a lock request on one name, from the time it joins the queue until its hold ends. It is identified by
+// (Session, Seq), never by the session alone: two goroutines of one session exclude each other just as two processes
+// do. A request for several names has one claim per name, linked by Join.
 type Claim struct {
 	Session sessions.ID
-	Seq     uint64        // the number of the acquisition in its process, from 1
-	Mode    Mode          // as requested, or exclusive downgraded to shared
-	Token   fencing.Token // zero while it waits
-	At      int64         // Unix milliseconds, for display: waiting since, then holding since
+	Seq     uint64        // request number within the process, starting at 1
+	Mode    Mode          // the requested mode, or Shared after a downgrade
+	Token   fencing.Token // zero while waiting
+	At      int64         // Unix milliseconds, for display: start of the wait, then time of the grant
 
-	Permits uint32   // Counted: the number of permits it takes
-	Slots   []uint32 // Counted: its slots, in order; nil while it waits
+	Permits uint32   // Counted: number of permits requested
+	Slots   []uint32 // Counted: indexes of the permits held, ascending; nil while waiting
 	Terms   *Terms   // nil for none
-	Value   string   // the value that its owner publishes
+	Value   string   // value that the owner publishes
 	State   State
 
-	ticket     uint32 // of a waiter in a long queue: see ranks
+	ticket     uint32 // position key of a waiter in a long queue: see ranks
 	queue      *Queue
 	prev, next *Claim
-	parts      []*Claim // of an acquisition of several names: all of them, in the order of names
+	parts      []*Claim // all claims of a multi-name request, sorted by name
 }
 
-// Terms are the bounds in time of an acquisition. Zero means none.
+// Terms are the time limits of a request. A zero duration means no limit.
 type Terms struct {
 	MaxHold time.Duration // the hold ends after this time
 	MinHold time.Duration // the hold does not end before this time, unless its session is lost
 	Delay   time.Duration // the name is not granted for this time after the hold was lost
 }
 
-// A State has the flags of a hold with terms, and how a request waits.
+// A State is a set of flags on a claim.
 type State uint8
 
 const (
-	Started  State = 1 << iota // its holder knows of the grant: MaxHold runs
-	Matured                    // MinHold is over
-	Leaving                    // released before MinHold was over; it no longer depends on its session
-	Lingers                    // its process may use it again after a release; of a waiter: it asks for that
-	Tries                      // of a waiter: it waits only until the lock is known to be in use
-	Repeated                   // of a hosted session: more than one call has asked for it
+	Started  State = 1 << iota // the holder has seen the grant, and MaxHold is running
+	Matured                    // MinHold has elapsed
+	Leaving                    // released before MinHold elapsed; no longer depends on its session
+	Lingers                    // the process may cache the lock and reuse it after a release; a waiter requests this
+	Tries                      // a non-blocking request, which waits only until the lock is known to be in use
+	Repeated                   // more than one call of a lock-service session has requested this claim
 )
 
 // Is reports whether all flags of s are set.
@@ -76,16 +75,16 @@ func (c *Claim) Is(s State) bool { return c.State&s == s }
 // Holds reports whether the claim was granted.
 func (c *Claim) Holds() bool { return !c.Token.IsZero() }
 
-// tries is 1 for a request that only tries, and 0 for any other.
-func (c *Claim) tries() int32 {
+// tryCount returns 1 for a non-blocking request and 0 otherwise.
+func (c *Claim) tryCount() int32 {
 	if c.Is(Tries) {
 		return 1
 	}
 	return 0
 }
 
-// Plain reports whether the claim is an exclusive one on one name without terms,
-// or value, as nearly all are.
+// Plain reports whether the claim is exclusive, on a single name, and has no terms, value or flags. Nearly all claims
+// are plain.
 func (c *Claim) Plain() bool {
 	return c.Mode == Exclusive && c.Terms == nil && c.Value == "" && c.parts == nil && c.State == 0
 }
@@ -93,20 +92,17 @@ func (c *Claim) Plain() bool {
 // Queue returns the queue of the claim, or nil.
 func (c *Claim) Queue() *Queue { return c.queue }
 
-// Join makes one acquisition of claims on several names, given in the order of their names.
-// They are granted together or not at all.
+// Join links claims on several names into one request, which is granted atomically. parts must be sorted by name.
 func Join(parts []*Claim) {
 	for _, c := range parts {
 		c.parts = parts
 	}
 }
 
-// Joint reports whether the claim is one of several, also while the others are not
-// known yet.
+// Joint reports whether the claim is part of a multi-name request, even if the other parts are not linked yet.
 func (c *Claim) Joint() bool { return c.parts != nil }
 
-// Parts returns all claims of the acquisition: those that were joined with c, or c
-// alone.
+// Parts returns all claims of the request: those joined with c, or only c.
 func (c *Claim) Parts() []*Claim {
 	if c.parts == nil {
 		return []*Claim{c}
@@ -114,39 +110,38 @@ func (c *Claim) Parts() []*Claim {
 	return c.parts
 }
 
-// ready reports whether every claim of the acquisition is next in its queue and may
-// hold.
+// ready reports whether every claim of the request is first in its queue and compatible with the holders.
 func (c *Claim) ready() bool {
 	if c.parts == nil {
-		return c.queue.fits(c)
+		return c.queue.canHold(c)
 	}
 	for _, p := range c.parts {
-		if p.queue == nil || p.queue.waiters.head != p || !p.queue.fits(p) {
+		if p.queue == nil || p.queue.waiters.head != p || !p.queue.canHold(p) {
 			return false
 		}
 	}
 	return true
 }
 
-// Leave removes c from its queue, whether it holds or waits, in at most logarithmic time. The caller
-// then asks Next. Claims that are joined with c stay where they are.
+// Leave removes c from its queue, whether it holds or waits, in at most logarithmic time. The caller should then call
+// Next. Claims joined with c stay in their queues.
 func (c *Claim) Leave() {
-	l := c.queue
-	if l == nil {
+	q := c.queue
+	if q == nil {
 		return
 	}
 	if c.Holds() {
-		l.holders.remove(c)
-		l.slots.free(c.Slots)
+		q.holders.remove(c)
+		q.slots.free(c.Slots)
 	} else {
-		l.waiters.remove(c)
-		l.tries -= c.tries()
+		q.waiters.remove(c)
+		q.tries -= c.tryCount()
 	}
 	c.queue = nil
 }
 
-// Downgrade turns an exclusive holder into a shared one that keeps its token. The caller
-// then asks Next, which returns shared waiters.
+// Downgrade turns an exclusive holder into a shared one that keeps its token. The caller should then call Next, which
+// may return shared waiters.
 func (c *Claim) Downgrade() { c.Mode = Shared }
 
 // Ahead returns the number of waiters before c in its queue: 0 if it holds or is next. It

@@ -5,27 +5,28 @@ import (
 	"slices"
 )
 
-// delays are the lock delays of a queue. An expired session may leave one for each permit, so
-// ending one only marks it, and the slice is compacted when half of it has ended.
+// delays is the set of lock delays of a queue. A lock delay blocks grants for a while after a hold was lost. An expired
+// session may leave one delay per permit, so ending a delay only marks it, and the slice is compacted when half have
+// ended.
 type delays struct {
-	all      []Delay // the oldest first
-	ended    bitmap  // by index in all
+	all      []Delay // oldest first
+	ended    bitmap  // marks the indexes in all that have ended
 	running  int
 	unsorted bool // the IDs do not ascend, so binary search does not work
 }
 
-func (d *delays) add(b Delay) {
-	if n := len(d.all); n > 0 && d.all[n-1].ID >= b.ID {
+func (d *delays) add(delay Delay) {
+	if n := len(d.all); n > 0 && d.all[n-1].ID >= delay.ID {
 		d.unsorted = true
 	}
-	d.all = append(d.all, b)
+	d.all = append(d.all, delay)
 	d.running++
 }
 
 func (d *delays) end(id uint64) {
 	from, to := 0, len(d.all)
 	if !d.unsorted {
-		from, _ = slices.BinarySearchFunc(d.all, id, func(b Delay, id uint64) int { return cmp.Compare(b.ID, id) })
+		from, _ = slices.BinarySearchFunc(d.all, id, func(delay Delay, id uint64) int { return cmp.Compare(delay.ID, id) })
 		to = min(from+1, to)
 	}
 	for i := from; i < to; i++ {
@@ -39,15 +40,15 @@ func (d *delays) end(id uint64) {
 	}
 }
 
-// list returns those that still run. It changes nothing, since readers call it concurrently.
+// list returns the running delays. It must not modify d, because readers call it concurrently.
 func (d *delays) list() []Delay {
 	if d.running == len(d.all) {
 		return d.all
 	}
 	running := make([]Delay, 0, d.running)
-	for i, b := range d.all {
+	for i, delay := range d.all {
 		if !d.ended.has(uint32(i)) {
-			running = append(running, b)
+			running = append(running, delay)
 		}
 	}
 	return running

@@ -18,14 +18,14 @@ func (c *Claim) Line() *Queue { return c.Queue() }
 // Bar is the former name of Queue.AddDelay.
 //
 // Deprecated: Use [Queue.AddDelay].
-func (l *Queue) Bar(d Delay) { l.AddDelay(d) }
+func (q *Queue) Bar(d Delay) { q.AddDelay(d) }
 
 // Bars is the former name of Queue.Delays.
 //
 // Deprecated: Use [Queue.Delays].
-func (l *Queue) Bars() []Delay { return l.Delays() }
+func (q *Queue) Bars() []Delay { return q.Delays() }
 
 // Lift is the former name of Queue.EndDelay.
 //
 // Deprecated: Use [Queue.EndDelay].
-func (l *Queue) Lift(id uint64) { l.EndDelay(id) }
+func (q *Queue) Lift(id uint64) { q.EndDelay(id) }

@@ -1,7 +1,7 @@
 package queue
 
-// A list is doubly linked through its claims, so that leaving from the middle
-// costs nothing and a holder with no waiters costs no node.
+// A list is an intrusive doubly linked list of claims (lock requests). Removal takes constant time, and the list
+// allocates no nodes.
 type list struct {
 	head, tail *Claim
 	n          int
@@ -46,7 +46,7 @@ func (l *list) remove(c *Claim) {
 
 func (l *list) all(yield func(*Claim) bool) {
 	for c := l.head; c != nil; {
-		next := c.next // c may leave while it is looked at
+		next := c.next // yield may remove c
 		if !yield(c) {
 			return
 		}

@@ -1,7 +1,7 @@
-// Package queue is the wait queue of one lock: its holders, its waiters and their order.
+// Package queue implements the wait queue of one lock: its holders, its waiters and their order.
 //
-// It is pure: no clock, no goroutine, no I/O. It alone decides which requests may hold at
-// the same time. Its caller decides which sessions live and which token a grant gets.
+// The package uses no clock, goroutines or I/O. It alone decides which requests may hold the lock at the same time. The
+// caller decides which sessions are alive and which fencing token a grant gets.
 package queue
 
 import (
@@ -12,195 +12,194 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// A Queue has the holders and waiters of one name, in arrival order. The zero Queue is
-// free. A claim is in at most one queue.
+// A Queue stores the claims (lock requests) on one name, both holders and waiters, in arrival order. The zero Queue is
+// a free lock. A claim is in at most one queue.
 type Queue struct {
 	Name string
 
-	limit   uint32 // of permits, while the lock is a counted one
-	tries   int32  // how many of the waiters only try
+	limit   uint32 // total permits of a counted lock, otherwise 0
+	tries   int32  // number of non-blocking waiters
 	holders list
 	waiters waiters
 	slots   slots
 	delays  *delays // nil for none
 }
 
-// A Delay keeps a free lock from being granted after it was lost: its former holder may not
-// know yet.
+// A Delay is a lock delay. It blocks grants after a hold was lost, because the former holder may not know of the loss
+// yet.
 type Delay struct {
 	ID  uint64
 	For time.Duration
 }
 
 // Limit returns the number of permits, 0 if the lock is not a counted one.
-func (l *Queue) Limit() uint32 { return l.limit }
+func (q *Queue) Limit() uint32 { return q.limit }
 
-// SetLimit makes the lock a counted one with this many permits, or changes their number.
-// Holders keep theirs. The caller then asks Next.
-func (l *Queue) SetLimit(permits uint32) { l.limit = permits }
+// SetLimit makes the lock a counted one with the given number of permits, or changes that number. Current holders keep
+// their permits. The caller should then call Next.
+func (q *Queue) SetLimit(permits uint32) { q.limit = permits }
 
 // InUse reports whether there is a holder or a waiter. Otherwise the lock has no mode, and
 // the next claim sets it.
-func (l *Queue) InUse() bool { return l.holders.n > 0 || l.waiters.n > 0 }
+func (q *Queue) InUse() bool { return q.holders.n > 0 || q.waiters.n > 0 }
 
 // Taken returns the number of permits that are taken.
-func (l *Queue) Taken() uint32 { return l.slots.taken }
+func (q *Queue) Taken() uint32 { return q.slots.taken }
 
-// Free reports whether a new claim may hold at once: it is compatible with the holders, and
-// nobody waits.
-func (l *Queue) Free(c *Claim) bool {
-	return l.waiters.n == 0 && l.fits(c)
+// Free reports whether a new claim can be granted immediately: it is compatible with the holders, and there are no
+// waiters.
+func (q *Queue) Free(c *Claim) bool {
+	return q.waiters.n == 0 && q.canHold(c)
 }
 
-// fits reports whether c may hold beside the present holders.
-func (l *Queue) fits(c *Claim) bool {
+// canHold reports whether c is compatible with the current holders and no lock delay is running.
+func (q *Queue) canHold(c *Claim) bool {
 	switch {
-	case l.Delayed():
+	case q.Delayed():
 		return false
 	case c.Mode == Counted:
-		return l.slots.taken+c.Permits <= l.limit
+		return q.slots.taken+c.Permits <= q.limit
 	case c.Mode == Shared:
-		return l.holders.n == 0 || l.holders.head.Mode == Shared
+		return q.holders.n == 0 || q.holders.head.Mode == Shared
 	}
-	return l.holders.n == 0
+	return q.holders.n == 0
 }
 
-// Generation returns the token that a new holder in this mode shares with the present
-// holders, or zero if it gets one of its own. Readers that overlap are one generation.
-func (l *Queue) Generation(m Mode) fencing.Token {
-	if m == Shared && l.holders.n > 0 {
-		return l.holders.head.Token
+// Generation returns the token that a new holder in mode m shares with the current holders, or zero if it needs a new
+// token. Overlapping shared holders form one generation with one token.
+func (q *Queue) Generation(m Mode) fencing.Token {
+	if m == Shared && q.holders.n > 0 {
+		return q.holders.head.Token
 	}
 	return 0
 }
 
-// Hold makes c a holder with this token, and gives it its slots. The caller has asked Free
-// or Next.
-func (l *Queue) Hold(c *Claim, t fencing.Token) {
+// Hold makes c a holder with token t and assigns its permits. The caller must have checked with Free or Next.
+func (q *Queue) Hold(c *Claim, t fencing.Token) {
 	if c.Mode == Counted {
-		c.Slots = l.slots.take(c.Permits)
+		c.Slots = q.slots.take(c.Permits)
 	}
-	l.place(c, t)
+	q.addHolder(c, t)
 }
 
-func (l *Queue) place(c *Claim, t fencing.Token) {
+func (q *Queue) addHolder(c *Claim, t fencing.Token) {
 	if c.queue != nil {
 		c.queue.waiters.remove(c)
-		l.tries -= c.tries()
+		q.tries -= c.tryCount()
 		c.State &^= Tries
 	}
 	c.Token = t
-	c.queue = l
-	l.holders.push(c)
+	c.queue = q
+	q.holders.push(c)
 }
 
-// Restore makes c a holder again, from a snapshot. It reports false if c is incompatible
-// with the other holders, or its slots are taken.
-func (l *Queue) Restore(c *Claim) bool {
-	ok := l.holders.n == 0 || c.Mode != Exclusive && c.Mode == l.holders.head.Mode
+// Restore adds c as a holder when a snapshot is loaded. It returns false if c is incompatible with the other holders or
+// its permits are taken.
+func (q *Queue) Restore(c *Claim) bool {
+	ok := q.holders.n == 0 || c.Mode != Exclusive && c.Mode == q.holders.head.Mode
 	if c.Mode == Counted {
-		ok = ok && l.limit > 0 && len(c.Slots) == int(c.Permits)
+		ok = ok && q.limit > 0 && len(c.Slots) == int(c.Permits)
 	} else {
-		ok = ok && l.limit == 0 && len(c.Slots) == 0
+		ok = ok && q.limit == 0 && len(c.Slots) == 0
 	}
-	ok = ok && slices.IsSorted(c.Slots) && l.slots.mark(c.Slots)
-	l.place(c, c.Token)
+	ok = ok && slices.IsSorted(c.Slots) && q.slots.mark(c.Slots)
+	q.addHolder(c, c.Token)
 	return ok
 }
 
 // Wait puts c at the end of the queue.
-func (l *Queue) Wait(c *Claim) {
-	c.queue = l
-	l.waiters.push(c)
-	l.tries += c.tries()
+func (q *Queue) Wait(c *Claim) {
+	c.queue = q
+	q.waiters.push(c)
+	q.tries += c.tryCount()
 }
 
 // Prefer moves a waiter to the head of the queue.
-func (l *Queue) Prefer(c *Claim) {
-	l.waiters.remove(c)
-	l.waiters.pushFront(c)
+func (q *Queue) Prefer(c *Claim) {
+	q.waiters.remove(c)
+	q.waiters.pushFront(c)
 }
 
-// Next returns the claim that has waited longest, if it and all claims that are joined with
-// it may hold now, or nil. The caller grants them with Hold and asks again.
-func (l *Queue) Next() *Claim {
-	if c := l.waiters.head; c != nil && c.ready() {
+// Next returns the first waiter if it and all claims joined with it can be granted now, or nil. The caller grants them
+// with Hold and calls Next again.
+func (q *Queue) Next() *Claim {
+	if c := q.waiters.head; c != nil && c.ready() {
 		return c
 	}
 	return nil
 }
 
 // AddDelay keeps the lock from being granted until EndDelay.
-func (l *Queue) AddDelay(b Delay) {
-	if l.delays == nil {
-		l.delays = new(delays)
+func (q *Queue) AddDelay(d Delay) {
+	if q.delays == nil {
+		q.delays = new(delays)
 	}
-	l.delays.add(b)
+	q.delays.add(d)
 }
 
-// EndDelay removes a lock delay. The caller then asks Next.
-func (l *Queue) EndDelay(id uint64) {
-	if l.delays == nil {
+// EndDelay removes a lock delay. The caller should then call Next.
+func (q *Queue) EndDelay(id uint64) {
+	if q.delays == nil {
 		return
 	}
-	if l.delays.end(id); l.delays.running == 0 {
-		l.delays = nil
+	if q.delays.end(id); q.delays.running == 0 {
+		q.delays = nil
 	}
 }
 
 // Delays returns the lock delays, the oldest first.
-func (l *Queue) Delays() []Delay {
-	if l.delays == nil {
+func (q *Queue) Delays() []Delay {
+	if q.delays == nil {
 		return nil
 	}
-	return l.delays.list()
+	return q.delays.list()
 }
 
 // Delayed reports whether there is a lock delay, in constant time.
-func (l *Queue) Delayed() bool { return l.delays != nil }
+func (q *Queue) Delayed() bool { return q.delays != nil }
 
-// Empty reports whether there is no holder, waiter or delay: the queue can be forgotten.
-func (l *Queue) Empty() bool { return !l.InUse() && !l.Delayed() }
+// Empty reports whether there is no holder, waiter or delay, so that the queue can be discarded.
+func (q *Queue) Empty() bool { return !q.InUse() && !q.Delayed() }
 
 // Holders yields the holders in the order in which they were granted.
-func (l *Queue) Holders() iter.Seq[*Claim] { return l.holders.all }
+func (q *Queue) Holders() iter.Seq[*Claim] { return q.holders.all }
 
 // Waiters yields the waiters, the next one first.
-func (l *Queue) Waiters() iter.Seq[*Claim] { return l.waiters.all }
+func (q *Queue) Waiters() iter.Seq[*Claim] { return q.waiters.all }
 
 // Holding returns the number of holders.
-func (l *Queue) Holding() int { return l.holders.n }
+func (q *Queue) Holding() int { return q.holders.n }
 
 // Waiting returns the number of waiters.
-func (l *Queue) Waiting() int { return l.waiters.n }
+func (q *Queue) Waiting() int { return q.waiters.n }
 
-// Trying returns how many of those who wait only try.
-func (l *Queue) Trying() int { return int(l.tries) }
+// Trying returns the number of non-blocking waiters: those with the Tries flag.
+func (q *Queue) Trying() int { return int(q.tries) }
 
-// Lingering returns the holder whose process may have the lock lie idle, or nil.
-func (l *Queue) Lingering() *Claim {
-	if c := l.holders.head; c != nil && c.Is(Lingers) {
+// Lingering returns the holder that has the Lingers flag, or nil. Its process caches the lock, which may be idle.
+func (q *Queue) Lingering() *Claim {
+	if c := q.holders.head; c != nil && c.Is(Lingers) {
 		return c
 	}
 	return nil
 }
 
-// Hopeful reports whether a request that only tries can still be granted soon: all that it
-// waits for is the word of a process that may have a lock idle.
-func (l *Queue) Hopeful() bool {
+// Hopeful reports whether a non-blocking request may still be granted soon, because it only waits for a process to
+// report whether its cached lock is idle.
+func (q *Queue) Hopeful() bool {
 	switch {
-	case l.Delayed():
+	case q.Delayed():
 		return false
-	case l.holders.n > 0:
-		return l.Lingering() != nil
+	case q.holders.n > 0:
+		return q.Lingering() != nil
 	}
-	return l.waiters.n > 0 && l.waiters.head.Is(Tries)
+	return q.waiters.n > 0 && q.waiters.head.Is(Tries)
 }
 
-// Alone returns the claim that holds the lock if it is a plain one and there is no other
-// holder, waiter or delay, and nil otherwise.
-func (l *Queue) Alone() *Claim {
-	if c := l.holders.head; l.holders.n == 1 && l.waiters.n == 0 && !l.Delayed() && c.Plain() {
+// Alone returns the holder if it is a plain claim and there is no other holder, waiter or delay. Otherwise it returns
+// nil.
+func (q *Queue) Alone() *Claim {
+	if c := q.holders.head; q.holders.n == 1 && q.waiters.n == 0 && !q.Delayed() && c.Plain() {
 		return c
 	}
 	return nil

@@ -2,7 +2,7 @@ package queue
 
 import "math/bits"
 
-// slots tells which permits of a counted lock are taken.
+// slots allocates the permits of a counted lock (a semaphore). Each permit has an index, called its slot.
 type slots struct {
 	used  bitmap // a bit for each slot
 	full  bitmap // a bit for each word of used without a free slot, so that a grant skips 4,096 holders at a time
@@ -19,7 +19,7 @@ func (s *slots) take(n uint32) []uint32 {
 	return got
 }
 
-// mark marks these as taken and reports whether they were free.
+// mark marks the given slots as taken and reports whether they were all free.
 func (s *slots) mark(which []uint32) bool {
 	for _, k := range which {
 		if s.used.has(k) {
@@ -64,7 +64,7 @@ func (b bitmap) clear(k uint32) {
 	}
 }
 
-// firstZero returns the lowest zero bit in this word or a later one.
+// firstZero returns the index of the lowest zero bit in the given word or a later one.
 func (b bitmap) firstZero(word uint32) uint32 {
 	for ; int(word) < len(b); word++ {
 		if b[word] != ^uint64(0) {

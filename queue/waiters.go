@@ -1,10 +1,10 @@
 package queue
 
-// shortQueue is the number of waiters up to which a position is counted from the head.
+// shortQueue is the number of waiters up to which a position is found by walking the list.
 const shortQueue = 64
 
-// waiters is a list that also knows the position of each claim in a long queue. Every wait
-// that times out asks for its position, and thousands may do so at once.
+// waiters is a list of waiting claims (lock requests) that can report a claim's position quickly even in a long queue.
+// Every wait that times out asks for its position, and thousands may do so at once.
 type waiters struct {
 	list
 	ranks *ranks // nil for a short queue
@@ -52,7 +52,7 @@ func (w *waiters) ahead(c *Claim) (n int) {
 	return n
 }
 
-// renumber gives out new tickets. The room that it leaves at both ends is proportional to the length, which amortizes it.
+// renumber assigns new tickets. It leaves gaps at both ends in proportion to the length, which amortizes its cost.
 func (w *waiters) renumber() {
 	w.ranks = &ranks{tree: make([]int32, 3*w.n)}
 	ticket := uint32(w.n / 2)
@@ -62,7 +62,8 @@ func (w *waiters) renumber() {
 	}
 }
 
-// ranks is a Fenwick tree over the tickets in use. Tickets begin at 1 and ascend along the queue.
+// ranks is a Fenwick tree over the tickets in use. A ticket is a waiter's sort key: tickets start at 1 and increase
+// along the queue.
 type ranks struct{ tree []int32 }
 
 func (r *ranks) insert(c *Claim, ticket uint32) {
