@@ -5,27 +5,26 @@ import (
 	"strconv"
 )
 
-// Processes without a replica, the clients, have numbers of their own, which no new replica may have as its id. A float64 holds
-// each of them.
+// FirstClient and LastClient bound the numbers of clients, which are processes without a replica. A new replica must
+// not have an ID in this range. Every client number fits exactly in a float64.
 const (
 	FirstClient = 1 << 32
 	LastClient  = 1<<53 - 1
 )
 
-// IsClient reports whether the process that an ID, a holder or a waiter names as its replica is a client: a
-// process without a replica. It goes by the number alone, so it also reports true for a replica that took an
-// id in this range before the range was reserved. Process.TTL tells the two apart.
+// IsClient reports whether the Replica field of an ID, a holder or a waiter refers to a client: a process without a
+// replica. It checks only the number, so it also returns true for a replica that took an ID in the client range before
+// the range was reserved. Process.TTL distinguishes the two.
 func IsClient(replica uint64) bool { return replica >= FirstClient && replica <= LastClient }
 
-// An ID identifies a session. It is unique in the cluster and never reused. The zero ID
-// identifies none.
+// An ID identifies a session. It is unique in the cluster and never reused. The zero ID means no session.
 type ID struct {
-	Replica uint64 // the replica in whose process the session lives, or the number of a client: see IsClient
-	Epoch   uint64 // the incarnation of that process, which grows at each start
-	Seq     uint64 // the number of the session in that incarnation, from 1
+	Replica uint64 // the replica whose process owns the session, or a client number: see IsClient
+	Epoch   uint64 // the incarnation of that process, which increases at each start
+	Seq     uint64 // the session number within that incarnation, starting at 1
 }
 
-// IsZero reports whether id names no session.
+// IsZero reports whether id is the zero ID.
 func (id ID) IsZero() bool { return id == ID{} }
 
 // String returns replica.epoch.seq, as in "3.1.2".
@@ -39,7 +38,7 @@ func (id ID) String() string {
 	return string(b)
 }
 
-// Compare orders ids by replica, epoch and sequence. It returns -1, 0 or 1.
+// Compare orders IDs by replica, epoch and sequence number. It returns -1, 0 or 1.
 func (id ID) Compare(other ID) int {
 	return cmp.Or(
 		cmp.Compare(id.Replica, other.Replica),

@@ -2,27 +2,25 @@ package sessions
 
 import "time"
 
-// A TTL is what the users are promised: within it, a crashed process's locks come
-// free. Two shorter spans are cut from it:
+// A session's TTL is the guarantee to users: the locks of a crashed process become free within it. Two shorter
+// durations derive from it: the leader's lease (Lease) and the holder's local lease (Trust).
 //
 //	0                          Trust    Lease    TTL
 //	|--- the holder may act ---|--------|--------|
 //	                                    the leader may end the session
 //
-// What lies between Lease and TTL is for the case that the leader dies together
-// with the holder: the next leader begins a full Lease at its election, and that
-// election takes time too. What lies between Trust and Lease is for clocks that do
-// not run at one rate: the holder still stops first if its clock runs slower than
-// the leader's by up to one eighth.
+// The margin between Lease and TTL covers a leader that fails together with the holder: the election takes time, and
+// the new leader then starts a full Lease. The margin between Trust and Lease covers clock drift: the holder still
+// stops first if its clock runs up to one eighth slower than the leader's.
 
 // Lease returns how long the leader waits after the last renewal of a session with this TTL
 // before it ends the session.
 func Lease(ttl time.Duration) time.Duration { return ttl - ttl/5 }
 
-// Trust returns how long a holder may rely on a session with this TTL, counted from before
-// it sent the last acknowledged renewal.
+// Trust returns the local lease: how long a holder may rely on a session with this TTL, counted from before it sent the
+// last acknowledged renewal.
 func Trust(ttl time.Duration) time.Duration { return ttl - 3*(ttl/10) }
 
-// RenewEvery returns how often a process renews if this is the shortest TTL of its
-// sessions: often enough that one renewal may be lost.
+// RenewEvery returns the renewal interval of a process whose shortest session TTL is ttl. The interval is short enough
+// to tolerate one lost renewal.
 func RenewEvery(ttl time.Duration) time.Duration { return ttl / 4 }

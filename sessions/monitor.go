@@ -2,90 +2,89 @@ package sessions
 
 import "time"
 
-// A Monitor finds, in the leader's process, the sessions that were not renewed for a whole
-// lease. It is local: it counts from when this process applied the renewals, by this
-// process's clock. Every replica notes renewals, so that each is ready to lead.
+// A Monitor runs on the leader and finds the sessions that were not renewed for a whole lease. It is not replicated: it
+// measures from when this process applied each renewal, on this process's clock. Every replica records renewals, so
+// that it is ready to become leader.
 //
-// Its findings are proposals. Each is a log entry that names the last renewal it saw, and
-// Registry.Expire ignores it if there was another one since.
+// The leader proposes each Expiry that the Monitor returns as a log entry. The entry names the last renewal that the
+// Monitor saw, and Registry.Expire ignores it if there has been a later one.
 type Monitor struct {
-	// Stall is how late Look may be called before the Monitor assumes that its own process
-	// was stalled. Renewals may then be waiting to be applied, so every session gets a full
-	// lease from that call.
+	// Stall is the longest gap between calls of Look before the Monitor assumes that its own process was stalled.
+	// Renewals may then be waiting to be applied, so every session gets a full lease from that call.
 	Stall time.Duration
 
-	notes   map[uint64]note
-	leading bool
-	since   time.Time // no lease is counted from before
-	looked  time.Time
+	renewals map[uint64]renewalRecord // last renewal applied, by replica ID or client number
+	leading  bool
+	since    time.Time // no lease is counted from before this time
+	lastScan time.Time // time of the last call of Look
 }
 
-type note struct {
+type renewalRecord struct {
 	epoch, renewal uint64
 	at             time.Time
 }
 
-// An Expiry is a proposal to end the sessions of a process whose TTL is at most TTL,
-// because they were not renewed for a whole lease, and then to forget the process if it is a client
-// without any other. It applies only if Renewal is still the last renewal.
+// An Expiry is a proposal to end those sessions of a process whose TTL is at most TTL, because they were not renewed
+// for a whole lease. A client that has no sessions left is removed as well. The proposal takes effect only if Renewal
+// is still the process's last renewal.
 type Expiry struct {
 	Replica, Epoch, Renewal uint64
 	TTL                     time.Duration
 }
 
-// Renewed notes that this process applied a renewal at now.
-func (j *Monitor) Renewed(replica, epoch, renewal uint64, now time.Time) {
-	if j.notes == nil {
-		j.notes = make(map[uint64]note)
+// Renewed records that this process applied a renewal at time now.
+func (m *Monitor) Renewed(replica, epoch, renewal uint64, now time.Time) {
+	if m.renewals == nil {
+		m.renewals = make(map[uint64]renewalRecord)
 	}
-	j.notes[replica] = note{epoch, renewal, now}
+	m.renewals[replica] = renewalRecord{epoch, renewal, now}
 }
 
-// Forgotten notes that a client is no longer in the registry.
-func (j *Monitor) Forgotten(replica uint64) { delete(j.notes, replica) }
+// Forgotten records that a client was removed from the registry.
+func (m *Monitor) Forgotten(replica uint64) { delete(m.renewals, replica) }
 
 // RenewedAt returns when this process applied the last renewal of a process.
-func (j *Monitor) RenewedAt(replica, epoch uint64) (at time.Time, ok bool) {
-	n, ok := j.notes[replica]
+func (m *Monitor) RenewedAt(replica, epoch uint64) (at time.Time, ok bool) {
+	n, ok := m.renewals[replica]
 	return n.at, ok && n.epoch == epoch
 }
 
-// Lead begins a term of leadership: every session gets a full lease from now.
-func (j *Monitor) Lead(now time.Time) {
-	j.leading, j.since, j.looked = true, now, now
+// Lead starts a term of leadership. Every session gets a full lease from now.
+func (m *Monitor) Lead(now time.Time) {
+	m.leading, m.since, m.lastScan = true, now, now
 }
 
-// Follow ends a term of leadership: Look finds nothing until Lead is called again.
-func (j *Monitor) Follow() { j.leading = false }
+// Follow ends a term of leadership. Look returns nothing until Lead is called again.
+func (m *Monitor) Follow() { m.leading = false }
 
-// Look returns the sessions that are due at now, in the order of replica ids. Call it more
-// often than every Stall.
-func (j *Monitor) Look(now time.Time, registry *Registry) []Expiry {
-	if !j.leading {
+// Look returns an Expiry for each process with sessions whose lease has run out at time now, sorted by replica ID. Call
+// it at intervals shorter than Stall.
+func (m *Monitor) Look(now time.Time, registry *Registry) []Expiry {
+	if !m.leading {
 		return nil
 	}
-	if now.Sub(j.looked) > j.Stall {
-		j.since = now
+	if now.Sub(m.lastScan) > m.Stall {
+		m.since = now
 	}
-	j.looked = now
+	m.lastScan = now
 
 	var due []Expiry
 	for p := range registry.Processes() {
-		from := j.since
-		n, known := j.notes[p.Replica]
+		from := m.since
+		n, known := m.renewals[p.Replica]
 		if known && n.epoch == p.Epoch && n.renewal == p.Renewal && n.at.After(from) {
 			from = n.at
 		}
-		if ttl, some := longestDue(p, now.Sub(from)); some {
+		if ttl, ok := longestExpiredTTL(p, now.Sub(from)); ok {
 			due = append(due, Expiry{p.Replica, p.Epoch, p.Renewal, ttl})
 		}
 	}
 	return due
 }
 
-// longestDue returns the longest TTL among the sessions of p whose lease is over
-// after idle, and whether there are any. A client is due too, once all its sessions are.
-func longestDue(p *Process, idle time.Duration) (longest time.Duration, some bool) {
+// longestExpiredTTL returns the longest TTL among the sessions of p whose lease has run out after idle, and whether
+// there are any. A client's own TTL counts too, once all its sessions have expired.
+func longestExpiredTTL(p *Process, idle time.Duration) (longest time.Duration, ok bool) {
 	due := 0
 	for _, s := range p.sessions {
 		if idle >= Lease(s.TTL) {

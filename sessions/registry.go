@@ -11,27 +11,26 @@ import (
 type Session struct {
 	ID       ID
 	TTL      time.Duration
-	Owner    string // for display; decides nothing
-	OpenedAt int64  // Unix milliseconds by its process's wall clock; for display
+	Owner    string // for display only
+	OpenedAt int64  // Unix milliseconds on the wall clock of its process; for display only
 }
 
-// A Process is one incarnation of a replica's process in the registry, or a client: a process
-// without a replica. That of a replica stays there after its sessions have ended, until the
-// replica's next incarnation replaces it. A client is forgotten when it has no session and was not
-// renewed for its TTL. So there are never more processes than replicas and live clients.
+// A Process is a registry entry for one incarnation (one run) of a replica's process, or for a client, which is a
+// process without a replica. A replica's entry outlives its sessions, until the next incarnation replaces it. A client
+// is removed when it has no sessions and has not renewed for its TTL. The registry therefore never has more processes
+// than there are replicas and live clients.
 type Process struct {
 	Replica uint64
 	Epoch   uint64
-	// Renewal is the number of the last renewal applied. Renewals are numbered
-	// by their process and may arrive late or twice; only a higher one counts.
+	// Renewal is the number of the last lease renewal applied. The process numbers its renewals, which may arrive late
+	// or twice; only a higher number counts.
 	Renewal uint64
-	// Batch is the number of the last batch applied. Batches are numbered from 1 without a
-	// gap and applied in that order, so this number suffices to apply each of them once.
+	// Batch is the number of the last batch of commands applied. Batches are numbered consecutively from 1 and applied
+	// in order, so this number is enough to apply each exactly once.
 	Batch uint64
-	// Claimed is the number of the last acquisition of the process. They are numbered in
-	// the order of the requests.
+	// Claimed is the number of the process's last lock request. Requests are numbered in increasing order.
 	Claimed uint64
-	// TTL and Key are zero for a replica's process. Key is what a client is recognized by.
+	// TTL and Key are zero for a replica's process. Key identifies a client.
 	TTL time.Duration
 	Key [16]byte
 
@@ -49,16 +48,16 @@ func (p *Process) Sessions() iter.Seq[*Session] {
 	}
 }
 
-// Len returns how many sessions the process has.
+// Len returns the number of sessions of the process.
 func (p *Process) Len() int { return len(p.sessions) }
 
-// A Registry has the live processes and sessions. It depends on the log alone: equal logs
-// give equal registries. The zero Registry is empty and ready to use.
+// A Registry stores the live processes and sessions. It depends only on the log: equal logs produce equal registries.
+// The zero Registry is empty and ready to use.
 type Registry struct {
 	processes map[uint64]*Process
 }
 
-// Processes yields every process in the order of replica ids.
+// Processes yields all processes, sorted by replica ID.
 func (r *Registry) Processes() iter.Seq[*Process] {
 	return func(yield func(*Process) bool) {
 		for _, id := range slices.Sorted(maps.Keys(r.processes)) {
@@ -69,8 +68,7 @@ func (r *Registry) Processes() iter.Seq[*Process] {
 	}
 }
 
-// Process returns the incarnation of the replica that has this epoch, or nil if that is
-// not its present one.
+// Process returns the replica's process, or nil if epoch is not its current incarnation.
 func (r *Registry) Process(replica, epoch uint64) *Process {
 	p := r.processes[replica]
 	if p == nil || p.Epoch != epoch {
@@ -79,7 +77,7 @@ func (r *Registry) Process(replica, epoch uint64) *Process {
 	return p
 }
 
-// Present returns the present incarnation of a replica, or the zero ID if it never had one.
+// Present returns the current incarnation of a replica, or the zero ID if it has none.
 func (r *Registry) Present(replica uint64) (id ID) {
 	if p := r.processes[replica]; p != nil {
 		id = ID{Replica: replica, Epoch: p.Epoch}
@@ -87,10 +85,9 @@ func (r *Registry) Present(replica uint64) (id ID) {
 	return id
 }
 
-// Boot begins a new incarnation of the replica's process and returns the sessions of its
-// former one, which end: only one process at a time can have the replica's directory open.
-// It reports false, and does nothing, for an earlier epoch than the present one, which is
-// accepted again.
+// Boot starts a new incarnation of a replica's process. It ends and returns the sessions of the previous incarnation,
+// which must have stopped because only one process at a time can open the replica's directory. For an epoch below the
+// current one, Boot does nothing and returns false. Repeating the current epoch does nothing and returns true.
 func (r *Registry) Boot(replica, epoch uint64) (ended []*Session, ok bool) {
 	old := r.processes[replica]
 	switch {
@@ -112,8 +109,8 @@ func (r *Registry) put(p *Process) {
 	r.processes[p.Replica] = p
 }
 
-// Renew notes renewal n of a process. It reports false for an incarnation that is over, and
-// for a renewal no later than the last one.
+// Renew records renewal n of a process. It returns false if the incarnation is not current or n is not higher than the
+// last renewal.
 func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	p := r.Process(replica, epoch)
 	if p == nil || n <= p.Renewal {
@@ -123,41 +120,41 @@ func (r *Registry) Renew(replica, epoch, n uint64) bool {
 	return true
 }
 
-// Numbers is how many numbers of each kind an incarnation of a client has that can be resumed. Those of its incarnation n begin
-// at n*Numbers, for renewals, batches, sessions and acquisitions alike. So whatever a former incarnation still
-// says comes late by its number.
+// Numbers is the size of the range of sequence numbers that each incarnation of a resumable client gets. Incarnation n
+// numbers its renewals, batches, sessions and lock requests from n*Numbers. Late messages from an earlier incarnation
+// therefore have numbers that are too low, and are ignored.
 const Numbers = 1_000_000_000_000
 
-// Resume begins another incarnation of a client, which keeps the sessions. Its batches count from the number first. It
-// reports false, and does nothing, unless the incarnation is later than the present one.
+// Resume starts a new incarnation of a client, which keeps the sessions. Its batch numbers continue from first. Resume
+// does nothing and returns false unless the incarnation is later than the current one.
 //
-// An incarnation that gives the sessions up has one begin in which there is nobody: first is a multiple of Numbers then. While
-// Renewal is one too, nobody relies on the sessions.
+// A client gives up its sessions by starting an incarnation that no process runs, for which first is a multiple of
+// Numbers. As long as Renewal is also a multiple of Numbers, no process depends on the sessions.
 func (r *Registry) Resume(replica, epoch, first uint64) bool {
 	p := r.Process(replica, epoch)
 	if p == nil || first <= p.Batch || first/Numbers == p.Batch/Numbers && p.Batch%Numbers != 0 {
 		return false
 	}
-	relied := p.Renewal%Numbers != 0
+	inUse := p.Renewal%Numbers != 0
 	p.Batch, p.Renewal = first, first-first%Numbers
-	if relied && first%Numbers != 0 {
+	if inUse && first%Numbers != 0 {
 		p.Renewal++
 	}
 	return true
 }
 
-// An Admission says what to do with a batch.
+// An Admission is the decision whether to apply a batch.
 type Admission uint8
 
 const (
-	Fresh     Admission = iota + 1 // the next one: apply it
-	Duplicate                      // applied before: ignore it
-	Gap                            // an earlier one is missing: ignore it, its process sends it again
-	Stranger                       // the incarnation of its process is over or has not begun: ignore it
+	Fresh     Admission = iota + 1 // the next batch in sequence: apply it
+	Duplicate                      // already applied: ignore it
+	Gap                            // an earlier batch is missing: ignore it, the process will resend it
+	Stranger                       // from an incarnation that has ended or not yet started: ignore it
 )
 
-func (v Admission) String() string {
-	switch v {
+func (a Admission) String() string {
+	switch a {
 	case Fresh:
 		return "fresh"
 	case Duplicate:
@@ -170,10 +167,9 @@ func (v Admission) String() string {
 	return "verdict?"
 }
 
-// Admit examines the batch with number n of a process and, if it is Fresh, notes
-// that it was applied. This is the server's half of an exactly-once session as in
-// section 6.3 of Ongaro's thesis on Raft, with numbers so strictly in order that
-// no answer has to be kept.
+// Admit classifies batch n of a process and, if it is Fresh, records it as applied. This is the server side of the
+// exactly-once sessions in section 6.3 of Ongaro's Raft thesis. Batches are strictly ordered, so no responses need to
+// be cached.
 func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	p := r.Process(replica, epoch)
 	switch {
@@ -188,8 +184,8 @@ func (r *Registry) Admit(replica, epoch, n uint64) Admission {
 	return Fresh
 }
 
-// Number notes acquisition n of a live session's process and reports whether it is new:
-// numbers only grow.
+// Number records lock request n of a live session's process and reports whether the number is new. Numbers must
+// increase.
 func (r *Registry) Number(id ID, n uint64) bool {
 	p := r.Process(id.Replica, id.Epoch)
 	if p == nil || n <= p.Claimed {
@@ -199,8 +195,7 @@ func (r *Registry) Number(id ID, n uint64) bool {
 	return true
 }
 
-// Open adds a session to the registry. It reports false if the incarnation of its process
-// is over.
+// Open adds a session to the registry. It returns false if the incarnation of its process is not current.
 func (r *Registry) Open(s Session) bool {
 	p := r.Process(s.ID.Replica, s.ID.Epoch)
 	if p == nil {
@@ -253,9 +248,8 @@ func (r *Registry) Close(id ID) *Session {
 	return s
 }
 
-// Expire removes every session of a process whose TTL is at most ttl from the registry, and
-// returns them. It does nothing if renewal is no longer the process's last one: the session
-// was renewed meanwhile.
+// Expire removes and returns those sessions of a process whose TTL is at most ttl. It does nothing if renewal is no
+// longer the process's last one, which means that the process has renewed in the meantime.
 func (r *Registry) Expire(replica, epoch, renewal uint64, ttl time.Duration) []*Session {
 	p := r.Process(replica, epoch)
 	if p == nil || p.Renewal != renewal {
@@ -282,8 +276,8 @@ func (r *Registry) Forget(replica, epoch, renewal uint64, ttl time.Duration) *Pr
 	return p
 }
 
-// Restore adds a process, without sessions: a new client, or what a snapshot has. It reports
-// false if the replica is there already.
+// Restore adds a process without sessions: a new client, or a process from a snapshot. It returns false if the replica
+// is already registered.
 func (r *Registry) Restore(p Process) bool {
 	if r.processes[p.Replica] != nil {
 		return false
