@@ -16,15 +16,15 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An InvalidError says which argument or option is invalid, and why. It matches ErrInvalid
-// with errors.Is, and any *InvalidError with the same What.
+// An InvalidError reports an invalid argument or option. With errors.Is it matches ErrInvalid, and any *InvalidError
+// with the same What.
 type InvalidError struct {
 	What  string // "ctx", "name", "names", "fn", or the option: "MaxHold", "Audit.By", ...
 	Value string // the given value, quoted and shortened
-	Rule  string // what it must be
+	Rule  string // the requirement that the value violates
 }
 
-// deprecatedSentinel returns the error that stood for this mistake before ErrInvalid, or nil.
+// deprecatedSentinel returns the deprecated sentinel error that corresponds to e, or nil.
 func (e *InvalidError) deprecatedSentinel() error {
 	switch e.What {
 	case "ctx":
@@ -32,7 +32,7 @@ func (e *InvalidError) deprecatedSentinel() error {
 	case "name":
 		return errs.ErrName
 	case "names":
-		// Only Value tells these apart: another field would break unkeyed literals of InvalidError.
+		// Only Value distinguishes these cases: another field would break unkeyed literals of InvalidError.
 		if strings.HasSuffix(e.Value, " twice") {
 			return errs.ErrNameTwice
 		}
@@ -50,7 +50,7 @@ func (e *InvalidError) deprecatedSentinel() error {
 	return nil
 }
 
-// matchesDeprecated reports whether target is a deprecated sentinel for this mistake.
+// matchesDeprecated reports whether target is a deprecated sentinel error that corresponds to e.
 func (e *InvalidError) matchesDeprecated(target error) bool {
 	return target != nil && errors.Is(e.deprecatedSentinel(), target)
 }
@@ -59,66 +59,64 @@ func (e *InvalidError) Error() string {
 	return fmt.Sprintf("quorumlock: invalid %s: %s: %s", e.What, e.Value, e.Rule)
 }
 
-// Is makes errors.Is find ErrInvalid, and an *InvalidError about the same argument.
+// Is reports whether target is ErrInvalid or an *InvalidError about the same argument.
 func (e *InvalidError) Is(target error) bool {
 	other, ok := target.(*InvalidError)
 	return target == errs.ErrInvalid || ok && other.What == e.What || e.matchesDeprecated(target)
 }
 
-// A NoQuorumError says who was missing when a majority did not answer. It matches ErrNoQuorum.
+// A NoQuorumError reports which replicas were missing when a quorum did not respond. It matches ErrNoQuorum.
 type NoQuorumError struct{ Health Health }
 
 func (e *NoQuorumError) Error() string { return errs.ErrNoQuorum.Error() + ": " + e.Health.Summary }
 
-// Unwrap makes errors.Is find ErrNoQuorum.
+// Unwrap returns ErrNoQuorum.
 func (e *NoQuorumError) Unwrap() error { return errs.ErrNoQuorum }
 
-// A LostError says which hold was lost, when and why. It matches ErrLost with errors.Is,
-// and its cause:
+// A LostError reports which hold was lost, when and why. With errors.Is it matches ErrLost and its cause, which is one
+// of:
 //
-//   - ErrSessionExpired, and ErrNoQuorum too if the session could not be renewed for so
-//     long that this process no longer trusts it. For a lock of the fast tier, the one
-//     replica that granted it is the quorum, and the error says if that cannot be reached;
-//   - ErrSessionClosed, ErrMaxHold or ErrRevoked;
-//   - ErrClosed after the node was closed, or the error that stopped it, such as
-//     ErrRemoved.
+//   - ErrSessionExpired. It also matches ErrNoQuorum if renewals failed until this process's local lease ran out. For
+//     a fast-tier lock, the quorum is the one replica that granted it, and the error says whether that replica is
+//     unreachable.
+//   - ErrSessionClosed, ErrMaxHold or ErrRevoked.
+//   - ErrClosed after the node was closed, or the error that stopped the node, such as ErrRemoved.
 type LostError struct {
-	Name  string        // the lock
-	Token fencing.Token // of the lost hold
-	Cause error         // why
-	At    time.Time     // when this process noticed it, by its wall clock
+	Name  string        // name of the lock
+	Token fencing.Token // fencing token of the lost hold
+	Cause error         // reason for the loss
+	At    time.Time     // wall clock time at which this process noticed the loss
 }
 
 func (e *LostError) Error() string {
-	cause := strings.ReplaceAll(e.Cause.Error(), "quorumlock: ", "") // said once is enough
+	cause := strings.ReplaceAll(e.Cause.Error(), "quorumlock: ", "") // avoid repeating the prefix
 	return fmt.Sprintf("quorumlock: lost %q (token %s): %s", e.Name, e.Token, cause)
 }
 
-// Unwrap makes errors.Is find ErrLost and the cause.
+// Unwrap returns ErrLost and the cause.
 func (e *LostError) Unwrap() []error { return []error{errs.ErrLost, e.Cause} }
 
-// A RevokedError says who forced a hold or a session to end, and why. It matches
-// ErrRevoked.
+// A RevokedError reports which operator forcibly ended a hold or a session, and why. It matches ErrRevoked.
 type RevokedError struct{ Audit }
 
 func (e *RevokedError) Error() string {
 	return fmt.Sprintf("quorumlock: revoked by %q: %q", e.By, e.Reason)
 }
 
-// Unwrap makes errors.Is find ErrRevoked.
+// Unwrap returns ErrRevoked.
 func (e *RevokedError) Unwrap() error { return errs.ErrRevoked }
 
-// A HeldError says who holds a lock that was not granted. It matches ErrHeld with
-// errors.Is, and ctx's error too if ctx ended the wait.
+// A HeldError reports the holders of a lock that was not granted. With errors.Is it matches ErrHeld, and also the
+// context's error if the context ended the wait.
 //
-// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or
-// changing it. On a client and in the fast tier, Holders has only the first 16.
+// Errors for a lock with more than 64 holders may share Holders: copy it before sorting or changing it. On a client and
+// in the fast tier, Holders contains only the first 16.
 type HeldError struct {
-	Name    string     // the lock; of several, the first that was not free
-	Mode    queue.Mode // of the holders; zero if there are none
-	Holders []Holder   // as this replica last saw them
-	Limit   int        // of a counted lock: its number of permits
-	Taken   int        // of a counted lock: how many permits are taken
+	Name    string     // name of the lock; with several names, the first that was not free
+	Mode    queue.Mode // mode of the holders; zero if there are none
+	Holders []Holder   // the holders as this replica last saw them
+	Limit   int        // total permits of a counted lock
+	Taken   int        // permits taken of a counted lock
 	Delayed bool       // a LockDelay keeps the lock from being granted
 	Ahead   int        // waiters before this call in the queue
 	ctxErr  error
@@ -150,7 +148,7 @@ func (e *HeldError) Error() string {
 			b.WriteString(" and")
 		}
 		kind := ""
-		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) { // in a slot, every process is a client
+		if sessions.IsClient(h.Replica) && !shard.IsFast(e.Name) { // in the fast tier, every process has a client number
 			kind = "client, "
 		}
 		fmt.Fprintf(&b, " by %q (%ssession %s, token %s, since %s)", h.Owner, kind, h.Session, h.Token,
@@ -165,7 +163,7 @@ func (e *HeldError) Error() string {
 	return b.String()
 }
 
-// Unwrap makes errors.Is find ErrHeld and the ctx error.
+// Unwrap returns ErrHeld and the context's error, if any.
 func (e *HeldError) Unwrap() []error {
 	if e.ctxErr != nil {
 		return []error{errs.ErrHeld, e.ctxErr}
@@ -181,7 +179,7 @@ func init() {
 	}
 }
 
-// A ModeError says in which mode a name is in use. It matches ErrMode.
+// A ModeError reports that a name is in use in a conflicting mode. It matches ErrMode.
 type ModeError struct {
 	Name       string
 	Mode       queue.Mode // the mode in use
@@ -201,17 +199,16 @@ func (e *ModeError) Error() string {
 		e.Name, kind(e.Mode, e.Limit), kind(e.AskedMode, e.AskedLimit))
 }
 
-// Unwrap makes errors.Is find ErrMode.
+// Unwrap returns ErrMode.
 func (e *ModeError) Unwrap() error { return errs.ErrMode }
 
-// A QuotaError says which of Options.Quotas an acquire would exceed. It matches ErrQuota.
+// A QuotaError reports which of Options.Quotas an acquire would exceed. It matches ErrQuota.
 type QuotaError struct {
 	Quota Quota
 	Bound string // the exceeded bound: QuotaRate, QuotaHolds or QuotaWaiters
-	Names int    // how many names of the call the quota applies to
-	// RetryAfter is how long until the rate allows the call, if no other call comes first.
-	// It is 0 if that is unknown: for holds and waits, and for a call with more names than
-	// the quota ever allows at once.
+	Names int    // number of names in the call that the quota applies to
+	// RetryAfter is the time until the rate limit allows the call, if no other call comes first. It is 0 if unknown:
+	// for the limits on holds and waiters, and for a call with more names than the quota ever allows at once.
 	RetryAfter time.Duration
 }
 
@@ -236,16 +233,16 @@ func (e *QuotaError) Error() string {
 	return text
 }
 
-// Unwrap makes errors.Is find ErrQuota.
+// Unwrap returns ErrQuota.
 func (e *QuotaError) Unwrap() error { return errs.ErrQuota }
 
-// A TickError says which time could not be claimed because a clock is wrong: this
-// process's, or that of the process that claimed the last tick. It matches ErrTickAhead.
+// A TickError reports that a scheduled run of a job could not be claimed because a clock is wrong, either in this
+// process or in the process that claimed the last tick. It matches ErrTickAhead.
 type TickError struct {
 	Job     string
-	Planned time.Time // the time to be claimed
+	Planned time.Time // scheduled time of the run
 	Now     time.Time // this process's wall clock
-	Last    JobInfo   // the last claim, if that lies in the future; zero if Planned does
+	Last    JobInfo   // the last claimed tick if it is in the future; zero if Planned is in the future
 }
 
 func (e *TickError) Error() string {
@@ -261,5 +258,5 @@ func (e *TickError) Error() string {
 		e.Last.Ahead(e.Now).Round(time.Second), now)
 }
 
-// Unwrap makes errors.Is find ErrTickAhead.
+// Unwrap returns ErrTickAhead.
 func (e *TickError) Unwrap() error { return errs.ErrTickAhead }

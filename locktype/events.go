@@ -6,21 +6,21 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Event is one change, or a part of the initial snapshot. The reader may keep and change
-// it, except for Slots, which all readers on a node share.
+// An Event is one change that a watch reports, or a part of its initial snapshot. The receiver may keep and modify it,
+// except for Slots, which all watchers on a node share.
 type Event struct {
 	Kind    EventKind
-	Name    string        // the lock
-	Session sessions.ID   // of the hold or wait
+	Name    string        // name of the lock
+	Session sessions.ID   // session of the hold or wait
 	Hold    uint64        // identifies the hold or wait within the session's process, as in Holder and Waiter
-	Owner   string        // of that session, if it still exists
-	Token   fencing.Token // of the hold
+	Owner   string        // owner of that session, if it still exists
+	Token   fencing.Token // fencing token of the hold
 	Mode    queue.Mode    // EventGranted
-	Slots   []int         // EventGranted, of a counted lock
+	Slots   []int         // EventGranted: permit indexes of a counted lock
 	Limit   int           // EventResized
 	Value   string        // EventGranted, EventValue: the value that the holder publishes
 	Lingers bool          // EventGranted: as in Holder
-	Cause   error         // EventLost, and EventLeft if the waiter did not give up by itself: ErrSessionExpired, ErrMaxHold, ErrRevoked, ErrPermits, ...
+	Cause   error         // EventLost, and EventLeft unless the waiter canceled: ErrSessionExpired, ErrMaxHold, ErrRevoked, ErrPermits, ...
 	Locks   []LockInfo    // EventSnapshot
 }
 
@@ -31,17 +31,17 @@ type EventKind uint8
 const (
 	EventSnapshot   EventKind = iota + 1 // the state of some locks, in Locks
 	EventSynced                          // the snapshot is complete
-	EventMissed                          // the reader was too slow: discard the snapshot, a new one follows
+	EventMissed                          // the watcher fell behind: discard the snapshot, a new one follows
 	EventGranted                         // a lock was granted
-	EventReleased                        // its holder released it
-	EventKept                            // its holder released it, and MinHold still keeps it
-	EventLost                            // its holder lost it: see Cause
+	EventReleased                        // the holder released the lock
+	EventKept                            // the holder released the lock, but MinHold retains it
+	EventLost                            // the holder lost the lock: see Cause
 	EventQueued                          // a caller joined the queue
 	EventLeft                            // a caller left the queue without the lock
 	EventDowngraded                      // an exclusive hold became a shared one
 	EventResized                         // the number of permits of a counted lock changed: Limit
 	EventValue                           // a holder published another value: Value
-	EventSettled                         // a hold has another Token: it lingers no more, or its process was resumed
+	EventSettled                         // a hold has a new Token: it stopped lingering, or its process was resumed
 )
 
 // String returns the kind's name in lower case.

@@ -11,100 +11,100 @@ import (
 // A LockInfo describes one lock.
 type LockInfo struct {
 	Name         string
-	Mode         queue.Mode // of the holders, or of the first waiter; zero if there is neither
-	Holders      []Holder   // in the order of their grants
-	Waiters      []Waiter   // in the order of the queue
-	Limit        int        // of a counted lock: its number of permits
-	Taken        int        // of a counted lock: how many permits are taken
-	DelayedUntil time.Time  // until when a LockDelay keeps it from being granted, as seen here; zero if none does
+	Mode         queue.Mode // mode of the holders, or of the first waiter; zero if there is neither
+	Holders      []Holder   // in grant order
+	Waiters      []Waiter   // in queue order
+	Limit        int        // total permits of a counted lock
+	Taken        int        // permits taken of a counted lock
+	DelayedUntil time.Time  // end of the LockDelay that blocks grants, as seen by this replica; zero if there is none
 }
 
-// A Holder is a holder of a lock. Its times are for display: they come from the wall clocks
-// of two machines, and nothing is decided by them. Of a lock that lingers, Token and
-// AcquiredAt are those of the first grant; the Token of the present Hold may be larger.
+// A Holder describes one holder of a lock. Its times are for display only: they come from the wall clocks of two
+// machines, and no decision depends on them. For a lingering (cached) lock, Token and AcquiredAt refer to the first
+// grant; the token of the current Hold may be larger.
 type Holder struct {
 	Session    sessions.ID
 	Hold       uint64 // identifies the hold, together with Session
-	Owner      string // empty if the session has ended and MinHold keeps the hold
-	Replica    uint64 // or the number of a client: see sessions.IsClient
+	Owner      string // empty if the session has ended and MinHold retains the hold
+	Replica    uint64 // replica ID or client number: see sessions.IsClient
 	Mode       queue.Mode
 	Token      fencing.Token
 	Value      string    // the value that the holder publishes
-	Slots      []int     // of a counted lock: its permits, in order
+	Slots      []int     // permit indexes of a counted lock, ascending
 	Names      []string  // all names of the hold, if there are several
-	AcquiredAt time.Time // by the wall clock of the process whose call freed the lock
-	LeaseUntil time.Time // when its session may expire unless it is renewed, as seen here; zero if unknown
+	AcquiredAt time.Time // wall clock time of the process whose call freed the lock
+	LeaseUntil time.Time // when the session may expire without a renewal, as seen by this replica; zero if unknown
 	MaxHold    time.Duration
-	HeldUntil  time.Time // when MaxHold ends the hold, as seen here; zero if there is no MaxHold, or the grant has not reached the holder yet
+	HeldUntil  time.Time // when MaxHold ends the hold, as seen by this replica; zero without MaxHold or until the holder sees the grant
 	MinHold    time.Duration
-	Released   bool      // its holder released it, and MinHold keeps it
-	KeptUntil  time.Time // until when MinHold keeps a released hold, as seen here; zero if it does not
+	Released   bool      // the holder released the lock, but MinHold retains it
+	KeptUntil  time.Time // when MinHold stops retaining a released hold, as seen by this replica; otherwise zero
 	LockDelay  time.Duration
-	Lingers    bool // its process may keep it idle, and gives it up when another caller asks: see Linger
+	Lingers    bool // the process may cache the idle lock until another caller requests it: see Linger
 }
 
-// A Waiter is a waiter in the queue of a lock.
+// A Waiter describes one request in the wait queue of a lock.
 type Waiter struct {
 	Session sessions.ID
-	Hold    uint64 // identifies the wait, together with Session; the hold keeps it
+	Hold    uint64 // identifies the wait, together with Session; unchanged by the grant
 	Owner   string
 	Replica uint64 // as in Holder
 	Mode    queue.Mode
-	Permits int       // of a counted lock: how many it asks for
+	Permits int       // permits requested of a counted lock
 	Value   string    // the value that the waiter publishes
 	Names   []string  // all names of the wait, if there are several
-	Since   time.Time // by the waiter's wall clock; for display
+	Since   time.Time // start of the wait on the waiter's wall clock; for display
 }
 
 // A SessionInfo describes a session.
 type SessionInfo struct {
 	ID         sessions.ID
 	Owner      string
-	Replica    uint64 // or the number of a client: see sessions.IsClient
+	Replica    uint64 // replica ID or client number: see sessions.IsClient
 	TTL        time.Duration
-	OpenedAt   time.Time // by its process's wall clock; for display
-	RenewedAt  time.Time // when this replica applied its process's last renewal; zero if unknown
-	LeaseUntil time.Time // when it may expire unless it is renewed, as seen here; zero if unknown
-	Holds      int       // names that it holds
-	Waits      int       // places that it has in wait queues
+	OpenedAt   time.Time // wall clock time of the session's process; for display
+	RenewedAt  time.Time // when this replica applied the process's last renewal; zero if unknown
+	LeaseUntil time.Time // when the session may expire without a renewal, as seen by this replica; zero if unknown
+	Holds      int       // number of names held
+	Waits      int       // number of names waited for
 }
 
-// A ClientInfo describes a client: a process without a replica, which locks through one. See package remote.
+// A ClientInfo describes a client: a process that has no replica and acquires locks through one. See package remote.
 type ClientInfo struct {
-	ID        uint64        // its number, which its sessions have as their Replica
-	Owner     string        // of its first session; empty while it has none
-	Replica   uint64        // through which it speaks; 0 if this replica has not heard that yet
-	LinkedAt  time.Time     // since when, as seen here; zero if this replica started later
-	TTL       time.Duration // after which it is forgotten unless it is renewed
+	ID        uint64        // client number, which its sessions have as their Replica
+	Owner     string        // owner of its first session; empty if it has none
+	Replica   uint64        // the replica that it is connected to; 0 if this replica does not know yet
+	LinkedAt  time.Time     // when it connected, as seen by this replica; zero if this replica started later
+	TTL       time.Duration // time without a renewal after which the client is removed
 	RenewedAt time.Time     // when this replica applied its last renewal; zero if unknown
 	Sessions  int
-	Holds     int // strict names that it holds; Node.Sessions shows the fast ones
-	Waits     int // places that it has in wait queues
+	Holds     int // strict-tier names held; Node.Sessions also shows fast-tier names
+	Waits     int // number of names waited for
 }
 
-// A SlotInfo describes a slot of the fast tier. The names of the tier are cut into slots, and the owner of a slot grants those that
-// belong to it.
+// A SlotInfo describes a slot of the fast tier. The tier's names are partitioned into slots, and the replica that owns
+// a slot grants the locks in it.
 type SlotInfo struct {
 	Slot  int
-	Owner uint64    // a replica; 0 for none: nobody uses the slot, or its owner was lost
-	Since time.Time // by the wall clock of the process whose call gave it the slot; zero without an owner
-	Names int       // that are held or waited for, as the owner says
+	Owner uint64    // replica ID; 0 if the slot is unused or its owner was lost
+	Since time.Time // wall clock time of the process whose call gave the owner the slot; zero without an owner
+	Names int       // names held or waited for, as reported by the owner
 	Holds int
 	Waits int
-	Err   error // why the owner did not say, or nil
+	Err   error // why the owner did not report, or nil
 }
 
-// A JobInfo has the last claimed tick of a job.
+// A JobInfo describes the last claimed tick (scheduled run) of a job.
 type JobInfo struct {
 	Name      string
 	Tick      int64
-	Replica   uint64    // that claimed it, or the number of a client: see sessions.IsClient
-	ClaimedAt time.Time // by that process's wall clock; for display
+	Replica   uint64    // ID of the replica that claimed the tick, or a client number: see sessions.IsClient
+	ClaimedAt time.Time // wall clock time of that process; for display
 }
 
-// Ahead returns how far the tick is after now, if it reads as a Unix time of the years 2001
-// to 2286, in seconds, milliseconds, microseconds or nanoseconds. A job whose tick is far
-// ahead cannot run until then: see Admin.ForgetJob.
+// Ahead returns how far the tick is after now, if the tick looks like a Unix time between the years 2001 and 2286 in
+// seconds, milliseconds, microseconds or nanoseconds. A job whose tick is far ahead cannot run until then: see
+// Admin.ForgetJob.
 func (i JobInfo) Ahead(now time.Time) time.Duration {
 	var at time.Time
 	switch t := i.Tick; {
@@ -122,13 +122,12 @@ func (i JobInfo) Ahead(now time.Time) time.Duration {
 	return max(at.Sub(now), 0)
 }
 
-// An Audit says which operator acts on the locks of others, and why. Both fields are
-// required: 1 to MaxReasonLen bytes of UTF-8 each, without zero bytes. The holder receives
-// both; nothing else reads them.
+// An Audit records which operator acts on other callers' locks, and why. Both fields are required: 1 to MaxReasonLen
+// bytes of UTF-8 each, without zero bytes. They are delivered to the holder and have no other effect.
 type Audit struct {
 	By     string
 	Reason string
 }
 
-// A YieldRequest is a request to give a lock up, by Admin.RequestYield.
+// A YieldRequest asks a holder to release its lock. Admin.RequestYield sends it.
 type YieldRequest struct{ Audit }

@@ -5,11 +5,11 @@ import "time"
 // A Member is a replica of the cluster, as the log records it.
 type Member struct {
 	ID        uint64
-	Address   string // where the other replicas dial it; empty if this replica does not know it
+	Address   string // address that the other replicas dial; empty if this replica does not know it
 	Zone      string // its Options.Zone
-	Voting    bool   // it has a vote, and counts for a majority
-	NonVoting bool   // its Options.NonVoting: it is never given a vote
-	MaxLevel  int    // the highest feature level that it supported when this replica last met it; 0 if unknown: see Status.Level
+	Voting    bool   // whether it is a voter and counts toward the quorum
+	NonVoting bool   // its Options.NonVoting: it is never promoted to voter
+	MaxLevel  int    // highest feature level that it supported at the last handshake with this replica; 0 if unknown: see Status.Level
 
 	// Deprecated: Use NonVoting. Only Node.Members sets it.
 	NoVote bool
@@ -22,26 +22,26 @@ type Step string
 
 // The steps of ReplaceReplica, in order.
 const (
-	StepRemoved Step = "removed"  // the dead replica no longer counts for a majority
-	StepAdded   Step = "added"    // the new replica is a member without a vote: start it now, with Options.Join
-	StepStarted Step = "started"  // the new replica was heard, and is catching up
-	StepVotes   Step = "has vote" // the new replica has caught up, and has a vote
+	StepRemoved Step = "removed"  // the dead replica no longer counts toward the quorum
+	StepAdded   Step = "added"    // the new replica is a non-voting member: start it now, with Options.Join
+	StepStarted Step = "started"  // the new replica has connected and is catching up
+	StepVotes   Step = "has vote" // the new replica has caught up and is a voter
 )
 
-// A Replacement has the arguments of Admin.ReplaceReplica.
+// A Replacement holds the arguments of Admin.ReplaceReplica.
 type Replacement struct {
 	Dead    uint64 // the member to be replaced
-	ID      uint64 // of the new replica; never used before
+	ID      uint64 // ID of the new replica, which must never have been used
 	Address string // the host:port at which the others dial the new replica
 
-	// OnStep, if not nil, is called once for each step, including steps that an earlier
-	// call has completed. It runs in the goroutine of the call.
+	// OnStep, if not nil, is called once for each step, including steps that an earlier call has completed. It runs in
+	// the caller's goroutine.
 	OnStep func(Step)
 }
 
-// A MemberChange is a change of the members that a replica has seen.
+// A MemberChange is a membership change that a replica has observed.
 type MemberChange struct {
-	At      time.Time // when it was seen here
+	At      time.Time // when this replica observed it
 	Replica uint64
 	Address string
 	Step    Step // StepAdded, StepRemoved or StepVotes

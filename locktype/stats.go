@@ -2,58 +2,59 @@ package locktype
 
 import "time"
 
-// Stats are the counters of this replica since it began to count. They concern the calls of
-// its own process, unless a field says otherwise. All but the gauges only grow.
+// Stats are the counters and gauges of this replica. They cover the calls of its own process unless a field says
+// otherwise. Fields not marked as gauges only increase.
 type Stats struct {
-	Since    time.Time          // when counting began
+	Since    time.Time          // when counting started
 	Grants   uint64             // acquires that were granted
-	Refusals map[Refusal]uint64 // acquires that were refused, by Refusal...
-	Lost     map[Loss]uint64    // holds that were lost, by Loss...
+	Refusals map[Refusal]uint64 // acquires that were rejected, by reason
+	Lost     map[Loss]uint64    // holds that were lost, by reason
 
-	Waits     Histogram // of granted acquires, from the call to the grant; microseconds
-	Holds     Histogram // from the grant until the lock was free again, as this replica saw it; microseconds
+	Waits     Histogram // time from the call to the grant, for granted acquires; microseconds
+	Holds     Histogram // time from the grant until this replica saw the lock free again; microseconds
 	Batches   Histogram // commands in each log entry that carries calls
-	Proposals Histogram // of those entries, from the proposal until this replica applied them; microseconds
-	Applies   Histogram // to apply the entries that the engine delivered together; microseconds
-	Syncs     Histogram // of the log on this replica's disk, from a write until it was durable; microseconds
+	Proposals Histogram // time from proposing such an entry until this replica applied it; microseconds
+	Applies   Histogram // time to apply the entries that the Raft engine delivered together; microseconds
+	Syncs     Histogram // time from a write to this replica's log until it was durable; microseconds
 
 	LateRenewals  uint64 // times a session was in jeopardy; see Options.OnJeopardy
-	Expiries      uint64 // sessions of any process that expired; with several groups, each counts its own
+	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
 	LeaderChanges uint64 // times this replica noticed a new leader, in any group
 
-	MemberChanges map[Step]uint64 // of those in Status.MemberChanges, by step
+	MemberChanges map[Step]uint64 // the kinds of changes listed in Status.MemberChanges, counted by step
 
-	Regrants uint64 // of the Grants, those of locks that lingered: they never saw the log
+	Regrants uint64 // Grants that were served from a lingering (cached) lock, without a log entry
 
-	// The fast tier counts for Grants, Refusals, Lost and Busiest, and for nothing else above or below.
-	FastGrants uint64 // of the Grants, those of its names
-	FastLost   uint64 // of the Lost, likewise
-	SlotsOwned int    // gauge: slots of the tier that this replica owns
+	// The fast tier counts toward Grants, Refusals, Lost, Busiest and these three fields, and no others.
+	FastGrants uint64 // Grants of fast-tier names
+	FastLost   uint64 // lost holds of fast-tier names
+	SlotsOwned int    // gauge: fast-tier slots that this replica owns
 
-	// Links are those with clients (package remote) that end at this replica. A client has one, with a replica.
+	// Links counts the client connections (see package remote) to this replica. On a client, it counts the one
+	// connection to a replica.
 	Links        int    // gauge
-	LinksBroken  uint64 // that ended while the client had sessions
-	PassedOn     uint64 // renewals of clients that this replica put into the log
-	LinkReceived uint64 // bytes that came over links
-	LinkSent     uint64
-	// Hosted are the open sessions of processes in other languages that were opened through this replica.
+	LinksBroken  uint64 // links that ended while the client had sessions
+	PassedOn     uint64 // client renewals that this replica forwarded to the log
+	LinkReceived uint64 // bytes received over links
+	LinkSent     uint64 // bytes sent over links
+	// Hosted counts the open lock-service sessions (used by clients in other languages) that were opened through this
+	// replica.
 	Hosted int // gauge
 
-	Lingering int // gauge: locks that this process keeps, in use or idle; see Linger
+	Lingering int // gauge: locks that this process caches, in use or idle; see Linger
 
 	Unsent   int // gauge: acquires that this process has not sent yet
 	Waiting  int // gauge: acquires that wait in the queue
-	UnderWay int // gauge: batches that were sent and are not applied yet
+	UnderWay int // gauge: batches in flight, sent but not yet applied
 
-	Quotas []QuotaUse // gauges: of Options.Quotas, in their order
+	Quotas []QuotaUse // gauges: usage of each of Options.Quotas, in the same order
 
-	// Busiest are the names that were asked for most, the busiest first. All counts are
-	// halved after each 131,072 calls, so recent calls weigh more.
+	// Busiest lists the most requested names, the busiest first. All counts are halved after every 131,072 calls, so
+	// recent calls weigh more.
 	Busiest []NameCount
 }
 
-// A Refusal is the reason why an acquire was not granted. Its text is a label of metrics
-// and traces.
+// A Refusal is the reason why an acquire was not granted. Its value is used as a label in metrics and traces.
 type Refusal string
 
 // The reasons for a refusal.
@@ -65,20 +66,20 @@ const (
 	RefusalBusy      Refusal = "busy"       // ErrBusy
 	RefusalQuota     Refusal = "quota"      // ErrQuota
 	RefusalDenied    Refusal = "denied"     // ErrDenied
-	RefusalGaveUp    Refusal = "gave_up"    // its ctx ended first
-	RefusalSession   Refusal = "session"    // its session had ended
+	RefusalGaveUp    Refusal = "gave_up"    // the context ended first
+	RefusalSession   Refusal = "session"    // the session had ended
 )
 
 // String returns the label.
 func (r Refusal) String() string { return string(r) }
 
-// A Loss says why a hold was lost. Its text is a label of metrics.
+// A Loss is the reason why a hold was lost. Its value is used as a metric label.
 type Loss string
 
 // The reasons for a loss.
 const (
 	LossExpired Loss = "session_expired" // not renewed in time, or its process restarted
-	LossClosed  Loss = "session_closed"  // its session was closed while it was held
+	LossClosed  Loss = "session_closed"  // the session was closed while the lock was held
 	LossMaxHold Loss = "max_hold"
 	LossRevoked Loss = "revoked"
 	LossNode    Loss = "node" // this node was closed or has failed
@@ -87,20 +88,20 @@ const (
 // String returns the label.
 func (l Loss) String() string { return string(l) }
 
-// A NameCount estimates how often a name was asked for: at most Calls times, and at least
-// Calls less Over. After the first 8,192 calls since all counts were last halved, only one
-// call in sixteen is counted, chosen at random, and both numbers are estimates.
+// A NameCount estimates how often a name was requested: at most Calls times, and at least Calls minus Over. After the
+// first 8,192 calls since the counts were last halved, only a random one in sixteen calls is counted, and both numbers
+// are estimates.
 type NameCount struct {
 	Name        string
 	Calls, Over uint64
 }
 
-// A Histogram counts values by powers of two.
+// A Histogram counts values in power-of-two buckets.
 type Histogram struct {
-	// Counts[i] is the number of values that are at most 1<<i and more than half of that.
-	// Counts[0] has those of at most 1, and the last also all larger ones.
+	// Counts[i] is the number of values that are at most 1<<i and more than half of that. Counts[0] counts all values
+	// up to 1, and the last bucket also counts all larger values.
 	Counts [histogramBuckets]uint64
-	Sum    uint64 // of all values
+	Sum    uint64 // sum of all values
 }
 
 // Count returns the number of values.
@@ -111,5 +112,5 @@ func (h *Histogram) Count() (n uint64) {
 	return n
 }
 
-// histogramBuckets reach to 2^36 microseconds, 19 hours.
+// histogramBuckets covers values up to 2^36 microseconds, about 19 hours.
 const histogramBuckets = 37

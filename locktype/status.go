@@ -6,42 +6,42 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// A Status is what one replica knows of the cluster and of its own process, without asking
-// the others.
+// A Status is one replica's local view of the cluster and of its own process. It is built without contacting other
+// replicas.
 type Status struct {
-	ReplicaID uint64            // 0 while an empty directory waits for an id; or the number of this client: see sessions.IsClient
+	ReplicaID uint64            // replica ID or client number (see sessions.IsClient); 0 while an empty directory waits for an ID
 	Epoch     uint64            // number of this incarnation of the replica's process
-	Ready     bool              // this replica can lock: see Node.Ready. It ends with HealthNoMajority
-	Health    Health            // how far the cluster is from losing its majority
-	Groups    []GroupStatus     // of each Raft group, in order
-	Voters    map[uint64]string // addresses of the replicas that have a vote
-	Sessions  int               // of this process
-	Holds     int               // of this process, until the cluster has freed them; a hold on names in several groups counts in each
-	Waits     int               // acquires of this process that the cluster has not answered yet, likewise
-	Warnings  []string          // conditions that need attention: voters are missing, the loss of one zone would take the majority, ElectionTimeout differs between replicas, a job cannot be claimed because a clock was ahead, this process is starved of CPU, its disk is slow, a process of another cluster was refused, a snapshot transfer takes long
-	Level     int               // the feature level in force, as seen here: a replica that does not support it stops
+	Ready     bool              // this replica can serve locks: see Node.Ready; false again at HealthNoMajority
+	Health    Health            // how close the cluster is to losing its quorum
+	Groups    []GroupStatus     // status of each Raft group, in order
+	Voters    map[uint64]string // addresses of the voting replicas
+	Sessions  int               // sessions of this process
+	Holds     int               // holds of this process that the cluster has not freed yet; a hold that spans groups counts in each
+	Waits     int               // pending acquires of this process, counted the same way
+	Warnings  []string          // conditions that need attention: missing voters, a zone whose loss would lose the quorum, ElectionTimeout differing between replicas, a job blocked by a clock that was ahead, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot transfer
+	Level     int               // current feature level, as seen by this replica; a replica that does not support it stops
 	MaxLevel  int               // the highest feature level that this version supports
-	Err       error             // why this node has failed or ended, or nil
-	// Unreachable are replicas to which a connection failed within the last minute, and
-	// why: a host that is down, or a wrong certificate. Replicas that were not dialled in
-	// that time are missing. Ids under which two processes run, neither of which the log
-	// names yet, are included.
+	Err       error             // why this node has failed or stopped, or nil
+	// Unreachable lists the replicas to which a connection failed within the last minute, with the error, such as a
+	// host that is down or a wrong certificate. It omits replicas that were not dialed in that time. It includes IDs
+	// that two processes use while the log has not yet recorded either of them.
 	Unreachable map[uint64]error
-	// Certificate is until when this replica's TLS certificate is valid; zero without TLS.
+	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
 	Certificate time.Time
-	// Client reports that this process has no replica: see package remote. Link is the replica through which it locks,
-	// or 0 while it has none. What else only a replica knows is zero then, above all Voters, and of Groups all but the
-	// leader and its term.
+	// Client reports that this process has no replica: see package remote. Link is the replica that the client is
+	// connected to, or 0 if there is none. On a client, the fields that only a replica knows are zero, notably Voters
+	// and everything in Groups except the leader and its term.
 	Client bool
 	Link   uint64
-	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent samples. From 10 ms
-	// on the process counts as starved, and Warnings says so if that lasts.
+	// SchedulingDelay is how long a goroutine of this process waits for a processor: the median of three recent
+	// samples. At 10 ms or more the process counts as starved, and Warnings reports it if that lasts.
 	SchedulingDelay time.Duration
-	// MemberChanges are the latest 32 changes of the members, automatic or not, that this replica has seen since it started,
-	// oldest first. Only a replica with Options.Peers records them.
+	// MemberChanges lists the latest 32 membership changes, automatic or not, that this replica has observed since it
+	// started, oldest first. Only a replica with Options.Peers records them.
 	MemberChanges []MemberChange
-	// ClusterID tells this cluster from all others, including those of the same name and those restored from its backups. It is
-	// empty on a client, until this replica has applied it from the log, and while older releases keep the cluster from having one.
+	// ClusterID distinguishes this cluster from all others, including those with the same name and those restored from
+	// its backups. It is empty on a client, until this replica has applied it from the log, and while replicas of older
+	// releases prevent the cluster from having one.
 	ClusterID string
 
 	// Deprecated: Use Groups[0].
@@ -54,53 +54,54 @@ type Status struct {
 	Token fencing.Token
 }
 
-// A GroupStatus is what a replica knows about one Raft group.
+// A GroupStatus is one replica's view of a Raft group.
 type GroupStatus struct {
 	Leader  uint64        // the leader, as far as this replica knows; 0 for none
-	Term    uint64        // of that leader
-	Applied uint64        // index of the last log entry applied here
+	Term    uint64        // the term of that leader
+	Applied uint64        // index of the last log entry that this replica applied
 	Locks   int           // names that are held or waited for
-	Token   fencing.Token // the last one that the group granted, as seen here
-	Waiting int           // places that are taken in wait queues
+	Token   fencing.Token // last fencing token that the group granted, as seen by this replica
+	Waiting int           // total number of waiters
 	Grants  uint64        // locks that were granted to any process since this replica started
 	Queued  uint64        // requests of any process that had to wait since then
-	// Snapshot is the index of the newest snapshot on this replica's disk, or 0. There is one for about each 100,000 entries.
+	// Snapshot is the index of the newest snapshot on this replica's disk, or 0. A snapshot is taken about every
+	// 100,000 entries.
 	Snapshot   uint64
 	SnapshotAt time.Time // when this process last wrote or loaded a snapshot; zero if it has not
 }
 
-// A Health says how far the cluster is from losing its majority. A follower knows it from the leader.
+// A Health reports how close the cluster is to losing its quorum. A follower learns it from the leader.
 type Health struct {
 	Level     HealthLevel
-	Summary   string          // the reason in one sentence: who is missing, and why
-	Since     time.Time       // since when it has been no better; zero if it is well, or if that is unknown
-	Voters    int             // replicas with a vote
-	Reachable int             // of these
-	Spare     int             // how many more of them may be lost before nothing can be locked
-	Replicas  []ReplicaHealth // the voters, in the order of their ids; none on a client
+	Summary   string          // one sentence on which replicas are missing, and why
+	Since     time.Time       // since when the level has been no better than now; zero if healthy or unknown
+	Voters    int             // number of voting replicas
+	Reachable int             // number of reachable voters
+	Spare     int             // number of further voters that can fail without losing the quorum
+	Replicas  []ReplicaHealth // the voters, sorted by ID; empty on a client
 }
 
 // String returns the level and the reason.
 func (h Health) String() string { return string(h.Level) + ": " + h.Summary }
 
-// A HealthLevel is the first thing to know of a Health. Its text is a label of metrics.
+// A HealthLevel summarizes cluster health, from ok to failed. Its value is used as a metric label.
 type HealthLevel string
 
 // The levels of health.
 const (
 	HealthOK         HealthLevel = "ok"          // all voters are reachable
-	HealthStarting   HealthLevel = "starting"    // this replica cannot lock yet, or with Options.Peers does not vote yet
+	HealthStarting   HealthLevel = "starting"    // this replica cannot serve locks yet or, with Options.Peers, is not a voter yet
 	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the cluster tolerates another failure
 	HealthCritical   HealthLevel = "critical"    // voters are missing, and one more failure loses quorum
-	HealthNoMajority HealthLevel = "no majority" // nothing can be locked
-	HealthFailed     HealthLevel = "failed"      // this node has ended: see Status.Err
+	HealthNoMajority HealthLevel = "no majority" // there is no quorum, so no lock can be acquired
+	HealthFailed     HealthLevel = "failed"      // this node has stopped: see Status.Err
 )
 
-// A ReplicaHealth says whether a replica with a vote takes part.
+// A ReplicaHealth reports whether a voting replica is reachable.
 type ReplicaHealth struct {
 	ID          uint64
 	Address     string
 	Reachable   bool
-	LastContact time.Time // when it was heard last; zero if not since this replica started, or if unknown
+	LastContact time.Time // time of the last contact; zero if unknown or if there was none since this replica started
 	Err         error     // why connections to it fail; nil if unknown
 }
