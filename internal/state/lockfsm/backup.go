@@ -8,19 +8,19 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A cluster that is bootstrapped from a backup gets what is restored as entries of its log,
-// so every replica has the same. The parts come in order, each may come twice, and
-// none of the initial members asks for anything before the last one is there.
+// A cluster that is bootstrapped from a backup receives the restored state as log entries, so all replicas get the same
+// state. The parts arrive in order, possibly with duplicates. The initial members propose no lock requests until the
+// last part is applied.
 
-// restorePart brings back the next part of a backup.
+// restorePart applies the next part of a backup.
 func (f *FSM) restorePart(p *wire.Part) {
 	next := p.Origin
 	next.Done++
 	switch {
-	case p.Done == 0 && f.untouched():
+	case p.Done == 0 && f.isUnused():
 		next.Sum = strings.Clone(next.Sum)
 	case p.Origin != f.origin || p.Done == p.Of:
-		f.emit(Effect{Kind: Restored, Cause: causeRestored}) // it is there, or another one is
+		f.emit(Effect{Kind: Restored, Cause: causeRestored}) // a duplicate, or a part of another backup
 		return
 	default:
 		next.Sum = f.origin.Sum
@@ -36,8 +36,9 @@ func (f *FSM) restorePart(p *wire.Part) {
 	f.emit(Effect{Kind: Restored, N: next.Done})
 }
 
-// untouched reports whether nobody has had anything of this cluster yet.
-func (f *FSM) untouched() bool {
+// isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied a
+// batch.
+func (f *FSM) isUnused() bool {
 	if f.origin.Of > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
 		return false
 	}
@@ -49,24 +50,24 @@ func (f *FSM) untouched() bool {
 	return true
 }
 
-// restoreTick notes that a tick was claimed, by no call that could come once more.
+// restoreTick records the last claimed tick of a job. The call number stays 0, so no retried call can match it.
 func (f *FSM) restoreTick(t wire.Tick) {
 	if len(f.jobs) >= wire.MaxJobs {
-		return // what does not fit is refused by the initial members: see restoration.fits
+		return // the initial members reject a backup that does not fit: see restoration.fits
 	}
 	name := strings.Clone(t.Job)
 	f.jobs[name] = &wire.Job{Name: name, Tick: t.Tick, By: sessions.ID{Replica: f.entry.Replica, Epoch: f.entry.Epoch}, At: t.At}
 }
 
-// restoreDelay keeps a name from being granted for as long as its holder asked for. Tokens do
-// not hang on it: they begin beyond all that were granted with the first part.
-func (f *FSM) restoreDelay(b wire.NamedDelay) {
-	s := f.table.seek(Hash(b.Name), b.Name)
+// restoreDelay blocks grants of a name for the lock delay that its holder requested. Fencing does not depend on the
+// delay: the first part already moves the token counter past every token that was granted.
+func (f *FSM) restoreDelay(d wire.NamedDelay) {
+	s := f.table.seek(Hash(d.Name), d.Name)
 	if f.table.full(s.page, 1) {
-		return // as restoreTick: not from initial members, see restoration.fits
+		return // as in restoreTick, the initial members never propose this
 	}
-	f.token++ // a number that no other lock delay has
-	l := f.table.open(s)
-	l.AddDelay(queue.Delay{ID: uint64(f.token), For: b.For})
-	f.run(TimeID{Hold: uint64(f.token), What: LockDelay}, runningTime{line: l, d: b.For})
+	f.token++ // the counter also provides unique lock delay IDs
+	q := f.table.ensureQueue(s)
+	q.AddDelay(queue.Delay{ID: uint64(f.token), For: d.For})
+	f.startTimer(TimeID{Hold: uint64(f.token), What: LockDelay}, timer{queue: q, d: d.For})
 }

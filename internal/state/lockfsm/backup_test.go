@@ -22,8 +22,8 @@ func TestRestoredTokensNeedNoBars(t *testing.T) {
 		name = fmt.Sprint(i)
 	}
 	elder := sessions.ID{Replica: 9, Epoch: 1, Seq: 1}
-	f.table.enroll(elder)
-	f.table.hold(f.table.seek(Hash("a"), "a"), record{seq: 1, token: 1, member: f.table.member(elder)})
+	f.table.addSession(elder)
+	f.table.addRecord(f.table.seek(Hash("a"), "a"), record{seq: 1, token: 1, session: f.table.sessionIndex(elder)})
 	f.table.page[full].live += MaxSlots - 1 // as if there were so many
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	part := &wire.Part{Origin: wire.Origin{Sum: strings.Repeat("a", 64), Of: 1}, Token: 7000,
@@ -32,5 +32,5 @@ func TestRestoredTokensNeedNoBars(t *testing.T) {
 	require.EqualValues(t, 1, f.origin.Done)
 	require.EqualValues(t, 7000, f.token)
 	require.EqualValues(t, 20, f.jobs["nightly"].Tick)
-	require.Empty(t, f.times)
+	require.Empty(t, f.timers)
 }

@@ -9,67 +9,67 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A Capture is the table as it was at one moment, while the table goes on changing:
-// of each queue that changes before its page was taken, it keeps what the queue was.
+// A Capture is a copy-on-write snapshot of the lock table. When a lock changes before its page has been read with
+// AppendPage, the capture saves the lock's previous encoding.
 type Capture struct {
-	was   [Pages]map[string][]byte // queues that changed since, as they were; nil for none
-	taken [Pages]bool
-	table *table // nil once it was dropped
+	saved [Pages]map[string][]byte // previous encoding of each changed lock; nil if the lock was free
+	done  [Pages]bool              // pages that AppendPage has already read
+	table *table                   // nil after Close
 }
 
-// mark begins a capture. There are few at a time: the engine's, and those of backups.
-func (t *table) mark() *Capture {
+// capture starts a capture. Only a few are open at a time: one for the Raft snapshot and one per backup.
+func (t *table) capture() *Capture {
 	c := &Capture{table: t}
 	t.captures = append(t.captures, c)
 	return c
 }
 
-// touch announces that the queue of a name on page i is about to change.
-func (t *table) touch(i int, name string) {
+// beforeWrite must be called before the named lock on page i changes, so that open captures can save it.
+func (t *table) beforeWrite(i int, name string) {
 	for _, c := range t.captures {
-		c.keep(i, name)
+		c.save(i, name)
 	}
 }
 
-// keep keeps what the queue of a name on page i is.
-func (c *Capture) keep(i int, name string) {
-	if c.taken[i] {
+// save stores the current encoding of the named lock on page i, unless it is already saved or the page was read.
+func (c *Capture) save(i int, name string) {
+	if c.done[i] {
 		return
 	}
-	if _, kept := c.was[i][name]; kept {
+	if _, ok := c.saved[i][name]; ok {
 		return
 	}
-	if c.was[i] == nil {
-		c.was[i] = make(map[string][]byte)
+	if c.saved[i] == nil {
+		c.saved[i] = make(map[string][]byte)
 	}
-	name = strings.Clone(name) // it may be a view of what is about to change
-	var was []byte
-	if l := c.table.queue(name); l != nil {
-		was = wire.AppendQueue(nil, l)
+	name = strings.Clone(name) // name may alias memory that is about to change
+	var old []byte
+	if q := c.table.queue(name); q != nil {
+		old = wire.AppendQueue(nil, q)
 	}
-	c.was[i][name] = was
+	c.saved[i][name] = old
 }
 
-// touchQueue announces that a queue that is among the queues is about to change.
-func (t *table) touchQueue(l *queue.Queue) { t.touch(PageOf(Hash(l.Name)), l.Name) }
+// beforeQueueWrite is beforeWrite for a queue that is in the table.
+func (t *table) beforeQueueWrite(q *queue.Queue) { t.beforeWrite(PageOf(Hash(q.Name)), q.Name) }
 
-// Take appends page i as it was at the mark to b, in the order of names. Each page
-// is taken once, under the same lock as every change of the table.
-func (c *Capture) Take(b []byte, i int) []byte {
+// AppendPage appends page i, as it was when the capture started, to b, sorted by name. Call it once per page. The
+// caller must hold the lock that guards changes to the table.
+func (c *Capture) AppendPage(b []byte, i int) []byte {
 	if c.table == nil {
-		panic("quorumlock: page taken of a capture that has ended") // the table has moved on unsaved
+		panic("quorumlock: page taken of a capture that has ended") // changes since Close were not saved
 	}
-	was := c.was[i]
-	c.taken[i], c.was[i] = true, nil
-	if len(was) == 0 {
+	saved := c.saved[i]
+	c.done[i], c.saved[i] = true, nil
+	if len(saved) == 0 {
 		return c.table.encode(b, i)
 	}
 	now := c.table.names(i)
-	names := slices.AppendSeq(now, maps.Keys(was))
+	names := slices.AppendSeq(now, maps.Keys(saved))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if line, changed := was[name]; changed {
-			b = append(b, line...)
+		if old, changed := saved[name]; changed {
+			b = append(b, old...)
 		} else {
 			b = wire.AppendQueue(b, c.table.queue(name))
 		}
@@ -77,43 +77,43 @@ func (c *Capture) Take(b []byte, i int) []byte {
 	return b
 }
 
-// Drop ends the capture.
-func (c *Capture) Drop() {
+// Close ends the capture.
+func (c *Capture) Close() {
 	if c.table != nil {
 		c.table.captures = slices.DeleteFunc(c.table.captures, func(other *Capture) bool { return other == c })
 		c.table = nil
 	}
 }
 
-// encode appends page i to b, in the order of names.
+// encode appends the current contents of page i to b, sorted by name.
 func (t *table) encode(b []byte, i int) []byte {
 	p := t.page[i]
 	if p.empty() {
 		return b
 	}
-	slots := p.sorted()
+	slots := p.sortedSlots()
 	var view recordView
 	for _, name := range slices.Sorted(maps.Keys(p.queues)) {
 		for len(slots) > 0 && p.name(&p.records[slots[0]]) < name {
-			b = wire.AppendQueue(b, view.of(t, p, slots[0]))
+			b = wire.AppendQueue(b, view.load(t, p, slots[0]))
 			slots = slots[1:]
 		}
 		b = wire.AppendQueue(b, p.queues[name])
 	}
 	for _, slot := range slots {
-		b = wire.AppendQueue(b, view.of(t, p, slot))
+		b = wire.AppendQueue(b, view.load(t, p, slot))
 	}
 	return b
 }
 
-// A recordView shows one record after the other as a queue.
+// A recordView is reusable scratch space for presenting a record (an uncontended lock) as a queue.
 type recordView struct {
 	queue queue.Queue
 	claim queue.Claim
 }
 
-// of is good until the next call.
-func (v *recordView) of(t *table, p *page, slot int) *queue.Queue {
+// load returns the record in a slot as a queue. The result is valid until the next call.
+func (v *recordView) load(t *table, p *page, slot int) *queue.Queue {
 	x := &p.records[slot]
 	v.queue, v.claim = queue.Queue{Name: p.name(x)}, t.claimOf(x)
 	v.queue.Hold(&v.claim, x.token)

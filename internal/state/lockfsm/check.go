@@ -11,40 +11,40 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A census is what Check counts while it looks at every queue.
-type census struct {
+// A checker accumulates counts while Check scans the queues. Check then compares them with the state's own bookkeeping.
+type checker struct {
 	queues int
-	tokens map[fencing.Token]string // which name's, for as long as no two have one
-	claims map[sessions.ID]int      // that a member leads to: of several names, one
-	places map[sessions.ID]uint64
-	parts  map[*queue.Claim]bool // met in a queue
+	tokens map[fencing.Token]string // lock name by token; tokens are unique below level 5
+	claims map[sessions.ID]int      // lock requests per session; a multi-name request counts once
+	waits  map[sessions.ID]uint64   // waiting claims per session
+	parts  map[*queue.Claim]bool    // claims (lock requests) found in a queue
 	delays map[uint64]bool
-	times  map[TimeID]time.Duration // that should run
+	timers map[TimeID]time.Duration // timers that should be running
 }
 
-// A Reporter is told what is wrong: a testing.TB is one.
+// A Reporter receives invariant violations. testing.TB implements it.
 type Reporter interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// Check checks what must be true of the state after every entry. It is for tests, and slow.
+// Check verifies the invariants that must hold after every entry. It is slow and meant for tests.
 func Check(t Reporter, f *FSM) {
 	t.Helper()
-	n := &census{tokens: map[fencing.Token]string{}, claims: map[sessions.ID]int{}, places: map[sessions.ID]uint64{},
-		parts: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, times: map[TimeID]time.Duration{}}
+	n := &checker{tokens: map[fencing.Token]string{}, claims: map[sessions.ID]int{}, waits: map[sessions.ID]uint64{},
+		parts: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, timers: map[TimeID]time.Duration{}}
 	for i := range Pages {
 		if f.table.page[i] == nil {
 			continue
 		}
 		checkPage(t, &f.table, i)
 		for _, name := range f.table.names(i) {
-			l := f.table.queue(name)
-			if name != l.Name || PageOf(Hash(name)) != i {
-				t.Fatalf("queue %q stands as %q on page %d", l.Name, name, i)
+			q := f.table.queue(name)
+			if name != q.Name || PageOf(Hash(name)) != i {
+				t.Fatalf("queue %q stands as %q on page %d", q.Name, name, i)
 			}
 			n.queues++
-			n.queue(t, f, l)
+			n.checkQueue(t, f, q)
 		}
 	}
 	for c := range n.parts {
@@ -57,14 +57,13 @@ func Check(t Reporter, f *FSM) {
 	if n.queues != f.table.n {
 		t.Fatalf("%d queues, counted as %d", n.queues, f.table.n)
 	}
-	n.checkMembers(t, f)
-	n.checkHosted(t, f)
-	n.checkTimes(t, f)
+	n.checkSessions(t, f)
+	n.checkServiceSessions(t, f)
+	n.checkTimers(t, f)
 	checkJobs(t, f)
 }
 
-// checkJobs checks that each job is known by its name, and was claimed by an incarnation of a
-// process that was.
+// checkJobs checks that each job is stored under its name and was claimed by an incarnation that has existed.
 func checkJobs(t Reporter, f *FSM) {
 	t.Helper()
 	if len(f.jobs) > wire.MaxJobs {
@@ -81,95 +80,94 @@ func checkJobs(t Reporter, f *FSM) {
 	}
 }
 
-// alone reports whether a record says all there is to say of a queue: one exclusive
-// hold without terms or value, and nothing beside it.
-func alone(l *queue.Queue) bool {
-	if l.Holding() != 1 || l.Waiting() > 0 || len(l.Delays()) > 0 {
+// fitsRecord reports whether a record can represent q: one exclusive hold without terms or a value, and nothing else.
+func fitsRecord(q *queue.Queue) bool {
+	if q.Holding() != 1 || q.Waiting() > 0 || len(q.Delays()) > 0 {
 		return false
 	}
-	for c := range l.Holders() {
+	for c := range q.Holders() {
 		return c.Mode == queue.Exclusive && !c.Joint() && c.Terms == nil && c.Value == "" && c.State == 0
 	}
 	return false
 }
 
-// queue checks one queue, and counts it.
-func (n *census) queue(t Reporter, f *FSM, l *queue.Queue) {
+// checkQueue checks and counts one queue.
+func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 	t.Helper()
-	thin := f.table.page[PageOf(Hash(l.Name))].queues[l.Name] == nil
+	isRecord := f.table.page[PageOf(Hash(q.Name))].queues[q.Name] == nil
 	switch {
-	case l.Empty():
-		t.Fatalf("queue %q is empty and not forgotten", l.Name)
-	case l.Next() != nil:
-		t.Fatalf("%q: nobody is in the way of %v/%d, which waits", l.Name, l.Next().Session, l.Next().Seq)
-	case alone(l) && !thin:
-		t.Fatalf("%q is held alone and no record", l.Name)
-	case !alone(l) && thin:
-		t.Fatalf("%q is a record, which cannot say all there is to say", l.Name)
+	case q.Empty():
+		t.Fatalf("queue %q is empty and not forgotten", q.Name)
+	case q.Next() != nil:
+		t.Fatalf("%q: nobody is in the way of %v/%d, which waits", q.Name, q.Next().Session, q.Next().Seq)
+	case fitsRecord(q) && !isRecord:
+		t.Fatalf("%q is held alone and no record", q.Name)
+	case !fitsRecord(q) && isRecord:
+		t.Fatalf("%q is a record, which cannot say all there is to say", q.Name)
 	}
-	for _, b := range l.Delays() {
+	for _, b := range q.Delays() {
 		if n.delays[b.ID] || fencing.Token(b.ID) > f.token {
-			t.Fatalf("%q: delay %d stands twice or has a number to come", l.Name, b.ID)
+			t.Fatalf("%q: delay %d stands twice or has a number to come", q.Name, b.ID)
 		}
 		n.delays[b.ID] = true
-		n.times[TimeID{Hold: b.ID, What: LockDelay}] = b.For
+		n.timers[TimeID{Hold: b.ID, What: LockDelay}] = b.For
 	}
-	n.beside(t, f, l)
-	if l.Trying() > 0 && !l.Hopeful() {
-		t.Fatalf("%q: requests that only try wait for more than an answer", l.Name)
+	n.checkCompatible(t, f, q)
+	if q.Trying() > 0 && !q.Hopeful() {
+		t.Fatalf("%q: requests that only try wait for more than an answer", q.Name)
 	}
-	for _, side := range []func(func(*queue.Claim) bool){l.Holders(), l.Waiters()} {
+	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
-			n.claim(t, f, l, c)
-			if !thin {
+			n.checkClaim(t, f, q, c)
+			if !isRecord {
 				n.parts[c] = true
 			}
 		}
 	}
 }
 
-// beside checks that those who hold may hold beside each other.
-func (n *census) beside(t Reporter, f *FSM, l *queue.Queue) {
+// checkCompatible checks that the holders are compatible with each other and that the waiters fit the lock's mode.
+func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 	t.Helper()
 	taken := map[uint32]bool{}
 	var first *queue.Claim
-	for c := range l.Holders() {
+	for c := range q.Holders() {
 		if first == nil {
 			first = c
 		}
 		switch {
-		case c.Mode != first.Mode, c.Mode == queue.Exclusive && c != first, (c.Mode == queue.Counted) != (l.Limit() > 0):
-			t.Fatalf("%q: held in mode %v beside %v, of %d permits", l.Name, c.Mode, first.Mode, l.Limit())
+		case c.Mode != first.Mode, c.Mode == queue.Exclusive && c != first, (c.Mode == queue.Counted) != (q.Limit() > 0):
+			t.Fatalf("%q: held in mode %v beside %v, of %d permits", q.Name, c.Mode, first.Mode, q.Limit())
 		case c.Mode == queue.Shared && c.Token != first.Token:
-			t.Fatalf("%q: readers with tokens %d and %d", l.Name, first.Token, c.Token)
+			t.Fatalf("%q: readers with tokens %d and %d", q.Name, first.Token, c.Token)
 		case int(c.Permits) != len(c.Slots) || !slices.IsSorted(c.Slots):
-			t.Fatalf("%q: %d permits, slots %v", l.Name, c.Permits, c.Slots)
+			t.Fatalf("%q: %d permits, slots %v", q.Name, c.Permits, c.Slots)
 		}
 		for _, k := range c.Slots {
 			if taken[k] {
-				t.Fatalf("%q: slot %d is taken twice", l.Name, k)
+				t.Fatalf("%q: slot %d is taken twice", q.Name, k)
 			}
 			taken[k] = true
 		}
 		if c == first || c.Mode != queue.Shared {
-			if n.tokens[c.Token] != "" && f.level < 5 { // from then on the blocks of several names may overlap
-				t.Fatalf("%q: token %d stands twice", l.Name, c.Token)
+			if n.tokens[c.Token] != "" && f.level < 5 { // from level 5 on, token blocks of different names may overlap
+				t.Fatalf("%q: token %d stands twice", q.Name, c.Token)
 			}
-			n.tokens[c.Token] = l.Name
+			n.tokens[c.Token] = q.Name
 		}
 	}
-	if len(taken) != int(l.Taken()) {
-		t.Fatalf("%q: %d slots are taken, counted as %d", l.Name, len(taken), l.Taken())
+	if len(taken) != int(q.Taken()) {
+		t.Fatalf("%q: %d slots are taken, counted as %d", q.Name, len(taken), q.Taken())
 	}
-	for c := range l.Waiters() {
-		if (c.Mode == queue.Counted) != (l.Limit() > 0) || c.Permits > l.Limit() {
-			t.Fatalf("%q: %v/%d waits for %d permits of %d", l.Name, c.Session, c.Seq, c.Permits, l.Limit())
+	for c := range q.Waiters() {
+		if (c.Mode == queue.Counted) != (q.Limit() > 0) || c.Permits > q.Limit() {
+			t.Fatalf("%q: %v/%d waits for %d permits of %d", q.Name, c.Session, c.Seq, c.Permits, q.Limit())
 		}
 	}
 }
 
-// claim checks one claim, and counts it.
-func (n *census) claim(t Reporter, f *FSM, l *queue.Queue, c *queue.Claim) {
+// checkClaim checks and counts one claim.
+func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim) {
 	t.Helper()
 	leaving := c.Is(queue.Leaving)
 	terms := queue.Terms{}
@@ -178,60 +176,60 @@ func (n *census) claim(t Reporter, f *FSM, l *queue.Queue, c *queue.Claim) {
 	}
 	switch {
 	case c.Token > f.token || n.delays[uint64(c.Token)] && f.level < 5:
-		t.Fatalf("%q: token %d was never granted", l.Name, c.Token)
+		t.Fatalf("%q: token %d was never granted", q.Name, c.Token)
 	case !wire.ValidText(c.Value, wire.MaxValue):
-		t.Fatalf("%q: %v/%d has a value of %d bytes", l.Name, c.Session, c.Seq, len(c.Value))
+		t.Fatalf("%q: %v/%d has a value of %d bytes", q.Name, c.Session, c.Seq, len(c.Value))
 	case !c.Holds() && c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0, c.Holds() && c.Is(queue.Tries):
-		t.Fatalf("%q: %v/%d waits in state %d", l.Name, c.Session, c.Seq, c.State)
+		t.Fatalf("%q: %v/%d waits in state %d", q.Name, c.Session, c.Seq, c.State)
 	case c.Is(queue.Started) && terms.MaxHold == 0, c.Is(queue.Matured) && terms.MinHold == 0, leaving && (terms.MinHold == 0 || c.Is(queue.Matured)):
-		t.Fatalf("%q: %v/%d is in state %d without terms for that", l.Name, c.Session, c.Seq, c.State)
+		t.Fatalf("%q: %v/%d is in state %d without terms for that", q.Name, c.Session, c.Seq, c.State)
 	}
 	if c.Holds() && terms.MinHold > 0 && !c.Is(queue.Matured) {
-		n.times[TimeID{c.Session, c.Seq, MinHold}] = terms.MinHold
+		n.timers[TimeID{c.Session, c.Seq, MinHold}] = terms.MinHold
 	}
-	if _, lapses := f.lapse(c.Session, c.Seq); !c.Holds() && f.isHosted(c.Session) && !lapses {
-		n.times[TimeID{c.Session, c.Seq, Await}] = f.registry.Session(c.Session).TTL
+	if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); !c.Holds() && f.isServiceClient(c.Session) && !hasTimeout {
+		n.timers[TimeID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
 	}
 	if c.Is(queue.Started) && !leaving {
-		n.times[TimeID{c.Session, c.Seq, MaxHold}] = terms.MaxHold
+		n.timers[TimeID{c.Session, c.Seq, MaxHold}] = terms.MaxHold
 	}
-	own := f.table.claim(c.Session, l.Name, c.Seq)
+	indexed := f.table.claim(c.Session, q.Name, c.Seq)
 	if leaving {
-		if own != nil {
-			t.Fatalf("%q: %v/%d was released and its session still leads there", l.Name, c.Session, c.Seq)
+		if indexed != nil {
+			t.Fatalf("%q: %v/%d was released and its session still leads there", q.Name, c.Session, c.Seq)
 		}
 		return
 	}
 	switch {
-	case own == nil || own.Seq != c.Seq || own.Session != c.Session || own.Token.IsZero() == c.Holds():
-		t.Fatalf("%q: claim %v/%d is not found", l.Name, c.Session, c.Seq)
-	case len(c.Parts()) > 1 && own != c.Parts()[0]:
-		t.Fatalf("%q: claim %v/%d of several names is not known by its first", l.Name, c.Session, c.Seq)
+	case indexed == nil || indexed.Seq != c.Seq || indexed.Session != c.Session || indexed.Token.IsZero() == c.Holds():
+		t.Fatalf("%q: claim %v/%d is not found", q.Name, c.Session, c.Seq)
+	case len(c.Parts()) > 1 && indexed != c.Parts()[0]:
+		t.Fatalf("%q: claim %v/%d of several names is not known by its first", q.Name, c.Session, c.Seq)
 	case f.registry.Session(c.Session) == nil:
-		t.Fatalf("%q: claim %v/%d of a dead session", l.Name, c.Session, c.Seq)
+		t.Fatalf("%q: claim %v/%d of a dead session", q.Name, c.Session, c.Seq)
 	}
 	if !c.Holds() {
-		n.places[c.Session]++
+		n.waits[c.Session]++
 	}
-	if len(c.Parts()) == 1 || own == c {
+	if len(c.Parts()) == 1 || indexed == c {
 		n.claims[c.Session]++
 	}
 }
 
-// checkPage checks how records are kept.
+// checkPage checks the records, the index and the memory accounting of page i.
 func checkPage(t Reporter, tab *table, i int) {
 	t.Helper()
 	p := tab.page[i]
 	live, garbage := 0, len(p.names)
 	for slot := range p.records {
 		x := &p.records[slot]
-		if x.member == 0 {
+		if x.session == 0 {
 			continue
 		}
 		live++
-		garbage -= x.room()
+		garbage -= x.capacity()
 		name := p.name(x)
-		if hash := Hash(name); p.find(hash, name) != slot || p.claimed(hash, x.member, x.seq) != slot {
+		if hash := Hash(name); p.find(hash, name) != slot || p.findByRequest(hash, x.session, x.seq) != slot {
 			t.Fatalf("page %d: record %q in slot %d is not found", i, name, slot)
 		}
 	}
@@ -249,9 +247,9 @@ func checkPage(t Reporter, tab *table, i int) {
 	}
 }
 
-// checkMembers checks that the members are the live sessions, and that each leads to
-// its claims, of which there are so many, and counts its places in queues.
-func (n *census) checkMembers(t Reporter, f *FSM) {
+// checkSessions checks that the table has an entry for exactly the live sessions, and that each entry indexes all of
+// its session's claims and counts its waits correctly.
+func (n *checker) checkSessions(t Reporter, f *FSM) {
 	t.Helper()
 	alive := 0
 	for p := range f.registry.Processes() {
@@ -272,7 +270,7 @@ func (n *census) checkMembers(t Reporter, f *FSM) {
 	if clients != len(f.clientNumbers) {
 		t.Fatalf("%d clients, %d keys", clients, len(f.clientNumbers))
 	}
-	if len(f.table.members) > 0 && (f.table.members[0].claims != nil || f.table.members[0].places != 0) {
+	if len(f.table.sessions) > 0 && (f.table.sessions[0].claims != nil || f.table.sessions[0].waits != 0) {
 		t.Fatalf("nobody has claims")
 	}
 	queued := 0
@@ -282,63 +280,64 @@ func (n *census) checkMembers(t Reporter, f *FSM) {
 		}
 	}()
 	for id, m := range f.table.byID {
-		own := &f.table.members[m]
-		found := len(own.claims)
+		entry := &f.table.sessions[m]
+		found := len(entry.claims)
 		queued += found
-		for r, prev := own.first, ref(0); r != 0; r, prev = f.table.at(r).next, r {
-			if x := f.table.at(r); x.member != m || x.prev != prev {
+		for r, prev := entry.first, ref(0); r != 0; r, prev = f.table.at(r).next, r {
+			if x := f.table.at(r); x.session != m || x.prev != prev {
 				t.Fatalf("record %q is chained to the wrong ones", f.table.nameAt(r))
 			}
 			found++
 		}
-		for seq, c := range own.claims {
+		for seq, c := range entry.claims {
 			if c.Seq != seq || c.Session != id || !n.parts[c] {
 				t.Fatalf("member %v leads to claim %v/%d as its %d", id, c.Session, c.Seq, seq)
 			}
 		}
 		switch {
-		case own.id != id || f.registry.Session(id) == nil || found != n.claims[id]:
+		case entry.id != id || f.registry.Session(id) == nil || found != n.claims[id]:
 			t.Fatalf("member %v has %d claims, not %d; session in the registry: %v", id, found, n.claims[id], f.registry.Session(id))
-		case own.places != n.places[id]:
-			t.Fatalf("member %v waits in %d places, counted as %d", id, n.places[id], own.places)
-		case own.claims != nil && len(own.claims) == 0:
+		case entry.waits != n.waits[id]:
+			t.Fatalf("member %v waits in %d places, counted as %d", id, n.waits[id], entry.waits)
+		case entry.claims != nil && len(entry.claims) == 0:
 			t.Fatalf("member %v keeps the room of its claims", id)
 		}
 	}
 }
 
-// checkHosted checks that what is kept of hosted sessions belongs to live sessions and claims, and counts their lapses.
-func (n *census) checkHosted(t Reporter, f *FSM) {
+// checkServiceSessions checks that lock-service state refers only to live sessions and claims, and collects their
+// timeouts.
+func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 	t.Helper()
-	for id, h := range f.hosted {
+	for id, h := range f.services {
 		if f.registry.Session(id) == nil {
 			t.Fatalf("hosted session %v has ended and is not forgotten", id)
 		}
-		for hold, l := range h.lapses {
-			c := f.table.named(id, l.Name, hold)
-			if hold != 0 && (c == nil || c.Holds() && !l.Abandoned && !f.inSlot) {
-				t.Fatalf("%q: a lapse runs for %v/%d, which needs none", l.Name, id, hold)
+		for hold, ct := range h.timeouts {
+			c := f.table.claimByNumber(id, ct.Name, hold)
+			if hold != 0 && (c == nil || c.Holds() && !ct.Abandoned && !f.inSlot) {
+				t.Fatalf("%q: a lapse runs for %v/%d, which needs none", ct.Name, id, hold)
 			}
-			n.times[lapseID(id, l)] = l.For
+			n.timers[timeoutID(id, ct)] = ct.Duration
 		}
 	}
 }
 
-// checkTimes checks that exactly those times run that should.
-func (n *census) checkTimes(t Reporter, f *FSM) {
+// checkTimers checks that exactly the expected timers are running.
+func (n *checker) checkTimers(t Reporter, f *FSM) {
 	t.Helper()
 	run := map[TimeID]time.Duration{}
-	for id, x := range f.times {
+	for id, x := range f.timers {
 		run[id] = x.d
 		switch {
-		case id.What == Lapse, id.What == Grace: // see checkHosted
-		case id.What == LockDelay && !f.table.has(x.line):
+		case id.What == ClaimTimeout, id.What == Grace: // see checkServiceSessions
+		case id.What == LockDelay && !f.table.has(x.queue):
 			t.Fatalf("%v of %d runs for a queue that is gone", id.What, id.Hold)
 		case id.What != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Who || x.claim.Seq != id.Hold):
 			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.What, id.Who, id.Hold)
 		}
 	}
-	if !maps.Equal(run, n.times) {
-		t.Fatalf("these times run: %v, and these should: %v", run, n.times)
+	if !maps.Equal(run, n.timers) {
+		t.Fatalf("these times run: %v, and these should: %v", run, n.timers)
 	}
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A client is a process without a replica. The log gives it a number when it is enrolled, and from then
-// on it is a process as any other. It is known by its key, the hash of a secret that it made itself, so
-// that the same command, coming late or twice, gives it the same number.
+// A client is a process without a replica. Enrollment assigns it a number, and from then on the registry treats it like
+// any other process. A client is identified by its key, the hash of a secret that it generated, so a late or duplicate
+// Enroll command yields the same number.
 
-// enrol makes a client known. With several groups, the first one gives the number, and the command for
-// the others has it. A client that a group has forgotten never comes back there: what it said may still
-// arrive, and would be taken for new.
-func (f *FSM) enrol(c *wire.Command, epoch uint64) {
+// enroll registers a client. With several Raft groups, the first group assigns the number and the commands for the
+// other groups carry it. A group never readmits a client that it has forgotten: the client's old entries may still
+// arrive and would be mistaken for new ones.
+func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 	number, key := c.Replica, c.More.Storage
 	if f.clientNumbers[key] != 0 {
 		return
@@ -25,7 +25,7 @@ func (f *FSM) enrol(c *wire.Command, epoch uint64) {
 		number = f.clients.Next()
 	}
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
-	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.Forgotten || // without a TTL it would stay for ever
+	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.Forgotten || // without a TTL it would never expire
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) {
 		e.Cause = CauseStranger
 		f.emit(e)
@@ -41,19 +41,20 @@ func (f *FSM) isClient(id sessions.ID) bool {
 	return wire.IsClient(f.registry.Process(id.Replica, id.Epoch))
 }
 
-// usedByClient reports whether a client has this number, or may have had it. No replica may boot
-// under it: the entries of the two could not be told apart.
+// usedByClient reports whether a client has this number or may have had it. A replica must not boot with such an ID,
+// because its entries would be indistinguishable from the client's.
 func (f *FSM) usedByClient(number uint64) bool {
 	if id := f.registry.Present(number); !id.IsZero() {
 		return f.isClient(id)
 	}
-	// Each new owner of a slot boots in its table. Its epoch is a token, so no entry of a forgotten client matches it.
+	// Each new owner of a fast-tier slot boots in the slot's table. Its epoch is a fencing token, so no entry of a
+	// forgotten client matches it.
 	return !f.inSlot && sessions.IsClient(number) && number <= f.clients.Forgotten
 }
 
-// NextClient returns the next free client number, and what a command must request to get it. That is 0,
-// for "the next one", unless the id of a replica is in the way. The proposer skips such ids and the
-// rules do not, so that all releases apply the command alike.
+// NextClient returns the next free client number, and the number that an Enroll command must request to get it. request
+// is 0, meaning "assign the next one", unless a replica ID is in the way. The proposer skips such IDs rather than the
+// state machine, so that all releases apply the command identically.
 func (v View) NextClient() (next, request uint64) {
 	next = v.f.clients.Next()
 	for !v.f.registry.Present(next).IsZero() {
@@ -63,8 +64,9 @@ func (v View) NextClient() (next, request uint64) {
 	return next, request
 }
 
-// resumeClient begins another incarnation of a client. It has the sessions and holds of the former one, and none of its waits: the
-// former one could still hear of a later grant. All waits leave before any lock is granted, so that none is granted to one of them.
+// resumeClient starts a new incarnation of a client. It keeps the sessions and holds but cancels all waits, because the
+// previous incarnation could still learn of a later grant. All waits are removed before any lock is granted, so that
+// none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
 	if !f.isClient(client) || c.Epoch == wire.HostedEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
@@ -73,74 +75,75 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	p := f.registry.Process(c.Replica, c.Epoch)
 	f.emit(Effect{Kind: Resumed, Session: client, N: p.Batch})
 	f.emit(Effect{Kind: Renewed, Session: client, N: p.Renewal})
-	var left []*queue.Queue
+	var affected []*queue.Queue
 	for s := range p.Sessions() {
-		own := f.table.members[f.table.member(s.ID)].claims
-		for _, seq := range slices.Sorted(maps.Keys(own)) {
-			wait := own[seq]
+		claims := f.table.sessions[f.table.sessionIndex(s.ID)].claims
+		for _, seq := range slices.Sorted(maps.Keys(claims)) {
+			wait := claims[seq]
 			if wait.Holds() {
 				continue
 			}
-			f.stop(wait)
+			f.stopClaimTimers(wait)
 			for _, part := range wait.Parts() {
-				left = append(left, part.Queue())
+				affected = append(affected, part.Queue())
 				f.emit(Effect{Kind: Left, Session: s.ID, Hold: seq, Name: part.Queue().Name, Cause: causeRestarted})
 				f.table.leave(part)
 			}
 			f.table.unindex(wait)
 		}
 	}
-	for _, l := range left {
-		if f.table.has(l) { // a queue may stand twice and be gone by now
-			f.promote(l, at)
+	for _, q := range affected {
+		if f.table.has(q) { // a queue may be listed twice and already be removed
+			f.advanceQueue(q, at)
 		}
 	}
-	f.renewTokens(p)
+	f.reissueTokens(p)
 }
 
-// renewTokens gives everything that a client holds a new token, so that stores refuse what its former incarnation still writes. One
-// is enough for all, since only the tokens of one name are ever compared. Readers share theirs with others, and keep it.
-func (f *FSM) renewTokens(p *sessions.Process) {
+// reissueTokens gives all of a client's holds a new fencing token, so that stores reject writes from its previous
+// incarnation. One token is enough, because tokens are compared only within a name. Shared holds keep their token,
+// since other holders use it too.
+func (f *FSM) reissueTokens(p *sessions.Process) {
 	for s := range p.Sessions() {
-		for _, own := range f.table.members[f.table.member(s.ID)].claims {
-			f.spend(own, causeRestarted)
+		for _, entry := range f.table.sessions[f.table.sessionIndex(s.ID)].claims {
+			f.consumeTokens(entry, causeRestarted)
 		}
 	}
 	f.token++
 	for s := range p.Sessions() {
-		own := &f.table.members[f.table.member(s.ID)]
-		for r := own.first; r != 0; r = f.table.at(r).next {
-			f.table.touch(r.page(), f.table.nameAt(r))
+		entry := &f.table.sessions[f.table.sessionIndex(s.ID)]
+		for r := entry.first; r != 0; r = f.table.at(r).next {
+			f.table.beforeWrite(r.page(), f.table.nameAt(r))
 			f.table.at(r).token = f.token
 		}
-		for _, c := range own.claims {
+		for _, c := range entry.claims {
 			if c.Mode == queue.Shared {
 				continue
 			}
 			for _, part := range c.Parts() {
-				f.table.touchQueue(part.Queue())
+				f.table.beforeQueueWrite(part.Queue())
 				part.Token = f.token
-				delete(f.table.indexes, part.Queue()) // it has the former token
+				delete(f.table.indexes, part.Queue()) // the index is keyed by the old token
 			}
 		}
 		if f.watched {
-			f.table.each(s.ID, func(c *queue.Claim, name string) {
+			f.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
 				if c.Mode != queue.Shared {
-					f.emit(Effect{Kind: Settled, Session: s.ID, Hold: c.Seq, Name: f.keep(name), Token: f.token})
+					f.emit(Effect{Kind: Settled, Session: s.ID, Hold: c.Seq, Name: f.copyName(name), Token: f.token})
 				}
 			})
 		}
 	}
 }
 
-// link tells through which replica a client speaks: the one that passes its renewal on. It is no part of the state.
-func (f *FSM) link(c *wire.Command, replica uint64) {
+// emitLinked reports which replica a client is connected to: the one that forwarded its renewal. It changes no state.
+func (f *FSM) emitLinked(c *wire.Command, replica uint64) {
 	if replica != 0 && wire.IsClient(f.registry.Process(c.Replica, c.Epoch)) {
 		f.emit(Effect{Kind: Linked, Session: sessions.ID{Replica: c.Replica, Epoch: c.Epoch}, N: replica})
 	}
 }
 
-// forgetClient forgets a client that has no session left and was not renewed.
+// forgetClient removes a client that has no sessions left and did not renew in time.
 func (f *FSM) forgetClient(c *wire.Command) {
 	if p := f.registry.Forget(c.Replica, c.Epoch, c.Renewal, ttlOf(c)); p != nil {
 		delete(f.clientNumbers, p.Key)
@@ -150,7 +153,7 @@ func (f *FSM) forgetClient(c *wire.Command) {
 	}
 }
 
-// Client returns the client that is known by a key, or the zero ID.
+// Client returns the client with the given key, or the zero ID.
 func (v View) Client(key [16]byte) sessions.ID {
 	for epoch := range uint64(wire.HostedEpoch) {
 		if p := v.f.registry.Process(v.f.clientNumbers[key], epoch+1); p != nil {
@@ -160,35 +163,35 @@ func (v View) Client(key [16]byte) sessions.ID {
 	return sessions.ID{}
 }
 
-// ApplyAll applies an entry of the log, which may be a bundle of several: one after the other, as if each had stood there
-// alone. It tells the effects of each that has any, as Apply returns them.
-func (f *FSM) ApplyAll(cmd []byte, tell func([]Effect)) {
+// ApplyAll applies a log entry, which may be a bundle of several entries, in order. It calls onEffects with the effects
+// of each entry that has any. They are valid as long as those of Apply.
+func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
 	f.bundled = append(f.bundled[:0], cmd)
-	if wire.VersionOf(cmd) <= f.speaks {
+	if wire.VersionOf(cmd) <= f.maxLevel {
 		f.bundled = wire.Unbundle(f.bundled[:0], cmd)
 	}
 	for _, entry := range f.bundled {
 		if effects := f.Apply(entry); len(effects) > 0 {
-			tell(effects)
+			onEffects(effects)
 		}
 	}
 	clear(f.bundled)
 }
 
-// ApplyDecoded is Apply for an entry that was never encoded. Its process has checked all that decoding would, and says nothing of a version
-// that is not in force.
+// ApplyDecoded is like Apply for an entry that was never encoded. The proposer must have done all the validation that
+// decoding does, and must not use operations above the current feature level.
 func (f *FSM) ApplyDecoded(e *wire.Entry) []Effect {
-	f.forgetEffects()
+	f.resetEffects()
 	if f.halted != 0 {
 		return nil
 	}
 	return f.apply(e)
 }
 
-func (f *FSM) forgetEffects() {
-	clear(f.effects) // they hold on to what they name
+func (f *FSM) resetEffects() {
+	clear(f.effects) // drop references to the strings
 	f.effects, f.names = f.effects[:0], f.names[:0]
-	if cap(f.effects) > manyEffects {
+	if cap(f.effects) > maxRetainedEffects {
 		f.effects, f.names = nil, nil
 	}
 }

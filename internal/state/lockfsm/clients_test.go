@@ -23,7 +23,7 @@ func TestNumbersOfEffectsStay(t *testing.T) {
 	for k := Renewed; k <= Resumed; k++ {
 		kinds = append(kinds, k.String())
 	}
-	for c := CauseHeld; c <= causePaired; c++ {
+	for c := CauseHeld; c <= causeOtherDisk; c++ {
 		causes = append(causes, c.String())
 	}
 	require.Equal(t, "renewed,batch,booted,opened,ended,granted,queued,refused,released,gone,left,lost,kept,downgraded,resized,recalled,"+
@@ -33,7 +33,7 @@ func TestNumbersOfEffectsStay(t *testing.T) {
 }
 
 // An excerpt has all that a client has, as the state has it, and nothing of anybody else.
-func TestExcerpt(t *testing.T) {
+func TestClientSnapshot(t *testing.T) {
 	s := newStory(t)
 	s.tell(`
 1.1 boot
@@ -57,7 +57,7 @@ func TestExcerpt(t *testing.T) {
 		require.Nil(t, f.registry.Process(1, 1))
 		n := 0
 		for x := range want.Sessions() {
-			s.fsm.table.each(x.ID, func(c *queue.Claim, name string) {
+			s.fsm.table.eachClaim(x.ID, func(c *queue.Claim, name string) {
 				n++
 				own := f.View().Claim(x.ID, name, c.Seq)
 				require.NotNil(t, own, name)
@@ -94,7 +94,7 @@ func TestResumeAtRandom(t *testing.T) {
 	claims := func() (holds map[claimKey][]string, waits int, lowest fencing.Token) {
 		holds, lowest = make(map[claimKey][]string), math.MaxUint64
 		for s := range f.registry.Process(client.Replica, client.Epoch).Sessions() {
-			f.table.each(s.ID, func(own *queue.Claim, name string) {
+			f.table.eachClaim(s.ID, func(own *queue.Claim, name string) {
 				if !own.Holds() {
 					waits++
 					return
@@ -113,7 +113,7 @@ func TestResumeAtRandom(t *testing.T) {
 		for range 4 {
 			session := 1 + rnd.Uint64N(3)
 			switch {
-			case f.table.member(sessions.ID{Replica: client.Replica, Epoch: 1, Seq: session}) == 0:
+			case f.table.sessionIndex(sessions.ID{Replica: client.Replica, Epoch: 1, Seq: session}) == 0:
 				e.Commands = append(e.Commands, wire.Command{Op: wire.Open, Session: session, TTL: 1e7})
 			case rnd.IntN(4) == 0:
 				e.Commands = append(e.Commands, c.own(0, wire.Release))
@@ -137,10 +137,10 @@ func TestResumeAtRandom(t *testing.T) {
 		late := speech()
 		before, waits, _ := claims()
 		last, spent := f.token, fencing.Token(0)
-		for l := range f.table.allQueues {
-			for own := range l.Holders() {
+		for q := range f.table.allQueues {
+			for own := range q.Holders() {
 				if own.Is(queue.Lingers) && own.Session.Replica == client.Replica {
-					spent = max(spent, lastOf(own))
+					spent = max(spent, lastBlockToken(own))
 				}
 			}
 		}
@@ -223,11 +223,11 @@ func TestResumeInACrowd(t *testing.T) {
 		}
 		c.watch(effects)
 		for _, name := range crowdNames {
-			l := s.fsm.View().Queue(name)
-			if l == nil {
+			q := s.fsm.View().Queue(name)
+			if q == nil {
 				continue
 			}
-			for h := range l.Holders() {
+			for h := range q.Holders() {
 				now := user{session: h.Session, hold: h.Seq}
 				if h.Session.Replica == client && !h.Is(queue.Leaving) {
 					now.turns = s.fsm.registry.Process(client, 1).Batch / sessions.Numbers

@@ -74,7 +74,7 @@ func (c *crowd) watch(effects []Effect) {
 	for _, e := range effects {
 		e.Name = strings.Clone(e.Name)
 		k := claimKey{e.Session, e.Hold}
-		if wire.IsHosted(e.Session) && (e.Kind == Granted || e.Kind == Queued) {
+		if wire.IsServiceSession(e.Session) && (e.Kind == Granted || e.Kind == Queued) {
 			c.asked[[3]uint64{e.Session.Replica, e.Session.Epoch, e.Hold}] = askedFor{e.Session.Seq, e.Name}
 		}
 		switch e.Kind {
@@ -151,8 +151,8 @@ func (c *crowd) boot(r uint64) *wire.Entry {
 	return &wire.Entry{Replica: r, Epoch: c.epoch[r], Renewal: c.renewal[r], Commands: []wire.Command{{Op: wire.Boot}}}
 }
 
-func (c *crowd) expiry(speaker uint64) *wire.Entry {
-	e := &wire.Entry{Replica: speaker, Epoch: c.epoch[speaker]}
+func (c *crowd) expiry(proposer uint64) *wire.Entry {
+	e := &wire.Entry{Replica: proposer, Epoch: c.epoch[proposer]}
 	for range 1 + c.rnd.IntN(2) {
 		r := 1 + c.rnd.Uint64N(3)
 		renewal := c.renewal[r]
@@ -240,7 +240,7 @@ func (c *crowd) onBehalf() wire.Command {
 	m := &wire.More{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
 	for _, id := range c.live {
-		if wire.IsHosted(id) {
+		if wire.IsServiceSession(id) {
 			live = append(live, id)
 		}
 	}
@@ -496,7 +496,7 @@ type slowSnapshot struct {
 func newSlowSnapshot(f *FSM, want []byte) *slowSnapshot {
 	s := &slowSnapshot{want: want}
 	s.w = wire.NewSnapshotWriter(&s.got, f.level)
-	head, c := f.Mark()
+	head, c := f.BeginSnapshot()
 	s.capture = c
 	_, _ = s.w.Write(head)
 	return s
@@ -505,14 +505,14 @@ func newSlowSnapshot(f *FSM, want []byte) *slowSnapshot {
 // write takes n more pages and reports whether these were the last.
 func (s *slowSnapshot) write(t *testing.T, n int) bool {
 	for ; n > 0 && s.page < Pages; n-- {
-		_, _ = s.w.Write(s.capture.Take(nil, s.page))
+		_, _ = s.w.Write(s.capture.AppendPage(nil, s.page))
 		s.page++
 	}
 	if s.page < Pages {
 		return false
 	}
 	_ = s.w.Close()
-	s.capture.Drop()
+	s.capture.Close()
 	require.True(t, bytes.Equal(s.want, s.got.Bytes()), "what was written is not the state at the mark")
 	return true
 }

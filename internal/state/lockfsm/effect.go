@@ -9,86 +9,86 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Effect is something that an entry did, as data: the state machine decides it,
-// the node performs it. Every replica sees every effect, in log order, and acts on
-// those that concern its own process.
+// An Effect describes one result of applying an entry. The state machine only emits effects, and the node acts on them.
+// Every replica sees every effect in log order, and handles those that concern its own process.
 type Effect struct {
 	Kind    Kind
 	Session sessions.ID
-	Hold    uint64        // which acquisition
-	Name    string        // which lock
-	Token   fencing.Token // granted
-	N       uint64        // renewed, batch: its number; refused: 1 if it waited in the queue; granted: how many tokens, if it lingers; answered: which claim
-	Cause   Cause         // refused, ended, batch, lost, left, answered
-	Mode    queue.Mode    // granted, published
-	Plain   bool          // granted: there is no more to say of the claim
-	What    timeKind      // timed, untimed
-	Note    string        // who wanted it and why: lost, ended, asked
+	Hold    uint64        // request number within the process; CallCompleted: call number
+	Name    string        // lock name
+	Token   fencing.Token // fencing token of the hold
+	N       uint64        // see Kind; also Refused: 1 if it waited; Granted: size of the token block if it lingers; CallCompleted: request number
+	Cause   Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
+	Mode    queue.Mode    // Granted, Published
+	Plain   bool          // Granted: an exclusive hold on one name, without options
+	What    timerKind     // TimerStarted, TimerStopped
+	Note    string        // Lost, Ended, YieldRequested: operator and reason, separated by a zero byte
 }
 
+// A Kind is the type of an Effect. N refers to Effect.N.
 type Kind uint8
 
 const (
-	Renewed    Kind = iota + 1 // a process's renewal n was applied
-	Batch                      // a process's batch n was examined; cause says how if not fresh
-	Booted                     // a process's incarnation began, or, with a cause, was over already
-	Opened                     // a session was opened
-	Ended                      // a session ended, and with it all it held
-	Granted                    // a claim holds the lock
-	Queued                     // a claim waits in the queue
-	Refused                    // a claim cannot be had; nothing is left of it
-	Released                   // a hold ended at its holder's wish
-	Gone                       // a hold or wait was to be ended and was not there
-	Left                       // a wait ended at the waiter's wish
-	Lost                       // a hold ended without its holder's doing
-	Kept                       // a hold was released too soon and is kept
-	Downgraded                 // an exclusive hold is a shared one now
-	Resized                    // a counted lock has n permits now
-	Recalled                   // a lingering hold is to be given up, since another request waits
-	Settled                    // a hold has this token from now on: it lingers no more, or its client was resumed
-	Asked                      // a holder is asked to give the lock up
-	Timed                      // a time of n milliseconds runs
-	Untimed                    // it runs no more
-	Published                  // a hold has another value
-	ticked                     // tick n of a job was claimed
-	forgotten                  // a job was forgotten
-	Answered                   // the outcome of a call
-	Restored                   // n parts of a backup are there
-	Raised                     // the feature level is n now
-	paired                     // a replica id belongs to a storage, or, with a cause, to another one already
-	Halted                     // this replica met what it does not know, and stopped
-	Enrolled                   // a client is known from now on, or, with a cause, cannot be
-	Dropped                    // a client was forgotten
-	Linked                     // a client speaks through replica n
-	Resumed                    // another incarnation of a client began, which counts its batches from n
+	Renewed      Kind = iota + 1 // renewal N of a process was applied
+	Batch                        // batch N of a process was applied, or skipped if Cause is set
+	Booted                       // an incarnation of a process started, or was rejected if Cause is set
+	Opened                       // a session was opened
+	Ended                        // a session ended, along with its holds and waits
+	Granted                      // a request was granted
+	Queued                       // a request joined the wait queue
+	Refused                      // a request was rejected and left no state behind
+	Released                     // the holder released a hold
+	Gone                         // the hold or wait to be ended does not exist
+	Left                         // a waiter left the queue without the lock
+	Lost                         // a hold ended without the holder releasing it
+	Kept                         // a released hold is retained until its MinHold elapses
+	Downgraded                   // an exclusive hold became shared
+	Resized                      // a counted lock now has N permits
+	Recalled                     // a lingering (cached) hold must be given up because another request waits
+	Settled                      // a hold has a new token: it stopped lingering, or its client was resumed
+	Asked                        // a holder is asked to release the lock
+	Timed                        // a timer of N milliseconds started
+	Untimed                      // a timer was removed
+	Published                    // the value of a hold changed
+	tickClaimed                  // tick N of a job was claimed
+	jobForgotten                 // the record of a job was deleted
+	Answered                     // a call finished; Cause is set if it failed
+	Restored                     // N parts of a backup have been restored
+	Raised                       // the feature level is now N
+	diskBound                    // replica ID N was bound to a disk, or has another disk if Cause is set
+	Halted                       // this replica stopped at an unsupported version
+	Enrolled                     // a client was registered, or rejected if Cause is set
+	Dropped                      // a client was removed from the registry
+	Linked                       // a client is connected through replica N
+	Resumed                      // a client started a new incarnation, whose batch numbers continue from N
 )
 
-// A Cause says why.
+// A Cause is the reason for an effect. Zero means success.
 type Cause uint8
 
 const (
 	CauseHeld      Cause = iota + 1 // another session holds the lock
-	CauseQueueFull                  // too many wait
+	CauseQueueFull                  // too many waiters
 	causeSession                    // no such session
-	CauseMode                       // the mode is unknown
-	causeRepeated                   // the acquisition number is in use
-	CauseClosed                     // its owner closed it
-	CauseExpired                    // it was not renewed
-	causeRestarted                  // its process began a new incarnation
-	causeDuplicate                  // the batch was applied before
+	CauseMode                       // the mode is invalid or conflicts with the lock's mode
+	causeRepeated                   // the request number was already used
+	CauseClosed                     // the owner closed the session
+	CauseExpired                    // the session was not renewed in time
+	causeRestarted                  // the process started a new incarnation
+	causeDuplicate                  // the batch was already applied
 	CauseGap                        // an earlier batch is missing
-	CauseStranger                   // the process's incarnation is over
-	CauseLimit                      // the lock has another number of permits
-	CausePermits                    // there are not so many permits
-	CauseGone                       // what was to be changed is not there
-	CauseRevoked                    // an operator ended it over its holder's head
-	CauseMaxHold                    // it was held for as long as it may be
-	CauseClaimed                    // the tick or a later one was claimed
-	CauseJobs                       // there are too many jobs
-	CauseNoWaiter                   // the session does not wait for it
-	causeRestored                   // the part of a backup is there, or another backup is
-	causePaired                     // the replica id belongs to another storage
-	CauseEnded                      // the caller's number of the claim was used before
+	CauseStranger                   // the process incarnation is not, or no longer, registered
+	CauseLimit                      // the lock has a different number of permits
+	CausePermits                    // the requested number of permits is invalid or exceeds the total
+	CauseGone                       // the target of the command does not exist
+	CauseRevoked                    // an operator ended the hold or session
+	CauseMaxHold                    // MaxHold elapsed
+	CauseClaimed                    // this tick or a later one was already claimed
+	CauseJobs                       // too many jobs
+	CauseNoWaiter                   // the recipient of a handover is not waiting for the lock
+	causeRestored                   // the part was already restored, or belongs to another backup
+	causeOtherDisk                  // the replica ID is bound to another disk
+	CauseEnded                      // a lock-service caller reused a claim number
 )
 
 func (k Kind) String() string {
@@ -96,8 +96,8 @@ func (k Kind) String() string {
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
 		Released: "released", Gone: "gone", Left: "left", Lost: "lost", Kept: "kept",
 		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", Settled: "settled", Asked: "asked", Timed: "timed", Untimed: "untimed",
-		Published: "published", ticked: "ticked", forgotten: "forgotten", Answered: "answered", Restored: "restored", Raised: "raised",
-		paired: "paired", Halted: "halted", Enrolled: "enrolled", Dropped: "dropped", Linked: "linked", Resumed: "resumed"}
+		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", Answered: "answered", Restored: "restored", Raised: "raised",
+		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", Dropped: "dropped", Linked: "linked", Resumed: "resumed"}
 	return names[k]
 }
 
@@ -107,11 +107,11 @@ func (c Cause) String() string {
 		causeDuplicate: "duplicate", CauseGap: "gap", CauseStranger: "stranger", CauseLimit: "limit",
 		CausePermits: "permits", CauseGone: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
 		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeRestored: "restored",
-		causePaired: "paired with another", CauseEnded: "ended"}
+		causeOtherDisk: "paired with another", CauseEnded: "ended"}
 	return names[c]
 }
 
-// String is for test scripts and log lines.
+// String formats the effect for test scripts and logs.
 func (e Effect) String() string {
 	s := e.Kind.String()
 	switch e.Kind {
@@ -131,15 +131,15 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.Hold)
 	case Resized:
 		s = fmt.Sprintf("%s %q to %d", s, e.Name, e.N)
-	case ticked:
+	case tickClaimed:
 		s = fmt.Sprintf("%s %q tick %d by %d.%d", s, e.Name, int64(e.N), e.Session.Replica, e.Session.Epoch)
 	case Restored:
 		s = fmt.Sprintf("%s %d parts", s, e.N)
 	case Raised:
 		s = fmt.Sprintf("%s to level %d", s, e.N)
-	case paired:
+	case diskBound:
 		s = fmt.Sprintf("%s %d with %s", s, e.N, e.Name)
-	case forgotten:
+	case jobForgotten:
 		s = fmt.Sprintf("%s %q", s, e.Name)
 	case Timed:
 		s = fmt.Sprintf("%s %s of %s/%d for %dms", s, e.What, e.Session, e.Hold, e.N)

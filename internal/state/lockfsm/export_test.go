@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// An Observer looks at every entry of a random test. It is a lockfsmtest.Witness, which tests
+// An Observer looks at every entry of a random test. It is a lockfsmtest.Checker, which tests
 // of this package itself cannot import.
 type Observer interface {
 	Entry(e *wire.Entry, effects []Effect, f *FSM)
@@ -25,8 +25,8 @@ func (f *FSM) Crowd(name string, by int) { f.table.page[PageOf(Hash(name))].live
 // EffectTexts is effectTexts.
 func EffectTexts(effects []Effect) []string { return effectTexts(effects) }
 
-// ManyEffects is manyEffects, and Room for how many effects there is room.
-const ManyEffects = manyEffects
+// ManyEffects is maxRetainedEffects, and Room for how many effects there is room.
+const ManyEffects = maxRetainedEffects
 
 func (f *FSM) Room() int { return cap(f.effects) }
 

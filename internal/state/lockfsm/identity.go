@@ -2,15 +2,15 @@ package lockfsm
 
 import "github.com/quorumlock/quorumlock/internal/state/wire"
 
-// identify gives the cluster its identity. Any replica may propose one, and the first in the log counts.
+// identify sets the cluster identity. Any replica may propose one, and the first in the log wins.
 func (f *FSM) identify(id wire.Identity) {
 	if f.identity.ID == ([16]byte{}) && id.ID != ([16]byte{}) {
 		f.identity = id
 	}
 }
 
-// Identity returns the identity of the cluster, which is zero until it has one.
+// Identity returns the cluster identity, or the zero value if it is not set yet.
 func (v View) Identity() wire.Identity { return v.f.identity }
 
-// Clients returns which numbers were given to clients.
+// Clients returns the allocation state of client numbers.
 func (v View) Clients() wire.Clients { return v.f.clients }

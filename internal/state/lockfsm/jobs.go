@@ -9,10 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// claimTick gives a tick of a job to the first call that claims it. All that is
-// remembered of a job is the last tick that was claimed, which only grows: no clock
-// and no lease is needed for that, and what is past stays past. The call is
-// remembered too, so that it gets the same answer if it comes once more.
+// claimTick awards a tick (one scheduled run) of a job to the first call that claims it. The state keeps only the last
+// claimed tick, which never decreases, so no clock or lease is needed. It also keeps the winning call, so that a retry
+// of that call succeeds again.
 func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	by := sessions.ID{Replica: id.Replica, Epoch: id.Epoch}
 	j := f.jobs[c.Name]
@@ -28,17 +27,17 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 		return CauseClaimed
 	}
 	j.Tick, j.By, j.Call, j.At = c.More.Tick, by, c.More.Call, at
-	f.emit(Effect{Kind: ticked, Session: by, Name: j.Name, N: uint64(j.Tick)})
+	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
 	return 0
 }
 
-// forgetJob forgets a job, and with it which ticks were claimed.
+// forgetJob deletes the record of a job, including its last claimed tick.
 func (f *FSM) forgetJob(c *wire.Command) Cause {
 	if f.jobs[c.Name] == nil {
 		return CauseGone
 	}
 	delete(f.jobs, c.Name)
-	f.emit(Effect{Kind: forgotten, Name: c.Name})
+	f.emit(Effect{Kind: jobForgotten, Name: c.Name})
 	return 0
 }
 

@@ -11,7 +11,7 @@ import (
 
 func TestLargeIDInheritsASlotWithForgottenClients(t *testing.T) {
 	f := New(wire.Version)
-	f.Reach(0, 1000)
+	f.InitSlot(0, 1000)
 	f.clients.Forgotten = f.clients.Last
 	heir := sessions.ID{Replica: 5_000_000_000, Epoch: 900}
 	boot := wire.Entry{Replica: heir.Replica, Epoch: heir.Epoch, Commands: []wire.Command{{Op: wire.Boot}}}

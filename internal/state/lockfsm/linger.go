@@ -7,97 +7,97 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A hold that lingers may be used by its process again and again, without the log, each time
-// with a larger token: the log knows the first one and that there are no more than wire.Block.
-// So the counter moves to the last token that may have been used before anybody else gets
-// the lock. The argument is in docs/design/linger.md.
+// A lingering hold is a lock that its process caches: the process may grant it locally many times without a log entry,
+// each time with a larger fencing token. The log knows only the first token and that at most wire.LingerBlock tokens
+// are used. Before another request gets the lock, the token counter must therefore advance to the last token that may
+// have been used. See docs/design/linger.md.
 
-// lastOf returns the last token that the process of a lingering hold may use.
-func lastOf(c *queue.Claim) fencing.Token { return c.Token + wire.Block - 1 }
+// lastBlockToken returns the last token that the process of a lingering hold may use.
+func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.Block - 1 }
 
-// usedOf returns the last one that it may have used if it gave the hold up itself, or can rely on nothing any more. It did not know
-// then of what this entry has granted. So no process can move the counter by more than a block in one entry, beside its grants.
-func (f *FSM) usedOf(c *queue.Claim) fencing.Token {
-	if f.level >= 8 && c.Token > f.before {
+// maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
+// local lease has expired. Such a process cannot have seen a grant from the current entry. This keeps a process from
+// advancing the counter by more than one block per entry, apart from its grants.
+func (f *FSM) maxUsedToken(c *queue.Claim) fencing.Token {
+	if f.level >= 8 && c.Token > f.prevToken {
 		return c.Token
 	}
-	return lastOf(c)
+	return lastBlockToken(c)
 }
 
-// has reports whether a hold has a token, or may have given it to a holder in its process.
-func has(c *queue.Claim, t fencing.Token) bool {
-	return c.Token == t || c.Is(queue.Lingers) && c.Token < t && t <= lastOf(c)
+// coversToken reports whether t is the hold's token or, for a lingering hold, lies in its token block.
+func coversToken(c *queue.Claim, t fencing.Token) bool {
+	return c.Token == t || c.Is(queue.Lingers) && c.Token < t && t <= lastBlockToken(c)
 }
 
-// spend counts the tokens of a lingering hold that ends as used. Its process has not said how many were. If another one ended it, its
-// process may use the grant before it gets to the end, though both are of one entry.
-func (f *FSM) spend(c *queue.Claim, why Cause) {
+// consumeTokens advances the counter past the tokens that an ending lingering hold may have used, since its process has
+// not reported a count. After a revocation or restart the whole block counts, even if the grant is in the same entry:
+// the process may use the grant before it handles the loss.
+func (f *FSM) consumeTokens(c *queue.Claim, cause Cause) {
 	if !c.Holds() || !c.Is(queue.Lingers) {
 		return
 	}
-	last := lastOf(c)
-	if why != CauseRevoked && why != causeRestarted {
-		last = f.usedOf(c)
+	last := lastBlockToken(c)
+	if cause != CauseRevoked && cause != causeRestarted {
+		last = f.maxUsedToken(c)
 	}
 	f.token = max(f.token, last)
 }
 
-// recall asks the process of a lingering hold to give it up, since another request waits.
-func (f *FSM) recall(l *queue.Queue) {
-	if h := l.Lingering(); h != nil {
-		f.emit(Effect{Kind: Recalled, Session: h.Session, Hold: h.Seq, Name: l.Name})
+// recall asks the process of a lingering hold to give it up because another request is waiting.
+func (f *FSM) recall(q *queue.Queue) {
+	if h := q.Lingering(); h != nil {
+		f.emit(Effect{Kind: Recalled, Session: h.Session, Hold: h.Seq, Name: q.Name})
 	}
 }
 
-// settle ends the lingering of a hold at its process's word. Either the lock lies idle, and is
-// released, or it is in use, and from now on the hold is one as any other, with the token of
-// its present user.
-func (f *FSM) settle(id sessions.ID, at int64, c *wire.Command) {
-	own, _ := f.own(id, c)
-	if own == nil || !own.Holds() || !own.Is(queue.Lingers) {
+// writeBack ends lingering at the request of the holder's process. An idle lock is released. A lock in use becomes an
+// ordinary hold with the token of its current user.
+func (f *FSM) writeBack(id sessions.ID, at int64, c *wire.Command) {
+	claim, _ := f.findClaim(id, c)
+	if claim == nil || !claim.Holds() || !claim.Is(queue.Lingers) {
 		if c.More.Idle {
-			f.giveBack(id, at, c)
+			f.releaseOrCancel(id, at, c)
 		}
 		return
 	}
-	l := own.Queue()
-	f.table.touchQueue(l)
-	own.Token = min(max(own.Token, c.More.Token), f.usedOf(own))
-	own.State &^= queue.Lingers
-	f.token = max(f.token, own.Token)
-	f.emit(Effect{Kind: Settled, Session: id, Hold: own.Seq, Name: l.Name, Token: own.Token})
+	q := claim.Queue()
+	f.table.beforeQueueWrite(q)
+	claim.Token = min(max(claim.Token, c.More.Token), f.maxUsedToken(claim))
+	claim.State &^= queue.Lingers
+	f.token = max(f.token, claim.Token)
+	f.emit(Effect{Kind: Settled, Session: id, Hold: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.More.Idle {
-		f.part(own, Released, Left, 0, "", at)
+		f.removeRequest(claim, Released, Left, 0, "", at)
 	} else {
-		f.promote(l, at)
+		f.advanceQueue(q, at)
 	}
 }
 
-// turnAway refuses the tries in a queue if they would have to wait for more than the word of a
-// process that may have the lock idle. It returns in which other queues they stood, and
-// whether there were any.
-func (f *FSM) turnAway(l *queue.Queue) (others []*queue.Queue, any bool) {
-	if l.Trying() == 0 || l.Hopeful() {
+// rejectTries rejects the non-blocking requests (tries) in q if they would have to wait for more than the write-back of
+// a lingering hold. It returns the other queues that the rejected requests were in, and whether it rejected any.
+func (f *FSM) rejectTries(q *queue.Queue) (others []*queue.Queue, rejected bool) {
+	if q.Trying() == 0 || q.Hopeful() {
 		return nil, false
 	}
-	for c := range l.Waiters() {
-		if l.Trying() == 0 {
+	for c := range q.Waiters() {
+		if q.Trying() == 0 {
 			break
 		}
 		if !c.Is(queue.Tries) {
 			continue
 		}
 		for _, p := range c.Parts() {
-			if p.Queue() != l {
+			if p.Queue() != q {
 				others = append(others, p.Queue())
 			}
 		}
-		f.stop(c)
+		f.stopClaimTimers(c)
 		for _, p := range c.Parts() {
 			f.table.leave(p)
 		}
 		f.table.unindex(c.Parts()[0])
-		f.emit(Effect{Kind: Refused, Session: c.Session, Hold: c.Seq, Name: l.Name, Cause: CauseHeld, N: 1})
+		f.emit(Effect{Kind: Refused, Session: c.Session, Hold: c.Seq, Name: q.Name, Cause: CauseHeld, N: 1})
 	}
 	return others, true
 }

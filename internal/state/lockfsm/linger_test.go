@@ -14,7 +14,7 @@ import (
 func TestOneEntryOfASlotSpendsFewBlocks(t *testing.T) {
 	const first, holds = 1000, 100
 	f := New(wire.Version)
-	f.Reach(0, first)
+	f.InitSlot(0, first)
 	f.Apply(wire.AppendEntryOf(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	e := wire.Entry{Replica: 1, Epoch: 1, Batch: 1}
 	for i := uint64(1); i <= holds; i++ {

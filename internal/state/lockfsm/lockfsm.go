@@ -1,3 +1,5 @@
+// Package lockfsm implements the deterministic state machine that the Raft log drives: sessions, locks, wait queues,
+// fencing tokens and jobs. A claim (queue.Claim) is one lock request on one name, either waiting or granted.
 package lockfsm
 
 import (
@@ -11,125 +13,124 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// lockFSM is the rules and nothing else: a pure function of the log. An entry goes
-// in, effects come out as data. It reads no clock and no option, starts nothing
-// and waits for nothing; equal logs give equal states, effects and snapshots.
+// An FSM is the lock state machine, a pure function of the log. It takes entries and returns effects as data. It reads
+// no clock or configuration, starts no goroutines and never blocks, so equal logs produce equal states, effects and
+// snapshots.
 //
-// It is not safe for concurrent use.
+// An FSM is not safe for concurrent use.
 type FSM struct {
-	level    byte          // the highest version of any entry: what every replica that goes on speaks; it only grows
-	token    fencing.Token // the last one granted; one counter for all names, so that an idle name costs nothing
-	before   fencing.Token // the last one granted before this entry
-	registry *sessions.Registry
-	table    table
-	times    map[TimeID]runningTime // what the leader is to tell the end of
-	jobs     map[string]*wire.Job
+	level     byte          // feature level: the highest version of any applied entry; never decreases
+	token     fencing.Token // last token granted; one counter serves all names, so an idle name needs no state
+	prevToken fencing.Token // value of token before the current entry
+	registry  *sessions.Registry
+	table     table
+	timers    map[TimeID]timer // running timers; the leader proposes their expiry
+	jobs      map[string]*wire.Job
 
 	origin   wire.Origin // the backup that the cluster was bootstrapped from
 	identity wire.Identity
 
-	pairs map[uint64][16]byte // the storage that each replica id belongs to, for good
-	made  []wire.Paired       // those of pairs that nobody has asked for yet: see takePairs
+	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
+	newDiskBindings []wire.Paired       // bindings that TakeDiskBindings has not returned yet
 
 	clients       wire.Clients
-	clientNumbers map[[16]byte]uint64 // by their keys
-	hosted        map[sessions.ID]*hostedState
-	parents       map[uint64]sessions.ID // of the clients of a slot that live in replicas
+	clientNumbers map[[16]byte]uint64 // client number by client key
+	services      map[sessions.ID]*serviceState
+	parents       map[uint64]sessions.ID // in a fast-tier slot: the replica incarnation in which each client runs
 
-	watched bool // effects for watchers are told too; decides nothing
-	inSlot  bool // this is the table of a slot of the fast tier: see Reach
-	speaks  byte // the highest version that is known here
-	halted  byte // the higher version of what was met that is not known here, or 0: then for good
-	bundled [][]byte
-	entry   wire.Entry
-	effects []Effect
-	names   []byte // of locks that the effects name and that are no more
+	watched  bool     // also emit the effects that only watchers need; does not affect the state
+	inSlot   bool     // this FSM serves a fast-tier slot rather than a Raft group: see InitSlot
+	maxLevel byte     // highest version that this release supports
+	halted   byte     // the unsupported version that stopped this FSM permanently, or 0
+	bundled  [][]byte // scratch space for ApplyAll
+	entry    wire.Entry
+	effects  []Effect
+	names    []byte // backing store for the names of removed locks that effects refer to
 }
 
-// manyEffects is how many effects' room is kept from one entry to the next. An
-// entry that ends a process may have millions, and is rare.
-const manyEffects = 1 << 16
+// maxRetainedEffects bounds the capacity of the effect buffer that is reused between entries. An entry that ends a
+// process may have millions of effects, but is rare.
+const maxRetainedEffects = 1 << 16
 
-func New(speaks byte) *FSM {
-	return &FSM{level: wire.BaseVersion, speaks: speaks, table: table{page: &noPages},
-		registry: new(sessions.Registry), times: make(map[TimeID]runningTime), jobs: make(map[string]*wire.Job),
-		pairs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
-		hosted: make(map[sessions.ID]*hostedState), parents: make(map[uint64]sessions.ID)}
+// New returns an empty state machine that supports feature levels up to maxLevel.
+func New(maxLevel byte) *FSM {
+	return &FSM{level: wire.BaseVersion, maxLevel: maxLevel, table: table{page: &noPages},
+		registry: new(sessions.Registry), timers: make(map[TimeID]timer), jobs: make(map[string]*wire.Job),
+		diskIDs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
+		services: make(map[sessions.ID]*serviceState), parents: make(map[uint64]sessions.ID)}
 }
 
-// Apply applies one entry and returns its effects, which are good until the next
-// call. What is malformed has none, on every replica alike. An entry of a newer
-// version halts this replica's state machine: it cannot know what the others did.
+// Apply applies one entry and returns its effects, which are valid until the next call. A malformed entry has no
+// effects on any replica. An entry with an unsupported version halts the state machine, because it cannot know how the
+// other replicas applied it.
 func (f *FSM) Apply(cmd []byte) []Effect {
-	f.forgetEffects()
+	f.resetEffects()
 	if f.halted != 0 {
 		return nil
 	}
 	version, e := wire.VersionOf(cmd), &f.entry
-	if version > f.speaks {
-		return f.Outgrown(version)
+	if version > f.maxLevel {
+		return f.Halt(version)
 	}
 	if wire.DecodeEntry(cmd, e) != nil {
 		return nil
 	}
-	f.reach(version)
+	f.raiseLevel(version)
 	return f.apply(e)
 }
 
 func (f *FSM) apply(e *wire.Entry) []Effect {
-	f.before = f.token
-	speaker := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
+	f.prevToken = f.token
+	proposer := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
 	if e.Batch == 0 {
-		f.outside(e)
-	} else if f.admitBatch(speaker, e) {
-		f.commands(speaker, e)
+		f.applyUnsequenced(e)
+	} else if f.admitBatch(proposer, e) {
+		f.applyCommands(proposer, e)
 	}
 	return f.effects
 }
 
-// Outgrown stops this replica's state machine for good: something has a version that is
-// not known here.
-func (f *FSM) Outgrown(version byte) []Effect {
+// Halt stops the state machine permanently because an entry or a snapshot has an unsupported version.
+func (f *FSM) Halt(version byte) []Effect {
 	f.halted = version
 	f.effects = append(f.effects[:0], Effect{Kind: Halted})
 	return f.effects
 }
 
-// reach notes that the log has an entry of a version. Who does not know it has stopped
-// there, so from now on everybody who goes on knows it.
-func (f *FSM) reach(version byte) {
+// raiseLevel raises the feature level to the version of an entry. Replicas that do not support the version halt at that
+// entry, so all remaining replicas support it.
+func (f *FSM) raiseLevel(version byte) {
 	if version > f.level {
 		f.level = version
 		f.emit(Effect{Kind: Raised, N: uint64(version)})
 	}
 }
 
-// warmAhead is how many commands' memory is asked for before the first of them is
-// applied.
-const warmAhead = 32
+// prefetchBatch is the number of commands whose table memory is prefetched together before they are applied.
+const prefetchBatch = 32
 
-// commands applies the commands of a batch.
-func (f *FSM) commands(speaker sessions.ID, e *wire.Entry) {
-	var hashes [warmAhead]uint32
+// applyCommands applies the commands of a batch.
+func (f *FSM) applyCommands(proposer sessions.ID, e *wire.Entry) {
+	var hashes [prefetchBatch]uint32
 	for rest := e.Commands; len(rest) > 0; {
-		some := rest[:min(len(rest), warmAhead)]
-		rest = rest[len(some):]
-		for i := range some {
-			c := &some[i]
-			if c.Op == wire.Acquire && c.Lock == 0 { // what is not decoded has it
+		chunk := rest[:min(len(rest), prefetchBatch)]
+		rest = rest[len(chunk):]
+		for i := range chunk {
+			c := &chunk[i]
+			if c.Op == wire.Acquire && c.Lock == 0 { // an entry that was never encoded already has the hash
 				c.Lock = Hash(c.Name)
 			}
 			hashes[i] = c.Lock
 		}
-		f.table.warm(hashes[:len(some)])
-		for i := range some {
-			f.command(speaker, e.At, &some[i])
+		f.table.prefetch(hashes[:len(chunk)])
+		for i := range chunk {
+			f.applyCommand(proposer, e.At, &chunk[i])
 		}
 	}
 }
 
-// keep returns a name of the table that is good for as long as the effects are.
-func (f *FSM) keep(name string) string {
+// copyName copies a name out of the table. The copy is valid as long as the current effects.
+func (f *FSM) copyName(name string) string {
 	at := len(f.names)
 	f.names = append(f.names, name...)
 	return unsafe.String(unsafe.SliceData(f.names[at:]), len(name))
@@ -137,9 +138,8 @@ func (f *FSM) keep(name string) string {
 
 func (f *FSM) emit(e Effect) { f.effects = append(f.effects, e) }
 
-// outside applies an entry that stands outside its process's stream of batches:
-// what may be applied late or twice and still be right.
-func (f *FSM) outside(e *wire.Entry) {
+// applyUnsequenced applies an entry without a batch number. Its commands are safe to apply late or twice.
+func (f *FSM) applyUnsequenced(e *wire.Entry) {
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
 		case wire.Boot:
@@ -148,41 +148,41 @@ func (f *FSM) outside(e *wire.Entry) {
 			if f.View().Reprieved(c.Replica) {
 				continue
 			}
-			f.end(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
+			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
 			f.forgetClient(c)
 		case wire.Due:
-			f.due(TimeID{c.More.Who, c.Hold, timeKind(c.More.What)}, e.At)
+			f.fireTimer(TimeID{c.More.Who, c.Hold, timerKind(c.More.What)}, e.At)
 		case wire.Restore:
 			f.restorePart(c.More.Part)
 		case wire.Pair:
-			f.pair(c.Replica, c.More.Storage)
+			f.bindDisk(c.Replica, c.More.Storage)
 		case wire.Identify:
 			f.identify(*c.More.Identity)
 		case wire.Enrol:
-			f.enrol(c, 1)
+			f.enroll(c, 1)
 		case wire.Resume:
 			f.resumeClient(c, e.At)
 		case wire.Renew:
 			f.renew(c.Replica, c.Epoch, c.Renewal)
-			f.link(c, e.Replica)
+			f.emitLinked(c, e.Replica)
 		}
 	}
 	f.renew(e.Replica, e.Epoch, e.Renewal)
 }
 
 func (f *FSM) boot(e *wire.Entry) {
-	speaker := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
+	proposer := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
 	if f.usedByClient(e.Replica) {
-		f.emit(Effect{Kind: Booted, Session: speaker, Cause: CauseStranger})
+		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseStranger})
 		return
 	}
 	before, ok := f.registry.Boot(e.Replica, e.Epoch)
 	if !ok {
-		f.emit(Effect{Kind: Booted, Session: speaker, Cause: CauseStranger})
+		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseStranger})
 		return
 	}
-	f.end(before, causeRestarted, "", e.At)
-	f.emit(Effect{Kind: Booted, Session: speaker})
+	f.endSessions(before, causeRestarted, "", e.At)
+	f.emit(Effect{Kind: Booted, Session: proposer})
 }
 
 func (f *FSM) renew(replica, epoch, renewal uint64) {
@@ -191,82 +191,81 @@ func (f *FSM) renew(replica, epoch, renewal uint64) {
 	}
 }
 
-// admitBatch reports whether the entry's commands are to be applied. The renewal
-// that travels with them counts in any case: it says that the process lives, not
-// what it wants.
-func (f *FSM) admitBatch(speaker sessions.ID, e *wire.Entry) bool {
+// admitBatch reports whether the entry is the proposer's next batch, so that its commands must be applied. The entry's
+// lease renewal counts either way, because it only shows that the process is alive.
+func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 	f.renew(e.Replica, e.Epoch, e.Renewal)
-	var why Cause
+	var cause Cause
 	switch admission := f.registry.Admit(e.Replica, e.Epoch, e.Batch); {
 	case admission == sessions.Duplicate:
-		why = causeDuplicate
+		cause = causeDuplicate
 	case admission == sessions.Gap:
-		why = CauseGap
-	case admission == sessions.Stranger, f.isHosted(speaker):
-		why = CauseStranger
+		cause = CauseGap
+	case admission == sessions.Stranger, f.isServiceClient(proposer):
+		cause = CauseStranger
 	}
-	f.emit(Effect{Kind: Batch, Session: speaker, N: e.Batch, Cause: why})
-	return why == 0
+	f.emit(Effect{Kind: Batch, Session: proposer, N: e.Batch, Cause: cause})
+	return cause == 0
 }
 
-func (f *FSM) command(id sessions.ID, at int64, c *wire.Command) {
+func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 	id.Seq = c.Session
 	switch c.Op {
 	case wire.Open:
-		f.open(id, at, c)
+		f.openSession(id, at, c)
 	case wire.Close:
 		if s := f.registry.Close(id); s != nil {
-			f.end([]*sessions.Session{s}, CauseClosed, "", at)
+			f.endSessions([]*sessions.Session{s}, CauseClosed, "", at)
 		} else {
 			f.emit(Effect{Kind: Ended, Session: id, Cause: causeSession})
 		}
 	case wire.Acquire:
 		f.acquire(id, at, c)
 	case wire.Release, wire.Cancel:
-		f.giveBack(id, at, c)
+		f.releaseOrCancel(id, at, c)
 	case wire.Take, wire.Linger:
 		f.take(id, at, c)
 	case wire.Settle:
-		f.settle(id, at, c)
+		f.writeBack(id, at, c)
 	case wire.Start:
-		f.start(id, c)
+		f.startMaxHold(id, c)
 	case wire.Downgrade:
-		f.answer(id, c, f.downgrade(id, at, c))
+		f.respond(id, c, f.downgrade(id, at, c))
 	case wire.Resize:
-		f.answer(id, c, f.resize(at, c))
+		f.respond(id, c, f.resize(at, c))
 	case wire.Revoke:
-		f.answer(id, c, f.revoke(at, c))
+		f.respond(id, c, f.revoke(at, c))
 	case wire.Evict:
-		f.answer(id, c, f.evict(at, c))
+		f.respond(id, c, f.evict(at, c))
 	case wire.Ask:
-		f.answer(id, c, f.ask(c))
+		f.respond(id, c, f.requestYield(c))
 	case wire.Publish:
-		f.answer(id, c, f.publish(id, c))
+		f.respond(id, c, f.publish(id, c))
 	case wire.HandOver:
-		f.answer(id, c, f.handOver(id, at, c))
+		f.respond(id, c, f.handOver(id, at, c))
 	case wire.Claim:
-		f.answer(id, c, f.claimTick(id, at, c))
+		f.respond(id, c, f.claimTick(id, at, c))
 	case wire.Forget:
-		f.answer(id, c, f.forgetJob(c))
+		f.respond(id, c, f.forgetJob(c))
 	case wire.Reserve:
 		f.token += fencing.Token(min(c.More.Of, wire.MaxReserve))
 		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: uint64(f.token)})
 	case wire.Advance:
 		f.token = max(f.token, c.More.Token)
-		f.answer(id, c, 0)
+		f.respond(id, c, 0)
 	case wire.Bind:
 		f.bind(id, c.More.Who)
 	case wire.OpenHosted, wire.OpenNumbered:
-		f.answer(id, c, f.openHosted(at, c))
+		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.OnBehalf:
-		hold, why := f.onBehalf(id.Replica, at, c)
-		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: hold, Cause: why})
+		hold, cause := f.onBehalf(id.Replica, at, c)
+		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: hold, Cause: cause})
 	}
 }
 
-func (f *FSM) open(id sessions.ID, at int64, c *wire.Command) {
+func (f *FSM) openSession(id sessions.ID, at int64, c *wire.Command) {
 	f.registry.Open(sessions.Session{ID: id, TTL: ttlOf(c), Owner: strings.Clone(c.Owner), OpenedAt: at})
-	f.table.enroll(id)
+	f.table.addSession(id)
 	f.emit(Effect{Kind: Opened, Session: id})
 }
 
@@ -277,223 +276,219 @@ func ttlOf(c *wire.Command) time.Duration {
 func (f *FSM) acquire(id sessions.ID, at int64, c *wire.Command) {
 	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.Name}
 	switch {
-	case f.table.member(id) == 0:
+	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeSession
 	case !f.registry.Number(id, c.Hold):
-		e.Cause = causeRepeated // no honest process does this; two claims under one number could not be told apart
-	case queue.Mode(c.Mode) != queue.Exclusive: // any other comes as a take
+		e.Cause = causeRepeated // only a faulty process does this; two claims with one number would be indistinguishable
+	case queue.Mode(c.Mode) != queue.Exclusive: // other modes use Take
 		e.Cause = CauseMode
 	default:
-		f.enter(&e, at, c)
+		f.grantOrEnqueue(&e, at, c)
 	}
 	f.emit(e)
 }
 
-// enter grants the lock, or gives the claim its place in the queue, or neither.
-func (f *FSM) enter(e *Effect, at int64, c *wire.Command) {
+// grantOrEnqueue grants a plain exclusive request, queues it or rejects it, and records the outcome in e.
+func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 	s := f.table.seek(c.Lock, c.Name)
 	switch {
 	case s.free() && f.table.full(s.page, 1):
 		e.Cause = CauseQueueFull
 	case s.free():
 		f.token++
-		f.table.hold(s, record{seq: c.Hold, token: f.token, at: millisOf(at), member: f.table.member(e.Session)})
+		f.table.addRecord(s, record{seq: c.Hold, token: f.token, at: millisOf(at), session: f.table.sessionIndex(e.Session)})
 		e.Kind, e.Token, e.Mode, e.Plain = Granted, f.token, queue.Exclusive, true
 	case s.counted():
 		e.Cause = CauseMode
-	case !c.Wait && !s.hopeful():
+	case !c.Wait && !s.mayBeIdle():
 		e.Cause = CauseHeld
 	case c.Wait && s.waiting() >= min(c.Limit, wire.MaxWaiters):
 		e.Cause = CauseQueueFull
 	default:
-		l := f.table.edit(s)
-		if !l.InUse() {
-			l.SetLimit(0)
+		q := f.table.inflate(s)
+		if !q.InUse() {
+			q.SetLimit(0)
 		}
 		claim := &queue.Claim{Session: e.Session, Seq: c.Hold, Mode: queue.Mode(c.Mode), At: at}
 		if !c.Wait {
 			claim.State = queue.Tries
 		}
-		f.table.wait(l, claim)
-		f.recall(l)
-		e.Kind, e.Name = Queued, l.Name
+		f.table.enqueue(q, claim)
+		f.recall(q)
+		e.Kind, e.Name = Queued, q.Name
 	}
 }
 
-// promote grants a queue's lock to whoever is next, in the same entry that made it
-// free. An acquisition of several names is granted them all at once, when it is
-// next in every queue. Requests that only tried are refused if it is known to be in use.
-func (f *FSM) promote(l *queue.Queue, at int64) {
-	others := f.grantNext(l, at)
-	left, refused := f.turnAway(l)
+// advanceQueue grants the lock to the next waiters, in the same entry that freed it. A multi-name request gets all its
+// locks at once, when it is next in every queue. Non-blocking requests are rejected once the lock is known to be in
+// use.
+func (f *FSM) advanceQueue(q *queue.Queue, at int64) {
+	others := f.grantNext(q, at)
+	left, refused := f.rejectTries(q)
 	if refused {
-		others = append(others, f.grantNext(l, at)...) // what stood behind them
+		others = append(others, f.grantNext(q, at)...) // waiters behind the rejected requests
 	}
-	f.table.settle(l)
+	f.table.deflate(q)
 	for _, other := range append(others, left...) {
 		if f.table.has(other) {
-			f.promote(other, at)
+			f.advanceQueue(other, at)
 		}
 	}
 }
 
-// grantNext grants what a queue allows, and returns in which other queues that changed something.
-func (f *FSM) grantNext(l *queue.Queue, at int64) (others []*queue.Queue) {
-	for c := l.Next(); c != nil; c = l.Next() {
+// grantNext grants as many waiters of q as possible. It returns the other queues that multi-name grants changed.
+func (f *FSM) grantNext(q *queue.Queue, at int64) (others []*queue.Queue) {
+	for c := q.Next(); c != nil; c = q.Next() {
 		for _, p := range c.Parts() {
 			f.grant(p, at)
-			if p.Queue() != l {
+			if p.Queue() != q {
 				others = append(others, p.Queue())
 			}
 		}
 		if c.Terms != nil && c.Terms.MinHold > 0 {
-			f.run(TimeID{c.Session, c.Seq, MinHold}, runningTime{claim: c, d: c.Terms.MinHold})
+			f.startTimer(TimeID{c.Session, c.Seq, MinHold}, timer{claim: c, d: c.Terms.MinHold})
 		}
 	}
 	return others
 }
 
 func (f *FSM) grant(c *queue.Claim, at int64) {
-	l := c.Queue()
-	f.table.touchQueue(l)
-	token := l.Generation(c.Mode)
+	q := c.Queue()
+	f.table.beforeQueueWrite(q)
+	token := q.Generation(c.Mode)
 	if token.IsZero() {
 		f.token++
 		token = f.token
 	}
 	c.At = at
-	if wire.IsHosted(c.Session) {
-		f.grantedHosted(c)
+	if wire.IsServiceSession(c.Session) {
+		f.onServiceGrant(c)
 	}
-	f.table.served(c)
-	l.Hold(c, token)
-	if x := f.table.built(l); x != nil {
-		x.granted(c)
+	f.table.endWait(c)
+	q.Hold(c, token)
+	if x := f.table.existingIndex(q); x != nil {
+		x.addHolder(c)
 	}
-	if l.Waiting() > 0 {
-		c.State &^= queue.Lingers // others want it: it is to be released to them
+	if q.Waiting() > 0 {
+		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock
 	}
-	if f.inSlot && f.token-f.before > 2*wire.Block {
-		c.State &^= queue.Lingers // each could be lost in this entry, and the owner has reserved few blocks for it
+	if f.inSlot && f.token-f.prevToken > 2*wire.Block {
+		c.State &^= queue.Lingers // each hold could be lost in this entry, and the slot owner reserves only a few token blocks
 	}
-	e := Effect{Kind: Granted, Session: c.Session, Hold: c.Seq, Name: l.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
+	e := Effect{Kind: Granted, Session: c.Session, Hold: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
 		e.N = wire.Block
 	}
 	f.emit(e)
 }
 
-// giveBackLocked ends one acquisition, whether it holds or still waits. It is found by
-// its session and number, and by the lock only where to look for it, so that it can
-// never end another one. A release and a cancel are nearly the same here: what a
-// cancel finds granted, its caller no longer wants. And since batches are applied
-// in order, no acquire comes after its cancel.
-func (f *FSM) giveBack(id sessions.ID, at int64, c *wire.Command) {
+// releaseOrCancel ends one request, whether it holds or waits. The session and the request number identify the request.
+// The name hash only locates it, so the command can never end a different request. A cancel releases a request that was
+// granted in the meantime. Batches are applied in order, so an acquire never follows its own cancel.
+func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 	e := Effect{Kind: Gone, Session: id, Hold: c.Hold}
-	m := f.table.member(id)
+	m := f.table.sessionIndex(id)
 	if m == 0 {
 		f.emit(e)
 		return
 	}
-	if r := f.table.held(m, c.Lock, c.Hold); r != 0 {
-		if wire.IsHosted(id) {
-			f.endLapse(id, c.Hold)
+	if r := f.table.findRecord(m, c.Lock, c.Hold); r != 0 {
+		if wire.IsServiceSession(id) {
+			f.stopClaimTimeout(id, c.Hold)
 		}
-		e.Kind, e.Name, e.Token = Released, f.keep(f.table.nameAt(r)), f.table.at(r).token
-		f.table.drop(r, c.Lock)
+		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.at(r).token
+		f.table.removeRecord(r, c.Lock)
 		f.emit(e)
 		return
 	}
-	own := f.table.members[m].claims[c.Hold]
+	claim := f.table.sessions[m].claims[c.Hold]
 	switch {
-	case own == nil || Hash(own.Queue().Name) != c.Lock:
+	case claim == nil || Hash(claim.Queue().Name) != c.Lock:
 		f.emit(e)
 	case c.Op == wire.Release:
-		f.release(own, at)
+		f.release(claim, at)
 	default:
-		if own.Is(queue.Lingers) { // whoever cancels was never told of its grant, so only the first token is used
-			f.table.touchQueue(own.Queue())
-			own.State &^= queue.Lingers
+		if claim.Is(queue.Lingers) { // a caller that cancels never saw the grant, so only the first token is used
+			f.table.beforeQueueWrite(claim.Queue())
+			claim.State &^= queue.Lingers
 		}
-		f.part(own, Released, Left, 0, "", at)
+		f.removeRequest(claim, Released, Left, 0, "", at)
 	}
 }
 
-// release ends an acquisition in a queue at its owner's wish: now, or once it has been
-// held for long enough.
+// release ends a request at its owner's command: immediately, or when its MinHold has elapsed.
 func (f *FSM) release(c *queue.Claim, at int64) {
-	if f.tooSoon(c) {
+	if f.withinMinHold(c) {
 		f.retain(c)
 		f.table.unindex(c)
 		return
 	}
-	f.part(c, Released, Left, 0, "", at)
+	f.removeRequest(c, Released, Left, 0, "", at)
 }
 
-// part takes an acquisition out of its queues and grants each to whoever is next.
-// What it says of it depends on whether it held or waited.
-func (f *FSM) part(c *queue.Claim, held, waited Kind, why Cause, note string, at int64) {
-	f.stop(c)
-	lines := make([]*queue.Queue, 0, 1)
+// removeRequest removes a request from all its queues and grants each lock to the next waiters. It emits an effect of
+// kind held or waited for each name, depending on whether the request was granted.
+func (f *FSM) removeRequest(c *queue.Claim, held, waited Kind, cause Cause, note string, at int64) {
+	f.stopClaimTimers(c)
+	queues := make([]*queue.Queue, 0, 1)
 	for _, p := range c.Parts() {
-		l := p.Queue()
-		e := Effect{Kind: waited, Session: p.Session, Hold: p.Seq, Name: l.Name, Cause: why, Note: note}
+		q := p.Queue()
+		e := Effect{Kind: waited, Session: p.Session, Hold: p.Seq, Name: q.Name, Cause: cause, Note: note}
 		if p.Holds() {
 			e.Kind, e.Token = held, p.Token
-			f.spend(p, why)
+			f.consumeTokens(p, cause)
 		}
 		f.table.leave(p)
 		f.emit(e)
-		lines = append(lines, l)
+		queues = append(queues, q)
 	}
 	f.table.unindex(c)
-	for _, l := range lines {
-		f.promote(l, at)
+	for _, q := range queues {
+		f.advanceQueue(q, at)
 	}
 }
 
-// end frees all that these sessions held, takes their waiters out of every queue,
-// and grants each lock to whoever is next. The sessions are out of the registry already.
-// All their claims leave before any lock is granted, so that none is granted to
-// one of them.
-func (f *FSM) end(over []*sessions.Session, why Cause, note string, at int64) {
-	var lines []*queue.Queue
-	for _, s := range over {
-		f.forgetHosted(s.ID)
+// endSessions frees the holds of the given sessions, removes their waits and grants the locks to the next waiters. The
+// sessions must already be out of the registry. All their claims are removed before any lock is granted, so that none
+// of them receives a grant.
+func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, at int64) {
+	var queues []*queue.Queue
+	for _, s := range ended {
+		f.deleteServiceState(s.ID)
 		if f.watched {
-			f.tellLosses(s.ID, why, note)
+			f.emitSessionLosses(s.ID, cause, note)
 		}
-		lines = append(lines, f.table.dismiss(s.ID, func(c *queue.Claim) (stays bool) {
-			if why == CauseClosed && f.tooSoon(c) {
+		queues = append(queues, f.table.removeSession(s.ID, func(c *queue.Claim) (stays bool) {
+			if cause == CauseClosed && f.withinMinHold(c) {
 				f.retain(c)
 				return true
 			}
-			f.stop(c)
-			f.spend(c, why)
-			if why != CauseClosed {
-				f.delay(c)
+			f.stopClaimTimers(c)
+			f.consumeTokens(c, cause)
+			if cause != CauseClosed {
+				f.startLockDelay(c)
 			}
 			return false
 		})...)
-		f.emit(Effect{Kind: Ended, Session: s.ID, Cause: why, Note: note})
+		f.emit(Effect{Kind: Ended, Session: s.ID, Cause: cause, Note: note})
 	}
-	for _, l := range lines {
-		if f.table.has(l) { // a queue may stand twice and be gone by now
-			f.promote(l, at)
+	for _, q := range queues {
+		if f.table.has(q) { // a queue may be listed twice and already be removed
+			f.advanceQueue(q, at)
 		}
 	}
 }
 
-// tellLosses tells what a session that is about to end takes along.
-func (f *FSM) tellLosses(id sessions.ID, why Cause, note string) {
-	f.table.each(id, func(c *queue.Claim, name string) {
-		e := Effect{Kind: Left, Session: id, Hold: c.Seq, Name: f.keep(name), Cause: why, Note: note}
+// emitSessionLosses emits an effect for each hold and wait of a session that is about to end.
+func (f *FSM) emitSessionLosses(id sessions.ID, cause Cause, note string) {
+	f.table.eachClaim(id, func(c *queue.Claim, name string) {
+		e := Effect{Kind: Left, Session: id, Hold: c.Seq, Name: f.copyName(name), Cause: cause, Note: note}
 		switch {
 		case !c.Holds():
-		case why != CauseClosed:
+		case cause != CauseClosed:
 			e.Kind, e.Token = Lost, c.Token
-		case f.tooSoon(c):
-			return // it is kept, which is told then
+		case f.withinMinHold(c):
+			return // retain emits Kept for it
 		default:
 			e.Kind, e.Token = Released, c.Token
 		}
@@ -501,31 +496,32 @@ func (f *FSM) tellLosses(id sessions.ID, why Cause, note string) {
 	})
 }
 
-// Reach has the next tokens be larger than one that was reserved elsewhere, and the next clients have numbers that no table had which
-// began before that: what a client has said there may still arrive. Each slot has its own range, since groups may count the same tokens.
-func (f *FSM) Reach(slot int, token fencing.Token) {
+// InitSlot prepares the FSM for a new owner of a fast-tier slot (a partition of the names that one replica serves
+// without the log). Later tokens are larger than token, which was reserved in a Raft group. Later client numbers differ
+// from those of every earlier table, because entries from an earlier table's clients may still arrive. Each slot has
+// its own range of client numbers, since different groups may issue the same tokens.
+func (f *FSM) InitSlot(slot int, token fencing.Token) {
 	f.inSlot = true
 	f.token = max(f.token, token)
 	f.clients.Last = max(f.clients.Last, uint64(slot+1)<<49+uint64(token)%(1<<48))
 }
 
-// Mark captures the state at this moment, at a cost that does not grow with the
-// number of locks. The capture is to be dropped by the caller.
-func (f *FSM) Mark() (head []byte, c *Capture) { return f.head(), f.table.mark() }
+// BeginSnapshot captures the current state, at a cost that is independent of the number of locks. The caller must close
+// the capture.
+func (f *FSM) BeginSnapshot() (head []byte, c *Capture) { return f.head(), f.table.capture() }
 
-// head returns what stands before the queues in a snapshot.
+// head encodes the part of a snapshot that precedes the queues.
 func (f *FSM) head() []byte {
 	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.n,
-		Jobs: f.jobList(), Origin: f.origin, Pairs: f.pairList(), Clients: f.clients,
-		Identity: f.identity, Hosted: f.hostedList(), Bindings: f.View().Bindings()})
+		Jobs: f.jobList(), Origin: f.origin, Pairs: f.diskBindingList(), Clients: f.clients,
+		Identity: f.identity, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
 }
 
-// HaltedAt returns the version at which this replica stopped for good, and the highest that
-// is known here; 0 if it has not stopped.
-func (f *FSM) HaltedAt() (version, speaks byte) { return f.halted, f.speaks }
+// HaltedAt returns the version that halted the state machine, or 0 if it is running, and the highest supported version.
+func (f *FSM) HaltedAt() (version, maxLevel byte) { return f.halted, f.maxLevel }
 
-// SetWatched says whether effects that nobody needs but those who watch are told.
+// SetWatched enables or disables the effects that only watchers need.
 func (f *FSM) SetWatched(watched bool) { f.watched = watched }
 
-// IsWatched reports what setWatched was told.
+// IsWatched returns the value last passed to SetWatched.
 func (f *FSM) IsWatched() bool { return f.watched }

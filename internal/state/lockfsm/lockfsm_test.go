@@ -36,11 +36,11 @@ func TestLineHasAnEnd(t *testing.T) {
 	say(f, wire.Entry{}, wire.Command{Op: wire.Boot})
 	say(f, wire.Entry{Batch: 1}, wire.Command{Op: wire.Open, Session: 1, TTL: 10_000})
 	id := sessions.ID{Replica: 1, Epoch: 1, Seq: 1}
-	l := &queue.Queue{Name: "a"}
-	f.table.addQueue(PageOf(Hash("a")), l)
-	l.Hold(&queue.Claim{Session: id, Mode: queue.Exclusive}, 1)
+	q := &queue.Queue{Name: "a"}
+	f.table.addQueue(PageOf(Hash("a")), q)
+	q.Hold(&queue.Claim{Session: id, Mode: queue.Exclusive}, 1)
 	for range wire.MaxWaiters - 1 {
-		l.Wait(&queue.Claim{Session: id, Mode: queue.Exclusive})
+		q.Wait(&queue.Claim{Session: id, Mode: queue.Exclusive})
 	}
 	acquire := wire.Command{Op: wire.Acquire, Session: 1, Hold: 1, Name: "a", Mode: 1, Wait: true, Limit: math.MaxUint64}
 	require.Equal(t, []string{`batch 1.1 #2`, `queued "a" to 1.1.1/1`}, say(f, wire.Entry{Batch: 2}, acquire))
@@ -56,7 +56,7 @@ func TestEffectsAndCausesHaveNames(t *testing.T) {
 		seen[k.String()] = true
 	}
 	clear(seen)
-	for c := CauseHeld; c <= causePaired; c++ {
+	for c := CauseHeld; c <= causeOtherDisk; c++ {
 		require.NotEmpty(t, c.String())
 		require.False(t, seen[c.String()])
 		seen[c.String()] = true
@@ -67,9 +67,9 @@ func TestEffectsAndCausesHaveNames(t *testing.T) {
 func TestRestoreRefusesWhatCannotBe(t *testing.T) {
 	type lines = []*queue.Queue
 	line := func(name string, id sessions.ID, seq uint64, token fencing.Token) *queue.Queue {
-		l := &queue.Queue{Name: name}
-		l.Hold(&queue.Claim{Session: id, Seq: seq, Mode: queue.Exclusive}, token)
-		return l
+		q := &queue.Queue{Name: name}
+		q.Hold(&queue.Claim{Session: id, Seq: seq, Mode: queue.Exclusive}, token)
+		return q
 	}
 	id := sessions.ID{Replica: 1, Epoch: 1, Seq: 1}
 	read := func(ls lines) error {
@@ -80,23 +80,23 @@ func TestRestoreRefusesWhatCannotBe(t *testing.T) {
 		var b bytes.Buffer
 		w := wire.NewSnapshotWriter(&b, wire.BaseVersion)
 		_, _ = w.Write(wire.AppendHead(nil, wire.Head{Token: 10, Registry: registry, Queues: len(ls)}))
-		for _, l := range ls {
-			_, _ = w.Write(wire.AppendQueue(nil, l))
+		for _, q := range ls {
+			_, _ = w.Write(wire.AppendQueue(nil, q))
 		}
 		_ = w.Close()
 		_, err := Restore(&b, wire.Version)
 		return err
 	}
 	delayed := func(name string, bars ...uint64) *queue.Queue {
-		l := &queue.Queue{Name: name}
+		q := &queue.Queue{Name: name}
 		for _, b := range bars {
-			l.AddDelay(queue.Delay{ID: b, For: time.Second})
+			q.AddDelay(queue.Delay{ID: b, For: time.Second})
 		}
-		return l
+		return q
 	}
-	waiting := func(l *queue.Queue, seq uint64) *queue.Queue {
-		l.Wait(&queue.Claim{Session: id, Seq: seq, Mode: queue.Exclusive})
-		return l
+	waiting := func(q *queue.Queue, seq uint64) *queue.Queue {
+		q.Wait(&queue.Claim{Session: id, Seq: seq, Mode: queue.Exclusive})
+		return q
 	}
 	set := func(seq uint64, names ...string) (ls lines) {
 		var parts []*queue.Claim

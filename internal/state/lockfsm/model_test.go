@@ -122,7 +122,7 @@ func (n *naiveFSM) apply(e *wire.Entry) {
 				n.boot(e.Replica, e.Epoch)
 			case wire.Expire:
 				judged := n.life(c.Replica)
-				if judged != nil && judged.epoch == c.Epoch && judged.renewal == c.Renewal && n.lapseOf(hostedID(c.Replica), 0) == nil {
+				if judged != nil && judged.epoch == c.Epoch && judged.renewal == c.Renewal && n.lapseOf(serviceSessionID(c.Replica), 0) == nil {
 					n.end("expired", func(s naiveSession) bool {
 						return s.id.Replica == c.Replica && s.id.Epoch == c.Epoch && s.ttl <= c.TTL
 					})
@@ -178,7 +178,7 @@ func (n *naiveFSM) boot(replica, epoch uint64) {
 }
 
 func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
-	var why string
+	var cause string
 	switch c.Op {
 	case wire.Open:
 		n.sessions = slices.DeleteFunc(n.sessions, func(s naiveSession) bool { return s.id == id })
@@ -203,7 +203,7 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		n.word(id, c)
 		return
 	case wire.Release, wire.Cancel:
-		n.giveBack(id, c)
+		n.releaseOrCancel(id, c)
 		return
 	case wire.Start:
 		if x := n.own(id, c); x != nil && x.holds() && x.maxHold > 0 && !x.started {
@@ -212,57 +212,57 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		}
 		return
 	case wire.Downgrade:
-		why = n.downgrade(n.own(id, c))
+		cause = n.downgrade(n.own(id, c))
 	case wire.Resize:
-		why = n.resize(c.Name, c.More.Of)
+		cause = n.resize(c.Name, c.More.Of)
 	case wire.Revoke:
-		why = n.revoke(c)
+		cause = n.revoke(c)
 	case wire.Evict:
-		if why = ": gone"; n.alive(c.More.Who) {
-			why = ""
+		if cause = ": gone"; n.alive(c.More.Who) {
+			cause = ""
 			n.end(fmt.Sprintf("revoked (%q: %q)", c.More.By, c.More.Reason), func(s naiveSession) bool { return s.id == c.More.Who })
 		}
 	case wire.Ask:
-		why = ": gone"
+		cause = ": gone"
 		for _, x := range n.on(c.Name) {
 			if x.holds() {
-				why = ""
+				cause = ""
 				if !x.leaving {
 					n.say("asked %q by %v/%d (%q: %q)", c.Name, x.session, x.hold, c.More.By, c.More.Reason)
 				}
 			}
 		}
 	case wire.Publish:
-		why = ": gone"
+		cause = ": gone"
 		if x := n.own(id, c); x != nil && x.holds() {
-			why, x.value = "", c.More.Value
+			cause, x.value = "", c.More.Value
 			for i, name := range x.names {
 				n.say("published %q by %v/%d token %d", name, id, x.hold, x.tokens[i])
 			}
 		}
 	case wire.HandOver:
-		why = n.handOver(n.own(id, c), c.More.Who)
+		cause = n.handOver(n.own(id, c), c.More.Who)
 	case wire.Claim:
-		why = n.claimTick(naiveTick{c.Name, c.More.Tick, id.Replica, id.Epoch, c.More.Call})
+		cause = n.claimTick(naiveTick{c.Name, c.More.Tick, id.Replica, id.Epoch, c.More.Call})
 	case wire.Forget:
 		before := len(n.ticks)
 		n.ticks = slices.DeleteFunc(n.ticks, func(x naiveTick) bool { return x.job == c.Name })
-		if why = ": gone"; len(n.ticks) < before {
-			why = ""
+		if cause = ": gone"; len(n.ticks) < before {
+			cause = ""
 			n.say("forgotten %q", c.Name)
 		}
 	case wire.OpenHosted, wire.OpenNumbered:
-		why = n.openHosted(c)
+		cause = n.openHosted(c)
 	case wire.OnBehalf:
 		if n.level >= NumberedLevel {
-			why = n.serveHosted(id.Replica, c)
+			cause = n.serveHosted(id.Replica, c)
 		} else {
-			why = n.onBehalf(c)
+			cause = n.onBehalf(c)
 		}
 	default:
 		return
 	}
-	n.say("answered call %d of %d.%d%s", c.More.Call, id.Replica, id.Epoch, why)
+	n.say("answered call %d of %d.%d%s", c.More.Call, id.Replica, id.Epoch, cause)
 }
 
 func (n *naiveFSM) openHosted(c wire.Command) string {
@@ -363,27 +363,27 @@ func (n *naiveFSM) handOver(x *naiveClaim, to sessions.ID) string {
 	if x == nil || !x.holds() {
 		return ": gone"
 	}
-	why := ": mode"
+	cause := ": mode"
 	if x.mode == 1 && len(x.names) == 1 || n.level >= 10 && to.IsZero() {
-		why = ": no waiter"
+		cause = ": no waiter"
 		for i, y := range n.claims {
 			if y.session == to && !y.holds() && len(y.names) == 1 && y.names[0] == x.names[0] {
 				n.claims = slices.Delete(n.claims, i, i+1)
 				n.claims = slices.Insert(n.claims, 1+slices.Index(n.claims, x), y)
-				why = ""
+				cause = ""
 				break
 			}
 		}
 	}
 	switch {
-	case why == ": no waiter" && x.delay > 0:
-		n.lose(x, why)
+	case cause == ": no waiter" && x.delay > 0:
+		n.lose(x, cause)
 	case x.tooSoon():
 		n.retain(x)
 	default:
 		n.part(x, "released", "left", "")
 	}
-	return why
+	return cause
 }
 
 // claimTick looks at all that was ever claimed of the job.
@@ -429,7 +429,7 @@ func (n *naiveFSM) own(id sessions.ID, c wire.Command) *naiveClaim {
 
 func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	m := c.More
-	refuse := func(name, why string) { n.say("refused %q to %v/%d: %s", name, id, c.Hold, why) }
+	refuse := func(name, cause string) { n.say("refused %q to %v/%d: %s", name, id, c.Hold, cause) }
 	if !n.alive(id) {
 		refuse(m.Names[0], "no session")
 		return
@@ -455,8 +455,8 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	ms := func(d uint64) uint64 { return min(d, 366*24*3600*1000) }
 	x := &naiveClaim{session: id, hold: c.Hold, names: slices.Clone(m.Names), mode: c.Mode, permits: m.Permits, value: m.Value,
 		maxHold: ms(m.MaxHold), minHold: ms(m.MinHold), delay: ms(m.Delay), lingers: c.Op == wire.Linger, tries: !c.Wait}
-	if name, why := n.obstacle(x, c); why != "" {
-		refuse(name, why)
+	if name, cause := n.obstacle(x, c); cause != "" {
+		refuse(name, cause)
 		return
 	}
 	for _, name := range x.names {
@@ -488,9 +488,9 @@ func (n *naiveFSM) hopeful(name string) bool {
 }
 
 // spend counts all tokens that a process may have used.
-func (n *naiveFSM) spend(x *naiveClaim, why string) {
+func (n *naiveFSM) spend(x *naiveClaim, cause string) {
 	if x.holds() && x.lingers {
-		if strings.Contains(why, "revoked") || strings.Contains(why, "restarted") {
+		if strings.Contains(cause, "revoked") || strings.Contains(cause, "restarted") {
 			n.token = max(n.token, x.tokens[0]+4095)
 		}
 		n.token = max(n.token, n.used(x))
@@ -510,7 +510,7 @@ func (n *naiveFSM) word(id sessions.ID, c wire.Command) {
 	x := n.own(id, c)
 	if x == nil || !x.holds() || !x.lingers {
 		if c.More.Idle {
-			n.giveBack(id, c)
+			n.releaseOrCancel(id, c)
 		}
 		return
 	}
@@ -526,7 +526,7 @@ func (n *naiveFSM) word(id sessions.ID, c wire.Command) {
 }
 
 // obstacle tells which name keeps x from being there at all, and why.
-func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, why string) {
+func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, cause string) {
 	inTheWay, held := "", ""
 	for _, name := range x.names {
 		alone := *x
@@ -676,7 +676,7 @@ func (n *naiveFSM) grantNext(name string) (others []string) {
 	return others
 }
 
-func (n *naiveFSM) giveBack(id sessions.ID, c wire.Command) {
+func (n *naiveFSM) releaseOrCancel(id sessions.ID, c wire.Command) {
 	switch x := n.own(id, c); {
 	case x == nil:
 		n.say("gone %v/%d", id, c.Hold)
@@ -716,16 +716,16 @@ func (n *naiveFSM) drop(x *naiveClaim) {
 }
 
 // part takes a claim out, says so of each name, and lets the others in.
-func (n *naiveFSM) part(x *naiveClaim, held, waited, why string) {
+func (n *naiveFSM) part(x *naiveClaim, held, waited, cause string) {
 	n.stop(x)
 	for i, name := range x.names {
 		if x.holds() {
-			n.say("%s %q by %v/%d token %d%s", held, name, x.session, x.hold, x.tokens[i], why)
+			n.say("%s %q by %v/%d token %d%s", held, name, x.session, x.hold, x.tokens[i], cause)
 		} else {
-			n.say("%s %q by %v/%d%s", waited, name, x.session, x.hold, why)
+			n.say("%s %q by %v/%d%s", waited, name, x.session, x.hold, cause)
 		}
 	}
-	n.spend(x, why)
+	n.spend(x, cause)
 	n.drop(x)
 	for _, name := range x.names {
 		n.settle(name)
@@ -743,9 +743,9 @@ func (n *naiveFSM) bar(x *naiveClaim) {
 	}
 }
 
-func (n *naiveFSM) lose(x *naiveClaim, why string) {
+func (n *naiveFSM) lose(x *naiveClaim, cause string) {
 	n.bar(x)
-	n.part(x, "lost", "left", why)
+	n.part(x, "lost", "left", cause)
 }
 
 func (n *naiveFSM) due(who sessions.ID, hold uint64, what uint8) {
@@ -830,7 +830,7 @@ func (n *naiveFSM) revoke(c wire.Command) string {
 	return found
 }
 
-func (n *naiveFSM) end(why string, which func(naiveSession) bool) {
+func (n *naiveFSM) end(cause string, which func(naiveSession) bool) {
 	var over []sessions.ID
 	for _, s := range n.sessions {
 		if which(s) {
@@ -849,21 +849,21 @@ func (n *naiveFSM) end(why string, which func(naiveSession) bool) {
 			}
 		}
 		slices.SortFunc(own, func(a, b *naiveClaim) int { return cmp.Compare(a.hold, b.hold) })
-		n.tell(own, why)
+		n.tell(own, cause)
 		for _, x := range own {
-			if why == "closed" && x.tooSoon() {
+			if cause == "closed" && x.tooSoon() {
 				n.retain(x)
 				continue
 			}
 			n.stop(x)
-			n.spend(x, why)
-			if why != "closed" {
+			n.spend(x, cause)
+			if cause != "closed" {
 				n.bar(x)
 			}
 			names = append(names, x.names...)
 			n.drop(x)
 		}
-		n.say("ended %v: %s", id, why)
+		n.say("ended %v: %s", id, cause)
 	}
 	for _, name := range names {
 		n.settle(name)
@@ -871,17 +871,17 @@ func (n *naiveFSM) end(why string, which func(naiveSession) bool) {
 }
 
 // tell tells those who watch what a session takes along.
-func (n *naiveFSM) tell(own []*naiveClaim, why string) {
+func (n *naiveFSM) tell(own []*naiveClaim, cause string) {
 	before := len(n.said)
 	for _, x := range own {
 		for i, name := range x.names {
 			switch {
 			case !x.holds():
-				n.say("left %q by %v/%d: %s", name, x.session, x.hold, why)
-			case why != "closed":
-				n.say("lost %q by %v/%d token %d: %s", name, x.session, x.hold, x.tokens[i], why)
+				n.say("left %q by %v/%d: %s", name, x.session, x.hold, cause)
+			case cause != "closed":
+				n.say("lost %q by %v/%d token %d: %s", name, x.session, x.hold, x.tokens[i], cause)
 			case !x.tooSoon():
-				n.say("released %q by %v/%d token %d: %s", name, x.session, x.hold, x.tokens[i], why)
+				n.say("released %q by %v/%d token %d: %s", name, x.session, x.hold, x.tokens[i], cause)
 			}
 		}
 	}
@@ -975,7 +975,7 @@ func describeLikeNaive(f *FSM) string {
 		fmt.Fprintf(&b, "job %q: %d by %d.%d %d\n", j.Name, j.Tick, j.By.Replica, j.By.Epoch, j.Call)
 	}
 	var times []string
-	for id, x := range f.times {
+	for id, x := range f.timers {
 		times = append(times, fmt.Sprintf("%v of %v/%d: %d\n", id.What, id.Who, id.Hold, x.d/time.Millisecond))
 	}
 	slices.Sort(times)

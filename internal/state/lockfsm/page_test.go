@@ -39,7 +39,7 @@ func TestPageAgainstMap(t *testing.T) {
 					x := tested{hash: hash()&^0xfff | 5, seq: number}
 					name := strconv.FormatUint(number, 10) + strings.Repeat("x", int(rnd.ExpFloat64()*20)%500)
 					require.Equal(t, -1, p.find(x.hash, name))
-					slot := p.add(record{member: 1, seq: number}, x.hash, name)
+					slot := p.add(record{session: 1, seq: number}, x.hash, name)
 					require.Equal(t, name, p.name(&p.records[slot]))
 					there[name] = x
 				}
@@ -67,8 +67,8 @@ func checkPageHas(t *testing.T, p *page, there map[string]tested) {
 	t.Helper()
 	used := p.garbage
 	for slot := range p.records {
-		if r := &p.records[slot]; r.member != 0 {
-			used += r.room()
+		if r := &p.records[slot]; r.session != 0 {
+			used += r.capacity()
 		}
 	}
 	require.Len(t, p.names, used)
@@ -83,7 +83,7 @@ func checkPageHas(t *testing.T, p *page, there map[string]tested) {
 	}
 	for name, r := range there {
 		slot := p.find(r.hash, name)
-		if slot < 0 || p.name(&p.records[slot]) != name || p.claimed(r.hash, 1, r.seq) != slot {
+		if slot < 0 || p.name(&p.records[slot]) != name || p.findByRequest(r.hash, 1, r.seq) != slot {
 			t.Fatalf("record %q of hash %08x is not found: slot %d", name, r.hash, slot)
 		}
 	}

@@ -12,86 +12,88 @@ import (
 )
 
 const (
-	// longQueue is the number of claims above which a queue may get an index.
+	// longQueue is the number of claims (lock requests) above which a queue may get an index.
 	longQueue = 64
-	// scansPerIndex is how often a long queue is scanned before it is indexed. Building costs about
-	// as much as these scans, and most queues are never searched at all.
+	// scansPerIndex is the number of times a long queue is scanned before it is indexed. Building the index costs about
+	// as much as these scans, and most queues are never searched.
 	scansPerIndex = 16
 )
 
-// A queueIndex finds claims of a long queue for the few commands that do not name one by its number.
-// It is a cache: a lookup gives what a scan would, so replicas need not have the same indexes.
+// A queueIndex speeds up searches of a long queue, for the few commands that do not identify a claim by its number. It
+// is a cache: a lookup returns the same result as a scan, so replicas need not have the same indexes.
 //
-// Claims that leave stay in it, and lookups skip them. It is dropped before they are most of it.
+// Claims that leave the queue stay in the index, and lookups skip them. The index is dropped before they make up most
+// of it.
 type queueIndex struct {
-	scans int
-	size  int // claims added, including those that have left; 0 until it is built
+	scans int // searches before the index was built
+	size  int // claims added, including those that have left; 0 until the index is built
 
-	holders map[fencing.Token][]*queue.Claim // of a counted lock, in the order of their grants
-	permits permitHeap                       // the waiters of a counted lock
-	waiters map[sessions.ID][]*queue.Claim   // of any other lock, in the order of the queue
-	hosted  map[sessions.ID]*queue.Claim     // the latest claim of each hosted session
+	holders  map[fencing.Token][]*queue.Claim // holders of a counted lock, in grant order
+	permits  permitHeap                       // waiters of a counted lock
+	waiters  map[sessions.ID][]*queue.Claim   // waiters of any other lock, in queue order
+	services map[sessions.ID]*queue.Claim     // latest claim of each lock-service session
 }
 
-func claimsIn(l *queue.Queue) int { return l.Holding() + l.Waiting() }
+func claimsIn(q *queue.Queue) int { return q.Holding() + q.Waiting() }
 
-// search returns the index for a lookup in l, or nil if the caller is to scan.
-func (t *table) search(l *queue.Queue) *queueIndex {
-	if claimsIn(l) <= longQueue {
+// indexForSearch returns the index of q, building it if that has become worthwhile. It returns nil if the caller should
+// scan.
+func (t *table) indexForSearch(q *queue.Queue) *queueIndex {
+	if claimsIn(q) <= longQueue {
 		return nil
 	}
-	x := t.indexes[l]
+	x := t.indexes[q]
 	if x == nil {
 		if t.indexes == nil {
 			t.indexes = make(map[*queue.Queue]*queueIndex)
 		}
 		x = new(queueIndex)
-		t.indexes[l] = x
+		t.indexes[q] = x
 	}
 	if x.size == 0 {
 		if x.scans++; x.scans <= scansPerIndex {
 			return nil
 		}
-		x.build(l)
+		x.build(q)
 	}
 	return x
 }
 
-// built returns the index of l if it has one. It changes nothing, so concurrent readers may call it.
-func (t *table) built(l *queue.Queue) *queueIndex {
-	if x := t.indexes[l]; x != nil && x.size > 0 {
+// existingIndex returns the index of q, or nil. It changes nothing, so concurrent readers may call it.
+func (t *table) existingIndex(q *queue.Queue) *queueIndex {
+	if x := t.indexes[q]; x != nil && x.size > 0 {
 		return x
 	}
 	return nil
 }
 
-// trimIndex drops the index of a queue that has become short, or whose claims have mostly left.
-func (t *table) trimIndex(l *queue.Queue) {
-	if x := t.indexes[l]; x != nil && (claimsIn(l) <= longQueue || x.size > 2*claimsIn(l)) {
-		delete(t.indexes, l)
+// trimIndex drops the index of q if the queue has become short or most indexed claims have left.
+func (t *table) trimIndex(q *queue.Queue) {
+	if x := t.indexes[q]; x != nil && (claimsIn(q) <= longQueue || x.size > 2*claimsIn(q)) {
+		delete(t.indexes, q)
 	}
 }
 
-func (x *queueIndex) build(l *queue.Queue) {
+func (x *queueIndex) build(q *queue.Queue) {
 	x.holders = make(map[fencing.Token][]*queue.Claim)
 	x.waiters = make(map[sessions.ID][]*queue.Claim)
-	x.hosted = make(map[sessions.ID]*queue.Claim)
-	for c := range l.Holders() {
+	x.services = make(map[sessions.ID]*queue.Claim)
+	for c := range q.Holders() {
 		x.add(c)
 	}
-	for c := range l.Waiters() {
+	for c := range q.Waiters() {
 		x.add(c)
 	}
 }
 
 func (x *queueIndex) add(c *queue.Claim) {
 	x.size++
-	if wire.IsHosted(c.Session) {
-		x.hosted[c.Session] = c
+	if wire.IsServiceSession(c.Session) {
+		x.services[c.Session] = c
 	}
 	switch {
 	case c.Holds():
-		x.granted(c)
+		x.addHolder(c)
 	case c.Mode == queue.Counted:
 		heap.Push(&x.permits, c)
 	default:
@@ -99,45 +101,45 @@ func (x *queueIndex) add(c *queue.Claim) {
 	}
 }
 
-func (x *queueIndex) granted(c *queue.Claim) {
+func (x *queueIndex) addHolder(c *queue.Claim) {
 	if c.Mode == queue.Counted {
 		x.holders[c.Token] = append(x.holders[c.Token], c)
 	}
 }
 
-func waitsIn(l *queue.Queue, c *queue.Claim) bool { return c.Queue() == l && !c.Holds() }
+func waitsIn(q *queue.Queue, c *queue.Claim) bool { return c.Queue() == q && !c.Holds() }
 
-// holdersWith returns the holders that have a token, in the order of their grants.
-func (t *table) holdersWith(l *queue.Queue, token fencing.Token) (found []*queue.Claim) {
-	candidates := l.Holders()
-	if l.Limit() > 0 {
-		if x := t.search(l); x != nil {
+// holdersWithToken returns the holders that have the given token, in grant order.
+func (t *table) holdersWithToken(q *queue.Queue, token fencing.Token) (found []*queue.Claim) {
+	candidates := q.Holders()
+	if q.Limit() > 0 {
+		if x := t.indexForSearch(q); x != nil {
 			candidates = slices.Values(x.holders[token])
 		}
 	}
 	for h := range candidates {
-		if h.Queue() == l && has(h, token) {
+		if h.Queue() == q && coversToken(h, token) {
 			found = append(found, h)
-		} else if h.Mode == queue.Shared { // all readers have the same token
+		} else if h.Mode == queue.Shared { // all shared holders have the same token
 			break
 		}
 	}
 	return found
 }
 
-// waitersOverLimit returns the waiters that want more permits than l has, in the order of the queue. The caller removes them.
-func (t *table) waitersOverLimit(l *queue.Queue) (found []*queue.Claim) {
-	x := t.search(l)
+// waitersOverLimit returns the waiters that want more permits than q has, in queue order. The caller must remove them.
+func (t *table) waitersOverLimit(q *queue.Queue) (found []*queue.Claim) {
+	x := t.indexForSearch(q)
 	if x == nil {
-		for w := range l.Waiters() {
-			if w.Permits > l.Limit() {
+		for w := range q.Waiters() {
+			if w.Permits > q.Limit() {
 				found = append(found, w)
 			}
 		}
 		return found
 	}
-	for len(x.permits) > 0 && x.permits[0].Permits > l.Limit() {
-		if w := heap.Pop(&x.permits).(*queue.Claim); waitsIn(l, w) {
+	for len(x.permits) > 0 && x.permits[0].Permits > q.Limit() {
+		if w := heap.Pop(&x.permits).(*queue.Claim); waitsIn(q, w) {
 			found = append(found, w)
 		}
 	}
@@ -145,59 +147,59 @@ func (t *table) waitersOverLimit(l *queue.Queue) (found []*queue.Claim) {
 	return found
 }
 
-// firstWait returns a session's first wait for l alone, or nil. The lock is not a counted one.
-func (t *table) firstWait(l *queue.Queue, who sessions.ID) *queue.Claim {
-	x := t.search(l)
+// firstWait returns a session's first single-name waiter in q, or nil. The lock must not be a counted one.
+func (t *table) firstWait(q *queue.Queue, id sessions.ID) *queue.Claim {
+	x := t.indexForSearch(q)
 	if x == nil {
-		for w := range l.Waiters() {
-			if w.Session == who && !w.Joint() {
+		for w := range q.Waiters() {
+			if w.Session == id && !w.Joint() {
 				return w
 			}
 		}
 		return nil
 	}
-	for i, w := range x.waiters[who] {
-		if waitsIn(l, w) && !w.Joint() {
-			x.waiters[who] = x.waiters[who][i:]
+	for i, w := range x.waiters[id] {
+		if waitsIn(q, w) && !w.Joint() {
+			x.waiters[id] = x.waiters[id][i:]
 			return w
 		}
 	}
-	delete(x.waiters, who)
+	delete(x.waiters, id)
 	return nil
 }
 
-// hostedClaim returns the claim in l of a hosted session that has at most one on a name, or nil.
-func hostedClaim(l *queue.Queue, own *member, index func(*queue.Queue) *queueIndex) *queue.Claim {
-	if len(own.claims) > longQueue {
-		if x := index(l); x != nil {
-			if c := x.hosted[own.id]; c != nil && c.Queue() == l {
+// findServiceClaim returns the claim in q of a lock-service session that has at most one claim per name, or nil.
+func findServiceClaim(q *queue.Queue, entry *sessionEntry, index func(*queue.Queue) *queueIndex) *queue.Claim {
+	if len(entry.claims) > longQueue {
+		if x := index(q); x != nil {
+			if c := x.services[entry.id]; c != nil && c.Queue() == q {
 				return c
 			}
 			return nil
 		}
 	}
-	if len(own.claims) <= claimsIn(l) {
-		for _, c := range own.claims {
-			if c.Queue() == l {
+	if len(entry.claims) <= claimsIn(q) {
+		for _, c := range entry.claims {
+			if c.Queue() == q {
 				return c
 			}
 		}
 		return nil
 	}
-	for c := range l.Holders() {
-		if c.Session == own.id {
+	for c := range q.Holders() {
+		if c.Session == entry.id {
 			return c
 		}
 	}
-	for c := range l.Waiters() {
-		if c.Session == own.id {
+	for c := range q.Waiters() {
+		if c.Session == entry.id {
 			return c
 		}
 	}
 	return nil
 }
 
-// A permitHeap has the claim with the most permits first.
+// A permitHeap is a max-heap of claims, ordered by their number of permits.
 type permitHeap []*queue.Claim
 
 func (h permitHeap) Len() int           { return len(h) }

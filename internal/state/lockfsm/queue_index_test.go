@@ -34,7 +34,7 @@ func newTwins(t *testing.T, scanned *FSM) *twins {
 	for i := range byte(2) {
 		key := [16]byte{i + 1}
 		w.say(wire.Command{Op: wire.OpenHosted, TTL: 10_000, More: &wire.More{Storage: key}})
-		w.hosted = append(w.hosted, hostedID(w.indexed.View().Client(key).Replica))
+		w.hosted = append(w.hosted, serviceSessionID(w.indexed.View().Client(key).Replica))
 	}
 	return w
 }
@@ -81,7 +81,7 @@ func (w *twins) handOver(name string, to uint64) []Effect {
 }
 
 func (w *twins) release(c *queue.Claim, name string) {
-	if wire.IsHosted(c.Session) {
+	if wire.IsServiceSession(c.Session) {
 		w.say(wire.Command{Op: wire.OnBehalf, Name: name, Hold: c.Seq, More: &wire.More{Who: c.Session, What: uint8(wire.Release)}})
 		return
 	}
@@ -89,11 +89,11 @@ func (w *twins) release(c *queue.Claim, name string) {
 }
 
 func (w *twins) claims(name string) []*queue.Claim {
-	l := w.indexed.View().Queue(name)
-	if l == nil {
+	q := w.indexed.View().Queue(name)
+	if q == nil {
 		return nil
 	}
-	return slices.AppendSeq(slices.Collect(l.Holders()), l.Waiters())
+	return slices.AppendSeq(slices.Collect(q.Holders()), q.Waiters())
 }
 
 func (w *twins) step(rnd *rand.Rand, length int) {
@@ -123,7 +123,7 @@ func (w *twins) step(rnd *rand.Rand, length int) {
 		w.revoke(name, claims[rnd.IntN(len(claims))].Token-fencing.Token(rnd.IntN(2)))
 	case counted:
 		w.resize(name, 140+rnd.Uint64N(70))
-	case wire.IsHosted(claims[0].Session):
+	case wire.IsServiceSession(claims[0].Session):
 		w.release(claims[0], name)
 	default:
 		w.handOver(name, 1+rnd.Uint64N(twinSessions+1))
@@ -140,10 +140,10 @@ func TestIndexGivesWhatAScanGives(t *testing.T) {
 	indexed := map[string]int{}
 	for step := range 12_000 {
 		w.step(rnd, []int{300, 300, 10}[step/2000%3])
-		for l, x := range w.indexed.table.indexes {
-			require.True(t, w.indexed.table.has(l) && x.size <= 2*claimsIn(l), "an index is kept too long")
+		for q, x := range w.indexed.table.indexes {
+			require.True(t, w.indexed.table.has(q) && x.size <= 2*claimsIn(q), "an index is kept too long")
 			if x.size > 0 {
-				indexed[l.Name]++
+				indexed[q.Name]++
 			}
 		}
 	}
@@ -207,10 +207,10 @@ func TestLookupsSkipBystanders(t *testing.T) {
 			w.takeHosted(id, queue.Shared, fmt.Sprint(i))
 		}
 		w.take(1, queue.Shared, 0, 0, "short")
-		warm(func() { w.indexed.table.of(id, "long") })
+		warm(func() { w.indexed.table.claimByName(id, "long") })
 		for _, name := range []string{"long", "short"} {
-			w.indexed.table.members[w.indexed.table.member(id)].claims[1] = w.claims(name)[0]
-			require.Nil(t, w.indexed.table.of(id, name))
+			w.indexed.table.sessions[w.indexed.table.sessionIndex(id)].claims[1] = w.claims(name)[0]
+			require.Nil(t, w.indexed.table.claimByName(id, name))
 			require.Nil(t, w.indexed.View().Hosted(id, name))
 		}
 	})

@@ -11,23 +11,23 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// restoreFSM reads a snapshot, for a version that speaks up to a level. Its errors match
-// wire.ErrMalformed or wire.ErrVersion when it is the snapshot that is at fault.
-func Restore(r io.Reader, speaks byte) (*FSM, error) { return restore(r, speaks, false) }
+// Restore builds a state machine from a snapshot, supporting feature levels up to maxLevel. If the snapshot itself is
+// at fault, the error matches wire.ErrMalformed or wire.ErrVersion.
+func Restore(r io.Reader, maxLevel byte) (*FSM, error) { return restore(r, maxLevel, false) }
 
-func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
+func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	src, head, err := wire.ReadSnapshot(r)
-	if err == nil && head.Level > speaks {
+	if err == nil && head.Level > maxLevel {
 		err = &wire.VersionError{Version: head.Level}
 	}
 	if err != nil {
 		return nil, err
 	}
-	f := New(speaks)
+	f := New(maxLevel)
 	f.level, f.token, f.origin, f.clients = head.Level, head.Token, head.Origin, head.Clients
 	f.registry, f.identity = head.Registry, head.Identity
 	for _, p := range head.Pairs {
-		f.pair(p.Replica, p.Storage)
+		f.bindDisk(p.Replica, p.Storage)
 	}
 	f.effects = nil
 	for _, b := range head.Bindings {
@@ -41,23 +41,23 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 			f.clientNumbers[p.Key] = p.Replica
 		}
 		for s := range p.Sessions() {
-			f.table.enroll(s.ID)
+			f.table.addSession(s.ID)
 		}
 	}
 	f.table.init()
 	numbers := make(map[sessions.ID][]uint64)
 	for {
-		l, err := src.Queue()
+		q, err := src.Queue()
 		if err == io.EOF {
-			if err = f.checkNumbers(numbers); err == nil && excerpt {
-				return f, nil // who else is in its queues is not known, and it counts no times
+			if err = f.checkNumbers(numbers); err == nil && clientOnly {
+				return f, nil // a client snapshot lacks other processes' claims and runs no timers
 			}
-			if err = errors.Join(err, f.checkQueues(), f.adoptHosted(head.Hosted)); err == nil {
-				f.resume()
+			if err = errors.Join(err, f.checkQueues(), f.loadServiceSessions(head.ServiceSessions)); err == nil {
+				f.restoreTimers()
 				return f, nil
 			}
 		} else if err == nil {
-			err = f.adopt(l, numbers)
+			err = f.loadQueue(q, numbers)
 		}
 		if err != nil {
 			return nil, err
@@ -65,11 +65,11 @@ func restore(r io.Reader, speaks byte, excerpt bool) (*FSM, error) {
 	}
 }
 
-// checkNumbers reports a session that has two claims under one number. One on
-// several names counts once, so it is counted only now that its parts are joined.
+// checkNumbers returns an error if a session has two claims (lock requests) with the same number. A multi-name request
+// counts once, so it is added only here, after its parts have been joined.
 func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
-	for l := range f.table.allQueues {
-		for _, side := range []func(func(*queue.Claim) bool){l.Holders(), l.Waiters()} {
+	for q := range f.table.allQueues {
+		for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 			for c := range side {
 				if c.Joint() && c.Parts()[0] == c {
 					numbers[c.Session] = append(numbers[c.Session], c.Seq)
@@ -77,69 +77,68 @@ func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 			}
 		}
 	}
-	for id, own := range numbers {
-		slices.Sort(own)
-		for i := range own[1:] {
-			if own[i] == own[i+1] {
-				return fmt.Errorf("%w: claim %s/%d stands twice", wire.ErrMalformed, id, own[i])
+	for id, seqs := range numbers {
+		slices.Sort(seqs)
+		for i := range seqs[1:] {
+			if seqs[i] == seqs[i+1] {
+				return fmt.Errorf("%w: claim %s/%d stands twice", wire.ErrMalformed, id, seqs[i])
 			}
 		}
 	}
 	return nil
 }
 
-// adopt takes over a queue from a snapshot, lets its lock delays run, and notes the numbers
-// of its claims but for those on several names.
-func (f *FSM) adopt(l *queue.Queue, numbers map[sessions.ID][]uint64) error {
-	if l.Empty() || f.table.queue(l.Name) != nil || f.table.full(PageOf(Hash(l.Name)), 1) {
-		return fmt.Errorf("%w: queue %q is empty, stands twice, or is one too many", wire.ErrMalformed, l.Name)
+// loadQueue validates a queue from a snapshot, adds it to the table and starts its lock delays. It adds the numbers of
+// its single-name claims to numbers.
+func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error {
+	if q.Empty() || f.table.queue(q.Name) != nil || f.table.full(PageOf(Hash(q.Name)), 1) {
+		return fmt.Errorf("%w: queue %q is empty, stands twice, or is one too many", wire.ErrMalformed, q.Name)
 	}
-	for _, side := range []func(func(*queue.Claim) bool){l.Holders(), l.Waiters()} {
+	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
 			if err := f.checkClaim(c); err != nil {
-				return fmt.Errorf("%w: %q: claim %s/%d %w", wire.ErrMalformed, l.Name, c.Session, c.Seq, err)
+				return fmt.Errorf("%w: %q: claim %s/%d %w", wire.ErrMalformed, q.Name, c.Session, c.Seq, err)
 			}
 			if !c.Joint() {
 				numbers[c.Session] = append(numbers[c.Session], c.Seq)
 			}
 		}
 	}
-	for _, b := range l.Delays() {
+	for _, b := range q.Delays() {
 		id := TimeID{Hold: b.ID, What: LockDelay}
-		if _, twice := f.times[id]; twice || b.ID > uint64(f.token) {
-			return fmt.Errorf("%w: %q: delay %d stands twice or was never numbered", wire.ErrMalformed, l.Name, b.ID)
+		if _, twice := f.timers[id]; twice || b.ID > uint64(f.token) {
+			return fmt.Errorf("%w: %q: delay %d stands twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
 		}
-		f.times[id] = runningTime{line: l, d: b.For}
+		f.timers[id] = timer{queue: q, d: b.For}
 	}
-	f.table.adopt(l)
+	f.table.loadQueue(q)
 	return nil
 }
 
-// adopt takes over a queue that a snapshot holds.
-func (t *table) adopt(l *queue.Queue) {
-	s := spotOf(Hash(l.Name), l.Name)
-	if c := l.Alone(); c != nil {
-		t.holdClaim(s, c)
+// loadQueue inserts a queue from a snapshot.
+func (t *table) loadQueue(q *queue.Queue) {
+	s := newCursor(Hash(q.Name), q.Name)
+	if c := q.Alone(); c != nil {
+		t.addClaimRecord(s, c)
 		return
 	}
-	t.addQueue(s.page, l)
+	t.addQueue(s.page, q)
 	t.n++
-	for c := range l.Holders() {
-		t.adoptClaim(c)
+	for c := range q.Holders() {
+		t.loadClaim(c)
 	}
-	for c := range l.Waiters() {
-		t.adoptClaim(c)
-		t.members[t.member(c.Session)].places++
+	for c := range q.Waiters() {
+		t.loadClaim(c)
+		t.sessions[t.sessionIndex(c.Session)].waits++
 	}
 }
 
-// adoptClaim indexes a claim that a snapshot holds. Of several names, the first one
-// is kept.
-func (t *table) adoptClaim(c *queue.Claim) {
+// loadClaim indexes a claim from a snapshot. For a multi-name request, it indexes the part with the lowest name.
+func (t *table) loadClaim(c *queue.Claim) {
 	if c.Is(queue.Leaving) {
 		return
 	}
-	if first := t.members[t.member(c.Session)].claims[c.Seq]; first == nil || c.Queue().Name < first.Queue().Name {
+	if first := t.sessions[t.sessionIndex(c.Session)].claims[c.Seq]; first == nil || c.Queue().Name < first.Queue().Name {
 		t.index(c)
 	}
 }
@@ -149,8 +148,8 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 	case c.Token > f.token:
 		return fmt.Errorf("has token %s, which was never granted", c.Token)
 	case c.Is(queue.Leaving) && c.Holds():
-		return nil // its session may be over
-	case f.table.member(c.Session) == 0:
+		return nil // a hold that MinHold retains may outlive its session
+	case f.table.sessionIndex(c.Session) == 0:
 		return errors.New("belongs to a session that is not in the registry")
 	case c.Seq > p.Claimed:
 		return errors.New("was never numbered")
@@ -158,35 +157,34 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 	return nil
 }
 
-// checkQueues reports a lock that nobody is in the way of and that another session waits
-// for. That can be told only when every queue was read.
+// checkQueues returns an error if any waiter could be granted its lock. It must run after all queues are loaded.
 func (f *FSM) checkQueues() error {
-	for l := range f.table.allQueues {
-		if l.Next() != nil {
-			return fmt.Errorf("%w: %q: a waiter that nobody is in the way of", wire.ErrMalformed, l.Name)
+	for q := range f.table.allQueues {
+		if q.Next() != nil {
+			return fmt.Errorf("%w: %q: a waiter that nobody is in the way of", wire.ErrMalformed, q.Name)
 		}
 	}
 	return nil
 }
 
-// resume lets the times of claims run that ran when the snapshot was taken, as adopt
-// did with those of lock delays. Whoever counts them begins anew, so none is cut short.
-func (f *FSM) resume() {
-	for l := range f.table.allQueues {
-		for c := range l.Waiters() {
-			if _, lapses := f.lapse(c.Session, c.Seq); f.isHosted(c.Session) && !lapses {
-				f.times[TimeID{c.Session, c.Seq, Await}] = runningTime{claim: c, d: f.registry.Session(c.Session).TTL}
+// restoreTimers recreates the claim timers that were running when the snapshot was taken; loadQueue has done so for
+// lock delays. Each timer restarts from its full duration, so none fires early.
+func (f *FSM) restoreTimers() {
+	for q := range f.table.allQueues {
+		for c := range q.Waiters() {
+			if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); f.isServiceClient(c.Session) && !hasTimeout {
+				f.timers[TimeID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
 			}
 		}
-		for c := range l.Holders() {
+		for c := range q.Holders() {
 			if c.Terms == nil {
 				continue
 			}
 			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) {
-				f.times[TimeID{c.Session, c.Seq, MinHold}] = runningTime{claim: c, d: c.Terms.MinHold}
+				f.timers[TimeID{c.Session, c.Seq, MinHold}] = timer{claim: c, d: c.Terms.MinHold}
 			}
 			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 {
-				f.times[TimeID{c.Session, c.Seq, MaxHold}] = runningTime{claim: c, d: c.Terms.MaxHold}
+				f.timers[TimeID{c.Session, c.Seq, MaxHold}] = timer{claim: c, d: c.Terms.MaxHold}
 			}
 		}
 	}

@@ -319,8 +319,8 @@ func TestManyPermits(t *testing.T) {
 	}
 	s.Take(1, n+1, "a", queue.Counted, 1, n)
 	s.Flush()
-	l := f.View().Queue("a")
-	require.Equal(t, []int{n, 1}, []int{l.Holding(), l.Waiting()})
+	q := f.View().Queue("a")
+	require.Equal(t, []int{n, 1}, []int{q.Holding(), q.Waiting()})
 	s.Release(1, 40_001, "a")
 	effects := s.Flush()
 	require.Equal(t, lockfsm.Granted, effects[2].Kind)
@@ -392,8 +392,8 @@ func TestManyJobs(t *testing.T) {
 	lockfsm.Check(t, f)
 
 	start := cpuTime(t)
-	head, c := f.Mark()
-	c.Drop()
+	head, c := f.BeginSnapshot()
+	c.Close()
 	t.Logf("marked in %v, %d bytes", cpuTime(t)-start, len(head))
 	require.Less(t, cpuTime(t)-start, 5*time.Second)
 	runtime.KeepAlive(s)
@@ -436,7 +436,7 @@ func TestMarkAndPagesAreShort(t *testing.T) {
 	got := bytes.NewBuffer(make([]byte, 0, len(want)))
 	w := wire.NewSnapshotWriter(got, wire.BaseVersion)
 	start := cpuTime(t)
-	head, c := f.Mark()
+	head, c := f.BeginSnapshot()
 	mark := cpuTime(t) - start
 	_, _ = w.Write(head)
 	var took []time.Duration
@@ -445,12 +445,12 @@ func TestMarkAndPagesAreShort(t *testing.T) {
 		s.Release(1, uint64(i)+1, fmt.Sprintf("%060d", i))
 		s.Flush()
 		start = cpuTime(t)
-		page = c.Take(page[:0], i)
+		page = c.AppendPage(page[:0], i)
 		took = append(took, cpuTime(t)-start)
 		_, _ = w.Write(page)
 	}
 	_ = w.Close()
-	c.Drop()
+	c.Close()
 	require.True(t, bytes.Equal(want, got.Bytes()))
 	slices.Sort(took)
 	median := took[lockfsm.Pages/2]
@@ -462,17 +462,17 @@ func TestMarkAndPagesAreShort(t *testing.T) {
 
 // A capture that was dropped must give nothing rather than something of a later state.
 func TestEndedCaptureGivesNothing(t *testing.T) {
-	f := lockfsmtest.SomeState()
-	_, first := f.Mark()
-	_, second := f.Mark()
-	first.Take(nil, 0)
-	second.Take(nil, 0)
-	first.Drop()
-	require.Panics(t, func() { first.Take(nil, 1) })
-	second.Take(nil, 1)
-	first.Drop()
-	second.Take(nil, 2)
-	second.Drop()
-	require.Panics(t, func() { second.Take(nil, 3) })
+	f := lockfsmtest.SampleState()
+	_, first := f.BeginSnapshot()
+	_, second := f.BeginSnapshot()
+	first.AppendPage(nil, 0)
+	second.AppendPage(nil, 0)
+	first.Close()
+	require.Panics(t, func() { first.AppendPage(nil, 1) })
+	second.AppendPage(nil, 1)
+	first.Close()
+	second.AppendPage(nil, 2)
+	second.Close()
+	require.Panics(t, func() { second.AppendPage(nil, 3) })
 	require.Zero(t, f.View().Captures())
 }

@@ -339,7 +339,7 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		default:
 			who, hold, _ := strings.Cut(w[2], "/")
 			m.Who, c.Hold = s.session(who), s.number(hold)
-			m.What = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(Await), "lapse": uint8(Lapse), "grace": uint8(Grace), "none": 9}[w[1]]
+			m.What = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(Grace), "none": 9}[w[1]]
 			require.NotZero(s.t, m.What, w)
 		}
 	default:
@@ -447,7 +447,7 @@ func describeFSM(f *FSM) string {
 	if f.level > wire.BaseVersion {
 		fmt.Fprintf(&b, "level %d\n", f.level)
 	}
-	for _, p := range f.pairList() {
+	for _, p := range f.diskBindingList() {
 		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.Storage[14:])
 	}
 	if f.origin.Of > 0 {
@@ -473,7 +473,7 @@ func describeFSM(f *FSM) string {
 			b.WriteString(describeLine(f.table.queue(name)) + "\n")
 		}
 	}
-	for _, h := range f.hostedList() {
+	for _, h := range f.serviceSessionList() {
 		for _, l := range h.Lost {
 			fmt.Fprintf(&b, "lost by %d: %s, claim %d\n", h.Client, l.Name, l.Hold)
 		}
@@ -486,26 +486,26 @@ func describeFSM(f *FSM) string {
 		fmt.Fprintf(&b, "job %s: tick %d by call %d of %d.%d\n", j.Name, j.Tick, j.Call, j.By.Replica, j.By.Epoch)
 	}
 	if f.halted != 0 {
-		fmt.Fprintf(&b, "halted at version %d, and knows no more than %d\n", f.halted, f.speaks)
+		fmt.Fprintf(&b, "halted at version %d, and knows no more than %d\n", f.halted, f.maxLevel)
 	}
 	return b.String()
 }
 
 // describeLine writes a line: how many permits there are, what bars it, who holds,
 // who waits.
-func describeLine(l *queue.Queue) string {
+func describeLine(q *queue.Queue) string {
 	var parts []string
-	if l.Limit() > 0 {
-		parts = append(parts, fmt.Sprintf("%d of %d permits taken", l.Taken(), l.Limit()))
+	if q.Limit() > 0 {
+		parts = append(parts, fmt.Sprintf("%d of %d permits taken", q.Taken(), q.Limit()))
 	}
-	for _, bar := range l.Delays() {
+	for _, bar := range q.Delays() {
 		parts = append(parts, fmt.Sprintf("delayed by %d for %v", bar.ID, bar.For))
 	}
 	var held, waiting []string
-	for c := range l.Holders() {
+	for c := range q.Holders() {
 		held = append(held, fmt.Sprintf("%v/%d with token %d%s", c.Session, c.Seq, c.Token, describeClaim(c)))
 	}
-	for c := range l.Waiters() {
+	for c := range q.Waiters() {
 		waiting = append(waiting, fmt.Sprintf("%v/%d%s", c.Session, c.Seq, describeClaim(c)))
 	}
 	if held != nil {
@@ -514,7 +514,7 @@ func describeLine(l *queue.Queue) string {
 	if waiting != nil {
 		parts = append(parts, "waiting "+strings.Join(waiting, ", "))
 	}
-	return l.Name + ": " + strings.Join(parts, ", ")
+	return q.Name + ": " + strings.Join(parts, ", ")
 }
 
 // describeClaim writes, in brackets, what sets a claim apart from a plain one.
@@ -560,10 +560,10 @@ func describeClaim(c *queue.Claim) string {
 // timesOf lists the times that run.
 func timesOf(f *FSM) []string {
 	list := []string{}
-	for id, t := range f.times {
+	for id, t := range f.timers {
 		what := fmt.Sprintf("%v of %v/%d", id.What, id.Who, id.Hold)
 		if id.What == LockDelay {
-			what = fmt.Sprintf("%v of %s, bar %d", id.What, t.line.Name, id.Hold)
+			what = fmt.Sprintf("%v of %s, bar %d", id.What, t.queue.Name, id.Hold)
 		}
 		list = append(list, fmt.Sprintf("running: %s, %v", what, t.d))
 	}

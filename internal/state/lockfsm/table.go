@@ -12,61 +12,62 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// pages is how many pages the table has. It sets the order of queues in a snapshot,
-// so it is part of the format.
+// Pages is the number of pages in the lock table. It determines the order of queues in a snapshot, so it is part of the
+// format.
 const Pages = 1 << 12
 
-// A table is every lock that is held or waited for. One that is held alone
-// and has no waiter is a record in a page; any other is a queue.Queue. Which of the
-// two a lock is shows nowhere: not in an effect, not in a snapshot.
+// A table stores every lock that is held or waited for, partitioned into pages by name hash. An uncontended plain
+// exclusive lock is a compact record, and any other lock is a queue.Queue of claims (lock requests). The representation
+// is not visible in effects or snapshots.
 type table struct {
-	page *[Pages]*page // nil for one that had nothing on it yet: most of an idle group's
-	n    int
+	page *[Pages]*page // a page is nil until first used, as most are in an idle group
+	n    int           // number of locks
 
 	captures []*Capture
 	trackers []*Tracker
-	tracked  int // how many names they hold
+	tracked  int // total names buffered in trackers
 	indexes  map[*queue.Queue]*queueIndex
 
-	members []member // of sessions; the first is nobody
-	queued  int      // how many claims they have in queues
-	byID    map[sessions.ID]uint32
-	vacant  []uint32
-	recent  uint32 // the member that was looked up last: a batch is mostly of one session
-	warmth  uint32
+	sessions     []sessionEntry         // index 0 is unused and means "no session"
+	queued       int                    // number of requests that live sessions have in queues
+	byID         map[sessions.ID]uint32 // index into sessions
+	freeSessions []uint32               // unused indexes in sessions
+	lastSession  uint32                 // cached result of sessionIndex; a batch mostly uses one session
+	prefetchSink uint32                 // written by prefetch and never read
 }
 
-// noPages are those of every table that has had no lock, and are never written. A client has such a table for each
-// group and slot.
+// noPages is the shared, read-only page array of all tables that have never had a lock. A client has such a table for
+// each Raft group and fast-tier slot.
 var noPages [Pages]*page
 
-// A spot is where a name is in the table, or would be.
-type spot struct {
+// A cursor is the position of a name in the table, or the position where it would be inserted.
+type cursor struct {
 	hash  uint32
 	page  int
-	name  string       // valid for as long as the caller's
-	slot  int          // of its record, or -1
-	queue *queue.Queue // or nil
+	name  string       // aliases the caller's string
+	slot  int          // slot of the record, or -1
+	queue *queue.Queue // nil unless the lock is a queue
 }
 
 var hashTable = crc32.MakeTable(crc32.Castagnoli)
 
-// Hash is a hash of a name that is the same everywhere and for good.
+// Hash returns the hash of a lock name. It is part of the format and must never change.
 func Hash(name string) uint32 {
-	b := unsafe.Slice(unsafe.StringData(name), len(name)) // only read, and not kept
+	b := unsafe.Slice(unsafe.StringData(name), len(name)) // read only, and not retained
 	return crc32.Update(0, hashTable, b)
 }
 
+// PageOf returns the page that holds the names with this hash.
 func PageOf(hash uint32) int { return int(hash % Pages) }
 
-// spotOf tells where a name is to be looked for.
-func spotOf(hash uint32, name string) spot {
-	return spot{hash: hash, page: PageOf(hash), name: name, slot: -1}
+// newCursor returns a cursor for a name without looking it up.
+func newCursor(hash uint32, name string) cursor {
+	return cursor{hash: hash, page: PageOf(hash), name: name, slot: -1}
 }
 
-// seek finds a name whose hash this is.
-func (t *table) seek(hash uint32, name string) spot {
-	s := spotOf(hash, name)
+// seek looks up a name. hash must be Hash(name).
+func (t *table) seek(hash uint32, name string) cursor {
+	s := newCursor(hash, name)
 	p := t.page[s.page]
 	if p == nil {
 		return s
@@ -78,8 +79,8 @@ func (t *table) seek(hash uint32, name string) spot {
 	return s
 }
 
-// begun returns page i, for what is to be put on it.
-func (t *table) begun(i int) *page {
+// ensurePage returns page i for writing, allocating it if necessary.
+func (t *table) ensurePage(i int) *page {
 	if t.page == &noPages {
 		t.page = new([Pages]*page)
 	}
@@ -89,154 +90,153 @@ func (t *table) begun(i int) *page {
 	return t.page[i]
 }
 
-// free reports whether nobody holds or waits for the name.
-func (s *spot) free() bool { return s.queue == nil && s.slot < 0 }
+// free reports whether the name has neither a record nor a queue.
+func (s *cursor) free() bool { return s.queue == nil && s.slot < 0 }
 
-// full reports whether page i has no room for so many more locks. It has room for a
-// million, of four thousand million in all, so names would have to be chosen for it.
+// full reports whether page i lacks space for that many more locks. A page holds a million locks and the table four
+// billion, so in practice only deliberately colliding names fill a page.
 func (t *table) full(i, more int) bool {
 	p := t.page[i]
 	return p != nil && p.live+len(p.queues)+more > MaxSlots
 }
 
-// inUse reports whether anybody holds or waits for the name.
-func (s *spot) inUse() bool { return s.slot >= 0 || s.queue != nil && s.queue.InUse() }
+// inUse reports whether the name has a holder or a waiter.
+func (s *cursor) inUse() bool { return s.slot >= 0 || s.queue != nil && s.queue.InUse() }
 
 // counted reports whether the name is in use as a counted lock.
-func (s *spot) counted() bool { return s.queue != nil && s.queue.InUse() && s.queue.Limit() > 0 }
+func (s *cursor) counted() bool { return s.queue != nil && s.queue.InUse() && s.queue.Limit() > 0 }
 
-// grantable reports whether the name, which is not free, can be granted at once to
-// a claim that fits its mode.
-func (s *spot) grantable(c *queue.Claim) bool { return s.queue != nil && s.queue.Free(c) }
+// grantable reports whether the name, which is not free, can be granted immediately to a claim of a matching mode.
+func (s *cursor) grantable(c *queue.Claim) bool { return s.queue != nil && s.queue.Free(c) }
 
-// hopeful reports whether the name, which cannot be granted at once, may lie idle with a process
-// that keeps it: then a request that only tries waits for that process's word.
-func (s *spot) hopeful() bool {
+// mayBeIdle reports whether the name, which cannot be granted immediately, may be cached but idle in its holder's
+// process. A non-blocking request then waits for that process to respond to the recall.
+func (s *cursor) mayBeIdle() bool {
 	return s.queue != nil && s.queue.Hopeful() && s.queue.Waiting() < wire.MaxWaiters
 }
 
-// waiting returns how many wait for the name.
-func (s *spot) waiting() uint64 {
+// waiting returns the number of waiters.
+func (s *cursor) waiting() uint64 {
 	if s.queue == nil {
 		return 0
 	}
 	return uint64(s.queue.Waiting())
 }
 
-// warm reads, for locks with these hashes, what will be looked at when their turn
-// comes, and nothing comes of it. In a large table each look is a wait for memory;
-// here none depends on the one before, so the processor has many under way at once.
-func (t *table) warm(hashes []uint32) {
+// prefetch reads the memory that lookups of these hashes will need, to bring it into the CPU cache. In a large table
+// each lookup is a cache miss. The loads here are independent, so the processor can overlap them.
+func (t *table) prefetch(hashes []uint32) {
 	var sum uint32
 	for _, h := range hashes {
 		if p := t.page[PageOf(h)]; p != nil && len(p.index) > 0 {
-			sum += p.index[p.home(h)]
+			sum += p.index[p.probeStart(h)]
 		}
 	}
 	for _, h := range hashes {
-		if r := t.page[PageOf(h)].likely(h); r != nil {
-			sum += uint32(r.seq) + uint32(r.next) // its first and last bytes: it may lie in two cache lines
+		if r := t.page[PageOf(h)].prefetchTarget(h); r != nil {
+			sum += uint32(r.seq) + uint32(r.next) // first and last bytes: a record may span two cache lines
 		}
 	}
 	for _, h := range hashes {
 		p := t.page[PageOf(h)]
-		if r := p.likely(h); r != nil && int(r.name) < len(p.names) {
+		if r := p.prefetchTarget(h); r != nil && int(r.name) < len(p.names) {
 			sum += uint32(p.names[r.name])
 		}
 	}
-	t.warmth = sum // so that the reads are not thought idle
+	t.prefetchSink = sum // keeps the compiler from removing the loads
 }
 
-// wait puts a session's claim at the end of a queue.
-func (t *table) wait(l *queue.Queue, c *queue.Claim) {
-	t.place(l, c)
+// enqueue appends a claim to a queue and indexes it under its session.
+func (t *table) enqueue(q *queue.Queue, c *queue.Claim) {
+	t.enqueuePart(q, c)
 	t.index(c)
 }
 
-// place is wait for a claim that is indexed together with others.
-func (t *table) place(l *queue.Queue, c *queue.Claim) {
-	l.Wait(c)
-	if x := t.built(l); x != nil {
+// enqueuePart is enqueue without the session index, which has only the first part of a multi-name request.
+func (t *table) enqueuePart(q *queue.Queue, c *queue.Claim) {
+	q.Wait(c)
+	if x := t.existingIndex(q); x != nil {
 		x.add(c)
 	}
-	t.members[t.member(c.Session)].places++
+	t.sessions[t.sessionIndex(c.Session)].waits++
 }
 
-// served notes that a claim's wait is over.
-func (t *table) served(c *queue.Claim) { t.members[t.member(c.Session)].places-- }
+// endWait decrements the wait count of the claim's session.
+func (t *table) endWait(c *queue.Claim) { t.sessions[t.sessionIndex(c.Session)].waits-- }
 
-// leave takes a claim out of its queue, which is to be looked after.
+// leave removes a claim from its queue. The caller must then advance the queue.
 func (t *table) leave(c *queue.Claim) {
-	t.touchQueue(c.Queue())
+	t.beforeQueueWrite(c.Queue())
 	if !c.Holds() {
-		t.served(c)
+		t.endWait(c)
 	}
 	c.Leave()
 }
 
-// hold stores a lock that is held alone at a spot that is free. Who holds it is in
-// the record, the rest is filled in.
-func (t *table) hold(s spot, x record) {
-	t.touch(s.page, s.name)
+// addRecord stores an uncontended lock at a free cursor. x describes the holder; addRecord fills in the name and the
+// links.
+func (t *table) addRecord(s cursor, x record) {
+	t.beforeWrite(s.page, s.name)
 	if len(t.trackers) > 0 {
 		t.track(s.name)
 	}
-	p, own := t.begun(s.page), &t.members[x.member]
-	x.next = own.first
+	p, entry := t.ensurePage(s.page), &t.sessions[x.session]
+	x.next = entry.first
 	slot := p.add(x, s.hash, s.name)
 	r := refOf(s.page, slot)
-	if own.first != 0 {
-		t.at(own.first).prev = r
+	if entry.first != 0 {
+		t.at(entry.first).prev = r
 	}
-	own.first = r
-	own.alone++
+	entry.first = r
+	entry.numRecords++
 	t.n++
 }
 
 func (t *table) at(r ref) *record { return &t.page[r.page()].records[r.slot()] }
 
-// held returns the record of a claim, or 0.
-func (t *table) held(m, hash uint32, seq uint64) ref {
+// findRecord returns the record that session index m holds under request number seq, or 0.
+func (t *table) findRecord(m, hash uint32, seq uint64) ref {
 	i := PageOf(hash)
-	if slot := t.page[i].claimed(hash, m, seq); slot >= 0 {
+	if slot := t.page[i].findByRequest(hash, m, seq); slot >= 0 {
 		return refOf(i, slot)
 	}
 	return 0
 }
 
-// drop forgets a record, and with it the lock. The hash is that of its name.
-func (t *table) drop(r ref, hash uint32) {
+// removeRecord deletes a record, which frees the lock. hash is the hash of its name.
+func (t *table) removeRecord(r ref, hash uint32) {
 	i := r.page()
 	p := t.page[i]
-	t.touch(i, t.nameAt(r))
-	t.unchain(r)
+	t.beforeWrite(i, t.nameAt(r))
+	t.unlinkRecord(r)
 	p.remove(r.slot(), hash)
 	if len(p.records) >= 64 && 4*p.live < len(p.records) {
-		t.squeeze(i)
+		t.compactPage(i)
 	}
 	t.n--
 }
 
-func (t *table) unchain(r ref) {
+// unlinkRecord removes a record from its session's list.
+func (t *table) unlinkRecord(r ref) {
 	x := t.at(r)
-	t.members[x.member].alone--
+	t.sessions[x.session].numRecords--
 	if x.prev != 0 {
 		t.at(x.prev).next = x.next
 	} else {
-		t.members[x.member].first = x.next
+		t.sessions[x.session].first = x.next
 	}
 	if x.next != 0 {
 		t.at(x.next).prev = x.prev
 	}
 }
 
-// squeeze gives back the room of a page's better days: its records move up.
-func (t *table) squeeze(i int) {
+// compactPage shrinks page i by moving its live records to the front.
+func (t *table) compactPage(i int) {
 	p := t.page[i]
 	to := 0
 	for slot := range p.records {
 		x := p.records[slot]
-		if x.member == 0 {
+		if x.session == 0 {
 			continue
 		}
 		p.records[to] = x
@@ -244,7 +244,7 @@ func (t *table) squeeze(i int) {
 		if x.prev != 0 {
 			t.at(x.prev).next = r
 		} else {
-			t.members[x.member].first = r
+			t.sessions[x.session].first = r
 		}
 		if x.next != 0 {
 			t.at(x.next).prev = r
@@ -255,137 +255,136 @@ func (t *table) squeeze(i int) {
 	p.free, p.index = 0, nil
 	p.reindex(to + 1)
 	for slot := range p.records {
-		p.enter(Hash(p.name(&p.records[slot])), slot)
+		p.insertIndex(Hash(p.name(&p.records[slot])), slot)
 	}
-	p.repack()
+	p.compactNames()
 }
 
-// nameAt returns the name of a record, good until the next change.
+// nameAt returns the name of a record. The result is valid until the table changes.
 func (t *table) nameAt(r ref) string { return t.page[r.page()].name(t.at(r)) }
 
 // has reports whether a queue is in the table.
-func (t *table) has(l *queue.Queue) bool {
-	p := t.page[PageOf(Hash(l.Name))]
-	return p != nil && p.queues[l.Name] == l
+func (t *table) has(q *queue.Queue) bool {
+	p := t.page[PageOf(Hash(q.Name))]
+	return p != nil && p.queues[q.Name] == q
 }
 
-// claimOf returns a record's claim.
+// claimOf returns the claim that a record represents, without its token.
 func (t *table) claimOf(x *record) queue.Claim {
-	return queue.Claim{Session: t.members[x.member].id, Seq: x.seq, Mode: queue.Exclusive, At: x.at.unix()}
+	return queue.Claim{Session: t.sessions[x.session].id, Seq: x.seq, Mode: queue.Exclusive, At: x.at.unix()}
 }
 
-// edit returns the queue at a spot that is not free, for a change: a claim is to
-// wait behind its holder.
-func (t *table) edit(s spot) *queue.Queue {
-	t.touch(s.page, s.name)
+// inflate returns the queue at a cursor for modification, converting a record into a queue if necessary. The cursor
+// must not be free.
+func (t *table) inflate(s cursor) *queue.Queue {
+	t.beforeWrite(s.page, s.name)
 	if s.queue != nil {
 		return s.queue
 	}
 	p := t.page[s.page]
 	x := p.records[s.slot]
 	c := t.claimOf(&x)
-	l := &queue.Queue{Name: strings.Clone(p.name(&x))}
-	t.addQueue(s.page, l)
-	t.unchain(refOf(s.page, s.slot))
+	q := &queue.Queue{Name: strings.Clone(p.name(&x))}
+	t.addQueue(s.page, q)
+	t.unlinkRecord(refOf(s.page, s.slot))
 	p.remove(s.slot, s.hash)
-	l.Hold(&c, x.token)
+	q.Hold(&c, x.token)
 	t.index(&c)
-	return l
+	return q
 }
 
-// open is edit for a spot that may be free.
-func (t *table) open(s spot) *queue.Queue {
+// ensureQueue is like inflate but creates an empty queue if the cursor is free.
+func (t *table) ensureQueue(s cursor) *queue.Queue {
 	if !s.free() {
-		return t.edit(s)
+		return t.inflate(s)
 	}
-	t.touch(s.page, s.name)
-	l := &queue.Queue{Name: strings.Clone(s.name)}
-	t.addQueue(s.page, l)
+	t.beforeWrite(s.page, s.name)
+	q := &queue.Queue{Name: strings.Clone(s.name)}
+	t.addQueue(s.page, q)
 	t.n++
-	return l
+	return q
 }
 
-// addQueue adds a queue whose name is not among the queues.
-func (t *table) addQueue(i int, l *queue.Queue) {
+// addQueue adds a queue to page i, which must not have a queue of that name.
+func (t *table) addQueue(i int, q *queue.Queue) {
 	if len(t.trackers) > 0 {
-		t.track(l.Name)
+		t.track(q.Name)
 	}
-	p := t.begun(i)
+	p := t.ensurePage(i)
 	if p.queues == nil {
 		p.queues = make(map[string]*queue.Queue)
 	}
-	p.queues[l.Name] = l
+	p.queues[q.Name] = q
 }
 
-func (t *table) removeQueue(i int, l *queue.Queue) {
+func (t *table) removeQueue(i int, q *queue.Queue) {
 	p := t.page[i]
-	delete(p.queues, l.Name)
+	delete(p.queues, q.Name)
 	if len(p.queues) == 0 {
-		p.queues = nil // a map keeps the room of its best days
+		p.queues = nil // Go maps never shrink
 	}
 }
 
-// settle puts a queue that has changed where it belongs: a queue that nobody holds is
-// forgotten, and one that is held alone becomes a record again.
-func (t *table) settle(l *queue.Queue) {
-	t.trimIndex(l)
-	s := spotOf(Hash(l.Name), l.Name)
-	c := l.Alone()
-	if c == nil && !l.Empty() {
+// deflate is called after a queue has changed. It deletes an empty queue, and converts an uncontended one back into a
+// record.
+func (t *table) deflate(q *queue.Queue) {
+	t.trimIndex(q)
+	s := newCursor(Hash(q.Name), q.Name)
+	c := q.Alone()
+	if c == nil && !q.Empty() {
 		return
 	}
-	t.removeQueue(s.page, l)
+	t.removeQueue(s.page, q)
 	t.n--
 	if c != nil {
 		t.unindex(c)
-		t.holdClaim(s, c)
+		t.addClaimRecord(s, c)
 	}
 }
 
-// holdClaim stores what a claim holds alone.
-func (t *table) holdClaim(s spot, c *queue.Claim) {
-	t.hold(s, record{seq: c.Seq, token: c.Token, at: millisOf(c.At), member: t.member(c.Session)})
+// addClaimRecord stores an uncontended claim as a record.
+func (t *table) addClaimRecord(s cursor, c *queue.Claim) {
+	t.addRecord(s, record{seq: c.Seq, token: c.Token, at: millisOf(c.At), session: t.sessionIndex(c.Session)})
 }
 
-// allQueues yields the queues: every lock that is not a record.
+// allQueues yields every lock that is not a record.
 func (t *table) allQueues(yield func(*queue.Queue) bool) {
 	for _, p := range t.page[:] {
 		if p == nil {
 			continue
 		}
-		for _, l := range p.queues {
-			if !yield(l) {
+		for _, q := range p.queues {
+			if !yield(q) {
 				return
 			}
 		}
 	}
 }
 
-// queue returns a name's queue, for a look and not for a change, or nil if nobody
-// holds or waits for it.
+// queue returns a read-only queue for a name, or nil if the name is free.
 func (t *table) queue(name string) *queue.Queue {
 	s := t.seek(Hash(name), name)
 	if s.slot < 0 {
 		return s.queue
 	}
-	return new(recordView).of(t, t.page[s.page], s.slot)
+	return new(recordView).load(t, t.page[s.page], s.slot)
 }
 
-// claim returns the claim that a live session has on a name, for a look, or nil.
+// claim returns the claim of a live session with the given number, or nil. The result is read-only.
 func (t *table) claim(id sessions.ID, name string, seq uint64) *queue.Claim {
-	m := t.byID[id] // not member, which notes what it found: looks may run side by side
+	m := t.byID[id] // not sessionIndex, which writes its cache: readers may run concurrently
 	if m == 0 {
 		return nil
 	}
-	if r := t.held(m, Hash(name), seq); r != 0 {
+	if r := t.findRecord(m, Hash(name), seq); r != 0 {
 		c := t.claimOf(t.at(r))
 		c.Token = t.at(r).token
 		return &c
 	}
-	return t.members[m].claims[seq]
+	return t.sessions[m].claims[seq]
 }
 
-// names returns the names on page i, in no order, good until the next change.
+// names returns the names on page i in no particular order. They are valid until the table changes.
 func (t *table) names(i int) []string {
 	p := t.page[i]
 	if p.empty() {
@@ -393,7 +392,7 @@ func (t *table) names(i int) []string {
 	}
 	names := slices.Collect(maps.Keys(p.queues))
 	for slot := range p.records {
-		if x := &p.records[slot]; x.member != 0 {
+		if x := &p.records[slot]; x.session != 0 {
 			names = append(names, p.name(x))
 		}
 	}

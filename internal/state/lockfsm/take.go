@@ -8,17 +8,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// take is acquire in any mode, on any number of names, with any terms. It returns why nothing is left of it, if so.
+// take is the general form of acquire: any mode, any number of names, any terms. It creates one claim (lock request)
+// per name. It returns the cause if the request is rejected.
 func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
 	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.More.Names[0]}
 	switch {
-	case f.table.member(id) == 0:
+	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeSession
 	case !f.registry.Number(id, c.Hold):
 		e.Cause = causeRepeated
 	default:
-		if e.Cause = unfit(c); e.Cause == 0 {
-			f.enterAll(&e, at, c)
+		if e.Cause = validateTake(c); e.Cause == 0 {
+			f.grantOrEnqueueAll(&e, at, c)
 		}
 	}
 	if e.Kind != 0 {
@@ -27,8 +28,8 @@ func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
 	return e.Cause
 }
 
-// unfit tells what is wrong with what is asked for, whoever holds what.
-func unfit(c *wire.Command) Cause {
+// validateTake returns the cause if the options of a request are invalid regardless of the lock's state, or 0.
+func validateTake(c *wire.Command) Cause {
 	m, mode := c.More, queue.Mode(c.Mode)
 	switch {
 	case !mode.Valid(), len(m.Names) > 1 && mode != queue.Exclusive:
@@ -43,33 +44,33 @@ func unfit(c *wire.Command) Cause {
 	return 0
 }
 
-// enterAll takes a place in the queue of every name, and with it the locks if they
-// can be had, or does nothing of it and says why in e.
-func (f *FSM) enterAll(e *Effect, at int64, c *wire.Command) {
+// grantOrEnqueueAll joins the queue of every name and grants the locks if they are all available. If the request is
+// rejected, it changes nothing and sets the cause in e.
+func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	parts := make([]*queue.Claim, len(c.More.Names))
-	spots := make([]spot, len(parts))
+	cursors := make([]cursor, len(parts))
 	for i, name := range c.More.Names {
 		parts[i] = f.newClaim(e.Session, at, c)
-		spots[i] = f.table.seek(Hash(name), name)
+		cursors[i] = f.table.seek(Hash(name), name)
 	}
-	if plain := parts[0]; len(parts) == 1 && plain.Plain() && spots[0].queue == nil {
-		f.enterPlain(e, at, c)
+	if plain := parts[0]; len(parts) == 1 && plain.Plain() && cursors[0].queue == nil {
+		f.takePlain(e, at, c)
 		return
 	}
-	if i, why := f.obstacle(spots, parts[0], c); why != 0 {
-		e.Name, e.Cause = c.More.Names[i], why
+	if i, cause := f.findConflict(cursors, parts[0], c); cause != 0 {
+		e.Name, e.Cause = c.More.Names[i], cause
 		return
 	}
 	for i, p := range parts {
 		if !c.Wait {
 			p.State |= queue.Tries
 		}
-		// One after the other: what makes a queue of one name may move another.
-		l := f.table.open(f.table.seek(spots[i].hash, c.More.Names[i]))
-		if !l.InUse() {
-			l.SetLimit(uint32(c.More.Of))
+		// Seek again: converting one name into a queue may move the record of another.
+		q := f.table.ensureQueue(f.table.seek(cursors[i].hash, c.More.Names[i]))
+		if !q.InUse() {
+			q.SetLimit(uint32(c.More.Of))
 		}
-		f.table.place(l, p)
+		f.table.enqueuePart(q, p)
 	}
 	if len(parts) > 1 {
 		queue.Join(parts)
@@ -78,7 +79,7 @@ func (f *FSM) enterAll(e *Effect, at int64, c *wire.Command) {
 	e.Kind = 0
 	for _, p := range parts {
 		if !p.Holds() {
-			f.promote(p.Queue(), at)
+			f.advanceQueue(p.Queue(), at)
 		}
 	}
 	for _, p := range parts {
@@ -89,21 +90,21 @@ func (f *FSM) enterAll(e *Effect, at int64, c *wire.Command) {
 	}
 }
 
-// enterPlain is enter for a take that asks for no more than an acquire.
-func (f *FSM) enterPlain(e *Effect, at int64, c *wire.Command) {
+// takePlain handles a Take that uses no more options than an Acquire.
+func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
 	plain.Name = c.More.Names[0]
 	plain.Lock = Hash(plain.Name)
 	if f.table.waits(e.Session) >= c.More.MaxWaits {
 		plain.Limit = 0
 	}
-	f.enter(e, at, &plain)
+	f.grantOrEnqueue(e, at, &plain)
 }
 
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	m := c.More
 	claim := &queue.Claim{Session: id, Seq: c.Hold, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(m.Permits), Value: strings.Clone(m.Value)}
-	terms := queue.Terms{MaxHold: termOf(m.MaxHold), MinHold: termOf(m.MinHold), Delay: termOf(m.Delay)}
+	terms := queue.Terms{MaxHold: durationOf(m.MaxHold), MinHold: durationOf(m.MinHold), Delay: durationOf(m.Delay)}
 	if terms != (queue.Terms{}) {
 		claim.Terms = &terms
 	}
@@ -113,22 +114,23 @@ func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
 	return claim
 }
 
-// obstacle tells which name cannot be had, and why, or 0 if all can, now or later.
-func (f *FSM) obstacle(spots []spot, asked *queue.Claim, c *wire.Command) (which int, why Cause) {
-	wait, held := -1, -1 // the first name that is not free, and of those the first that does not lie idle
-	for i := range spots {
-		s := &spots[i]
+// findConflict returns the index of a name that forces the request to be rejected, and the cause. The cause is 0 if the
+// request can be granted or queued.
+func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Command) (which int, cause Cause) {
+	wait, held := -1, -1 // first unavailable name, and first one that cannot be an idle cached lock
+	for i := range cursors {
+		s := &cursors[i]
 		switch {
 		case s.free():
-			if f.table.full(s.page, len(spots)) {
+			if f.table.full(s.page, len(cursors)) {
 				return i, CauseQueueFull
 			}
 			continue
-		case s.inUse() && s.counted() != (asked.Mode == queue.Counted):
+		case s.inUse() && s.counted() != (request.Mode == queue.Counted):
 			return i, CauseMode
 		case s.inUse() && s.counted() && uint64(s.queue.Limit()) != c.More.Of:
 			return i, CauseLimit
-		case s.grantable(asked):
+		case s.grantable(request):
 			continue
 		case c.Wait && s.waiting() >= min(c.Limit, wire.MaxWaiters):
 			return i, CauseQueueFull
@@ -136,7 +138,7 @@ func (f *FSM) obstacle(spots []spot, asked *queue.Claim, c *wire.Command) (which
 		if wait < 0 {
 			wait = i
 		}
-		if held < 0 && !s.hopeful() {
+		if held < 0 && !s.mayBeIdle() {
 			held = i
 		}
 	}
@@ -147,33 +149,32 @@ func (f *FSM) obstacle(spots []spot, asked *queue.Claim, c *wire.Command) (which
 		return held, CauseHeld
 	case !c.Wait:
 		return 0, 0
-	case uint64(len(spots)) > c.More.MaxWaits-min(c.More.MaxWaits, f.table.waits(asked.Session)):
+	case uint64(len(cursors)) > c.More.MaxWaits-min(c.More.MaxWaits, f.table.waits(request.Session)):
 		return wait, CauseQueueFull
 	}
 	return 0, 0
 }
 
-// downgrade makes an exclusive hold a shared one. Nobody comes between.
+// downgrade atomically turns an exclusive hold into a shared one.
 func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
-	own := f.ownQueue(id, c)
+	claim := f.inflateClaim(id, c)
 	switch {
-	case own == nil || !own.Holds():
+	case claim == nil || !claim.Holds():
 		return CauseGone
-	case own.Mode == queue.Shared:
-		return 0 // the same command came before
-	case own.Mode != queue.Exclusive || len(own.Parts()) > 1 || own.Is(queue.Lingers):
+	case claim.Mode == queue.Shared:
+		return 0 // duplicate command
+	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers):
 		return CauseMode
 	}
-	l := own.Queue()
-	f.table.touchQueue(l)
-	own.Downgrade()
-	f.emit(Effect{Kind: Downgraded, Session: id, Hold: own.Seq, Name: l.Name, Token: own.Token})
-	f.promote(l, at)
+	q := claim.Queue()
+	f.table.beforeQueueWrite(q)
+	claim.Downgrade()
+	f.emit(Effect{Kind: Downgraded, Session: id, Hold: claim.Seq, Name: q.Name, Token: claim.Token})
+	f.advanceQueue(q, at)
 	return 0
 }
 
-// resize changes how many permits a counted lock has. Who waits for more than that
-// is refused.
+// resize changes the number of permits of a counted lock. It rejects the waiters that want more than the new total.
 func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	s := f.table.seek(Hash(c.Name), c.Name)
 	switch {
@@ -184,131 +185,130 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	case !s.counted():
 		return CauseMode
 	}
-	l := f.table.edit(s)
-	l.SetLimit(uint32(c.More.Of))
-	f.emit(Effect{Kind: Resized, Name: l.Name, N: c.More.Of})
-	for _, w := range f.table.waitersOverLimit(l) {
-		f.stop(w)
+	q := f.table.inflate(s)
+	q.SetLimit(uint32(c.More.Of))
+	f.emit(Effect{Kind: Resized, Name: q.Name, N: c.More.Of})
+	for _, w := range f.table.waitersOverLimit(q) {
+		f.stopClaimTimers(w)
 		f.table.leave(w)
 		f.table.unindex(w)
-		f.emit(Effect{Kind: Refused, Session: w.Session, Hold: w.Seq, Name: l.Name, Cause: CausePermits, N: 1})
+		f.emit(Effect{Kind: Refused, Session: w.Session, Hold: w.Seq, Name: q.Name, Cause: CausePermits, N: 1})
 	}
-	f.promote(l, at)
+	f.advanceQueue(q, at)
 	return 0
 }
 
 // publish changes the value of a hold.
 func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
-	own := f.ownQueue(id, c)
-	if own == nil || !own.Holds() {
+	claim := f.inflateClaim(id, c)
+	if claim == nil || !claim.Holds() {
 		return CauseGone
 	}
-	f.table.touchQueue(own.Queue())
-	for _, p := range own.Parts() {
-		f.table.touchQueue(p.Queue())
+	f.table.beforeQueueWrite(claim.Queue())
+	for _, p := range claim.Parts() {
+		f.table.beforeQueueWrite(p.Queue())
 		p.Value = strings.Clone(c.More.Value)
-		f.emit(Effect{Kind: Published, Session: id, Hold: own.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
+		f.emit(Effect{Kind: Published, Session: id, Hold: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
-	f.table.settle(own.Queue()) // without a value it may be a plain one
+	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record
 	return 0
 }
 
-// handOver ends a hold in favour of a session that waits for it, past those who
-// have waited longer. If it waits no more, or the hold is not an exclusive one on one
-// name, the hold ends all the same: its holder has given it up already. If nobody goes on with what it was for, it counts as lost
-// since version 8, so that its lock delay applies.
+// handOver releases a hold to a chosen waiting session, ahead of earlier waiters. The hold ends even if that session no
+// longer waits or the hold is not exclusive on a single name, because the holder has already given it up. From level 8
+// on, a hold without a successor counts as lost, so that its lock delay applies.
 func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
-	own := f.ownQueue(id, c)
-	if own == nil || !own.Holds() {
+	claim := f.inflateClaim(id, c)
+	if claim == nil || !claim.Holds() {
 		return CauseGone
 	}
-	why := CauseMode
-	if own.Mode == queue.Exclusive && !own.Joint() {
-		why = f.prefer(own.Queue(), c.More.Who)
-	} else if f.level >= 10 && c.More.Who.IsZero() { // the rest of a set over groups that was lost
-		why = CauseNoWaiter
+	cause := CauseMode
+	if claim.Mode == queue.Exclusive && !claim.Joint() {
+		cause = f.moveToFront(claim.Queue(), c.More.Who)
+	} else if f.level >= 10 && c.More.Who.IsZero() { // the remainder of a lost hold that spans several groups
+		cause = CauseNoWaiter
 	}
-	if why == CauseNoWaiter && f.level >= 8 && own.Terms != nil && own.Terms.Delay > 0 {
-		f.lose(own, why, "", at)
+	if cause == CauseNoWaiter && f.level >= 8 && claim.Terms != nil && claim.Terms.Delay > 0 {
+		f.loseHold(claim, cause, "", at)
 	} else {
-		f.release(own, at)
+		f.release(claim, at)
 	}
-	return why
+	return cause
 }
 
-// prefer puts a session's first wait for nothing but this lock before all others.
-func (f *FSM) prefer(l *queue.Queue, who sessions.ID) Cause {
-	w := f.table.firstWait(l, who)
+// moveToFront moves a session's first single-name waiter to the head of q.
+func (f *FSM) moveToFront(q *queue.Queue, id sessions.ID) Cause {
+	w := f.table.firstWait(q, id)
 	if w == nil {
 		return CauseNoWaiter
 	}
-	f.table.touchQueue(l)
-	l.Prefer(w)
+	f.table.beforeQueueWrite(q)
+	q.Prefer(w)
 	return 0
 }
 
-// ownQueue is own with a claim that is held alone put into a queue.
-func (f *FSM) ownQueue(id sessions.ID, c *wire.Command) *queue.Claim {
-	own, r := f.own(id, c)
+// inflateClaim returns the claim that a command refers to, or nil. If the lock is a record, it becomes a queue first.
+func (f *FSM) inflateClaim(id sessions.ID, c *wire.Command) *queue.Claim {
+	claim, r := f.findClaim(id, c)
 	if r != 0 {
 		name := f.table.nameAt(r)
-		own = f.table.edit(f.table.seek(Hash(name), name)).Alone()
+		claim = f.table.inflate(f.table.seek(Hash(name), name)).Alone()
 	}
-	return own
+	return claim
 }
 
-// answer tells the process that spoke what came of its call.
-func (f *FSM) answer(id sessions.ID, c *wire.Command, why Cause) {
-	f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, Cause: why})
+// respond emits the outcome of a call for the proposing process.
+func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
+	f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, Cause: cause})
 }
 
-// revoke ends the hold of a name that has this token. Readers that share it are one
-// generation: if one of them is to be refused by the stores, all are.
+// revoke forcibly ends the holds on a name that have the given token. Overlapping shared holders have the same token,
+// so a store that fences off one fences off all, and they are revoked together.
 func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 	s := f.table.seek(Hash(c.Name), c.Name)
 	if s.free() || s.slot >= 0 && f.table.page[s.page].records[s.slot].token != c.More.Token {
 		return CauseGone
 	}
-	l := f.table.edit(s)
-	holders := f.table.holdersWith(l, c.More.Token)
+	q := f.table.inflate(s)
+	holders := f.table.holdersWithToken(q, c.More.Token)
 	if len(holders) == 0 {
 		return CauseGone
 	}
 	for _, h := range holders {
-		f.noteLoss(h)
-		f.lose(h, CauseRevoked, because(c.More), at)
+		f.recordLostHold(h)
+		f.loseHold(h, CauseRevoked, auditNote(c.More), at)
 	}
 	return 0
 }
 
-// evict ends a session over its owner's head. If nobody says so, it is its own
-// process that could not renew it in time.
+// evict forcibly ends a session. A command without an operator comes from the session's own process, which could not
+// renew in time, and counts as an expiry.
 func (f *FSM) evict(at int64, c *wire.Command) Cause {
 	s := f.registry.Close(c.More.Who)
 	if s == nil {
 		return CauseGone
 	}
-	why, note := CauseRevoked, because(c.More)
+	cause, note := CauseRevoked, auditNote(c.More)
 	if c.More.By == "" {
-		why, note = CauseExpired, ""
+		cause, note = CauseExpired, ""
 	}
-	f.end([]*sessions.Session{s}, why, note, at)
+	f.endSessions([]*sessions.Session{s}, cause, note, at)
 	return 0
 }
 
-// ask tells those who hold a lock that another caller would like it.
-func (f *FSM) ask(c *wire.Command) Cause {
-	l := f.table.queue(c.Name)
-	if l == nil || l.Holding() == 0 {
+// requestYield notifies the holders of a lock that another caller wants it.
+func (f *FSM) requestYield(c *wire.Command) Cause {
+	q := f.table.queue(c.Name)
+	if q == nil || q.Holding() == 0 {
 		return CauseGone
 	}
-	for h := range l.Holders() {
+	for h := range q.Holders() {
 		if !h.Is(queue.Leaving) {
-			f.emit(Effect{Kind: Asked, Session: h.Session, Hold: h.Seq, Name: c.Name, Note: because(c.More)})
+			f.emit(Effect{Kind: Asked, Session: h.Session, Hold: h.Seq, Name: c.Name, Note: auditNote(c.More)})
 		}
 	}
 	return 0
 }
 
-// because packs who wants something and why into a note.
-func because(m *wire.More) string { return m.By + "\x00" + m.Reason }
+// auditNote packs the operator and the reason into an Effect.Note.
+func auditNote(m *wire.More) string { return m.By + "\x00" + m.Reason }

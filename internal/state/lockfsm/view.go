@@ -12,16 +12,17 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A View shows the state, which is good until the next entry. It is not to be changed.
+// A View gives read-only access to the state machine. Its results are valid until the next entry is applied, and must
+// not be modified.
 type View struct{ f *FSM }
 
 // View returns a view of the state.
 func (f *FSM) View() View { return View{f} }
 
-// Level returns the feature level in force.
+// Level returns the current feature level.
 func (v View) Level() byte { return v.f.level }
 
-// Token returns the last token granted.
+// Token returns the last fencing token granted.
 func (v View) Token() fencing.Token { return v.f.token }
 
 // Origin returns the backup that the cluster was bootstrapped from.
@@ -30,21 +31,22 @@ func (v View) Origin() wire.Origin { return v.f.origin }
 // Registry returns the processes and their sessions.
 func (v View) Registry() *sessions.Registry { return v.f.registry }
 
-// Locks returns how many names are in use.
+// Locks returns the number of names in use.
 func (v View) Locks() int { return v.f.table.n }
 
-// Queued returns how many acquisitions live sessions have in queues. One entry may grant all that wait, and end those that hold.
+// Queued returns the number of requests that live sessions have in queues, waiting or granted. A single entry may grant
+// all those that wait and end all those that hold.
 func (v View) Queued() int { return v.f.table.queued }
 
-// Waiting returns how many places in queues all sessions have. It looks at each session.
+// Waiting returns the total number of waiters. It takes time linear in the number of sessions.
 func (v View) Waiting() (n int) {
-	for i := range v.f.table.members {
-		n += int(v.f.table.members[i].places)
+	for i := range v.f.table.sessions {
+		n += int(v.f.table.sessions[i].waits)
 	}
 	return n
 }
 
-// Queue returns the queue of a name, or nil if nobody holds or waits for it.
+// Queue returns the holders and waiters of a name, or nil if the name is free.
 func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
 // InUse reports whether Queue would return a queue.
@@ -53,21 +55,21 @@ func (v View) InUse(name string) bool {
 	return !s.free()
 }
 
-// Names returns the names in use of one page of the table, in no order.
+// Names returns the names in use on one page of the table, in no particular order.
 func (v View) Names(page int) []string { return v.f.table.names(page) }
 
-// Claim returns a claim of a session on a name, or nil.
+// Claim returns a session's claim (lock request) on a name, or nil.
 func (v View) Claim(id sessions.ID, name string, hold uint64) *queue.Claim {
 	return v.f.table.claim(id, name, hold)
 }
 
-// Claims calls f with all that a session holds and waits for.
-func (v View) Claims(id sessions.ID, f func(c *queue.Claim, name string)) { v.f.table.each(id, f) }
+// Claims calls f for each hold and wait of a session.
+func (v View) Claims(id sessions.ID, f func(c *queue.Claim, name string)) { v.f.table.eachClaim(id, f) }
 
-// Counts returns how many locks a session holds, and for how many it waits.
+// Counts returns the number of locks that a session holds and waits for.
 func (v View) Counts(id sessions.ID) (holds, waits int) { return v.f.table.counts(id) }
 
-// Owner returns the name that a session shows to others.
+// Owner returns the display name of a session, or "" if the session does not exist.
 func (v View) Owner(id sessions.ID) string {
 	if s := v.f.registry.Session(id); s != nil {
 		return s.Owner
@@ -75,10 +77,10 @@ func (v View) Owner(id sessions.ID) string {
 	return ""
 }
 
-// Job returns what is known of a job, or nil.
+// Job returns the record of a job, or nil.
 func (v View) Job(name string) *wire.Job { return v.f.jobs[name] }
 
-// Jobs yields the jobs, in no order.
+// Jobs yields the jobs in no particular order.
 func (v View) Jobs() iter.Seq[*wire.Job] {
 	return func(yield func(*wire.Job) bool) {
 		for _, j := range v.f.jobs {
@@ -89,32 +91,31 @@ func (v View) Jobs() iter.Seq[*wire.Job] {
 	}
 }
 
-// Storages returns the storage that each replica id belongs to.
-func (v View) Storages() map[uint64][16]byte { return maps.Clone(v.f.pairs) }
+// DiskIDs returns the disk ID that each replica ID is bound to.
+func (v View) Storages() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }
 
-// Times returns the times that run, and how long each takes.
+// Timers returns the running timers with their full durations.
 func (v View) Times() map[TimeID]time.Duration {
-	times := make(map[TimeID]time.Duration, len(v.f.times))
-	for id, t := range v.f.times {
+	times := make(map[TimeID]time.Duration, len(v.f.timers))
+	for id, t := range v.f.timers {
 		times[id] = t.d
 	}
 	return times
 }
 
-// DelayedName returns the name on which a lock delay runs, or "" if id is not a running lock delay.
+// DelayedName returns the name that a lock delay blocks, or "" if id is not a running lock delay.
 func (v View) DelayedName(id TimeID) string {
-	if l := v.f.times[id].line; l != nil {
-		return l.Name
+	if q := v.f.timers[id].queue; q != nil {
+		return q.Name
 	}
 	return ""
 }
 
-// Captures returns how many captures of the state have not ended.
+// Captures returns the number of open captures.
 func (v View) Captures() int { return len(v.f.table.captures) }
 
-// Outcome tells what came of a command of this process that was applied, as far as
-// the state still shows it. What was asked for and is no more there to be seen was
-// done, or there was nothing to do.
+// Outcome infers from the current state the result of a command that process self proposed and that has been applied.
+// If the state shows no sign of failure, the command either succeeded or had nothing to do, and Outcome returns 0.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
 	case wire.OpenHosted, wire.OpenNumbered:
@@ -126,27 +127,27 @@ func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 			return causeSession
 		}
 		switch wire.Op(c.More.What) {
-		case wire.Take, wire.Rejoin, wire.Renew: // neither its claim nor whether it was refused can be told
+		case wire.Take, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
 			return CauseGap
 		}
 	case wire.Reserve:
-		return CauseGone // which tokens they were is not to be seen any more
+		return CauseGone // the state does not record which tokens were reserved
 	case wire.Claim:
 		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.More.Call {
-			return CauseClaimed // if it was ours, nobody runs it: at most one does
+			return CauseClaimed // if this call did win, the tick is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
 		self.Seq = c.Session
-		if own, r := v.f.own(self, &c); own == nil && r == 0 {
+		if claim, r := v.f.findClaim(self, &c); claim == nil && r == 0 {
 			return CauseGone
 		}
 	}
 	return 0
 }
 
-// Bytes returns a whole snapshot.
+// Bytes returns a complete snapshot.
 func (v View) Bytes() []byte {
-	var b bytes.Buffer // it takes everything
+	var b bytes.Buffer // writes to it cannot fail
 	w := wire.NewSnapshotWriter(&b, v.f.level)
 	_, _ = w.Write(v.f.head())
 	var page []byte

@@ -18,8 +18,8 @@ import (
 // 60 bytes.
 func holding(t testing.TB, locks int) (*Machine, *lockfsmtest.Speaker) {
 	m := New(wire.Version)
-	m.onEffects, m.restored = func([]lockfsm.Effect) {}, func() {}
-	s := lockfsmtest.NewSpeaker(t, m.rules, 1, 1)
+	m.onEffects, m.onRestore = func([]lockfsm.Effect) {}, func() {}
+	s := lockfsmtest.NewSpeaker(t, m.fsm, 1, 1)
 	for i := range uint64(locks) {
 		s.Acquire(1, i+1, fmt.Sprintf("%060d", i))
 	}
@@ -89,8 +89,8 @@ func BenchmarkSnapshotStall(b *testing.B) {
 			<-written
 		}
 		// What was not applied is not of the stream any more.
-		s.Entry.Batch = m.rules.View().Registry().Process(1, 1).Batch
-		hold = m.rules.View().Registry().Process(1, 1).Claimed
+		s.Entry.Batch = m.fsm.View().Registry().Process(1, 1).Batch
+		hold = m.fsm.View().Registry().Process(1, 1).Claimed
 	}
 	b.ReportMetric(float64(longest)/1e6, "max-stall-ms")
 	b.ReportMetric(held, "locks")
@@ -100,7 +100,7 @@ func BenchmarkSnapshotStall(b *testing.B) {
 func BenchmarkRestore(b *testing.B) {
 	const held = 2_000_000
 	m, _ := holding(b, held)
-	snapshot := m.rules.View().Bytes()
+	snapshot := m.fsm.View().Bytes()
 	m = nil
 	runtime.GC()
 	b.ResetTimer()

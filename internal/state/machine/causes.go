@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ErrorOf returns the error that a cause of the rules stands for.
-func ErrorOf(why lockfsm.Cause) error {
-	switch why {
+// ErrorOf maps a state machine cause to the corresponding API error.
+func ErrorOf(cause lockfsm.Cause) error {
+	switch cause {
 	case lockfsm.CauseHeld:
 		return errs.ErrHeld
 	case lockfsm.CauseQueueFull:
@@ -41,7 +41,7 @@ func ErrorOf(why lockfsm.Cause) error {
 	}
 }
 
-// EndOf returns the error of a hold, a wait or a session that an effect ends.
+// EffectError returns the API error for an effect that ends a hold, a wait or a session.
 func EndOf(e *lockfsm.Effect) error {
 	if audit, ok := AuditOf(e.Note); ok {
 		return &locktype.RevokedError{Audit: audit}
@@ -49,27 +49,27 @@ func EndOf(e *lockfsm.Effect) error {
 	return ErrorOf(e.Cause)
 }
 
-// CauseOf returns a cause and a note of which EndOf makes err.
-func CauseOf(err error) (why lockfsm.Cause, note string) {
+// CauseOf is the inverse of EffectError: it returns a cause and a note that map to err.
+func CauseOf(err error) (cause lockfsm.Cause, note string) {
 	if r := (*locktype.RevokedError)(nil); errors.As(err, &r) {
 		return lockfsm.CauseRevoked, r.By + "\x00" + r.Reason
 	}
 	if err != nil {
-		for why = lockfsm.CauseHeld; ErrorOf(why) != err && why < lockfsm.CauseNoWaiter; why++ {
+		for cause = lockfsm.CauseHeld; ErrorOf(cause) != err && cause < lockfsm.CauseNoWaiter; cause++ {
 		}
 	}
-	return why, ""
+	return cause, ""
 }
 
-// AuditOf returns what a note of the log says of who acted.
+// AuditOf extracts the operator and the reason from an effect's note. It returns false if the note has none.
 func AuditOf(note string) (a locktype.Audit, ok bool) {
 	a.By, a.Reason, ok = strings.Cut(note, "\x00")
 	return a, ok
 }
 
-// errOutgrown is why a replica stops at an entry or a snapshot of a higher feature level
-// than it speaks.
-func errOutgrown(level, speaks byte) error {
+// errUnsupportedLevel returns the error of a replica that halted at an entry or a snapshot above its highest supported
+// feature level.
+func errUnsupportedLevel(level, maxLevel byte) error {
 	return fmt.Errorf("%w: the cluster has reached feature level %d, and this version supports at most %d: "+
-		"upgrade this replica", errs.ErrFormat, level, speaks)
+		"upgrade this replica", errs.ErrFormat, level, maxLevel)
 }

@@ -11,12 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Describe shows a lock without its times.
-func Describe(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
+// Describe converts a lock's queue into a LockInfo. It leaves the deadlines unset, because the state machine has no
+// clock.
+func Describe(state lockfsm.View, q *queue.Queue) locktype.LockInfo {
 	info := locktype.LockInfo{
-		Name: strings.Clone(l.Name), Mode: ModeOf(l), Limit: int(l.Limit()), Taken: int(l.Taken()), Holders: holders(state, l, l.Holding()),
+		Name: strings.Clone(q.Name), Mode: ModeOf(q), Limit: int(q.Limit()), Taken: int(q.Taken()), Holders: holders(state, q, q.Holding()),
 	}
-	for c := range l.Waiters() {
+	for c := range q.Waiters() {
 		info.Waiters = append(info.Waiters, locktype.Waiter{
 			Session: c.Session, Hold: c.Seq, Owner: state.Owner(c.Session), Replica: c.Session.Replica, Mode: c.Mode,
 			Permits: int(c.Permits), Value: strings.Clone(c.Value), Names: namesOf(c), Since: time.UnixMilli(c.At),
@@ -25,15 +26,15 @@ func Describe(state lockfsm.View, l *queue.Queue) locktype.LockInfo {
 	return info
 }
 
-// holders returns the first holders of l, at most so many.
-func holders(state lockfsm.View, l *queue.Queue, most int) []locktype.Holder {
-	most = min(most, l.Holding())
-	if most == 0 {
+// holders returns up to limit holders of q, in grant order.
+func holders(state lockfsm.View, q *queue.Queue, limit int) []locktype.Holder {
+	limit = min(limit, q.Holding())
+	if limit == 0 {
 		return nil
 	}
-	first := make([]locktype.Holder, 0, most)
-	for c := range l.Holders() {
-		if first = append(first, holderOf(state, c)); len(first) == most {
+	first := make([]locktype.Holder, 0, limit)
+	for c := range q.Holders() {
+		if first = append(first, holderOf(state, c)); len(first) == limit {
 			break
 		}
 	}
@@ -52,18 +53,18 @@ func holderOf(state lockfsm.View, c *queue.Claim) locktype.Holder {
 	return h
 }
 
-// ModeOf returns the mode of a line's holders, or of who waits first.
-func ModeOf(l *queue.Queue) (m queue.Mode) {
-	for c := range l.Holders() {
+// ModeOf returns the mode of the holders of q, or of its first waiter if there is no holder.
+func ModeOf(q *queue.Queue) (m queue.Mode) {
+	for c := range q.Holders() {
 		return c.Mode
 	}
-	for c := range l.Waiters() {
+	for c := range q.Waiters() {
 		return c.Mode
 	}
 	return 0
 }
 
-// namesOf returns the names of an acquisition that has several.
+// namesOf returns the names of a multi-name request, or nil for a single name.
 func namesOf(c *queue.Claim) (names []string) {
 	if !c.Joint() {
 		return nil
@@ -74,7 +75,7 @@ func namesOf(c *queue.Claim) (names []string) {
 	return names
 }
 
-// PermitsAndValue returns the permits that a claim has, and its value.
+// PermitsAndValue returns the permit indexes and the published value of a claim (lock request).
 func PermitsAndValue(state lockfsm.View, id sessions.ID, name string, hold uint64) ([]int, string) {
 	if c := state.Claim(id, name, hold); c != nil {
 		return Permits(c.Slots), strings.Clone(c.Value)
@@ -82,7 +83,7 @@ func PermitsAndValue(state lockfsm.View, id sessions.ID, name string, hold uint6
 	return nil, ""
 }
 
-// Permits converts the permit slots of a claim.
+// Permits converts the permit indexes of a claim to ints.
 func Permits(slots []uint32) (ints []int) {
 	for _, slot := range slots {
 		ints = append(ints, int(slot))
@@ -90,7 +91,7 @@ func Permits(slots []uint32) (ints []int) {
 	return ints
 }
 
-// JobInfo shows a job.
+// JobInfo converts a job record to its API form.
 func JobInfo(j *wire.Job) locktype.JobInfo {
 	return locktype.JobInfo{Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At)}
 }

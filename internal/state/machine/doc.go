@@ -1,3 +1,3 @@
-// Package machine puts a lock around the rules of package lockfsm, so that an engine can drive them and
-// others can read them. It also translates the state and its causes into the values and errors of the API.
+// Package machine wraps the state machine of package lockfsm in a mutex, so that the Raft engine can apply entries
+// while other goroutines read the state. It also converts the state and its causes into API values and errors.
 package machine

@@ -11,28 +11,30 @@ import (
 )
 
 const (
-	// fewHolders is the number of holders up to which each refusal gets its own copy of them.
+	// fewHolders is the number of holders up to which each rejection gets its own copy of the holder list.
 	fewHolders = 64
-	// effectsPerHolder is for how many effects the lists are kept, for each holder that was copied into them.
-	// That amortizes the next copy, and frees the lists of locks that are no longer refused.
+	// effectsPerHolder sets the lifetime of the cache: it is dropped after this many effects per copied holder. This
+	// amortizes the next copy, and frees the lists of locks for which requests are no longer rejected.
 	effectsPerHolder = 8
 )
 
-// holderLists follow the holders of locks that have many, and were refused to this process. A refusal takes a version
-// of a list in constant time, and its caller builds that version outside the apply loop. Machine.mu guards them.
+// holderLists caches the holders of locks that have many holders and for which this process had a request rejected. A
+// rejection takes a version of a list in constant time, and its caller builds the slice outside the apply loop.
+// Machine.mu guards the cache.
 type holderLists struct {
 	byName    map[string]*holderList
-	bySession map[sessions.ID]map[*holderList]bool // the end of a session does not name its locks
-	copied    int                                  // holders in the bases of all lists
-	effects   int                                  // since the first list was made
+	bySession map[sessions.ID]map[*holderList]bool // needed because an Ended effect does not name the session's locks
+	copied    int                                  // total holders in the bases of all lists
+	effects   int                                  // effects seen since the first list was created
 }
 
-// A holderList is a copy of a lock's holders and the changes since. Neither is ever overwritten, so a version is a prefix of the changes.
+// A holderList is a copy of a lock's holders plus an append-only log of later changes. Neither is ever overwritten, so
+// a version is a prefix of the log.
 type holderList struct {
 	name    string
 	base    []locktype.Holder
 	changes []holderChange
-	version func() []locktype.Holder // the latest, which refusals share; nil until one asks
+	version func() []locktype.Holder // builds the latest version, which rejections share; nil until needed
 }
 
 type holdID struct {
@@ -45,31 +47,31 @@ func idOf(h *locktype.Holder) holdID { return holdID{h.Session, h.Hold} }
 type holderChange struct {
 	kind   changeKind
 	id     holdID
-	holder *locktype.Holder // of holdGranted and holdUpdated
+	holder *locktype.Holder // set for holdGranted and holdUpdated
 }
 
 type changeKind uint8
 
 const (
 	holdGranted  changeKind = iota
-	holdUpdated             // it has another value or token
-	holdKept                // it was released, and MinHold keeps it
-	holdEnded               // it was released or lost
-	sessionEnded            // and with it all its holds that are not kept
+	holdUpdated             // the value or the token changed
+	holdKept                // released, but retained by MinHold
+	holdEnded               // released or lost
+	sessionEnded            // ends all of the session's holds that are not retained
 )
 
-// now returns a function that gives the holders of l as they are now. It may be called later and without a lock.
-func (a *holderLists) now(state lockfsm.View, l *queue.Queue) func() []locktype.Holder {
-	list := a.byName[l.Name]
+// snapshot returns a function that returns the current holders of q. The function may be called later, without a lock.
+func (hl *holderLists) snapshot(state lockfsm.View, q *queue.Queue) func() []locktype.Holder {
+	list := hl.byName[q.Name]
 	if list == nil {
-		list = &holderList{name: l.Name, base: holders(state, l, l.Holding())}
-		if a.byName == nil {
-			a.byName, a.bySession = make(map[string]*holderList), make(map[sessions.ID]map[*holderList]bool)
+		list = &holderList{name: q.Name, base: holders(state, q, q.Holding())}
+		if hl.byName == nil {
+			hl.byName, hl.bySession = make(map[string]*holderList), make(map[sessions.ID]map[*holderList]bool)
 		}
-		a.byName[l.Name] = list
-		a.copied += len(list.base)
+		hl.byName[q.Name] = list
+		hl.copied += len(list.base)
 		for i := range list.base {
-			a.register(list, list.base[i].Session)
+			hl.register(list, list.base[i].Session)
 		}
 	}
 	if list.version == nil {
@@ -79,38 +81,38 @@ func (a *holderLists) now(state lockfsm.View, l *queue.Queue) func() []locktype.
 	return list.version
 }
 
-func (a *holderLists) register(list *holderList, id sessions.ID) {
-	if a.bySession[id] == nil {
-		a.bySession[id] = make(map[*holderList]bool)
+func (hl *holderLists) register(list *holderList, id sessions.ID) {
+	if hl.bySession[id] == nil {
+		hl.bySession[id] = make(map[*holderList]bool)
 	}
-	a.bySession[id][list] = true
+	hl.bySession[id][list] = true
 }
 
-// drop forgets a list. It stays in bySession until all are dropped, without its holders.
-func (a *holderLists) drop(list *holderList) {
-	delete(a.byName, list.name)
-	a.copied -= len(list.base)
+// drop removes a list and frees its holders. The empty list stays in bySession until the whole cache is dropped.
+func (hl *holderLists) drop(list *holderList) {
+	delete(hl.byName, list.name)
+	hl.copied -= len(list.base)
 	*list = holderList{}
 }
 
-// follow records what an entry has done to the lists. The state is that after the entry.
-func (a *holderLists) follow(state lockfsm.View, effects []lockfsm.Effect) {
-	if a.effects += len(effects); a.effects > effectsPerHolder*a.copied {
-		*a = holderLists{}
+// applyEffects updates the lists with the effects of one entry. state is the state after that entry.
+func (hl *holderLists) applyEffects(state lockfsm.View, effects []lockfsm.Effect) {
+	if hl.effects += len(effects); hl.effects > effectsPerHolder*hl.copied {
+		*hl = holderLists{}
 		return
 	}
-	var unseen map[holdID]bool // holds that the entry granted or updated, and also released
+	var unseen map[holdID]bool // holds that the entry granted or updated and then released
 	for i := range effects {
 		e := &effects[i]
-		id, list := holdID{e.Session, e.Hold}, a.byName[e.Name]
+		id, list := holdID{e.Session, e.Hold}, hl.byName[e.Name]
 		switch {
 		case e.Kind == lockfsm.Ended:
-			for list := range a.bySession[e.Session] {
-				a.record(state, list, holderChange{kind: sessionEnded, id: id})
+			for list := range hl.bySession[e.Session] {
+				hl.record(state, list, holderChange{kind: sessionEnded, id: id})
 			}
-			delete(a.bySession, e.Session)
+			delete(hl.bySession, e.Session)
 		case e.Kind == lockfsm.Resumed:
-			a.resumed(state, e.Session)
+			hl.recordResume(state, e.Session)
 		case list == nil:
 		case e.Kind == lockfsm.Granted, e.Kind == lockfsm.Published:
 			kind := holdUpdated
@@ -118,56 +120,57 @@ func (a *holderLists) follow(state lockfsm.View, effects []lockfsm.Effect) {
 				kind = holdGranted
 			}
 			if c := state.Claim(e.Session, e.Name, e.Hold); c != nil {
-				a.register(list, e.Session)
-				a.record(state, list, holderChange{kind, id, new(holderOf(state, c))})
+				hl.register(list, e.Session)
+				hl.record(state, list, holderChange{kind, id, new(holderOf(state, c))})
 				continue
 			}
 			if unseen == nil {
 				unseen = make(map[holdID]bool)
 			}
 			unseen[id] = true
-		case e.Kind == lockfsm.Kept && unseen[id]: // it still holds, and only a scan of the queue would find it
-			a.drop(list)
+		case e.Kind == lockfsm.Kept && unseen[id]: // still a holder, but only a scan of the queue would find it
+			hl.drop(list)
 		case e.Kind == lockfsm.Kept:
-			a.record(state, list, holderChange{kind: holdKept, id: id})
+			hl.record(state, list, holderChange{kind: holdKept, id: id})
 		case e.Kind == lockfsm.Released, e.Kind == lockfsm.Lost:
-			a.record(state, list, holderChange{kind: holdEnded, id: id})
+			hl.record(state, list, holderChange{kind: holdEnded, id: id})
 		}
 	}
 }
 
-// resumed records the new tokens of a client's holds, which have effects only while somebody watches.
-func (a *holderLists) resumed(state lockfsm.View, client sessions.ID) {
+// recordResume records the new tokens of a resumed client's holds. It reads them from the state, because they have
+// effects only while a watch is active.
+func (hl *holderLists) recordResume(state lockfsm.View, client sessions.ID) {
 	p := state.Registry().Process(client.Replica, client.Epoch)
 	if p == nil {
 		return
 	}
 	for s := range p.Sessions() {
-		if len(a.bySession[s.ID]) == 0 {
+		if len(hl.bySession[s.ID]) == 0 {
 			continue
 		}
 		state.Claims(s.ID, func(c *queue.Claim, name string) {
-			if list := a.byName[name]; list != nil && c.Holds() {
-				a.record(state, list, holderChange{holdUpdated, holdID{c.Session, c.Seq}, new(holderOf(state, c))})
+			if list := hl.byName[name]; list != nil && c.Holds() {
+				hl.record(state, list, holderChange{holdUpdated, holdID{c.Session, c.Seq}, new(holderOf(state, c))})
 			}
 		})
 	}
 }
 
-// record adds a change to a list. It drops the list instead if a new copy is cheaper than a replay. So a
-// list has only shared and counted holds, which do not linger and are not downgraded.
-func (a *holderLists) record(state lockfsm.View, list *holderList, change holderChange) {
-	if list.base == nil { // it was dropped
+// record appends a change to a list, or drops the list if a new copy would be cheaper than a replay. A list therefore
+// contains only shared and counted holds, which never linger and are never downgraded.
+func (hl *holderLists) record(state lockfsm.View, list *holderList, change holderChange) {
+	if list.base == nil { // already dropped
 		return
 	}
-	if l := state.Queue(list.name); l == nil || l.Holding() <= fewHolders || len(list.changes) >= 2*min(len(list.base), l.Holding()) {
-		a.drop(list)
+	if q := state.Queue(list.name); q == nil || q.Holding() <= fewHolders || len(list.changes) >= 2*min(len(list.base), q.Holding()) {
+		hl.drop(list)
 		return
 	}
 	list.changes, list.version = append(list.changes, change), nil
 }
 
-// replay returns a new slice with the holders after the changes, in the order of their grants.
+// replay applies the changes to base and returns the holders in a new slice, in grant order.
 func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 	var granted []*locktype.Holder
 	updated, kept, ended := make(map[holdID]*locktype.Holder), make(map[holdID]bool), make(map[holdID]bool)
@@ -206,5 +209,5 @@ func replay(base []locktype.Holder, changes []holderChange) []locktype.Holder {
 	for _, h := range granted {
 		add(*h)
 	}
-	return slices.Clip(all) // so that one caller's append does not show to another
+	return slices.Clip(all) // callers share the slice, so an append must copy
 }

@@ -16,63 +16,65 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A Machine is the state machine of a group as the engine drives it: the rules, a lock around
-// them, and the way their effects take to its listener. It alone reaches into the rules: everything
-// else is shown the state by the methods below.
+// A Machine is the state machine of one Raft group, as driven by the Raft engine. It guards a lockfsm.FSM with a mutex
+// and passes its effects to a listener. Only the Machine accesses the FSM directly; all other code uses the methods
+// below.
 type Machine struct {
-	// onEffects is called with every entry's effects, and restored after the state
-	// was replaced by a snapshot's, both with mu held: they must not block.
+	// onEffects is called with the effects of each entry, and onRestore after a snapshot has replaced the state. Both
+	// are called with mu held and must not block.
 	onEffects func(effects []lockfsm.Effect)
-	restored  func()
+	onRestore func()
 
 	mu      sync.RWMutex
-	rules   *lockfsm.FSM
+	fsm     *lockfsm.FSM
 	applied uint64    // index of the last entry applied
 	saved   time.Time // when a snapshot was last written or loaded
 	lists   holderLists
 
-	stopwatch *stopwatch // nil while nobody has asked for stats
+	stopwatch *stopwatch // nil until ApplyTimes is first called
 }
 
 var _ raft.StateMachine = (*Machine)(nil)
 
-// New returns the empty state of a version that speaks up to a feature level.
-func New(speaks byte) *Machine {
-	return &Machine{rules: lockfsm.New(speaks), onEffects: func([]lockfsm.Effect) {}, restored: func() {}}
+// New returns an empty Machine that supports feature levels up to maxLevel.
+func New(maxLevel byte) *Machine {
+	return &Machine{fsm: lockfsm.New(maxLevel), onEffects: func([]lockfsm.Effect) {}, onRestore: func() {}}
 }
 
-// OnApply has f called with the effects of every entry. It is called before the first entry.
+// OnApply registers f to receive the effects of each entry. Call it before the first entry is applied.
 func (m *Machine) OnApply(f func(effects []lockfsm.Effect)) { m.onEffects = f }
 
-// OnRestore has f called whenever a snapshot or an excerpt has replaced the state. It is called before the first of them.
-func (m *Machine) OnRestore(f func()) { m.restored = f }
+// OnRestore registers f to be called whenever a snapshot or a client snapshot has replaced the state. Call it before
+// the first snapshot is loaded.
+func (m *Machine) OnRestore(f func()) { m.onRestore = f }
 
 // Apply implements raft.StateMachine.
 func (m *Machine) Apply(entries []raft.Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	defer m.stopwatch.end(m.stopwatch.begin())
+	defer m.stopwatch.stop(m.stopwatch.start())
 	for _, e := range entries {
 		m.applied = e.Index
-		m.rules.ApplyAll(e.Cmd, m.tell)
+		m.fsm.ApplyAll(e.Cmd, m.dispatch)
 	}
 }
 
-// ApplyDecoded is Apply for an entry that a client in this process has not encoded.
+// ApplyDecoded is like Apply for an entry from a client in this process, which was never encoded.
 func (m *Machine) ApplyDecoded(index uint64, e *wire.Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	defer m.stopwatch.end(m.stopwatch.begin())
+	defer m.stopwatch.stop(m.stopwatch.start())
 	m.applied = index
-	if effects := m.rules.ApplyDecoded(e); len(effects) > 0 {
-		m.tell(effects)
+	if effects := m.fsm.ApplyDecoded(e); len(effects) > 0 {
+		m.dispatch(effects)
 	}
 }
 
-// tell passes on the effects of an entry. The lists follow first, since the listener may ask for a refusal.
-func (m *Machine) tell(effects []lockfsm.Effect) {
+// dispatch passes the effects of an entry to the listener. It updates the holder lists first, because the listener may
+// call RejectionLocked.
+func (m *Machine) dispatch(effects []lockfsm.Effect) {
 	if m.lists.byName != nil {
-		m.lists.follow(m.rules.View(), effects)
+		m.lists.applyEffects(m.fsm.View(), effects)
 	}
 	m.onEffects(effects)
 }
@@ -81,8 +83,8 @@ func (m *Machine) tell(effects []lockfsm.Effect) {
 func (m *Machine) Pairs() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var pairs map[uint64][16]byte // of most entries there are none
-	for _, p := range m.rules.TakePairs() {
+	var pairs map[uint64][16]byte // nil for most entries
+	for _, p := range m.fsm.TakeDiskBindings() {
 		if pairs == nil {
 			pairs = make(map[uint64][16]byte)
 		}
@@ -91,8 +93,8 @@ func (m *Machine) Pairs() map[uint64][16]byte {
 	return pairs
 }
 
-// Snapshot marks the state. Writing it then takes the lock a page at a time, so the
-// log goes on meanwhile.
+// Snapshot captures the state and returns a function that writes it. The function locks one page at a time, so entries
+// can be applied concurrently.
 func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
 	_, write := m.Mark()
 	return func(w io.Writer, stop <-chan struct{}) error {
@@ -104,21 +106,21 @@ func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
 	}
 }
 
-// Mark is Snapshot, and tells after which entry the state was marked.
+// BeginSnapshot is like Snapshot and also returns the index of the last entry in the captured state.
 func (m *Machine) Mark() (applied uint64, write func(io.Writer, <-chan struct{}) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.HaltedLocked() != nil {
-		// What this replica has is not what the others have: it must not be kept.
+		// The state of a halted replica differs from that of the others and must not be persisted.
 		return m.applied, func(io.Writer, <-chan struct{}) error { return raft.ErrStopped }
 	}
-	head, c := m.rules.Mark()
-	level := m.rules.View().Level()
+	head, c := m.fsm.BeginSnapshot()
+	level := m.fsm.View().Level()
 	return m.applied, func(w io.Writer, stop <-chan struct{}) error {
 		defer func() {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			c.Drop()
+			c.Close()
 		}()
 		if w == nil {
 			return nil
@@ -132,17 +134,17 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 		return err
 	}
 	var page []byte
-	others := newYielder()
+	y := newYielder()
 	for i := range lockfsm.Pages {
 		if proc.IsClosed(stop) {
 			return raft.ErrStopped
 		}
 		m.mu.Lock()
-		page = c.Take(page[:0], i)
+		page = c.AppendPage(page[:0], i)
 		m.mu.Unlock()
-		// An entry that waited for the lock is runnable now, behind this goroutine,
-		// which would otherwise go on for its whole time slice.
-		others.yield()
+		// A goroutine that waited for the lock to apply an entry is runnable now. Yield to it, or this goroutine would
+		// run for its whole time slice.
+		y.yield()
 		if len(page) == 0 {
 			continue
 		}
@@ -153,128 +155,130 @@ func (m *Machine) write(w *wire.SnapshotWriter, head []byte, c *lockfsm.Capture,
 	return w.Close()
 }
 
-// Restore replaces the state by that of a snapshot. Its errors match ErrFormat when it is the
-// snapshot that is at fault.
+// Restore replaces the state with a snapshot. If the snapshot itself is at fault, the error matches errs.ErrFormat.
 func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error {
-	_, speaks := m.rules.HaltedAt()
-	rules, err := lockfsm.Restore(untilStopped{r, stop}, speaks)
+	_, maxLevel := m.fsm.HaltedAt()
+	fsm, err := lockfsm.Restore(stoppableReader{r, stop}, maxLevel)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var newer *wire.VersionError
 	switch {
 	case errors.As(err, &newer):
-		// As for an entry that is not known. The engine would stop the process over an
-		// error; and it has the snapshot, from which an upgraded replica goes on.
-		m.onEffects(m.rules.Outgrown(newer.Version))
+		// Halt, as for an unsupported entry. Returning an error would make the engine stop the process. The engine
+		// keeps the snapshot, so the replica can continue from it after an upgrade.
+		m.onEffects(m.fsm.Halt(newer.Version))
 		return nil
 	case errors.Is(err, wire.ErrMalformed):
 		return fmt.Errorf("%w: %w", errs.ErrFormat, err)
 	case err != nil:
 		return err
 	}
-	rules.SetWatched(m.rules.IsWatched())
-	m.rules, m.applied, m.saved, m.lists = rules, index, time.Now(), holderLists{}
-	m.restored()
+	fsm.SetWatched(m.fsm.IsWatched())
+	m.fsm, m.applied, m.saved, m.lists = fsm, index, time.Now(), holderLists{}
+	m.onRestore()
 	return nil
 }
 
-// InstallExcerpt has this process settle what is under way from an excerpt of the state that a replica has. Nothing of it is
-// kept but the feature level: a client has no state of its own.
-func (m *Machine) InstallExcerpt(excerpt []byte) error {
-	_, speaks := m.rules.HaltedAt()
-	rules, err := lockfsm.RestoreExcerpt(bytes.NewReader(excerpt), speaks)
+// InstallClientSnapshot temporarily installs a client snapshot (the part of a replica's state that concerns this
+// client) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the feature level is kept
+// afterwards, because a client has no state of its own.
+func (m *Machine) InstallExcerpt(snapshot []byte) error {
+	_, maxLevel := m.fsm.HaltedAt()
+	fsm, err := lockfsm.RestoreExcerpt(bytes.NewReader(snapshot), maxLevel)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rules = rules
-	m.restored()
-	m.rules = lockfsm.NewOfLevel(speaks, rules.View().Level())
+	m.fsm = fsm
+	m.onRestore()
+	m.fsm = lockfsm.NewOfLevel(maxLevel, fsm.View().Level())
 	return nil
 }
 
-// Halted returns why this replica stopped for good, or nil.
+// Halted returns the reason why the state machine stopped permanently, or nil.
 func (m *Machine) Halted() error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.HaltedLocked()
 }
 
-// HaltedLocked is Halted for those who hold the lock.
+// HaltedLocked is like Halted. The caller must hold m.mu.
 func (m *Machine) HaltedLocked() error {
-	if version, speaks := m.rules.HaltedAt(); version != 0 {
-		return errOutgrown(version, speaks)
+	if version, maxLevel := m.fsm.HaltedAt(); version != 0 {
+		return errUnsupportedLevel(version, maxLevel)
 	}
 	return nil
 }
 
-// View calls f with the state. f must not block, and must keep nothing of what it is shown.
+// View calls f with the state under the read lock. f must not block, and must not retain any part of the state.
 func (m *Machine) View(f func(state lockfsm.View)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	f(m.rules.View())
+	f(m.fsm.View())
 }
 
-// Update calls f with the lock held, as for an entry.
+// Update calls f with the write lock held.
 func (m *Machine) Update(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f()
 }
 
-// ViewLocked is View for those who hold the lock: whoever acts on effects.
-func (m *Machine) ViewLocked() lockfsm.View { return m.rules.View() }
+// ViewLocked returns a view of the state. The caller must hold m.mu, as the effect listener does.
+func (m *Machine) ViewLocked() lockfsm.View { return m.fsm.View() }
 
-// WatchedLocked reports what SetWatched was told last.
-func (m *Machine) WatchedLocked() bool { return m.rules.IsWatched() }
+// WatchedLocked reports whether the effects for watchers are enabled. The caller must hold m.mu.
+func (m *Machine) WatchedLocked() bool { return m.fsm.IsWatched() }
 
-// SetWatched switches the effects on or off that only watchers need. mu is taken after whatever
-// count guards.
-func (m *Machine) SetWatched(count func() bool) {
+// SetWatched enables or disables the effects that only watchers need, according to the result of hasWatchers, which
+// runs with m.mu held. In the lock order, m.mu comes after the lock that guards the data of hasWatchers.
+func (m *Machine) SetWatched(hasWatchers func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rules.SetWatched(count())
+	m.fsm.SetWatched(hasWatchers())
 }
 
-// ProgressLocked returns the index of the last entry applied, and when a snapshot was last written or loaded.
+// ProgressLocked returns the index of the last entry applied, and when a snapshot was last written or loaded. The
+// caller must hold m.mu.
 func (m *Machine) ProgressLocked() (applied uint64, saved time.Time) { return m.applied, m.saved }
 
-// Track begins to record the names with a prefix that come into use.
+// Track starts recording the lock names with the given prefix that come into use.
 func (m *Machine) Track(prefix string) *lockfsm.Tracker {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.rules.Track(prefix)
+	return m.fsm.Track(prefix)
 }
 
-// Drain returns what a tracker has recorded since the last call, and how many locks are in use. It reports false if
-// the tracker has missed names.
+// Drain returns the names that t has recorded since the last call, and the number of locks in use. It returns false if
+// t has missed names.
 func (m *Machine) Drain(t *lockfsm.Tracker) (names []string, locks int, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	names, ok = m.rules.Drain(t)
-	return names, m.rules.View().Locks(), ok
+	names, ok = m.fsm.Drain(t)
+	return names, m.fsm.View().Locks(), ok
 }
 
-// Untrack ends a tracker.
+// Untrack stops a tracker.
 func (m *Machine) Untrack(t *lockfsm.Tracker) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rules.Untrack(t)
+	m.fsm.Untrack(t)
 }
 
-// ReachLocked has the table of a slot continue with the tokens of a new owner.
-func (m *Machine) ReachLocked(slot int, first fencing.Token) { m.rules.Reach(slot, first) }
+// InitSlotLocked prepares the state of a fast-tier slot for a new owner, whose tokens continue after first. The caller
+// must hold m.mu.
+func (m *Machine) ReachLocked(slot int, first fencing.Token) { m.fsm.InitSlot(slot, first) }
 
-// untilStopped reads until it is told to stop.
-type untilStopped struct {
+// A stoppableReader is a reader that fails with raft.ErrStopped once stop is closed.
+type stoppableReader struct {
 	r    io.Reader
 	stop <-chan struct{}
 }
 
-func (u untilStopped) Read(p []byte) (int, error) {
-	if proc.IsClosed(u.stop) {
+func (s stoppableReader) Read(p []byte) (int, error) {
+	if proc.IsClosed(s.stop) {
 		return 0, raft.ErrStopped
 	}
-	return u.r.Read(p)
+	return s.r.Read(p)
 }

@@ -29,11 +29,11 @@ func TestLimitsAreThoseOfTheFormat(t *testing.T) {
 // A state that cannot be restored: every cut and flipped bit is an error of its
 // own, matches ErrFormat, and leaves the machine as it was.
 func TestRestoreRefusesDamage(t *testing.T) {
-	whole := lockfsmtest.SomeState().View().Bytes()
+	whole := lockfsmtest.SampleState().View().Bytes()
 	m := New(wire.Version)
-	m.restored = func() { t.Fatal("told of a restored state after an error") }
-	m.rules = lockfsmtest.SomeState()
-	before := m.rules
+	m.onRestore = func() { t.Fatal("told of a restored state after an error") }
+	m.fsm = lockfsmtest.SampleState()
+	before := m.fsm
 	step := 1
 	if testing.Short() {
 		step = 7
@@ -54,28 +54,28 @@ func TestRestoreRefusesDamage(t *testing.T) {
 	stopped := make(chan struct{})
 	close(stopped)
 	require.ErrorIs(t, m.Restore(0, bytes.NewReader(whole), stopped), raft.ErrStopped)
-	require.Same(t, before, m.rules)
-	require.Equal(t, whole, m.rules.View().Bytes())
+	require.Same(t, before, m.fsm)
+	require.Equal(t, whole, m.fsm.View().Bytes())
 }
 
 // A snapshot of a level that is not spoken here stops this replica as an entry does,
 // and not its process: the state stays as it was, and is not kept.
 func TestRestoreOfANewerLevelHalts(t *testing.T) {
-	newer := bytes.Clone(lockfsmtest.SomeState().View().Bytes())
+	newer := bytes.Clone(lockfsmtest.SampleState().View().Bytes())
 	newer[0] = wire.Version + 1
-	of3 := lockfsmtest.SomeState()
+	of3 := lockfsmtest.SampleState()
 	of3.Apply(wire.AppendEntryOf(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
-	for snapshot, speaks := range map[string]byte{string(newer): wire.Version, string(of3.View().Bytes()): 2} {
-		m := New(speaks)
+	for snapshot, maxLevel := range map[string]byte{string(newer): wire.Version, string(of3.View().Bytes()): 2} {
+		m := New(maxLevel)
 		var effects []lockfsm.Effect
 		m.onEffects = func(list []lockfsm.Effect) { effects = append(effects, list...) }
-		m.restored = func() { t.Fatal("told of a restored state") }
-		before := m.rules
+		m.onRestore = func() { t.Fatal("told of a restored state") }
+		before := m.fsm
 		require.NoError(t, m.Restore(0, strings.NewReader(snapshot), nil))
 		require.Equal(t, []lockfsm.Effect{{Kind: lockfsm.Halted}}, effects)
 		require.ErrorIs(t, m.Halted(), errs.ErrFormat)
-		require.ErrorContains(t, m.Halted(), fmt.Sprintf("level %d, and this version supports at most %d", speaks+1, speaks))
-		require.Same(t, before, m.rules)
+		require.ErrorContains(t, m.Halted(), fmt.Sprintf("level %d, and this version supports at most %d", maxLevel+1, maxLevel))
+		require.Same(t, before, m.fsm)
 		require.ErrorIs(t, m.Snapshot()(nil, nil), raft.ErrStopped)
 		m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}})}})
 		require.Len(t, effects, 1, "it applies nothing more")
@@ -98,9 +98,9 @@ func TestHaltedMachineWritesNoSnapshot(t *testing.T) {
 
 func TestMachineSnapshot(t *testing.T) {
 	m := New(wire.Version)
-	m.rules = lockfsmtest.SomeState()
-	m.onEffects, m.restored = func([]lockfsm.Effect) {}, func() {}
-	want := m.rules.View().Bytes()
+	m.fsm = lockfsmtest.SampleState()
+	m.onEffects, m.onRestore = func([]lockfsm.Effect) {}, func() {}
+	want := m.fsm.View().Bytes()
 
 	var b bytes.Buffer
 	save := m.Snapshot()
@@ -108,25 +108,25 @@ func TestMachineSnapshot(t *testing.T) {
 	m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntry(nil, &release)}})
 	require.NoError(t, save(&b, nil))
 	require.Equal(t, want, b.Bytes(), "the state at the mark, and not that of the moment it is written")
-	require.Zero(t, m.rules.View().Captures())
+	require.Zero(t, m.fsm.View().Captures())
 
 	require.NotZero(t, m.saved)
 	m.saved = time.Time{}
 
 	require.NoError(t, m.Snapshot()(nil, nil))
-	require.Zero(t, m.rules.View().Captures(), "what the mark holds is given back")
+	require.Zero(t, m.fsm.View().Captures(), "what the mark holds is given back")
 
 	stopped := make(chan struct{})
 	close(stopped)
 	require.ErrorIs(t, m.Snapshot()(io.Discard, stopped), raft.ErrStopped)
-	require.Zero(t, m.rules.View().Captures())
+	require.Zero(t, m.fsm.View().Captures())
 	require.Zero(t, m.saved, "neither was written")
 	require.NoError(t, m.Restore(7, &b, nil))
 	require.NotZero(t, m.saved)
-	require.Equal(t, want, m.rules.View().Bytes())
+	require.Equal(t, want, m.fsm.View().Bytes())
 	require.Equal(t, uint64(7), m.applied)
 
 	broken := errors.New("no space left on device")
 	require.ErrorIs(t, m.Snapshot()(testenv.BrokenWriter{Err: broken}, nil), broken)
-	require.Zero(t, m.rules.View().Captures())
+	require.Zero(t, m.fsm.View().Captures())
 }

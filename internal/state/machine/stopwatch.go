@@ -7,33 +7,32 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A stopwatch measures how long applying takes. The state machine's lock guards it.
-// A nil one measures nothing.
+// A stopwatch measures how long it takes to apply entries. Machine.mu guards it. A nil stopwatch measures nothing.
 type stopwatch struct {
-	now   func() time.Time
-	taken locktype.Histogram
+	now       func() time.Time
+	durations locktype.Histogram
 }
 
-func (w *stopwatch) begin() (t time.Time) {
+func (w *stopwatch) start() (t time.Time) {
 	if w != nil {
 		t = w.now()
 	}
 	return t
 }
 
-func (w *stopwatch) end(begun time.Time) {
+func (w *stopwatch) stop(start time.Time) {
 	if w != nil {
-		histogram.ObserveTime(&w.taken, w.now().Sub(begun))
+		histogram.ObserveTime(&w.durations, w.now().Sub(start))
 	}
 }
 
-// ApplyTimes returns what it took to apply entries since it was first called.
+// ApplyTimes returns a histogram of the time spent applying entries. Measuring starts with the first call.
 func (m *Machine) ApplyTimes(now func() time.Time) *locktype.Histogram {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stopwatch == nil {
 		m.stopwatch = &stopwatch{now: now}
 	}
-	taken := m.stopwatch.taken
+	taken := m.stopwatch.durations
 	return &taken
 }

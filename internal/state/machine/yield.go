@@ -7,25 +7,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A yielder lets other goroutines run between the steps of a long task. In a starved process each yield waits for all busy
-// goroutines, and a snapshot would take many minutes. So after a slow yield the task runs for a while without one.
+// A yielder lets other goroutines run between the steps of a long task. In a CPU-starved process each yield waits for
+// all busy goroutines, and a snapshot would take many minutes. After a slow yield, the task therefore runs for a while
+// without yielding.
 type yielder struct {
 	gosched func()
-	next    time.Time // before which it does not yield
+	next    time.Time // earliest time of the next yield
 }
 
-// newYielder does not yield at first, so a short task never does.
+// newYielder returns a yielder that does not yield during the first millisecond, so short tasks never yield.
 func newYielder() yielder {
 	return yielder{gosched: runtime.Gosched, next: time.Now().Add(time.Millisecond)}
 }
 
 func (y *yielder) yield() {
-	begun := time.Now()
-	if begun.Before(y.next) {
+	start := time.Now()
+	if start.Before(y.next) {
 		return
 	}
 	y.gosched()
-	if waited := time.Since(begun); waited >= proc.StarvedAbove {
+	if waited := time.Since(start); waited >= proc.StarvedAbove {
 		y.next = time.Now().Add(waited / 4)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"io"
 )
 
-// A backup is a text that says what it is, a version byte, a block that says whose it is,
-// and for each Raft group a block and a snapshot, then the SHA-256 of all before. So one
-// that was cut short or damaged is known from a whole one, and the sum is its name.
+// A backup file consists of a magic string, a version byte, a header block, one block and one snapshot per Raft group,
+// and the SHA-256 of all preceding bytes. The checksum detects truncation and corruption, and also identifies the
+// backup.
 const (
 	backupMagic   = "quorumlock backup\n"
 	backupVersion = 1
@@ -19,29 +19,28 @@ const (
 	maxCluster    = 1 << 10
 )
 
-// A BackupHead says whose backup it is.
+// A BackupHead is the header of a backup.
 type BackupHead struct {
 	Cluster string
-	At      int64 // Unix milliseconds by the wall clock of who wrote it
-	Groups  int
+	At      int64 // Unix milliseconds on the writer's wall clock
+	Groups  int   // number of Raft groups
 }
 
-// A BackupGroup says where in its log a group was.
+// A BackupGroup is the log position of one Raft group in a backup.
 type BackupGroup struct {
-	Index uint64 // of the last entry
-	Term  uint64 // of that entry, or of the leader then
+	Index uint64 // index of the last entry
+	Term  uint64 // term of that entry, or of the leader at that time
 }
 
-// A BackupWriter writes a backup: for each group what Group begins, a whole snapshot
-// written to it. The first error of the underlying writer sticks, and is that of Write
-// and Close from then on.
+// A BackupWriter writes a backup. For each Raft group, call Group and then write a complete snapshot. The first error
+// of the underlying writer is sticky: all later calls of Write and Close return it.
 type BackupWriter struct {
 	w   io.Writer
 	sum hash.Hash
 	err error
 }
 
-// NewBackupWriter begins a backup.
+// NewBackupWriter writes the header to w and returns a writer for the rest of the backup.
 func NewBackupWriter(w io.Writer, h BackupHead) *BackupWriter {
 	b := &BackupWriter{w: w, sum: sha256.New()}
 	_, _ = b.Write(append([]byte(backupMagic), backupVersion))
@@ -56,10 +55,10 @@ func NewBackupWriter(w io.Writer, h BackupHead) *BackupWriter {
 
 func (b *BackupWriter) block(f func(writer)) {
 	blocks := blockWriter{w: b}
-	_, _ = blocks.Write(encode(nil, f)) // see Write
+	_, _ = blocks.Write(encode(nil, f)) // errors are sticky, and Close reports them
 }
 
-// Group begins the next group's part.
+// Group starts the section of the next Raft group.
 func (b *BackupWriter) Group(g BackupGroup) {
 	b.block(func(w writer) {
 		w.array(2)
@@ -68,7 +67,7 @@ func (b *BackupWriter) Group(g BackupGroup) {
 	})
 }
 
-// Write writes a piece of the group's snapshot.
+// Write writes a chunk of the current group's snapshot.
 func (b *BackupWriter) Write(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
@@ -79,7 +78,7 @@ func (b *BackupWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the backup. It does not close the underlying writer.
+// Close writes the checksum. It does not close the underlying writer.
 func (b *BackupWriter) Close() error {
 	if b.err != nil {
 		return b.err
@@ -88,15 +87,14 @@ func (b *BackupWriter) Close() error {
 	return err
 }
 
-// A BackupReader reads what a BackupWriter wrote. Its errors are those of a
-// SnapshotReader.
+// A BackupReader reads a backup. It returns the same errors as a SnapshotReader.
 type BackupReader struct {
 	src io.Reader
 	sum hash.Hash
 }
 
-// ReadBackup reads the beginning of a backup. What it says is to be believed only once
-// Close has found the end.
+// ReadBackup reads the header of a backup. The caller must not trust the contents until Close has verified the
+// checksum.
 func ReadBackup(src io.Reader) (*BackupReader, BackupHead, error) {
 	b := &BackupReader{src: src, sum: sha256.New()}
 	start := make([]byte, len(backupMagic)+1)
@@ -122,11 +120,11 @@ func ReadBackup(src io.Reader) (*BackupReader, BackupHead, error) {
 		}
 		h.Groups = int(groups)
 	})
-	h.Cluster = string([]byte(h.Cluster)) // it is a view
+	h.Cluster = string([]byte(h.Cluster)) // copy: the string aliases the block buffer
 	return b, h, err
 }
 
-// Read reads what goes into the sum.
+// Read reads from the backup and updates the checksum.
 func (b *BackupReader) Read(p []byte) (int, error) {
 	n, err := b.src.Read(p)
 	b.sum.Write(p[:n])
@@ -144,14 +142,13 @@ func (b *BackupReader) block(f func(*reader)) error {
 	}
 	r := &reader{buf: p}
 	f(r)
-	if r.err == nil && r.left() > 0 {
-		r.fail("%d bytes after the block's content", r.left())
+	if r.err == nil && r.remaining() > 0 {
+		r.fail("%d bytes after the block's content", r.remaining())
 	}
 	return r.err
 }
 
-// Group reads the beginning of the next group's part. Its snapshot is to be read to
-// the end from the BackupReader.
+// Group reads the start of the next group's section. The caller must then read that group's entire snapshot from b.
 func (b *BackupReader) Group() (g BackupGroup, err error) {
 	err = b.block(func(r *reader) {
 		r.array(2, "backup group")
@@ -160,8 +157,8 @@ func (b *BackupReader) Group() (g BackupGroup, err error) {
 	return g, err
 }
 
-// Close checks that the backup ends here, and is as it was written. It returns its sum,
-// in hex, by which it is known.
+// Close verifies that the backup ends here and that its checksum matches. It returns the checksum in hex, which
+// identifies the backup.
 func (b *BackupReader) Close() (string, error) {
 	want := b.sum.Sum(nil)
 	got := make([]byte, len(want)+1)

@@ -8,10 +8,9 @@ import (
 	"io"
 )
 
-// A snapshot is a stream of blocks, each a length, a CRC-32C and that many bytes,
-// ended by a block of length 0. So damage is found before it is believed, a
-// truncated stream is known from a whole one, and reading never takes more memory
-// at once than one block.
+// A snapshot is a stream of blocks. Each block has a length, a CRC-32C and a payload, and a block of length 0 ends the
+// stream. This lets a reader detect corruption before it decodes the data, detect truncation, and buffer at most one
+// block at a time.
 const (
 	blockHeader = 8
 	maxBlock    = 1 << 20
@@ -19,7 +18,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A blockWriter cuts what is written to it into blocks.
+// A blockWriter splits its input into blocks.
 type blockWriter struct {
 	w   io.Writer
 	buf []byte
@@ -47,8 +46,7 @@ func (b *blockWriter) block(p []byte) error {
 	return err
 }
 
-// A blockReader gives back what was written to a blockWriter, and io.EOF only
-// after the end block.
+// A blockReader reads the payload of a block stream. It returns io.EOF only after the end block.
 type blockReader struct {
 	r    io.Reader
 	buf  []byte
@@ -93,8 +91,7 @@ func (b *blockReader) next() ([]byte, error) {
 	return p, nil
 }
 
-// readFull fills p. A stream that ends too early is malformed; one that cannot be
-// read is not, and its own error is kept.
+// readFull fills p. It reports a premature end of the stream as ErrMalformed, and wraps any other read error.
 func readFull(r io.Reader, p []byte) error {
 	switch _, err := io.ReadFull(r, p); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):

@@ -1,18 +1,19 @@
 package wire
 
-// A bundle is an entry of the log that holds several, so that the batches of many clients cost the log as much as one. Behind its
-// version it is an array whose only element is an array of entries, each as binary data with a version of its own. A bundle says
-// nothing itself: what is in it counts as if each had stood in the log alone. No bundle stands in another one.
+// A bundle is a Raft log entry that packs several encoded entries, so that the batches of many clients cost only one
+// log entry. It consists of a version byte and an array whose only element is an array of entries, each stored as
+// binary data with its own version byte. Applying a bundle is equivalent to applying its entries in order. Bundles do
+// not nest.
 
-// MaxBundle is how many entries a bundle may hold.
+// MaxBundle is the maximum number of entries in a bundle.
 const MaxBundle = 1 << 13
 
 const (
-	bundleVersion = 8 // which brought bundles
-	bundleArity   = 1 // by which a bundle is known from an entry alone
+	bundleVersion = 8 // the format version that introduced bundles
+	bundleArity   = 1 // array length that distinguishes a bundle from a single entry
 )
 
-// AppendBundle appends to b a bundle of some entries, which were encoded before.
+// AppendBundle appends a bundle of already encoded entries to b.
 func AppendBundle(b []byte, entries [][]byte) []byte {
 	return encode(append(b, bundleVersion), func(w writer) {
 		w.array(bundleArity)
@@ -24,25 +25,25 @@ func AppendBundle(b []byte, entries [][]byte) []byte {
 	})
 }
 
-// IsBundle reports whether an entry of the log begins like a bundle.
+// IsBundle reports whether a log entry starts with a bundle header.
 func IsBundle(b []byte) bool {
-	return len(b) >= 2 && b[0] >= bundleVersion && b[1] == smallArray|bundleArity
+	return len(b) >= 2 && b[0] >= bundleVersion && b[1] == codeFixarray|bundleArity
 }
 
-// Unbundle appends to list what an entry of the log holds: several, if it is a bundle, and else itself. They are views of b. A
-// malformed bundle holds nothing.
+// Unbundle appends the entries of bundle b to list, or b itself if it is not a bundle. The results alias b. A malformed
+// bundle appends nothing.
 func Unbundle(list [][]byte, b []byte) [][]byte {
 	if !IsBundle(b) {
 		return append(list, b)
 	}
-	r, whole := reader{buf: b[2:]}, list
+	r, entries := reader{buf: b[2:]}, list
 	for range r.arrayLen(MaxBundle, "bundle") {
-		whole = append(whole, r.binary("bundled entry"))
+		entries = append(entries, r.binary("bundled entry"))
 	}
-	if r.err != nil || r.left() > 0 {
+	if r.err != nil || r.remaining() > 0 {
 		return list
 	}
-	return whole
+	return entries
 }
 
 func (r *reader) binary(what string) []byte {
@@ -51,5 +52,5 @@ func (r *reader) binary(what string) []byte {
 		r.fail("%s: code %x", what, c)
 		return nil
 	}
-	return r.next(r.length(r.sized(c-codeBin8), r.left(), what), what)
+	return r.next(r.length(r.sized(c-codeBin8), r.remaining(), what), what)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// claims decodes a list of at most limit claims (lock requests): the holders or the waiters of one lock.
 func (s *SnapshotReader) claims(limit int, what string) []*queue.Claim {
 	r := &s.r
 	n := r.arrayLen(limit, what)
@@ -21,6 +22,7 @@ func (s *SnapshotReader) claims(limit int, what string) []*queue.Claim {
 	return list
 }
 
+// claim decodes and validates one claim. A plain exclusive claim has 7 fields, and any other has 15.
 func (s *SnapshotReader) claim() *queue.Claim {
 	r := &s.r
 	fields := r.arrayLen(15, "claim")
@@ -52,14 +54,14 @@ func (s *SnapshotReader) claim() *queue.Claim {
 		r.fail("%d permits in mode %s", permits, c.Mode)
 	}
 	c.Permits = uint32(permits)
-	if terms := (queue.Terms{MaxHold: r.term(), MinHold: r.term(), Delay: r.term()}); terms != (queue.Terms{}) {
+	if terms := (queue.Terms{MaxHold: r.duration(), MinHold: r.duration(), Delay: r.duration()}); terms != (queue.Terms{}) {
 		c.Terms = &terms
 	}
 	c.State = queue.State(r.uint8())
-	if !possible(c.State, termsOf(c)) || s.version < 5 && c.State >= queue.Lingers || s.version < 7 && c.State >= queue.Repeated {
+	if !validState(c.State, termsOf(c)) || s.version < 5 && c.State >= queue.Lingers || s.version < 7 && c.State >= queue.Repeated {
 		r.fail("claim in state %d with terms %v", c.State, termsOf(c))
 	}
-	s.join(c, r.uint())
+	s.addPart(c, r.uint())
 	if c.Is(queue.Lingers) && (c.Mode != queue.Exclusive || c.Joint()) {
 		r.fail("a lingering claim in mode %s", c.Mode)
 	}
@@ -70,9 +72,9 @@ func (s *SnapshotReader) claim() *queue.Claim {
 	return c
 }
 
-// possible reports whether what has such terms can be in this state. A hold that is
-// leaving is one that only the end of its MinHold ends.
-func possible(s queue.State, t queue.Terms) bool {
+// validState reports whether a claim with terms t can have the state flags s. Leaving excludes Matured, because a
+// Leaving hold is removed as soon as its MinHold elapses.
+func validState(s queue.State, t queue.Terms) bool {
 	is := func(which queue.State) bool { return s&which != 0 }
 	switch {
 	case is(^(queue.Started | queue.Matured | queue.Leaving | queue.Lingers | queue.Tries | queue.Repeated)):
@@ -85,19 +87,19 @@ func possible(s queue.State, t queue.Terms) bool {
 	return !is(queue.Matured) || !is(queue.Leaving)
 }
 
-// join notes a claim that is one of so many of an acquisition.
-func (s *SnapshotReader) join(c *queue.Claim, parts uint64) {
+// addPart records c as one part of a request for the given number of names. It does nothing for a single name.
+func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 	if parts < 2 || parts > MaxNames || s.r.err != nil {
 		if parts != 1 {
 			s.r.fail("claim on %d names", parts)
 		}
 		return
 	}
-	queue.Join([]*queue.Claim{c}) // it is not one by itself, though the others are yet to come
+	queue.Join([]*queue.Claim{c}) // mark c as joint; the other parts are linked at the end of the snapshot
 	id := claimID{c.Session, c.Seq}
 	p := s.parts[id]
 	if p == nil {
-		p = &partsOf{want: int(parts)}
+		p = &partialRequest{want: int(parts)}
 		s.parts[id] = p
 	}
 	if p.claims = append(p.claims, c); len(p.claims) > p.want || int(parts) != p.want {
@@ -105,7 +107,8 @@ func (s *SnapshotReader) join(c *queue.Claim, parts uint64) {
 	}
 }
 
-func (r *reader) term() time.Duration {
+// duration reads a duration in milliseconds of at most MaxDuration.
+func (r *reader) duration() time.Duration {
 	ms := r.uint()
 	if ms > uint64(MaxTerm/time.Millisecond) {
 		r.fail("a time of %d ms", ms)

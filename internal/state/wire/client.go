@@ -2,27 +2,31 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// HostedEpoch is the incarnation of a client for which replicas speak. One that speaks for itself has 1.
+// ServiceEpoch is the epoch of a lock-service client, on whose behalf the replicas propose commands. A client that
+// proposes its own commands has epoch 1.
 const HostedEpoch = 2
 
-// IsClient reports whether p, which may be nil, was enrolled as a client. Its number does not tell:
-// a replica that is older than clients may have an id in their range.
+// IsClient reports whether p, which may be nil, was enrolled as a client (a process without a replica). The number
+// alone is not enough: a replica that predates clients may have an ID in the client range.
 func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 
-// IsHosted reports whether a client's session is one for which replicas speak. See IsClient for whether it is a client's.
-func IsHosted(id sessions.ID) bool { return sessions.IsClient(id.Replica) && id.Epoch == HostedEpoch }
+// IsServiceSession reports whether a client's session is a lock-service session. Use IsClient to check that the session
+// belongs to a client at all.
+func IsServiceSession(id sessions.ID) bool {
+	return sessions.IsClient(id.Replica) && id.Epoch == HostedEpoch
+}
 
-// Clients are the numbers that were given. None is given twice.
+// Clients tracks the allocation of client numbers. A number is never reused.
 type Clients struct {
-	Last      uint64 // the number given last; 0 for none
-	Forgotten uint64 // the highest number of a client that was forgotten
+	Last      uint64 // last number assigned, or 0
+	Forgotten uint64 // highest number of any client that was removed from the registry
 }
 
 // Next returns the number of a new client.
 func (c Clients) Next() uint64 { return max(c.Last+1, sessions.FirstClient) }
 
-// LastClient returns the highest number that a client may have at a feature level. Versions that do not know level 8 take
-// those from 2^33 for replicas.
+// LastClient returns the highest client number allowed at a feature level. Releases below level 8 treat numbers from
+// 2^33 up as replica IDs.
 func LastClient(level byte) uint64 {
 	if level < 8 {
 		return 1<<33 - 1
@@ -30,7 +34,7 @@ func LastClient(level byte) uint64 {
 	return sessions.LastClient
 }
 
-// The number of fields of a process in a snapshot.
+// The number of fields in a snapshot's process record.
 const (
 	replicaFields = 6
 	clientFields  = 9
@@ -43,12 +47,12 @@ func processFields(p *sessions.Process) int {
 	return replicaFields
 }
 
-// client reads the fields that only a client has. Release cee3eef also wrote them, as zeros and
-// at any level, for a replica with an id in the range of clients.
+// client reads the fields that only a client has. Release cee3eef also wrote them, as zeros and at any level, for a
+// replica with an ID in the client range.
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
-	case p.TTL == 0 && p.Epoch >= HostedEpoch: // cee3eef dropped that replica's commands in HostedEpoch
+	case p.TTL == 0 && p.Epoch >= HostedEpoch: // release cee3eef dropped that replica's commands in ServiceEpoch
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
@@ -58,16 +62,16 @@ func (r *reader) client(p *sessions.Process, version byte) {
 	case version < 6:
 		r.fail("process %d.%d is a client in version %d", p.Replica, p.Epoch, version)
 	default:
-		p.Key = r.storage()
+		p.Key = r.key()
 	}
 }
 
-// hosted writes the operations of hosted sessions.
-func (w writer) hosted(c *Command) {
+// serviceCommand writes the fields of an OpenService, OpenNumbered or OnBehalf command.
+func (w writer) serviceCommand(c *Command) {
 	m := c.More
 	if c.Op != OnBehalf {
 		w.uint(c.Replica)
-		w.storage(m.Storage)
+		w.key(m.Storage)
 		w.uint(c.TTL)
 		w.string(c.Owner)
 		w.uint(m.Call)
@@ -87,11 +91,11 @@ func (w writer) hosted(c *Command) {
 	w.string(m.Value)
 }
 
-func (r *reader) hosted(c *Command) {
+func (r *reader) serviceCommand(c *Command) {
 	m := new(More)
 	c.More = m
 	if c.Op != OnBehalf {
-		c.Replica, m.Storage, c.TTL = r.uint(), r.storage(), r.uint()
+		c.Replica, m.Storage, c.TTL = r.uint(), r.key(), r.uint()
 		c.Owner, m.Call = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}

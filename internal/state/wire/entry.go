@@ -8,68 +8,68 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// An Op is what a command does. The numbers are part of the format.
+// An Op is the operation code of a command. The values are part of the stored format.
 type Op uint8
 
 const (
-	Boot    Op = 1 // a process begins its incarnation: ends what its former incarnation held
+	Boot    Op = 1 // starts a new incarnation of a process and ends the sessions of the previous one
 	Open    Op = 2 // opens a session
 	Close   Op = 3 // ends a session
-	Acquire Op = 4 // takes a lock, or its place in the queue
+	Acquire Op = 4 // acquires an exclusive lock or joins its wait queue
 	Release Op = 5 // ends one hold
-	Cancel  Op = 6 // ends one wait, or the hold that came of it
-	Expire  Op = 7 // ends the sessions of a process that was not renewed
+	Cancel  Op = 6 // ends one wait, or the hold if it was granted in the meantime
+	Expire  Op = 7 // ends the sessions of a process that did not renew in time
 
 	// Since version 2.
-	Take      Op = 8  // an acquire with anything beyond a plain exclusive lock
-	Start     Op = 9  // the holder knows of its hold: its longest time begins
-	Downgrade Op = 10 // makes an exclusive hold a shared one
-	Resize    Op = 11 // changes how many permits a counted lock has
-	Revoke    Op = 12 // ends a hold over its holder's head
-	Evict     Op = 13 // ends a session over its owner's head
-	Ask       Op = 14 // asks the holders to give a lock up
-	Due       Op = 15 // a time that runs for a hold or a lock is over
+	Take      Op = 8  // Acquire with options: any mode, several names, time limits or a value
+	Start     Op = 9  // confirms that the holder has seen its grant, which starts the MaxHold timer
+	Downgrade Op = 10 // turns an exclusive hold into a shared one
+	Resize    Op = 11 // changes the number of permits of a counted lock
+	Revoke    Op = 12 // forcibly ends a hold
+	Evict     Op = 13 // forcibly ends a session
+	Ask       Op = 14 // asks the holders to release a lock
+	Due       Op = 15 // reports that a timer of a hold or a lock has elapsed
 
 	Publish  Op = 16 // changes the value of a hold
-	HandOver Op = 17 // ends a hold in favour of one who waits
+	HandOver Op = 17 // releases a hold to a chosen waiter
 	Claim    Op = 18 // claims a tick of a job
-	Forget   Op = 19 // forgets a job
+	Forget   Op = 19 // deletes the record of a job
 
 	// Since version 3.
-	Restore Op = 20 // brings back a part of a backup
+	Restore Op = 20 // restores one part of a backup
 
 	// Since version 4.
-	Pair Op = 21 // binds a replica id to a storage
+	Pair Op = 21 // binds a replica ID to a disk ID
 
 	// Since version 5.
-	Linger Op = 22 // a take of a lock that its process may use again after a release
-	Settle Op = 23 // ends that: with which token the lock is in use, or that it lies idle and is free
+	Linger Op = 22 // Take of a lock that the process may cache and reuse after a release
+	Settle Op = 23 // ends lingering: reports the last token used, and releases the lock if it is idle
 
 	// Since version 6.
-	Enrol Op = 24 // makes a client known: a process without a replica
-	Renew Op = 25 // renews a client, whose renewal a replica passes on
+	Enrol Op = 24 // registers a client, which is a process without a replica
+	Renew Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
-	OpenHosted Op = 26 // opens a hosted session: one for which replicas speak
-	OnBehalf   Op = 27 // does something for a hosted session
+	OpenHosted Op = 26 // opens a lock-service session, for which the replicas propose commands
+	OnBehalf   Op = 27 // runs an operation on behalf of a lock-service session
 
 	// Since version 8.
-	Resume  Op = 28 // begins another incarnation of a client, which keeps its sessions
-	Reserve Op = 29 // takes a block of tokens out of the counter, for locks that are not in the log
+	Resume  Op = 28 // starts a new incarnation of a client, which keeps its sessions
+	Reserve Op = 29 // reserves a range of fencing tokens for locks that bypass the log
 
 	// Since version 9.
-	Advance Op = 30 // raises the token counter to at least a value
+	Advance Op = 30 // raises the token counter to at least the given value
 
 	// Since version 10.
-	Identify     Op = 31 // gives the cluster its identity, unless it has one
-	OpenNumbered Op = 32 // OpenHosted for a session whose caller numbers its claims
-	Bind         Op = 33 // in a slot: ties the client that speaks to an incarnation of a replica
+	Identify     Op = 31 // sets the cluster identity if it is unset
+	OpenNumbered Op = 32 // OpenService for a session whose caller numbers its lock requests
+	Bind         Op = 33 // in a fast-tier slot, ties the proposing client to a replica incarnation
 
 	lastOp = Bind
 )
 
-// since is the version that brought an operation.
-func (op Op) since() byte {
+// minVersion returns the format version that introduced op.
+func (op Op) minVersion() byte {
 	switch {
 	case op <= Expire:
 		return 1
@@ -93,7 +93,7 @@ func (op Op) since() byte {
 	return 10
 }
 
-// AdvanceLevel is the lowest feature level that knows Advance.
+// AdvanceLevel is the lowest feature level that supports Advance.
 const AdvanceLevel = 9
 
 // String returns the operation's name in lower case.
@@ -111,62 +111,61 @@ func (op Op) String() string {
 	return "op?"
 }
 
-// An Entry is one entry of the log: everything that one process had to say at one
-// moment.
+// An Entry is a Raft log entry: the commands and the lease renewal that one process proposed together.
 type Entry struct {
-	Replica uint64 // who speaks
-	Epoch   uint64 // in which incarnation
-	Renewal uint64 // number of the renewal that this entry is; 0 for none
-	Batch   uint64 // its place in the stream of the process's batches; 0 for outside
-	At      int64  // Unix milliseconds by the speaker's wall clock; for display only
+	Replica uint64 // replica ID or client number of the proposer
+	Epoch   uint64 // incarnation of the proposer
+	Renewal uint64 // sequence number of the lease renewal that the entry carries, or 0
+	Batch   uint64 // sequence number among the proposer's batches; 0 for an unsequenced entry
+	At      int64  // Unix milliseconds on the proposer's wall clock; for display only
 
 	Commands []Command
 }
 
-// A Command is one operation. Which fields count depends on Op; the others are
-// zero and are not written.
+// A Command is one operation. The field comments list the operations that use each field. Unused fields are zero and
+// are not encoded.
 type Command struct {
 	Op      Op
 	Mode    uint8  // Acquire
-	Wait    bool   // Acquire: wait in the queue if it cannot be had at once
-	Lock    uint32 // Release, Cancel: hash of the lock's name, by which the claim is found
-	Session uint64 // Open, Close, Acquire, Release, Cancel: session number in the process
-	Hold    uint64 // Acquire, Release, Cancel: acquisition number in the process
+	Wait    bool   // Acquire: wait in the queue if the lock is not available
+	Lock    uint32 // Release, Cancel: hash of the lock name, used to find the request
+	Session uint64 // Open, Close, Acquire, Release, Cancel: session number within the process
+	Hold    uint64 // Acquire, Release, Cancel: request number within the process
 	Name    string // Acquire
-	Limit   uint64 // Acquire: how many may wait in the queue already
-	TTL     uint64 // Open, Expire, Enrol, OpenHosted: milliseconds
-	Owner   string // Open, OpenHosted
-	Replica uint64 // Expire: whose sessions; Pair: which id; Enrol, OpenHosted: the client's number, or 0 for a new one; Renew, Resume: which client
+	Limit   uint64 // Acquire: reject the request if this many are already waiting
+	TTL     uint64 // Open, Expire, Enroll, OpenService: milliseconds
+	Owner   string // Open, OpenService
+	Replica uint64 // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
 	Epoch   uint64 // Expire, Renew, Resume
-	Renewal uint64 // Expire: the renewal it was examined by; Renew: the new one; Resume: from where it counts its batches
+	Renewal uint64 // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
 	More    *More  // since version 2
 }
 
-// More is what the operations since version 2 say. It is apart so that the commands
-// that are nearly all there are stay small.
+// Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
+// small.
 type More struct {
 	Names    []string      // Take: in strictly ascending order
-	Permits  uint64        // Take: how many permits
-	Of       uint64        // Take, Resize: how many there are; Reserve: how many tokens
-	MaxWaits uint64        // Take: how many waits its session may have already
+	Permits  uint64        // Take: permits requested
+	Of       uint64        // Take, Resize: total permits of the lock; Reserve: number of tokens
+	MaxWaits uint64        // Take: maximum number of waits of the session
 	MaxHold  uint64        // Take: milliseconds
 	MinHold  uint64        // Take: milliseconds
-	Delay    uint64        // Take: milliseconds
+	Delay    uint64        // Take: lock delay in milliseconds
 	Value    string        // Take, Publish
-	Call     uint64        // of what is answered: number of the call in the process
-	Token    fencing.Token // Revoke, Settle: of the hold; Advance: the lower bound of the counter
-	Who      sessions.ID   // Evict, OnBehalf: the session; Due: of the hold; HandOver: who is to have it; Bind: the incarnation
-	Tick     int64         // Claim
-	What     uint8         // Due: which time; OnBehalf: which operation
-	By       string        // Revoke, Evict, Ask: who wants it
-	Reason   string        // Revoke, Evict, Ask: and why
+	Call     uint64        // operations with a response: call number within the process
+	Token    fencing.Token // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
+	Who      sessions.ID   // Evict, OnBehalf, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
+	Tick     int64         // ClaimTick
+	What     uint8         // FireTimer: kind of timer; OnBehalf: the operation
+	By       string        // Revoke, Evict, RequestYield: the operator
+	Reason   string        // Revoke, Evict, RequestYield: the operator's reason
 	Part     *Part         // since version 3: Restore
-	Storage  [16]byte      // since version 4: Pair; Enrol, OpenHosted: what the client is recognized by
-	Idle     bool          // since version 5: Settle
+	Storage  [16]byte      // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
+	Idle     bool          // since version 5: WriteBack
 	Identity *Identity     // since version 10: Identify
 }
 
-// arity is how many elements each operation's array has, itself included.
+// arity returns the length of the msgpack array that encodes op, including the operation code.
 func arity(op Op) int {
 	switch op {
 	case Boot:
@@ -203,17 +202,17 @@ func arity(op Op) int {
 
 const entryArity = 6
 
-// AppendEntry appends e's encoding to b, in the lowest version that can say what e
-// says. Its caller has checked that: names and owners are within their limits.
+// AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
+// that names and owners are within their limits.
 func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryOf(1, b, e) }
 
-// AppendEntryOf is AppendEntry in a version that is at least the one given: whoever
-// does not know it stops there, whatever the entry says.
+// AppendEntryVersion is like AppendEntry but uses at least the given version. A replica that does not support that
+// version halts at the entry, whatever it contains.
 func AppendEntryOf(version byte, b []byte, e *Entry) []byte {
-	size := 64 // and so most of what it takes
+	size := 64 // estimate that covers most entries
 	for i := range e.Commands {
 		c := &e.Commands[i]
-		version = max(version, c.Op.since())
+		version = max(version, c.Op.minVersion())
 		size += 32 + len(c.Name)
 	}
 	return encode(append(slices.Grow(b, size), version), func(w writer) {
@@ -259,20 +258,20 @@ func (w writer) command(c *Command) {
 		w.uint(c.TTL)
 	case Enrol:
 		w.uint(c.Replica)
-		w.storage(c.More.Storage)
+		w.key(c.More.Storage)
 		w.uint(c.TTL)
 	case Renew, Resume:
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
 	case OpenHosted, OpenNumbered, OnBehalf:
-		w.hosted(c)
+		w.serviceCommand(c)
 	default:
-		w.more(c)
+		w.extras(c)
 	}
 }
 
-// VersionOf returns the version of an entry, 0 for none.
+// VersionOf returns the format version of an encoded entry, or 0 if b is empty.
 func VersionOf(b []byte) byte {
 	if len(b) == 0 {
 		return 0
@@ -280,10 +279,9 @@ func VersionOf(b []byte) byte {
 	return b[0]
 }
 
-// DecodeEntry decodes b into e, whose Commands are reused. It returns an error
-// matching ErrVersion or ErrMalformed, and never panics. The answer depends on b
-// alone, so every replica of one version gives the same. All texts are views of b
-// and not copies: they are good for as long as b is.
+// DecodeEntry decodes b into e, reusing e.Commands. It returns an error matching ErrVersion or ErrMalformed, and never
+// panics. The result depends only on b, so all replicas of one release agree on it. The strings in e alias b and are
+// valid only as long as b is.
 func DecodeEntry(b []byte, e *Entry) error {
 	commands := e.Commands[:0]
 	*e = Entry{Commands: commands}
@@ -309,8 +307,8 @@ func DecodeEntry(b []byte, e *Entry) error {
 		r.command(&commands[i], b[0])
 	}
 	e.Commands = commands
-	if r.err == nil && r.left() > 0 {
-		r.fail("%d bytes after the entry", r.left())
+	if r.err == nil && r.remaining() > 0 {
+		r.fail("%d bytes after the entry", r.remaining())
 	}
 	if r.err == nil && (e.Replica == 0 || e.Epoch == 0) {
 		r.fail("no speaker")
@@ -321,7 +319,7 @@ func DecodeEntry(b []byte, e *Entry) error {
 func (r *reader) command(c *Command, version byte) {
 	n := r.arrayLen(16, "command")
 	op := r.uint()
-	if op == 0 || op > uint64(lastOp) || Op(op).since() > version {
+	if op == 0 || op > uint64(lastOp) || Op(op).minVersion() > version {
 		r.fail("operation %d", op)
 		return
 	}
@@ -355,16 +353,16 @@ func (r *reader) command(c *Command, version byte) {
 		c.Renewal = r.uint()
 		c.TTL = r.uint()
 	case Enrol:
-		c.Replica, c.More = r.uint(), &More{Storage: r.storage()}
+		c.Replica, c.More = r.uint(), &More{Storage: r.key()}
 		c.TTL = r.uint()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal, c.More = r.uint(), r.uint(), r.uint(), new(More)
 	case OpenHosted, OpenNumbered, OnBehalf:
-		r.hosted(c)
+		r.serviceCommand(c)
 	default:
-		r.more(c)
+		r.extras(c)
 	}
 }
 
-// ValidText reports whether s can stand in an entry: UTF-8 of at most limit bytes.
+// ValidText reports whether s is allowed in an entry: valid UTF-8 of at most limit bytes.
 func ValidText(s string, limit int) bool { return len(s) <= limit && utf8.ValidString(s) }

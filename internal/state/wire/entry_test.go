@@ -194,7 +194,7 @@ func TestEveryOpIsInAGoldenEntry(t *testing.T) {
 	for i, e := range entries() {
 		for _, c := range e.Commands {
 			met[c.Op] = true
-			require.EqualValues(t, i+1, c.Op.since())
+			require.EqualValues(t, i+1, c.Op.minVersion())
 		}
 	}
 	for op := Op(1); op <= lastOp; op++ {
@@ -305,7 +305,7 @@ func TestFieldsOfEachOp(t *testing.T) {
 		names := strings.Fields(fieldsOf[op])
 		want := Command{Op: op}
 		n := pick(reflect.ValueOf(&want).Elem(), reflect.ValueOf(full), names)
-		if op.since() > 1 {
+		if op.minVersion() > 1 {
 			want.More = new(More)
 			n += pick(reflect.ValueOf(want.More).Elem(), reflect.ValueOf(more), names)
 		}
@@ -318,7 +318,7 @@ func TestFieldsOfEachOp(t *testing.T) {
 }
 
 // No replica has the id 0, nor a directory the storage 0.
-func TestPairOfNothing(t *testing.T) {
+func TestEmptyDiskBinding(t *testing.T) {
 	for _, c := range []Command{
 		{Op: Pair, Replica: 0, More: &More{Storage: aStorage()}},
 		{Op: Pair, Replica: 5, More: &More{}},
@@ -337,17 +337,17 @@ func TestEntryHasTheLowestVersion(t *testing.T) {
 		e := &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: op, Name: "n", Replica: 1,
 			More: &More{Names: []string{"n"}, Part: &Part{Origin: anOrigin()}, Storage: aStorage(), Identity: anIdentity()}}}}
 		b := AppendEntry(nil, e)
-		require.Equal(t, op.since(), b[0], op)
+		require.Equal(t, op.minVersion(), b[0], op)
 		for _, at := range []int{0, 1} {
 			mixed := *e
 			mixed.Commands = slices.Insert(slices.Clone(e.Commands), at, Command{Op: Boot})
-			require.Equal(t, op.since(), AppendEntry(nil, &mixed)[0], op)
+			require.Equal(t, op.minVersion(), AppendEntry(nil, &mixed)[0], op)
 		}
 		// To a replica of version 1, the new operations are malformed in an entry
 		// that says it is of version 1, and so they must be here.
 		b[0] = 1
 		err := DecodeEntry(b, new(Entry))
-		if op.since() == 1 {
+		if op.minVersion() == 1 {
 			require.NoError(t, err)
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
@@ -743,7 +743,7 @@ func randomEntry(rnd *rand.Rand) *Entry {
 		case Expire:
 			c.Replica, c.Epoch, c.Renewal, c.TTL = number(), number(), number(), number()
 		}
-		if c.Op.since() > 1 {
+		if c.Op.minVersion() > 1 {
 			c.More = new(More)
 			randomMore(rnd, &c, number, text)
 		}
@@ -837,7 +837,7 @@ func TestRandomEntriesComeBack(t *testing.T) {
 		b := AppendEntry(nil, want)
 		version := byte(1)
 		for _, c := range want.Commands {
-			version = max(version, c.Op.since())
+			version = max(version, c.Op.minVersion())
 		}
 		require.Equal(t, version, b[0])
 		require.NoError(t, DecodeEntry(b, &got))
@@ -882,7 +882,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			t.Fatalf("room for %d commands from %d bytes", cap(e.Commands), len(b))
 		}
 		for _, c := range e.Commands {
-			switch isNew := c.Op.since() > 1; {
+			switch isNew := c.Op.minVersion() > 1; {
 			case isNew != (c.More != nil), isNew && b[0] < 2:
 				t.Fatalf("%s in an entry of version %d: %+v", c.Op, b[0], c)
 			case c.Op == Take && (len(c.More.Names) == 0 || len(c.More.Names) > MaxNames || cap(c.More.Names) > 2*len(b)+16):

@@ -2,16 +2,16 @@ package wire
 
 import "encoding/binary"
 
-// An Identity tells a cluster from all others, including those of the same name. It is zero until the
-// first Identify is applied, and never changes after that.
+// An Identity distinguishes a cluster from all others, including those with the same name. It is zero until the first
+// Identify command is applied, and never changes afterwards.
 type Identity struct {
 	ID     [16]byte // random
-	Parent [16]byte // the ID of the cluster whose backup was restored; zero for none
+	Parent [16]byte // ID of the cluster whose backup was restored, or zero
 }
 
 func (w writer) identity(id Identity) {
-	w.storage(id.ID)
-	w.storage(id.Parent)
+	w.key(id.ID)
+	w.key(id.Parent)
 }
 
 func (r *reader) identity() (id Identity) {

@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Notice tells a client of an effect that concerns it. Kinds and causes are those of package
-// lockfsm, whose numbers are part of this format.
+// A Notice is the wire form of a state machine effect, such as a grant, that a replica sends to the client concerned.
+// The fields mirror lockfsm.Effect, and the values of lockfsm.Kind and lockfsm.Cause are part of this format.
 type Notice struct {
 	Group   uint64
 	Kind    uint8
@@ -19,14 +19,14 @@ type Notice struct {
 	Token   fencing.Token
 	Name    string
 	Note    string
-	Slots   []uint32 // granted: its permits
-	Detail  string   // refused, queued: why, in JSON
+	Slots   []uint32 // Granted: indexes of the permits
+	Detail  string   // Refused, Queued: the reason, as JSON
 }
 
-// maxDetail bounds a detail: the holders of a lock are in it.
+// maxDetail bounds the length of Notice.Detail, which may list the holders of a lock.
 const maxDetail = 1 << 24
 
-// AppendNotices appends the encoding of some notices to b.
+// AppendNotices appends the encoding of a list of notices to b.
 func AppendNotices(b []byte, notices []Notice) []byte {
 	b = AppendNoticeCount(b, len(notices))
 	for i := range notices {
@@ -35,13 +35,13 @@ func AppendNotices(b []byte, notices []Notice) []byte {
 	return b
 }
 
-// AppendNoticeCount appends what stands before so many notices.
+// AppendNoticeCount appends the header of a list with the given number of notices.
 func AppendNoticeCount(b []byte, notices int) []byte {
 	writer{&b}.array(notices)
 	return b
 }
 
-// AppendNotice appends one of them.
+// AppendNotice appends one list element.
 func AppendNotice(b []byte, n *Notice) []byte {
 	w := writer{&b}
 	w.array(13)
@@ -62,10 +62,10 @@ func AppendNotice(b []byte, n *Notice) []byte {
 	return b
 }
 
-// DecodeNotices reads what AppendNotices wrote. All texts are views of b.
+// DecodeNotices decodes the output of AppendNotices. The strings in the result alias b.
 func DecodeNotices(b []byte) ([]Notice, error) { return DecodeNoticesInto([]Notice{}, b) }
 
-// DecodeNoticesInto is DecodeNotices for who has room for them.
+// DecodeNoticesInto is like DecodeNotices but reuses the capacity of notices.
 func DecodeNoticesInto(notices []Notice, b []byte) ([]Notice, error) {
 	r := reader{buf: b}
 	n := r.arrayLen(len(b), "notices")
@@ -86,8 +86,8 @@ func DecodeNoticesInto(notices []Notice, b []byte) ([]Notice, error) {
 			return nil, r.err
 		}
 	}
-	if r.err == nil && r.left() > 0 {
-		r.fail("%d bytes after the notices", r.left())
+	if r.err == nil && r.remaining() > 0 {
+		r.fail("%d bytes after the notices", r.remaining())
 	}
 	return notices, r.err
 }

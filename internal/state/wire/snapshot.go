@@ -11,40 +11,40 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// maxHolders is how many holders a queue is read with. No rule bounds those who share
-// a lock, so this is more than there can be.
+// maxHolders bounds the number of holders that are decoded for one queue. The state machine does not limit shared
+// holders, so the bound is larger than any real count.
 const maxHolders = 1 << 30
 
 // A Head is the part of a snapshot before the queues.
 type Head struct {
-	Level    byte          // the feature level: it is the version in which the snapshot is written
-	Token    fencing.Token // the last one granted
+	Level    byte          // feature level, which is also the format version of the snapshot
+	Token    fencing.Token // last fencing token granted
 	Registry *sessions.Registry
-	Queues   int   // how many follow
-	Jobs     []Job // in the order of their names
+	Queues   int   // number of queues that follow
+	Jobs     []Job // sorted by name
 
 	Origin Origin   // since version 3
-	Pairs  []Paired // since version 4, in the order of their ids
+	Pairs  []Paired // since version 4; sorted by replica ID
 
 	Clients Clients // since version 6
 
-	// Since version 10. The lists are in the order of the clients' numbers.
-	Identity Identity
-	Hosted   []Hosted
-	Bindings []Binding
+	// Since version 10. The lists are sorted by client number.
+	Identity        Identity
+	ServiceSessions []ServiceSession
+	Bindings        []Binding
 }
 
-// A Job is the last tick of a job that was claimed, and by which call.
+// A Job records the last claimed tick of a job and the call that claimed it.
 type Job struct {
 	Name string
 	Tick int64
-	By   sessions.ID // a process: its session is 0
+	By   sessions.ID // the claiming process; Seq is 0
 	Call uint64
 	At   int64 // Unix milliseconds, for display
 }
 
-// headFields is how many there are in a head of a version: one more in each from the second to the
-// fourth and in the sixth, and three more in the tenth.
+// headFields returns the number of fields in a head of the given version. Versions 2, 3, 4 and 6 each added one, and
+// version 10 added three.
 func headFields(version byte) int {
 	n := 2 + min(int(version), 4)
 	if version >= 6 {
@@ -56,7 +56,7 @@ func headFields(version byte) int {
 	return n
 }
 
-// AppendHead appends h's encoding to b.
+// AppendHead appends the encoding of h to b.
 func AppendHead(b []byte, h Head) []byte {
 	return encode(b, func(w writer) {
 		w.array(headFields(max(h.Level, BaseVersion)))
@@ -81,7 +81,7 @@ func AppendHead(b []byte, h Head) []byte {
 			w.origin(h.Origin)
 		}
 		if h.Level >= 4 {
-			w.pairs(h.Pairs)
+			w.diskBindings(h.Pairs)
 		}
 		if h.Level >= 6 {
 			w.array(2)
@@ -91,36 +91,36 @@ func AppendHead(b []byte, h Head) []byte {
 		if h.Level >= 10 {
 			w.array(4)
 			w.identity(h.Identity)
-			w.hostedSessions(h.Hosted)
+			w.serviceSessions(h.ServiceSessions)
 			w.bindings(h.Bindings)
 		}
 	})
 }
 
-// AppendQueue appends l's encoding to b.
-func AppendQueue(b []byte, l *queue.Queue) []byte {
+// AppendQueue appends the encoding of q, the holders and waiters of one lock, to b.
+func AppendQueue(b []byte, q *queue.Queue) []byte {
 	return encode(b, func(w writer) {
-		plain := l.Limit() == 0 && len(l.Delays()) == 0
+		plain := q.Limit() == 0 && len(q.Delays()) == 0
 		if plain {
 			w.array(3)
 		} else {
 			w.array(5)
 		}
-		w.string(l.Name)
-		w.array(l.Holding())
-		for c := range l.Holders() {
+		w.string(q.Name)
+		w.array(q.Holding())
+		for c := range q.Holders() {
 			w.claim(c)
 		}
-		w.array(l.Waiting())
-		for c := range l.Waiters() {
+		w.array(q.Waiting())
+		for c := range q.Waiters() {
 			w.claim(c)
 		}
 		if plain {
 			return
 		}
-		w.uint(uint64(l.Limit()))
-		w.array(len(l.Delays()))
-		for _, b := range l.Delays() {
+		w.uint(uint64(q.Limit()))
+		w.array(len(q.Delays()))
+		for _, b := range q.Delays() {
 			w.array(2)
 			w.uint(b.ID)
 			w.duration(b.For)
@@ -151,7 +151,7 @@ func (w writer) registry(registry *sessions.Registry) {
 		}
 		if IsClient(p) {
 			w.duration(p.TTL)
-			w.storage(p.Key)
+			w.key(p.Key)
 		}
 	}
 }
@@ -195,23 +195,23 @@ func termsOf(c *queue.Claim) queue.Terms {
 	return *c.Terms
 }
 
-// A SnapshotWriter writes a snapshot: what AppendHead gave, then every queue that
-// the head counted, in pieces of any size.
+// A SnapshotWriter writes a snapshot. The caller writes the output of AppendHead and then Head.Queues queues, in chunks
+// of any size.
 type SnapshotWriter struct {
-	blocks blockWriter
-	level  byte
-	begun  bool
+	blocks  blockWriter
+	level   byte
+	started bool
 }
 
-// NewSnapshotWriter returns a SnapshotWriter that writes to w, at the level of the head.
+// NewSnapshotWriter returns a SnapshotWriter that writes to w. level must equal Head.Level.
 func NewSnapshotWriter(w io.Writer, level byte) *SnapshotWriter {
 	return &SnapshotWriter{blocks: blockWriter{w: w}, level: level}
 }
 
-// Write writes the next piece.
+// Write writes the next chunk, preceded by the version byte on the first call.
 func (s *SnapshotWriter) Write(p []byte) (int, error) {
-	if !s.begun {
-		s.begun = true
+	if !s.started {
+		s.started = true
 		if _, err := s.blocks.w.Write([]byte{s.level}); err != nil {
 			return 0, err
 		}
@@ -222,31 +222,30 @@ func (s *SnapshotWriter) Write(p []byte) (int, error) {
 // Close ends the snapshot. It does not close the underlying writer.
 func (s *SnapshotWriter) Close() error { return s.blocks.Close() }
 
-// A SnapshotReader reads what a SnapshotWriter wrote. Its errors match ErrVersion
-// or ErrMalformed, or are those of the underlying reader.
+// A SnapshotReader reads a snapshot. Its errors match ErrVersion or ErrMalformed, or come from the underlying reader.
 type SnapshotReader struct {
-	blocks  blockReader
-	r       reader
-	version byte
-	token   fencing.Token // the last one granted
-	lines   int           // yet to come
-	parts   map[claimID]*partsOf
-	bars    map[uint64]bool // those that were met
+	blocks   blockReader
+	r        reader
+	version  byte
+	token    fencing.Token // last fencing token granted
+	unread   int           // number of queues not read yet
+	parts    map[claimID]*partialRequest
+	delayIDs map[uint64]bool // IDs of the lock delays read so far
 }
 
-// A claimID is what a claim is known by.
+// A claimID identifies a claim (lock request).
 type claimID struct {
 	Session sessions.ID
 	Seq     uint64
 }
 
-// partsOf are the claims of one acquisition of several names, as they are met.
-type partsOf struct {
+// partialRequest collects the claims of one multi-name request as they are read.
+type partialRequest struct {
 	claims []*queue.Claim
 	want   int
 }
 
-// ReadSnapshot reads the head of a snapshot. Queue gives the queues after it.
+// ReadSnapshot reads the head of a snapshot. Call Queue on the returned reader to read the queues.
 func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	var version [1]byte
 	if err := readFull(src, version[:]); err != nil {
@@ -259,7 +258,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 		return nil, Head{}, malformed("snapshot version 0")
 	}
 	s := &SnapshotReader{blocks: blockReader{r: src}, version: version[0],
-		parts: make(map[claimID]*partsOf), bars: make(map[uint64]bool)}
+		parts: make(map[claimID]*partialRequest), delayIDs: make(map[uint64]bool)}
 	s.r = newStreamReader(&s.blocks)
 	h := Head{Registry: new(sessions.Registry), Level: max(s.version, BaseVersion)}
 	fields := headFields(s.version)
@@ -267,7 +266,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	h.Token = fencing.Token(s.r.uint())
 	s.r.registry(h.Registry, s.version)
 	h.Queues = int(min(s.r.uint(), 1<<40))
-	s.token, s.lines = h.Token, h.Queues
+	s.token, s.unread = h.Token, h.Queues
 	if fields > 3 {
 		h.Jobs = s.r.jobs()
 	}
@@ -281,7 +280,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 		}
 	}
 	if fields > 5 {
-		h.Pairs = s.r.pairs()
+		h.Pairs = s.r.diskBindings()
 	}
 	if fields > 6 {
 		s.r.array(2, "clients")
@@ -289,7 +288,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	}
 	if fields > 7 {
 		s.r.array(4, "identity")
-		h.Identity, h.Hosted, h.Bindings = s.r.identity(), s.r.hostedSessions(), s.r.bindings()
+		h.Identity, h.ServiceSessions, h.Bindings = s.r.identity(), s.r.serviceSessions(), s.r.bindings()
 	}
 	if err := s.err(); err != nil {
 		return nil, Head{}, err
@@ -297,8 +296,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 	return s, h, nil
 }
 
-// err returns what went wrong. When it was the stream that failed, that is the
-// reason, and not what became of the decoding.
+// err returns the first error. A stream error takes precedence over the decoding error that it caused.
 func (s *SnapshotReader) err() error {
 	if s.r.err != nil && s.blocks.err != nil && s.blocks.err != io.EOF {
 		return s.blocks.err
@@ -306,26 +304,25 @@ func (s *SnapshotReader) err() error {
 	return s.r.err
 }
 
-// Queue reads the next queue. It returns io.EOF after the last one, and only if the
-// snapshot ends there too. Claims on several names are joined once all of them were
-// met, so nothing can be said of who is next before the end.
+// Queue reads the next queue. It returns io.EOF after the last one, provided that the snapshot ends there too. The
+// claims of multi-name requests are joined only at the end, so queue.Queue.Next is not meaningful before io.EOF.
 func (s *SnapshotReader) Queue() (*queue.Queue, error) {
-	if s.r.err == nil && s.lines == 0 {
-		if !s.r.ready(1) && s.blocks.err == io.EOF {
-			return nil, s.end()
+	if s.r.err == nil && s.unread == 0 {
+		if !s.r.fill(1) && s.blocks.err == io.EOF {
+			return nil, s.finish()
 		}
 		s.r.fail("snapshot goes on after its last queue")
 	}
-	l := s.line()
+	q := s.readQueue()
 	if err := s.err(); err != nil {
 		return nil, err
 	}
-	s.lines--
-	return l, nil
+	s.unread--
+	return q, nil
 }
 
-// end joins the claims of each acquisition of several names.
-func (s *SnapshotReader) end() error {
+// finish validates and joins the claims of each multi-name request. It returns io.EOF on success.
+func (s *SnapshotReader) finish() error {
 	for id, p := range s.parts {
 		if len(p.claims) != p.want {
 			return malformed("claim %s/%d on %d names is one on %d", id.Session, id.Seq, p.want, len(p.claims))
@@ -333,7 +330,7 @@ func (s *SnapshotReader) end() error {
 		slices.SortFunc(p.claims, func(a, b *queue.Claim) int { return strings.Compare(a.Queue().Name, b.Queue().Name) })
 		first := p.claims[0]
 		for i, c := range p.claims {
-			// Their times run once for all of them, so no part may have others.
+			// The parts share one set of timers, so their state and terms must be equal.
 			if c.Mode != queue.Exclusive || c.Holds() != first.Holds() || c.State != first.State || termsOf(c) != termsOf(first) || c.Value != first.Value {
 				return malformed("claim %s/%d on %d names: its parts differ", id.Session, id.Seq, p.want)
 			}
@@ -351,18 +348,18 @@ func (r *reader) registry(registry *sessions.Registry, version byte) {
 	for i := 0; i < n && r.err == nil; i++ {
 		fields := r.arrayLen(clientFields, "process")
 		p := sessions.Process{Replica: r.uint(), Epoch: r.uint(), Renewal: r.uint(), Batch: r.uint(), Claimed: r.uint()}
-		long := fields == clientFields && sessions.IsClient(p.Replica)
-		if r.err == nil && (p.Replica == 0 || p.Epoch == 0 || fields != replicaFields && !long) {
+		hasClientFields := fields == clientFields && sessions.IsClient(p.Replica)
+		if r.err == nil && (p.Replica == 0 || p.Epoch == 0 || fields != replicaFields && !hasClientFields) {
 			r.fail("process %d.%d with %d fields", p.Replica, p.Epoch, fields)
 		}
-		own := r.sessions(&p)
-		if long {
+		list := r.sessions(&p)
+		if hasClientFields {
 			r.client(&p, version)
 		}
 		if r.err == nil && !registry.Restore(p) {
 			r.fail("replica %d stands twice", p.Replica)
 		}
-		for _, s := range own {
+		for _, s := range list {
 			if r.err == nil && registry.Session(s.ID) != nil {
 				r.fail("session %s stands twice", s.ID)
 			}
@@ -373,15 +370,15 @@ func (r *reader) registry(registry *sessions.Registry, version byte) {
 	}
 }
 
-func (r *reader) sessions(p *sessions.Process) (own []sessions.Session) {
+func (r *reader) sessions(p *sessions.Process) (list []sessions.Session) {
 	n := r.arrayLen(1<<30, "sessions")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(4, "session")
 		s := sessions.Session{ID: sessions.ID{Replica: p.Replica, Epoch: p.Epoch, Seq: r.uint()}}
 		s.TTL, s.Owner, s.OpenedAt = r.ttl(), r.text(MaxOwner, "owner"), r.int()
-		own = append(own, s)
+		list = append(list, s)
 	}
-	return own
+	return list
 }
 
 func (r *reader) jobs() (jobs []Job) {
@@ -409,59 +406,59 @@ func (r *reader) ttl() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-func (s *SnapshotReader) line() *queue.Queue {
+func (s *SnapshotReader) readQueue() *queue.Queue {
 	r := &s.r
-	l := new(queue.Queue)
+	q := new(queue.Queue)
 	fields := r.arrayLen(5, "queue")
 	if r.err == nil && fields != 3 && (fields != 5 || s.version < 2) {
 		r.fail("queue with %d fields", fields)
 	}
-	l.Name = r.name()
+	q.Name = r.name()
 	holders := s.claims(maxHolders, "holders")
 	waiters := s.claims(MaxWaiters, "waiters")
 	if fields == 5 {
-		s.extras(l)
+		s.limitAndDelays(q)
 	}
 	for _, c := range holders {
-		if r.err == nil && (!c.Holds() || c.Is(queue.Tries) || !l.Restore(c)) {
-			r.fail("%q: %s/%d cannot hold it", l.Name, c.Session, c.Seq)
+		if r.err == nil && (!c.Holds() || c.Is(queue.Tries) || !q.Restore(c)) {
+			r.fail("%q: %s/%d cannot hold it", q.Name, c.Session, c.Seq)
 		}
 	}
 	for _, c := range waiters {
 		if r.err == nil && (c.Holds() || len(c.Slots) > 0 || c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0) {
-			r.fail("%q: %s/%d waits for it and has it", l.Name, c.Session, c.Seq)
+			r.fail("%q: %s/%d waits for it and has it", q.Name, c.Session, c.Seq)
 		}
-		if r.err == nil && (c.Mode == queue.Counted) != (l.Limit() > 0) {
-			r.fail("%q: %s/%d waits for it in another mode", l.Name, c.Session, c.Seq)
+		if r.err == nil && (c.Mode == queue.Counted) != (q.Limit() > 0) {
+			r.fail("%q: %s/%d waits for it in another mode", q.Name, c.Session, c.Seq)
 		}
-		if r.err == nil && c.Permits > l.Limit() {
-			r.fail("%q: %s/%d waits for more than there is", l.Name, c.Session, c.Seq)
+		if r.err == nil && c.Permits > q.Limit() {
+			r.fail("%q: %s/%d waits for more than there is", q.Name, c.Session, c.Seq)
 		}
-		l.Wait(c)
+		q.Wait(c)
 	}
-	return l
+	return q
 }
 
-// extras reads what only a queue that is counted or delayed has.
-func (s *SnapshotReader) extras(l *queue.Queue) {
+// limitAndDelays reads the fields that are present only if the lock is counted or has a lock delay.
+func (s *SnapshotReader) limitAndDelays(q *queue.Queue) {
 	r := &s.r
 	limit := r.uint()
 	if limit > MaxPermits {
-		r.fail("%q: %d permits", l.Name, limit)
+		r.fail("%q: %d permits", q.Name, limit)
 		return
 	}
-	l.SetLimit(uint32(limit))
+	q.SetLimit(uint32(limit))
 	n := r.arrayLen(maxHolders, "delays")
 	if r.err == nil && limit == 0 && n == 0 {
-		r.fail("%q: a plain queue that is written as another", l.Name)
+		r.fail("%q: a plain queue that is written as another", q.Name)
 	}
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(2, "delay")
-		b := queue.Delay{ID: r.uint(), For: r.term()}
-		if r.err == nil && (b.ID == 0 || b.ID > uint64(s.token) || s.bars[b.ID]) {
-			r.fail("%q: delay %d was never set, or stands twice", l.Name, b.ID)
+		b := queue.Delay{ID: r.uint(), For: r.duration()}
+		if r.err == nil && (b.ID == 0 || b.ID > uint64(s.token) || s.delayIDs[b.ID]) {
+			r.fail("%q: delay %d was never set, or stands twice", q.Name, b.ID)
 		}
-		s.bars[b.ID] = true
-		l.AddDelay(b)
+		s.delayIDs[b.ID] = true
+		q.AddDelay(b)
 	}
 }

@@ -66,53 +66,53 @@ func aState() (Head, []*queue.Queue) {
 		return c
 	}
 	line := func(name string) *queue.Queue {
-		l := &queue.Queue{Name: name}
-		lines = append(lines, l)
+		q := &queue.Queue{Name: name}
+		lines = append(lines, q)
 		h.Queues = len(lines)
-		return l
+		return q
 	}
 	const ms = time.Millisecond
 
-	l := line("timed")
-	l.Hold(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: 60_001 * ms, MinHold: 5_001 * ms, Delay: 15_001 * ms}, queue.Started|queue.Matured), 401)
-	l.Wait(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: MaxTerm}, 0))
-	l.Wait(claim(queue.Exclusive, 0))
+	q := line("timed")
+	q.Hold(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: 60_001 * ms, MinHold: 5_001 * ms, Delay: 15_001 * ms}, queue.Started|queue.Matured), 401)
+	q.Wait(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: MaxTerm}, 0))
+	q.Wait(claim(queue.Exclusive, 0))
 
-	l = line("shared")
-	l.Hold(claim(queue.Shared, 0), 402)
-	l.Hold(timed(claim(queue.Shared, 0), queue.Terms{MaxHold: 60_002 * ms}, queue.Started), 402)
-	l.Wait(claim(queue.Exclusive, 0))
-	l.Wait(timed(claim(queue.Shared, 0), queue.Terms{Delay: 15_002 * ms}, 0))
+	q = line("shared")
+	q.Hold(claim(queue.Shared, 0), 402)
+	q.Hold(timed(claim(queue.Shared, 0), queue.Terms{MaxHold: 60_002 * ms}, queue.Started), 402)
+	q.Wait(claim(queue.Exclusive, 0))
+	q.Wait(timed(claim(queue.Shared, 0), queue.Terms{Delay: 15_002 * ms}, 0))
 
-	l = line("downgraded")
+	q = line("downgraded")
 	c := claim(queue.Exclusive, 0)
-	l.Hold(c, 403)
+	q.Hold(c, 403)
 	c.Downgrade()
-	l.Hold(claim(queue.Shared, 0), 403)
+	q.Hold(claim(queue.Shared, 0), 403)
 
-	l = line("leaving") // and its session is over
+	q = line("leaving") // and its session is over
 	c = timed(claim(queue.Exclusive, 0), queue.Terms{MinHold: 5_003 * ms}, queue.Leaving)
 	c.Session.Seq = 9
-	l.Hold(c, 404)
+	q.Hold(c, 404)
 
-	l = line("counted")
-	l.SetLimit(70)
+	q = line("counted")
+	q.SetLimit(70)
 	c = claim(queue.Counted, 2)
-	l.Hold(c, 405)
-	l.Hold(claim(queue.Counted, 65), 406)
+	q.Hold(c, 405)
+	q.Hold(claim(queue.Counted, 65), 406)
 	c.Leave()
-	l.Hold(timed(claim(queue.Counted, 5), queue.Terms{MinHold: 5_004 * ms, MaxHold: 60_004 * ms}, queue.Started|queue.Leaving), 407)
-	l.SetLimit(3)
-	l.Wait(claim(queue.Counted, 3))
+	q.Hold(timed(claim(queue.Counted, 5), queue.Terms{MinHold: 5_004 * ms, MaxHold: 60_004 * ms}, queue.Started|queue.Leaving), 407)
+	q.SetLimit(3)
+	q.Wait(claim(queue.Counted, 3))
 
-	l = line("barred") // and nobody knows it now, but that it was counted
-	l.SetLimit(27)
-	l.AddDelay(queue.Delay{ID: 408, For: 15_005 * ms})
-	l.AddDelay(queue.Delay{ID: 409, For: MaxTerm})
-	l = line("barred for two")
-	l.Hold(claim(queue.Shared, 0), 410)
-	l.AddDelay(queue.Delay{ID: 411, For: ms})
-	l.Wait(claim(queue.Shared, 0))
+	q = line("barred") // and nobody knows it now, but that it was counted
+	q.SetLimit(27)
+	q.AddDelay(queue.Delay{ID: 408, For: 15_005 * ms})
+	q.AddDelay(queue.Delay{ID: 409, For: MaxTerm})
+	q = line("barred for two")
+	q.Hold(claim(queue.Shared, 0), 410)
+	q.AddDelay(queue.Delay{ID: 411, For: ms})
+	q.Wait(claim(queue.Shared, 0))
 
 	join := func(terms queue.Terms, s queue.State, token fencing.Token, lines ...*queue.Queue) {
 		parts := []*queue.Claim{claim(queue.Exclusive, 0)}
@@ -142,19 +142,19 @@ func aState() (Head, []*queue.Queue) {
 		c.Value = value
 		return c
 	}
-	l = line("valued") // and plain but for that
-	l.Hold(valued(claim(queue.Exclusive, 0), "leader at 10.0.0.11:7000"), 414)
-	l.Wait(valued(claim(queue.Exclusive, 0), "größer als €"))
-	l.Wait(claim(queue.Exclusive, 0))
-	l = line("valued and counted")
-	l.SetLimit(28)
-	l.Hold(valued(claim(queue.Counted, 4), "slots 0 to 3"), 415)
-	l = line("valued and leaving")
-	l.Hold(valued(timed(claim(queue.Shared, 0), queue.Terms{MinHold: 5_008 * ms}, queue.Leaving), "not for long"), 416)
+	q = line("valued") // and plain but for that
+	q.Hold(valued(claim(queue.Exclusive, 0), "leader at 10.0.0.11:7000"), 414)
+	q.Wait(valued(claim(queue.Exclusive, 0), "größer als €"))
+	q.Wait(claim(queue.Exclusive, 0))
+	q = line("valued and counted")
+	q.SetLimit(28)
+	q.Hold(valued(claim(queue.Counted, 4), "slots 0 to 3"), 415)
+	q = line("valued and leaving")
+	q.Hold(valued(timed(claim(queue.Shared, 0), queue.Terms{MinHold: 5_008 * ms}, queue.Leaving), "not for long"), 416)
 	v, u := line("v"), line("u")
 	join(queue.Terms{}, 0, 417, u, v)
-	for _, l := range []*queue.Queue{u, v} {
-		for c := range l.Holders() {
+	for _, q := range []*queue.Queue{u, v} {
+		for c := range q.Holders() {
 			valued(c, "of both")
 		}
 	}
@@ -173,8 +173,8 @@ func written(t testing.TB, h Head, lines []*queue.Queue) []byte {
 	w := NewSnapshotWriter(&b, max(h.Level, BaseVersion))
 	_, err := w.Write(AppendHead(nil, h))
 	require.NoError(t, err)
-	for _, l := range lines {
-		_, err = w.Write(AppendQueue(nil, l))
+	for _, q := range lines {
+		_, err = w.Write(AppendQueue(nil, q))
 		require.NoError(t, err)
 	}
 	require.NoError(t, w.Close())
@@ -189,13 +189,13 @@ func readAll(src io.Reader) (Head, []*queue.Queue, error) {
 	}
 	var lines []*queue.Queue
 	for {
-		switch l, err := r.Queue(); {
+		switch q, err := r.Queue(); {
 		case err == io.EOF:
 			return h, lines, nil
 		case err != nil:
 			return h, lines, err
 		default:
-			lines = append(lines, l)
+			lines = append(lines, q)
 		}
 	}
 }
@@ -225,8 +225,8 @@ func tell(h Head, lines []*queue.Queue) string {
 	if h.Identity != (Identity{}) {
 		fmt.Fprintf(&b, "identity %x\n", h.Identity)
 	}
-	for _, x := range h.Hosted {
-		fmt.Fprintf(&b, "hosted %d used %v lost %v lapses %v\n", x.Client, x.Used, x.Lost, x.Lapses)
+	for _, x := range h.ServiceSessions {
+		fmt.Fprintf(&b, "hosted %d used %v lost %v lapses %v\n", x.Client, x.Used, x.Lost, x.Timeouts)
 	}
 	for _, x := range h.Bindings {
 		fmt.Fprintf(&b, "client %d lives in %v\n", x.Client, x.Parent)
@@ -234,28 +234,28 @@ func tell(h Head, lines []*queue.Queue) string {
 	for _, p := range h.Pairs {
 		fmt.Fprintf(&b, "replica %d with storage %x\n", p.Replica, p.Storage)
 	}
-	for _, l := range lines {
-		fmt.Fprintf(&b, "line %q", l.Name)
-		if l.Limit() > 0 {
-			fmt.Fprintf(&b, " %d of %d taken", l.Taken(), l.Limit())
+	for _, q := range lines {
+		fmt.Fprintf(&b, "line %q", q.Name)
+		if q.Limit() > 0 {
+			fmt.Fprintf(&b, " %d of %d taken", q.Taken(), q.Limit())
 		}
-		for _, bar := range l.Delays() {
+		for _, bar := range q.Delays() {
 			fmt.Fprintf(&b, " barred %d for %v", bar.ID, bar.For)
 		}
 		b.WriteByte('\n')
-		for c := range l.Holders() {
-			tellClaim(&b, "holds", l, c)
+		for c := range q.Holders() {
+			tellClaim(&b, "holds", q, c)
 		}
-		for c := range l.Waiters() {
-			tellClaim(&b, "waits", l, c)
+		for c := range q.Waiters() {
+			tellClaim(&b, "waits", q, c)
 		}
 	}
 	return b.String()
 }
 
-func tellClaim(b *strings.Builder, how string, l *queue.Queue, c *queue.Claim) {
+func tellClaim(b *strings.Builder, how string, q *queue.Queue, c *queue.Claim) {
 	fmt.Fprintf(b, "  %s %v/%d %v token %d at %d", how, c.Session, c.Seq, c.Mode, c.Token, c.At)
-	if c.Queue() != l {
+	if c.Queue() != q {
 		b.WriteString(" astray")
 	}
 	if c.Permits > 0 {
@@ -301,20 +301,20 @@ func TestSnapshotGolden(t *testing.T) {
 		if level >= 10 {
 			h.Identity = *anIdentity()
 			h.Bindings = []Binding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
-			h.Hosted = []Hosted{{Client: sessions.FirstClient + 9, Used: &Window{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
+			h.ServiceSessions = []ServiceSession{{Client: sessions.FirstClient + 9, Used: &ReplayWindow{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
 				Lost: []LostHold{{Name: "forced", Hold: 699, Token: 398}},
-				Lapses: []Lapse{{Stamp: 130, For: 14 * time.Second},
-					{Hold: 701, Name: "asked for twice", Stamp: 131, For: time.Second, Replica: 2, Call: 503, Abandoned: true}}},
+				Timeouts: []ClaimTimeout{{Renewal: 130, Duration: 14 * time.Second},
+					{Hold: 701, Name: "asked for twice", Renewal: 131, Duration: time.Second, Replica: 2, Call: 503, Abandoned: true}}},
 				{Client: sessions.FirstClient + 10}}
 		}
 		if level >= 7 {
 			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: HostedEpoch, Seq: 1}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: hosted.Replica, Epoch: hosted.Epoch, Renewal: 131, Claimed: 701, TTL: 12 * time.Second, Key: [16]byte{1}}))
 			h.Registry.Open(sessions.Session{ID: hosted, TTL: 12 * time.Second, Owner: "worker.py", OpenedAt: 1_767_225_600_700})
-			l := &queue.Queue{Name: "asked for twice"}
-			l.Hold(&queue.Claim{Session: hosted, Seq: 700, Mode: queue.Exclusive, At: 1_767_225_800_500, State: queue.Repeated}, 419)
-			l.Wait(&queue.Claim{Session: hosted, Seq: 701, Mode: queue.Exclusive, At: 1_767_225_800_600, State: queue.Repeated})
-			lines = append(lines, l)
+			q := &queue.Queue{Name: "asked for twice"}
+			q.Hold(&queue.Claim{Session: hosted, Seq: 700, Mode: queue.Exclusive, At: 1_767_225_800_500, State: queue.Repeated}, 419)
+			q.Wait(&queue.Claim{Session: hosted, Seq: 701, Mode: queue.Exclusive, At: 1_767_225_800_600, State: queue.Repeated})
+			lines = append(lines, q)
 			h.Queues++
 		}
 		b := golden(t, fmt.Sprintf("snapshot.v%d.hex", level), written(t, h, lines))
@@ -329,23 +329,23 @@ func TestSnapshotGolden(t *testing.T) {
 
 // lingering is a queue as there is none before level 5: what lingers is recalled.
 func lingering() *queue.Queue {
-	l := &queue.Queue{Name: "at home"}
+	q := &queue.Queue{Name: "at home"}
 	claim := func(seq uint64, state queue.State) *queue.Claim {
 		return &queue.Claim{Session: sessions.ID{Replica: 2, Epoch: 70_000, Seq: 1}, Seq: seq, Mode: queue.Exclusive, At: 1_767_225_800_400, State: state}
 	}
-	l.Hold(claim(601, queue.Lingers), 418)
-	l.Wait(claim(602, queue.Tries))
-	l.Wait(claim(603, queue.Lingers))
-	l.Wait(claim(604, queue.Lingers|queue.Tries))
-	return l
+	q.Hold(claim(601, queue.Lingers), 418)
+	q.Wait(claim(602, queue.Tries))
+	q.Wait(claim(603, queue.Lingers))
+	q.Wait(claim(604, queue.Lingers|queue.Tries))
+	return q
 }
 
 // What only level 5 has is malformed in a snapshot of an earlier one, and so is what no lock can be.
 func TestLingeringOfASnapshot(t *testing.T) {
 	h, _ := aState()
 	h.Level, h.Queues = 5, 1
-	read := func(l *queue.Queue) error {
-		_, _, err := readAll(bytes.NewReader(written(t, h, []*queue.Queue{l})))
+	read := func(q *queue.Queue) error {
+		_, _, err := readAll(bytes.NewReader(written(t, h, []*queue.Queue{q})))
 		return err
 	}
 	require.NoError(t, read(lingering()))
@@ -354,11 +354,11 @@ func TestLingeringOfASnapshot(t *testing.T) {
 		func(c *queue.Claim) { c.Mode = queue.Shared },
 		func(c *queue.Claim) { c.Terms = &queue.Terms{MaxHold: time.Second} },
 	} {
-		l := lingering()
-		for c := range l.Holders() {
+		q := lingering()
+		for c := range q.Holders() {
 			spoil(c)
 		}
-		require.ErrorIs(t, read(l), ErrMalformed)
+		require.ErrorIs(t, read(q), ErrMalformed)
 	}
 	h.Level = 4
 	require.ErrorIs(t, read(lingering()), ErrMalformed)
@@ -369,7 +369,7 @@ func somePairs() []Paired {
 }
 
 // A head of level 4 has pairs, in order and once each; one of a lower level has none.
-func TestPairsOfASnapshot(t *testing.T) {
+func TestDiskBindingsOfASnapshot(t *testing.T) {
 	h, lines := aState()
 	h.Level = 4
 	read := func(pairs ...Paired) (Head, error) {
@@ -449,8 +449,8 @@ func TestEverythingIsWellFormed(t *testing.T) {
 			e = entryV2()
 		}
 		wellFormed("head", AppendHead(nil, h))
-		for _, l := range lines {
-			wellFormed(l.Name, AppendQueue(nil, l))
+		for _, q := range lines {
+			wellFormed(q.Name, AppendQueue(nil, q))
 		}
 		wellFormed("entry", AppendEntry(nil, e)[1:])
 	}
@@ -529,10 +529,10 @@ func TestSnapshotOfManyBlocks(t *testing.T) {
 	var lines []*queue.Queue
 	var page []byte
 	for i := range 5_000 {
-		l := &queue.Queue{Name: fmt.Sprintf("%0512d", i)}
-		l.Hold(&queue.Claim{Session: id, Seq: uint64(i), Mode: queue.Exclusive}, 1)
-		lines = append(lines, l)
-		page = AppendQueue(page, l)
+		q := &queue.Queue{Name: fmt.Sprintf("%0512d", i)}
+		q.Hold(&queue.Claim{Session: id, Seq: uint64(i), Mode: queue.Exclusive}, 1)
+		lines = append(lines, q)
+		page = AppendQueue(page, q)
 	}
 	h.Queues = len(lines)
 	require.Greater(t, len(page), 2*maxBlock)
@@ -596,8 +596,8 @@ func TestSnapshotWithAFlippedBitUnderItsChecksum(t *testing.T) {
 
 func snapshotBody(h Head, lines []*queue.Queue) []byte {
 	b := AppendHead(nil, h)
-	for _, l := range lines {
-		b = AppendQueue(b, l)
+	for _, q := range lines {
+		b = AppendQueue(b, q)
 	}
 	return b
 }
@@ -662,9 +662,9 @@ func TestSnapshotThatCannotBeWritten(t *testing.T) {
 	for room := range len(written(t, h, lines)) {
 		w := NewSnapshotWriter(&failWriter{room}, BaseVersion)
 		_, err := w.Write(AppendHead(nil, h))
-		for _, l := range lines {
+		for _, q := range lines {
 			if err == nil {
-				_, err = w.Write(AppendQueue(nil, l))
+				_, err = w.Write(AppendQueue(nil, q))
 			}
 		}
 		if err == nil {
@@ -730,23 +730,23 @@ type rawLine struct {
 	bars             [][2]uint64
 }
 
-func (l rawLine) write(w writer) {
-	if l.long {
+func (q rawLine) write(w writer) {
+	if q.long {
 		w.array(5)
 	} else {
 		w.array(3)
 	}
-	w.string(l.name)
-	for _, side := range [][]rawClaim{l.holders, l.waiters} {
+	w.string(q.name)
+	for _, side := range [][]rawClaim{q.holders, q.waiters} {
 		w.array(len(side))
 		for _, c := range side {
 			c.write(w)
 		}
 	}
-	if l.long {
-		w.uint(l.limit)
-		w.array(len(l.bars))
-		for _, b := range l.bars {
+	if q.long {
+		w.uint(q.limit)
+		w.array(len(q.bars))
+		for _, b := range q.bars {
 			w.array(2)
 			w.uint(b[0])
 			w.uint(b[1])
@@ -762,8 +762,8 @@ func rawLines(lines ...rawLine) []byte {
 // behind appends lines to a head.
 func behind(head []byte, lines ...rawLine) []byte {
 	return encode(head, func(w writer) {
-		for _, l := range lines {
-			l.write(w)
+		for _, q := range lines {
+			q.write(w)
 		}
 	})
 }
@@ -1149,7 +1149,7 @@ func TestMalformedJobs(t *testing.T) {
 
 func TestMalformedSnapshots(t *testing.T) {
 	good := rawLine{name: "n", holders: []rawClaim{holder(1, queue.Exclusive, 0)}}
-	named := func(name string) []byte { l := good; l.name = name; return rawLines(l) }
+	named := func(name string) []byte { q := good; q.name = name; return rawLines(q) }
 	process := func(w writer, replica, epoch uint64) {
 		w.array(6)
 		w.uint(replica)
@@ -1358,15 +1358,15 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 	var single []*queue.Queue // those that are not counted
 	bar := uint64(0)
 	for i := range lines {
-		l := &queue.Queue{Name: fmt.Sprintf("%x/%s", rnd.Uint64(), strings.Repeat("€", rnd.IntN(MaxName/4)))}
-		lines[i] = l
+		q := &queue.Queue{Name: fmt.Sprintf("%x/%s", rnd.Uint64(), strings.Repeat("€", rnd.IntN(MaxName/4)))}
+		lines[i] = q
 		var held []*queue.Claim
 		hold := func(c *queue.Claim) {
-			t := l.Generation(c.Mode)
+			t := q.Generation(c.Mode)
 			if t.IsZero() {
 				t = token()
 			}
-			l.Hold(c, t)
+			q.Hold(c, t)
 			settle(c)
 			held = append(held, c)
 		}
@@ -1382,10 +1382,10 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 			}
 		case queue.Counted:
 			limit := 1 + rnd.Uint32N(1<<rnd.IntN(10))
-			l.SetLimit(limit)
+			q.SetLimit(limit)
 			for range rnd.IntN(20) {
 				c := claim(mode)
-				if c.Permits = 1 + rnd.Uint32N(limit); l.Taken()+c.Permits <= limit {
+				if c.Permits = 1 + rnd.Uint32N(limit); q.Taken()+c.Permits <= limit {
 					hold(c)
 				}
 				if len(held) > 0 && rnd.IntN(3) == 0 {
@@ -1394,21 +1394,21 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 					held = slices.Delete(held, k, k+1)
 				}
 			}
-			l.SetLimit(1 + rnd.Uint32N(limit))
+			q.SetLimit(1 + rnd.Uint32N(limit))
 		}
-		if l.Limit() == 0 {
-			single = append(single, l)
+		if q.Limit() == 0 {
+			single = append(single, q)
 		}
 		for range rnd.IntN(1 + rnd.IntN(5)) {
 			c := claim(queue.Mode(1 + rnd.IntN(2)))
-			if l.Limit() > 0 {
-				c.Mode, c.Permits = queue.Counted, 1+rnd.Uint32N(l.Limit())
+			if q.Limit() > 0 {
+				c.Mode, c.Permits = queue.Counted, 1+rnd.Uint32N(q.Limit())
 			}
-			l.Wait(c)
+			q.Wait(c)
 		}
 		for range max(0, rnd.IntN(6)-3) {
 			bar += 1 + rnd.Uint64N(1_000)
-			l.AddDelay(queue.Delay{ID: bar, For: term()})
+			q.AddDelay(queue.Delay{ID: bar, For: term()})
 		}
 	}
 	for i := range rnd.IntN(10) {
@@ -1419,18 +1419,18 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 		rnd.Shuffle(len(single), func(i, j int) { single[i], single[j] = single[j], single[i] })
 		where := slices.SortedFunc(slices.Values(single[:2+rnd.IntN(1+rnd.IntN(min(MaxNames, len(single))-1))]),
 			func(a, b *queue.Queue) int { return strings.Compare(a.Name, b.Name) })
-		holds := !slices.ContainsFunc(where, func(l *queue.Queue) bool { return l.Holding() > 0 })
+		holds := !slices.ContainsFunc(where, func(q *queue.Queue) bool { return q.Holding() > 0 })
 		first := claim(queue.Exclusive)
 		if holds {
 			settle(first)
 		}
 		parts := make([]*queue.Claim, len(where))
-		for i, l := range where {
+		for i, q := range where {
 			c := *first
 			if parts[i] = &c; holds {
-				l.Hold(&c, token())
+				q.Hold(&c, token())
 			} else {
-				l.Wait(&c)
+				q.Wait(&c)
 			}
 		}
 		queue.Join(parts)
@@ -1458,8 +1458,8 @@ func TestRandomSnapshotsComeBack(t *testing.T) {
 	for range 200 {
 		h, lines := randomState(rnd)
 		jobs += len(h.Jobs)
-		for _, l := range lines {
-			for c := range l.Holders() {
+		for _, q := range lines {
+			for c := range q.Holders() {
 				held++
 				joint += len(c.Parts()) - 1
 				leaving += int(c.State & queue.Leaving)
@@ -1469,7 +1469,7 @@ func TestRandomSnapshotsComeBack(t *testing.T) {
 					}
 				}
 			}
-			if l.Taken() > l.Limit() {
+			if q.Taken() > q.Limit() {
 				shrunk++
 			}
 		}

@@ -1,14 +1,12 @@
-// Package wire is the durable format: what stands in the log and in snapshots.
+// Package wire defines the stored format of Raft log entries, snapshots and backups.
 //
-// Log entries and snapshots live as long as the cluster, and five replicas of
-// two versions may read them during an upgrade. So each begins with a version
-// byte; within a version every array has exactly the length that is written here,
-// and of two lengths the short one if that can say it; a new field or operation
-// raises the version, is appended, and takes no old number. There are no maps,
-// whose order would differ between replicas.
+// Entries and snapshots live as long as the cluster, and replicas of two releases may read them during an upgrade. Each
+// therefore starts with a version byte. Within a version, every array has a fixed length; where a short and a long form
+// exist, the short form must be used if it can represent the value. A new field or operation raises the version, is
+// appended, and never reuses a number. The format has no maps, because their order would differ between replicas.
 //
-// The encoding is msgpack, written and read field by field: no reflection, and
-// every length is checked before anything is allocated for it.
+// The encoding is msgpack, written and read field by field without reflection. Every length is checked before memory is
+// allocated for it.
 package wire
 
 import (
@@ -17,46 +15,44 @@ import (
 	"time"
 )
 
-// Limits that decide an outcome. They are constants of the format and not options,
-// since two replicas with different ones would diverge.
+// Limits that affect the outcome of commands. They are format constants rather than options, because replicas with
+// different limits would diverge.
 const (
-	// MaxName is the longest lock name, in bytes.
+	// MaxName is the maximum length of a lock name, in bytes.
 	MaxName = 512
-	// MaxOwner is the longest owner name, in bytes.
+	// MaxOwner is the maximum length of an owner name, in bytes.
 	MaxOwner = 256
-	// MaxCommands is how many commands one entry may carry.
+	// MaxCommands is the maximum number of commands in one entry.
 	MaxCommands = 1 << 14
-	// MaxWaiters is how many claims may stand in one queue.
+	// MaxWaiters is the maximum number of waiters in one queue.
 	MaxWaiters = 1 << 20
-	// MaxTTL is the longest TTL of a session; a longer one counts as this.
+	// MaxTTL is the maximum TTL of a session. Longer TTLs are clamped to it.
 	MaxTTL = 24 * time.Hour
 )
 
-// A version of the format is a feature level of the cluster: nobody writes anything of
-// a version above the level that the log has reached.
+// Format versions correspond to the cluster's feature levels. No process writes a version above the level that the log
+// has reached.
 const (
-	// Version is the newest version that this package knows.
+	// Version is the newest version that this package supports.
 	Version = 10
-	// BaseVersion is the level of a log in which nothing says more.
+	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
 )
 
-// A VersionError says which version something has that this package does not know. It
-// matches ErrVersion.
+// A VersionError reports data in a version that this package does not support. It matches ErrVersion.
 type VersionError struct{ Version byte }
 
 func (e *VersionError) Error() string {
 	return fmt.Sprintf("wire: version %d, and no more than %d is known", e.Version, Version)
 }
 
-// Is makes errors.Is find ErrVersion.
+// Is reports whether err is ErrVersion.
 func (e *VersionError) Is(err error) bool { return err == ErrVersion }
 
 var (
 	// ErrVersion is matched by a VersionError.
 	ErrVersion = errors.New("wire: written by a newer version")
-	// ErrMalformed is returned for what no version has written: it was damaged or
-	// cut short.
+	// ErrMalformed is returned for corrupt or truncated data.
 	ErrMalformed = errors.New("wire: malformed")
 )
 

@@ -7,11 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// SomeState has queues, waiters, and processes with and without sessions.
-func SomeState() *lockfsm.FSM {
+// SampleState returns a state machine with holders, waiters, a job, and processes with and without sessions.
+func SampleState() *lockfsm.FSM {
 	f := lockfsm.New(wire.Version)
-	say(f, wire.Entry{}, wire.Command{Op: wire.Boot})
-	say(f, wire.Entry{Replica: 2, Epoch: 1}, wire.Command{Op: wire.Boot})
+	apply(f, wire.Entry{}, wire.Command{Op: wire.Boot})
+	apply(f, wire.Entry{Replica: 2, Epoch: 1}, wire.Command{Op: wire.Boot})
 	commands := []wire.Command{{Op: wire.Open, Session: 1, TTL: 10_000, Owner: "me"}}
 	for i := range uint64(40) {
 		commands = append(commands, wire.Command{Op: wire.Acquire, Session: 1, Hold: i + 1,
@@ -19,11 +19,11 @@ func SomeState() *lockfsm.FSM {
 	}
 	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, Hold: 1, Lock: lockfsm.Hash("lock/0"), More: &wire.More{Value: "v"}},
 		wire.Command{Op: wire.Claim, Name: "job", More: &wire.More{Tick: 7, Call: 2}})
-	say(f, wire.Entry{Batch: 1, At: 1_700_000_000_000}, commands...)
+	apply(f, wire.Entry{Batch: 1, At: 1_700_000_000_000}, commands...)
 	return f
 }
 
-func say(f *lockfsm.FSM, e wire.Entry, commands ...wire.Command) {
+func apply(f *lockfsm.FSM, e wire.Entry, commands ...wire.Command) {
 	e.Commands = commands
 	if e.Replica == 0 {
 		e.Replica, e.Epoch = 1, 1

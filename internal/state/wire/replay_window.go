@@ -1,17 +1,17 @@
 package wire
 
-// WindowSize is how many of the latest numbers a Window tells apart.
+// WindowSize is the number of recent sequence numbers that a ReplayWindow tracks individually.
 const WindowSize = 1024
 
-// A Window records in constant space which numbers a caller has used, as the anti-replay window of IPsec
-// does. Whatever has dropped out of it counts as used.
-type Window struct {
+// A ReplayWindow records in constant space which sequence numbers a caller has used, like the anti-replay window of
+// IPsec. Numbers older than the window count as used.
+type ReplayWindow struct {
 	Highest uint64
 	Bits    [WindowSize / 64]uint64 // number n is bit n % WindowSize
 }
 
-// Use marks n as used, and reports whether it was unused. 0 is never unused.
-func (w *Window) Use(n uint64) bool {
+// Use marks n as used and reports whether it was unused. Zero always counts as used.
+func (w *ReplayWindow) Use(n uint64) bool {
 	if n == 0 || n <= w.Highest && w.Highest-n >= WindowSize {
 		return false
 	}
@@ -28,11 +28,11 @@ func (w *Window) Use(n uint64) bool {
 	return unused
 }
 
-func (w *Window) bit(n uint64) (word *uint64, mask uint64) {
+func (w *ReplayWindow) bit(n uint64) (word *uint64, mask uint64) {
 	return &w.Bits[n%WindowSize/64], 1 << (n % 64)
 }
 
-func (w writer) window(x *Window) {
+func (w writer) window(x *ReplayWindow) {
 	if x == nil {
 		w.array(0)
 		return
@@ -44,8 +44,8 @@ func (w writer) window(x *Window) {
 	}
 }
 
-func (r *reader) window() *Window {
-	x := new(Window)
+func (r *reader) window() *ReplayWindow {
+	x := new(ReplayWindow)
 	switch n := r.arrayLen(1+len(x.Bits), "window"); n {
 	case 0:
 		return nil

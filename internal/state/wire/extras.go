@@ -7,38 +7,38 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Limits of what version 2 brought; see those of version 1.
+// Format limits added since version 2. The limits of version 1 are in wire.go.
 const (
-	// MaxNames is how many names one acquisition may have.
+	// MaxNames is the maximum number of names in one lock request.
 	MaxNames = 64
-	// MaxPermits is how many permits a counted lock may have.
+	// MaxPermits is the maximum number of permits of a counted lock.
 	MaxPermits = 1 << 16
-	// MaxReason is the longest reason, in bytes.
+	// MaxReason is the maximum length of an operator's reason, in bytes.
 	MaxReason = 256
-	// MaxValue is the longest value that a hold publishes, in bytes.
+	// MaxValue is the maximum length of the value that a hold publishes, in bytes.
 	MaxValue = 1 << 10
-	// MaxJobs is how many jobs' ticks are remembered.
+	// MaxJobs is the maximum number of jobs whose last tick is recorded.
 	MaxJobs = 1 << 16
-	// MaxTerm is the longest time that may run for a hold or a lock; a longer one
-	// counts as this.
+	// MaxDuration is the maximum duration of a timer of a hold or a lock. Longer durations are clamped to it.
 	MaxTerm = 366 * 24 * time.Hour
 
-	// Block is how many tokens the process of a lingering hold may use, with the granted one.
+	// LingerBlock is the number of fencing tokens that the process of a lingering (cached) hold may use, including the
+	// granted token.
 	Block = 4096
-	// MaxReserve is how many tokens can be reserved at once.
+	// MaxReserve is the maximum number of tokens that one Reserve command takes.
 	MaxReserve = 1 << 20
 )
 
-// more writes the fields of the operations since version 2.
-func (w writer) more(c *Command) {
+// extras writes the fields of the operations added since version 2.
+func (w writer) extras(c *Command) {
 	m := c.More
 	switch c.Op {
 	case Take, Linger:
 		w.take(c, m)
 	case Start:
-		w.hold(c)
+		w.holdID(c)
 	case Downgrade:
-		w.hold(c)
+		w.holdID(c)
 		w.uint(m.Call)
 	case Resize:
 		w.string(c.Name)
@@ -47,23 +47,23 @@ func (w writer) more(c *Command) {
 	case Revoke:
 		w.string(c.Name)
 		w.uint(uint64(m.Token))
-		w.because(m)
+		w.audit(m)
 	case Evict:
 		w.session(m.Who)
-		w.because(m)
+		w.audit(m)
 	case Ask:
 		w.string(c.Name)
-		w.because(m)
+		w.audit(m)
 	case Due:
 		w.session(m.Who)
 		w.uint(c.Hold)
 		w.uint(uint64(m.What))
 	case Publish:
-		w.hold(c)
+		w.holdID(c)
 		w.uint(m.Call)
 		w.string(m.Value)
 	case HandOver:
-		w.hold(c)
+		w.holdID(c)
 		w.uint(m.Call)
 		w.session(m.Who)
 	case Claim:
@@ -74,12 +74,12 @@ func (w writer) more(c *Command) {
 		w.string(c.Name)
 		w.uint(m.Call)
 	case Restore:
-		w.part(m.Part)
+		w.restorePart(m.Part)
 	case Pair:
 		w.uint(c.Replica)
-		w.storage(m.Storage)
+		w.key(m.Storage)
 	case Settle:
-		w.hold(c)
+		w.holdID(c)
 		w.uint(uint64(m.Token))
 		w.bool(m.Idle)
 	case Advance:
@@ -114,8 +114,8 @@ func (w writer) take(c *Command, m *More) {
 	w.string(m.Value)
 }
 
-// hold writes which hold of its process a command is about.
-func (w writer) hold(c *Command) {
+// holdID writes the fields that identify a hold within its process.
+func (w writer) holdID(c *Command) {
 	w.uint(c.Session)
 	w.uint(c.Hold)
 	w.uint(uint64(c.Lock))
@@ -127,23 +127,24 @@ func (w writer) session(id sessions.ID) {
 	w.uint(id.Seq)
 }
 
-func (w writer) because(m *More) {
+// audit writes the call number, the operator and the reason of an administrative command.
+func (w writer) audit(m *More) {
 	w.uint(m.Call)
 	w.string(m.By)
 	w.string(m.Reason)
 }
 
-// more reads what writer.more wrote.
-func (r *reader) more(c *Command) {
+// extras reads the fields that writer.extras wrote.
+func (r *reader) extras(c *Command) {
 	m := new(More)
 	c.More = m
 	switch c.Op {
 	case Take, Linger:
 		r.take(c, m)
 	case Start:
-		r.hold(c)
+		r.holdID(c)
 	case Downgrade:
-		r.hold(c)
+		r.holdID(c)
 		m.Call = r.uint()
 	case Resize:
 		c.Name = r.name()
@@ -151,22 +152,22 @@ func (r *reader) more(c *Command) {
 	case Revoke:
 		c.Name = r.name()
 		m.Token = fencing.Token(r.uint())
-		r.because(m)
+		r.audit(m)
 	case Evict:
 		m.Who = r.session()
-		r.because(m)
+		r.audit(m)
 	case Ask:
 		c.Name = r.name()
-		r.because(m)
+		r.audit(m)
 	case Due:
 		m.Who = r.session()
 		c.Hold = r.uint()
 		m.What = r.uint8()
 	case Publish:
-		r.hold(c)
+		r.holdID(c)
 		m.Call, m.Value = r.uint(), r.text(MaxValue, "value")
 	case HandOver:
-		r.hold(c)
+		r.holdID(c)
 		m.Call, m.Who = r.uint(), r.session()
 	case Claim:
 		c.Name = r.name()
@@ -175,14 +176,14 @@ func (r *reader) more(c *Command) {
 		c.Name = r.name()
 		m.Call = r.uint()
 	case Restore:
-		m.Part = r.part()
+		m.Part = r.restorePart()
 	case Pair:
-		c.Replica, m.Storage = r.uint(), r.storage()
+		c.Replica, m.Storage = r.uint(), r.key()
 		if r.err == nil && c.Replica == 0 {
 			r.fail("pair of replica 0")
 		}
 	case Settle:
-		r.hold(c)
+		r.holdID(c)
 		m.Token, m.Idle = fencing.Token(r.uint()), r.bool()
 	case Advance:
 		m.Token, m.Call = fencing.Token(r.uint()), r.uint()
@@ -223,7 +224,7 @@ func (r *reader) name() string {
 	return name
 }
 
-func (r *reader) hold(c *Command) {
+func (r *reader) holdID(c *Command) {
 	c.Session, c.Hold, c.Lock = r.uint(), r.uint(), r.uint32()
 }
 
@@ -231,7 +232,7 @@ func (r *reader) session() sessions.ID {
 	return sessions.ID{Replica: r.uint(), Epoch: r.uint(), Seq: r.uint()}
 }
 
-func (r *reader) because(m *More) {
+func (r *reader) audit(m *More) {
 	m.Call = r.uint()
 	m.By = r.text(MaxOwner, "by")
 	m.Reason = r.text(MaxReason, "reason")

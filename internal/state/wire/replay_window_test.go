@@ -13,7 +13,7 @@ import (
 func TestWindowAgainstASet(t *testing.T) {
 	rnd := testenv.Rand(t, 0)
 	for _, highest := range []uint64{0, 1 << 40, math.MaxUint64 - 1<<24} {
-		var w Window
+		var w ReplayWindow
 		used := map[uint64]bool{0: true, highest: true}
 		w.Use(highest)
 		for range 20_000 {

@@ -2,10 +2,11 @@ package wire
 
 import "github.com/quorumlock/quorumlock/sessions"
 
-// A Binding says in which incarnation of a replica a client of a slot lives.
+// A ClientBinding ties a client of a fast-tier slot to the replica incarnation (one run of a replica's process) in
+// which the client runs.
 type Binding struct {
-	Client uint64
-	Parent sessions.ID
+	Client uint64      // client number
+	Parent sessions.ID // replica ID and epoch of the incarnation
 }
 
 func (w writer) bindings(all []Binding) {

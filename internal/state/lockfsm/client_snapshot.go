@@ -12,37 +12,38 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Excerpt returns what the state has of one client, as a snapshot of at most a version: its process,
-// sessions, claims and jobs. What others hold or wait for is not in it, so of a lingering hold that
-// others wait for, it returns the recall beside it. Its caller holds the lock as for a change.
+// ClientSnapshot encodes the part of the state that concerns one client: its process, sessions, claims (lock requests)
+// and jobs. The format is that of a snapshot of at most the given version. The snapshot omits other processes' claims,
+// so recalls lists the client's lingering (cached) holds that have waiters. The caller must hold the state machine's
+// write lock.
 func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
 	head := wire.Head{Level: min(f.level, version), Token: f.token, Registry: new(sessions.Registry)}
 	queues := make(map[string]*queue.Queue)
-	var alone []byte // a client may have thousands of locks for which nobody waits, and they are not to cost much
+	var records []byte // encoded directly, because a client may hold thousands of uncontended locks
 	held := 0
 	if p := f.registry.Process(client.Replica, client.Epoch); p != nil {
 		head.Registry.Restore(*p)
 		for s := range p.Sessions() {
 			head.Registry.Open(*s)
-			alone, held = f.table.encodeAlone(alone, s.ID, held)
+			records, held = f.table.encodeRecords(records, s.ID, held)
 			joint := make(map[uint64][]*queue.Claim)
 			f.table.eachQueued(s.ID, func(c *queue.Claim) {
-				name, own := c.Queue().Name, alike(c)
+				name, clone := c.Queue().Name, detachedCopy(c)
 				if c.Joint() {
-					joint[c.Seq] = append(joint[c.Seq], own)
+					joint[c.Seq] = append(joint[c.Seq], clone)
 				}
-				l := queues[name]
-				if l == nil {
-					l = &queue.Queue{Name: name}
-					queues[name] = l
+				q := queues[name]
+				if q == nil {
+					q = &queue.Queue{Name: name}
+					queues[name] = q
 				}
-				l.SetLimit(c.Queue().Limit())
+				q.SetLimit(c.Queue().Limit())
 				if !c.Holds() {
-					l.Wait(own)
+					q.Wait(clone)
 					return
 				}
-				l.Restore(own)
+				q.Restore(clone)
 				recalls = appendRecall(recalls, c)
 			})
 			for _, parts := range joint {
@@ -56,9 +57,9 @@ func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recall
 		}
 	}
 	head.Queues = held + len(queues)
-	var b bytes.Buffer // it takes everything
+	var b bytes.Buffer // writes to it cannot fail
 	w := wire.NewSnapshotWriter(&b, head.Level)
-	_, _ = w.Write(append(wire.AppendHead(nil, head), alone...))
+	_, _ = w.Write(append(wire.AppendHead(nil, head), records...))
 	for _, name := range slices.Sorted(maps.Keys(queues)) {
 		_, _ = w.Write(wire.AppendQueue(nil, queues[name]))
 	}
@@ -66,12 +67,12 @@ func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recall
 	return b.Bytes(), recalls
 }
 
-// A Sum says what a client has in a state: its process, sessions and claims, in any order. Both ends of a link make one, the
-// client of what it knows, and two are equal if an excerpt would tell the client nothing new. It is part of what they say to
-// each other: a version that sums up anything else is sent excerpts by the others, and sends them.
+// A Digest is an order-independent hash of a client's process, sessions and claims. The client and its replica each
+// compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
+// protocol: a release that computes it differently exchanges a full client snapshot with other releases every time.
 type Sum struct{ Things, Hash uint64 }
 
-// SumOf begins the sum of a client whose last batch this is.
+// NewDigest starts the digest of a client whose last applied batch is batch.
 func SumOf(level byte, client sessions.ID, batch uint64) (s Sum) {
 	s.add(uint64(level), client.Replica, client.Epoch, batch)
 	return s
@@ -80,7 +81,7 @@ func SumOf(level byte, client sessions.ID, batch uint64) (s Sum) {
 // Session adds an open session.
 func (s *Sum) Session(seq uint64) { s.add(seq) }
 
-// Claim adds a claim on one name. Its token is zero while it waits.
+// Claim adds a claim on one name. token is zero for a waiter.
 func (s *Sum) Claim(session, seq uint64, mode queue.Mode, token fencing.Token) {
 	s.add(session, seq, uint64(mode), uint64(token))
 }
@@ -97,13 +98,14 @@ func (s *Sum) add(words ...uint64) {
 	s.Hash += h
 }
 
-// Sum sums up what Excerpt returns, and returns the same recalls. It costs a hundredth of that.
+// Digest returns the digest of the state that ClientSnapshot would encode, and the same recalls, at about 1% of the
+// cost.
 func (v View) Sum(p *sessions.Process, version byte) (sum Sum, recalls []Effect) {
 	t := &v.f.table
 	sum = SumOf(min(v.f.level, version), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)
 	for s := range p.Sessions() {
 		sum.Session(s.ID.Seq)
-		for r := t.members[t.member(s.ID)].first; r != 0; r = t.at(r).next {
+		for r := t.sessions[t.sessionIndex(s.ID)].first; r != 0; r = t.at(r).next {
 			sum.Claim(s.ID.Seq, t.at(r).seq, queue.Exclusive, t.at(r).token)
 		}
 		t.eachQueued(s.ID, func(c *queue.Claim) {
@@ -114,7 +116,7 @@ func (v View) Sum(p *sessions.Process, version byte) (sum Sum, recalls []Effect)
 	return sum, recalls
 }
 
-// appendRecall appends the recall of a lingering hold for which others wait.
+// appendRecall appends a Recalled effect if c is a lingering hold with waiters behind it.
 func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 	if c.Holds() && c.Is(queue.Lingers) && c.Queue().Waiting() > 0 {
 		recalls = append(recalls, Effect{Kind: Recalled, Session: c.Session, Hold: c.Seq, Name: c.Queue().Name})
@@ -122,37 +124,37 @@ func appendRecall(recalls []Effect, c *queue.Claim) []Effect {
 	return recalls
 }
 
-// encodeAlone appends to b the locks that a session holds and that are no queues, and adds their number to n.
-func (t *table) encodeAlone(b []byte, id sessions.ID, n int) ([]byte, int) {
+// encodeRecords appends a session's records (uncontended locks) to b, and adds their count to n.
+func (t *table) encodeRecords(b []byte, id sessions.ID, n int) ([]byte, int) {
 	var view recordView
-	for r := t.members[t.member(id)].first; r != 0; r = t.at(r).next {
-		b, n = wire.AppendQueue(b, view.of(t, t.page[r.page()], r.slot())), n+1
+	for r := t.sessions[t.sessionIndex(id)].first; r != 0; r = t.at(r).next {
+		b, n = wire.AppendQueue(b, view.load(t, t.page[r.page()], r.slot())), n+1
 	}
 	return b, n
 }
 
-// eachQueued shows every claim of a session that is in a queue, each of several names by itself.
+// eachQueued calls f for each claim that a session has in a queue, once per name of a multi-name request.
 func (t *table) eachQueued(id sessions.ID, f func(c *queue.Claim)) {
-	own := t.members[t.member(id)].claims
-	for _, seq := range slices.Sorted(maps.Keys(own)) {
-		for _, c := range own[seq].Parts() {
+	claims := t.sessions[t.sessionIndex(id)].claims
+	for _, seq := range slices.Sorted(maps.Keys(claims)) {
+		for _, c := range claims[seq].Parts() {
 			f(c)
 		}
 	}
 }
 
-// alike returns a claim that says the same as c and stands in no queue.
-func alike(c *queue.Claim) *queue.Claim {
+// detachedCopy returns a copy of c that belongs to no queue.
+func detachedCopy(c *queue.Claim) *queue.Claim {
 	return &queue.Claim{Session: c.Session, Seq: c.Seq, Mode: c.Mode, Token: c.Token, At: c.At,
 		Permits: c.Permits, Slots: c.Slots, Terms: c.Terms, Value: c.Value, State: c.State}
 }
 
-// RestoreExcerpt reads an excerpt. No entry is to be applied to it.
-func RestoreExcerpt(r io.Reader, speaks byte) (*FSM, error) { return restore(r, speaks, true) }
+// RestoreClientSnapshot decodes a client snapshot. The caller must not apply entries to the result.
+func RestoreExcerpt(r io.Reader, maxLevel byte) (*FSM, error) { return restore(r, maxLevel, true) }
 
-// NewOfLevel returns an empty state of which only the feature level is known.
-func NewOfLevel(speaks, level byte) *FSM {
-	f := New(speaks)
+// NewAtLevel returns an empty state machine at the given feature level.
+func NewOfLevel(maxLevel, level byte) *FSM {
+	f := New(maxLevel)
 	f.level = level
 	return f
 }

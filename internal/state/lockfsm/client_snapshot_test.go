@@ -17,7 +17,7 @@ import (
 // Whatever happens, a process has the same Sum as before only if an excerpt would show it the same sessions and claims, and the
 // other way round. What is not compared is nothing that a client settles by: who else waits, terms, values, and how far a hold
 // with terms is.
-func TestSumSaysWhatAnExcerptSays(t *testing.T) {
+func TestDigestMatchesClientSnapshot(t *testing.T) {
 	c, f := newCrowd(testenv.Rand(t, 5)), New(wire.Version)
 	bySum, byText := make(map[Sum]string), make(map[string]Sum)
 	recalled := 0
@@ -36,7 +36,7 @@ func TestSumSaysWhatAnExcerptSays(t *testing.T) {
 			var has []string
 			for s := range own.Sessions() {
 				has = append(has, fmt.Sprint(s.ID))
-				shown.table.each(s.ID, func(c *queue.Claim, name string) {
+				shown.table.eachClaim(s.ID, func(c *queue.Claim, name string) {
 					has = append(has, fmt.Sprint(s.ID, c.Seq, name, c.Mode, c.Token, c.Is(queue.Lingers)))
 				})
 			}

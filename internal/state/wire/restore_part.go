@@ -6,34 +6,33 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// sumLen is how long the name of a backup is: its SHA-256, in hex.
+// sumLen is the length of a backup's identifier, which is its SHA-256 in hex.
 const sumLen = 64
 
-// An Origin says which backup a cluster was bootstrapped from, and how much of it is there.
-// It is zero for a cluster that was bootstrapped empty.
+// An Origin identifies the backup that a cluster was bootstrapped from, and tracks the progress of the restore. It is
+// zero for a cluster that was bootstrapped empty.
 type Origin struct {
-	Sum  string
-	Done uint64 // parts that were restored
-	Of   uint64 // parts that there are
+	Sum  string // checksum of the backup
+	Done uint64 // number of parts restored
+	Of   uint64 // total number of parts
 }
 
-// A Part is a piece of what is restored from a backup. The parts are applied in their
-// order, each once.
+// A RestorePart is the piece of a backup that one Restore command carries. Parts are applied in order, each once.
 type Part struct {
-	Origin               // Done says how many parts come before this one
-	Token  fencing.Token // what no token is to be below
+	Origin               // Done is the number of parts before this one
+	Token  fencing.Token // lower bound of the fencing token counter
 	Ticks  []Tick
 	Delays []NamedDelay
 }
 
-// A Tick is the last tick of a job that was claimed.
+// A Tick is the last claimed tick (scheduled run) of a job.
 type Tick struct {
 	Job  string
 	Tick int64
 	At   int64 // Unix milliseconds, for display
 }
 
-// A NamedDelay keeps a name from being granted for a time.
+// A NamedDelay is a lock delay: it blocks grants of a name for a duration.
 type NamedDelay struct {
 	Name string
 	For  time.Duration
@@ -53,7 +52,7 @@ func (r *reader) origin() Origin {
 	return o
 }
 
-func (w writer) part(p *Part) {
+func (w writer) restorePart(p *Part) {
 	w.origin(p.Origin)
 	w.uint(uint64(p.Token))
 	w.array(len(p.Ticks))
@@ -71,7 +70,7 @@ func (w writer) part(p *Part) {
 	}
 }
 
-func (r *reader) part() *Part {
+func (r *reader) restorePart() *Part {
 	p := &Part{Origin: r.origin(), Token: fencing.Token(r.uint())}
 	n := r.arrayLen(MaxJobs, "ticks")
 	for i := 0; i < n && r.err == nil; i++ {
@@ -81,7 +80,7 @@ func (r *reader) part() *Part {
 	n = r.arrayLen(MaxCommands, "delays")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(2, "delay")
-		p.Delays = append(p.Delays, NamedDelay{r.name(), r.term()})
+		p.Delays = append(p.Delays, NamedDelay{r.name(), r.duration()})
 	}
 	return p
 }

@@ -37,7 +37,7 @@ func (l *naiveLapse) String() string {
 	return fmt.Sprintf("%s of %d.2.%d/%d", kind, l.session.Replica, l.stamp, l.hold)
 }
 
-func (n *naiveFSM) serveHosted(speaker uint64, c wire.Command) string {
+func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 	id, op := c.More.Who, wire.Op(c.More.What)
 	if id.Epoch != 2 || id.Replica < 1<<32 || !n.alive(id) {
 		return ": no session"
@@ -51,7 +51,7 @@ func (n *naiveFSM) serveHosted(speaker uint64, c wire.Command) string {
 		}
 	}
 	if op == wire.Cancel {
-		n.cancelHosted(own, speaker, c, numbered)
+		n.cancelHosted(own, proposer, c, numbered)
 		return ""
 	}
 	if !numbered && op != wire.Release && op != wire.Close && slices.ContainsFunc(n.hosted.lost, func(l naiveLoss) bool { return l.session == id }) {
@@ -73,7 +73,7 @@ func (n *naiveFSM) serveHosted(speaker uint64, c wire.Command) string {
 			n.lapse(naiveLapse{claimKey: claimKey{id, 0}, ms: ms})
 		}
 	case wire.Take, wire.Rejoin:
-		return n.takeHosted(own, speaker, c, numbered)
+		return n.takeHosted(own, proposer, c, numbered)
 	case wire.Release:
 		if numbered {
 			n.hosted.used = append(n.hosted.used, claimKey{id, c.Hold})
@@ -87,7 +87,7 @@ func (n *naiveFSM) serveHosted(speaker uint64, c wire.Command) string {
 	return ""
 }
 
-func (n *naiveFSM) takeHosted(own *naiveClaim, speaker uint64, c wire.Command, numbered bool) string {
+func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, numbered bool) string {
 	id, m, l := c.More.Who, c.More, n.life(c.More.Who.Replica)
 	if own != nil && wire.Op(m.What) == wire.Take && n.abandoned(own) &&
 		(own.mode != c.Mode || own.permits != m.Permits || own.delay != m.Delay || own.value != m.Value) {
@@ -119,12 +119,12 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, speaker uint64, c wire.Command, n
 		own = n.claims[before]
 	}
 	if n.unlapse(id, own.hold); !own.holds() {
-		n.lapse(naiveLapse{claimKey: claimKey{id, own.hold}, ms: n.ttl(id), replica: speaker, call: m.Call})
+		n.lapse(naiveLapse{claimKey: claimKey{id, own.hold}, ms: n.ttl(id), replica: proposer, call: m.Call})
 	}
 	return ""
 }
 
-func (n *naiveFSM) cancelHosted(own *naiveClaim, speaker uint64, c wire.Command, numbered bool) {
+func (n *naiveFSM) cancelHosted(own *naiveClaim, proposer uint64, c wire.Command, numbered bool) {
 	if own == nil || numbered && !c.Wait {
 		return
 	}
@@ -133,8 +133,8 @@ func (n *naiveFSM) cancelHosted(own *naiveClaim, speaker uint64, c wire.Command,
 		if !c.Wait && !own.repeated {
 			n.part(own, "released", "left", "")
 		}
-	case l.call != 0 && (l.replica != speaker || l.call != c.Limit) && (numbered || !c.Wait):
-	case c.Wait && (l.call == 0 || l.replica == speaker && l.call == c.Limit):
+	case l.call != 0 && (l.replica != proposer || l.call != c.Limit) && (numbered || !c.Wait):
+	case c.Wait && (l.call == 0 || l.replica == proposer && l.call == c.Limit):
 		n.part(own, "released", "left", "")
 	case !l.abandoned:
 		next := *l
@@ -172,9 +172,9 @@ func (n *naiveFSM) unlapse(id sessions.ID, hold uint64) {
 }
 
 func (n *naiveFSM) lapsed(who sessions.ID, hold uint64, what uint8) {
-	id := hostedID(who.Replica)
+	id := serviceSessionID(who.Replica)
 	l := n.lapseOf(id, hold)
-	if l == nil || l.String() != fmt.Sprintf("%v of %v/%d", timeKind(what), who, hold) {
+	if l == nil || l.String() != fmt.Sprintf("%v of %v/%d", timerKind(what), who, hold) {
 		return
 	}
 	i := slices.IndexFunc(n.claims, func(x *naiveClaim) bool { return x.session == id && x.hold == hold })
@@ -189,7 +189,7 @@ func (n *naiveFSM) lapsed(who sessions.ID, hold uint64, what uint8) {
 }
 
 func (n *naiveFSM) noteLoss(x *naiveClaim) {
-	if wire.IsHosted(x.session) && !n.abandoned(x) {
+	if wire.IsServiceSession(x.session) && !n.abandoned(x) {
 		n.hosted.lost = append(n.hosted.lost, naiveLoss{claimKey{x.session, x.hold}, x.names[0]})
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"unsafe"
 )
 
-// The first bytes of values in msgpack, as far as they are used here. Of each kind, the size of what
-// follows doubles from one to the next: 1, 2, 4 and 8 bytes.
+// The msgpack format codes that this package uses. Within a family, each successive code doubles the size of the number
+// that follows it: 1, 2, 4 and 8 bytes.
 const (
 	codeNil     = 0xc0
 	codeFalse   = 0xc2
@@ -23,23 +23,23 @@ const (
 	codeArray16 = 0xdc
 	codeArray32 = 0xdd
 
-	smallInt    = 0x80 // a smaller code is the number itself
-	negativeInt = 0xe0 // and so is this or a larger one, as an int8
-	smallArray  = 0x90 // with the length in the lower bits
-	smallString = 0xa0
+	fixintLimit   = 0x80 // codes below this are a positive fixint
+	codeNegFixint = 0xe0 // codes from this up are a negative fixint (an int8)
+	codeFixarray  = 0x90 // the low bits hold the length
+	codeFixstr    = 0xa0
 )
 
-// A writer appends msgpack to what it points to, of several lengths the shortest.
+// A writer appends msgpack values to a byte slice. It always uses the shortest encoding.
 type writer struct{ b *[]byte }
 
-// encode appends to b what f writes.
+// encode appends the values that f writes to b.
 func encode(b []byte, f func(writer)) []byte {
 	f(writer{&b})
 	return b
 }
 
 func (w writer) uint(v uint64) {
-	if v < smallInt {
+	if v < fixintLimit {
 		*w.b = append(*w.b, byte(v))
 		return
 	}
@@ -50,7 +50,7 @@ func (w writer) int(v int64) {
 	switch {
 	case v >= 0:
 		w.uint(uint64(v))
-	case v >= negativeInt-0x100:
+	case v >= codeNegFixint-0x100:
 		*w.b = append(*w.b, byte(v))
 	case v >= math.MinInt8:
 		*w.b = append(*w.b, codeInt8, byte(v))
@@ -63,7 +63,7 @@ func (w writer) int(v int64) {
 	}
 }
 
-// sized writes a number behind the code that says how long it is; code is that for one byte.
+// sized writes v in 1, 2, 4 or 8 bytes, preceded by the matching format code. code is the code of the 1-byte form.
 func (w writer) sized(code byte, v uint64) {
 	switch {
 	case v <= math.MaxUint8:
@@ -80,7 +80,7 @@ func (w writer) sized(code byte, v uint64) {
 func (w writer) array(n int) {
 	switch {
 	case n < 16:
-		*w.b = append(*w.b, smallArray|byte(n))
+		*w.b = append(*w.b, codeFixarray|byte(n))
 	case n <= math.MaxUint16:
 		*w.b = binary.BigEndian.AppendUint16(append(*w.b, codeArray16), uint16(n))
 	default:
@@ -90,7 +90,7 @@ func (w writer) array(n int) {
 
 func (w writer) string(s string) {
 	if len(s) < 32 {
-		*w.b = append(*w.b, smallString|byte(len(s)))
+		*w.b = append(*w.b, codeFixstr|byte(len(s)))
 	} else {
 		w.sized(codeStr8, uint64(len(s)))
 	}
@@ -105,82 +105,83 @@ func (w writer) bool(v bool) {
 	*w.b = append(*w.b, code)
 }
 
-// A reader reads msgpack from memory or, piece by piece, from a stream. The first error sticks, and
-// every read after it gives zeroes.
+// A reader decodes msgpack from a byte slice or incrementally from a stream. The first error is sticky, and all later
+// reads return zero values.
 type reader struct {
 	buf []byte    // empty after an error
-	at  int       // what of buf was read
-	src io.Reader // what buf is filled from, of which nobody knows how long it is; nil if buf is all
+	off int       // read offset in buf
+	src io.Reader // stream of unknown length that refills buf; nil if buf is the whole input
 	err error
 }
 
-// streamBuffer is how much is read from a stream at once. No text is longer.
+// streamBuffer is the size of a stream's read buffer. No string in a stream is longer.
 const streamBuffer = 64 << 10
 
-// firstStreamBuffer is the buffer until a stream proves longer. Most excerpts fit, and a client reads one with each link.
-const firstStreamBuffer = 512
+// initialStreamBuffer is the buffer size until a stream turns out to be longer. Most client snapshots fit in it, and a
+// client reads one on every connect.
+const initialStreamBuffer = 512
 
 func newStreamReader(src io.Reader) reader {
-	return reader{src: src, buf: make([]byte, 0, firstStreamBuffer)}
+	return reader{src: src, buf: make([]byte, 0, initialStreamBuffer)}
 }
 
-func (r *reader) left() int {
+// remaining returns the number of unread bytes, or math.MaxInt for a stream.
+func (r *reader) remaining() int {
 	if r.src != nil {
 		return math.MaxInt
 	}
-	return len(r.buf) - r.at
+	return len(r.buf) - r.off
 }
 
 func (r *reader) fail(format string, args ...any) {
 	if r.err == nil {
 		r.err = malformed(format, args...)
-		r.buf, r.at, r.src = nil, 0, nil
+		r.buf, r.off, r.src = nil, 0, nil
 	}
 }
 
-// ready has n bytes ready to be read, or returns false if there are not so many.
-func (r *reader) ready(n int) bool {
-	if left := len(r.buf) - r.at; n <= left || r.src == nil {
+// fill makes at least n unread bytes available in buf. It returns false if the input is too short.
+func (r *reader) fill(n int) bool {
+	if left := len(r.buf) - r.off; n <= left || r.src == nil {
 		return n <= left
 	}
-	rest := r.buf[r.at:]
+	rest := r.buf[r.off:]
 	if cap(r.buf) < streamBuffer && (len(r.buf) == cap(r.buf) || n > cap(r.buf)) {
 		r.buf = make([]byte, 0, streamBuffer)
 	}
-	kept := copy(r.buf[:cap(r.buf)], rest)
-	got, _ := io.ReadAtLeast(r.src, r.buf[kept:cap(r.buf)], n-kept)
-	r.buf, r.at = r.buf[:kept+got], 0
+	buffered := copy(r.buf[:cap(r.buf)], rest)
+	got, _ := io.ReadAtLeast(r.src, r.buf[buffered:cap(r.buf)], n-buffered)
+	r.buf, r.off = r.buf[:buffered+got], 0
 	return n <= len(r.buf)
 }
 
-// next returns the next n bytes, which are good until the next read of a stream, or nil after
-// an error.
+// next returns the next n bytes, or nil after an error. For a stream, they are valid until the next read.
 func (r *reader) next(n int, what string) []byte {
-	if n > len(r.buf)-r.at && !r.ready(n) {
+	if n > len(r.buf)-r.off && !r.fill(n) {
 		r.fail("%s: EOF", what)
 		return nil
 	}
-	r.at += n
-	return r.buf[r.at-n : r.at]
+	r.off += n
+	return r.buf[r.off-n : r.off]
 }
 
-// code reads the first byte of a value. After an error, it is nil's.
+// code reads the format code of a value. After an error it returns codeNil.
 func (r *reader) code(what string) byte {
-	if r.at < len(r.buf) {
-		r.at++
-		return r.buf[r.at-1]
+	if r.off < len(r.buf) {
+		r.off++
+		return r.buf[r.off-1]
 	}
-	return r.codeBehind(what)
+	return r.codeSlow(what)
 }
 
-func (r *reader) codeBehind(what string) byte {
+func (r *reader) codeSlow(what string) byte {
 	if b := r.next(1, what); b != nil {
 		return b[0]
 	}
 	return codeNil
 }
 
-// sized reads the number of 1<<log bytes that stands behind a code.
+// sized reads the big-endian number of 1<<log bytes that follows a format code.
 func (r *reader) sized(log byte) (v uint64) {
 	for _, b := range r.next(1<<log, "length") {
 		v = v<<8 | uint64(b)
@@ -188,12 +189,12 @@ func (r *reader) sized(log byte) (v uint64) {
 	return v
 }
 
-// uint reads a number. One below zero is that much less than 2^64.
+// uint reads an integer. A negative one is returned in two's complement.
 func (r *reader) uint() uint64 {
 	switch c := r.code("number"); {
-	case c < smallInt:
+	case c < fixintLimit:
 		return uint64(c)
-	case c >= negativeInt:
+	case c >= codeNegFixint:
 		return uint64(int8(c))
 	case c >= codeInt8 && c <= codeInt64:
 		unused := 64 - 8<<(c-codeInt8)
@@ -234,17 +235,18 @@ func (r *reader) bool() bool {
 	return c == codeTrue
 }
 
+// array reads an array header and fails unless the length is want.
 func (r *reader) array(want int, what string) {
 	if n := r.arrayLen(want, what); r.err == nil && n != want {
 		r.fail("%s with %d fields", what, n)
 	}
 }
 
-// arrayLen reads an array's length. Each element takes a byte at least, so a length
-// beyond what is left is refused before anything is made for it.
+// arrayLen reads the length of an array. Each element takes at least one byte, so a length beyond the remaining input
+// is rejected before anything is allocated.
 func (r *reader) arrayLen(limit int, what string) int {
 	switch c := r.code(what); {
-	case c&0xf0 == smallArray:
+	case c&0xf0 == codeFixarray:
 		return r.length(uint64(c&0x0f), limit, what)
 	case c == codeArray16 || c == codeArray32:
 		return r.length(r.sized(c-codeArray16+1), limit, what)
@@ -255,18 +257,18 @@ func (r *reader) arrayLen(limit int, what string) int {
 }
 
 func (r *reader) length(n uint64, limit int, what string) int {
-	if n > uint64(min(limit, r.left())) {
+	if n > uint64(min(limit, r.remaining())) {
 		r.fail("%s: length %d", what, n)
 		return 0
 	}
 	return int(n)
 }
 
-// text reads a string: without copying it if it is in memory.
+// text reads a UTF-8 string of at most limit bytes. Unless the input is a stream, the result aliases the input.
 func (r *reader) text(limit int, what string) string {
 	n := 0
 	switch c := r.code(what); {
-	case c&0xe0 == smallString:
+	case c&0xe0 == codeFixstr:
 		n = r.length(uint64(c&0x1f), limit, what)
 	case c >= codeStr8 && c <= codeStr32:
 		n = r.length(r.sized(c-codeStr8), limit, what)

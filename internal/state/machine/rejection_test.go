@@ -99,7 +99,7 @@ func (p *pool) change(rnd *rand.Rand, holders []locktype.Holder) {
 }
 
 // A refusal is completed some entries later, and still shows the holders of its own moment.
-func TestRefusalShowsTheHoldersOfItsEntry(t *testing.T) {
+func TestRejectionShowsTheHoldersOfItsEntry(t *testing.T) {
 	p, rnd := newPool(), testenv.Rand(t, 0)
 	type pending struct {
 		refusal *Refusal
@@ -137,7 +137,7 @@ func fullPool(holders uint64) *pool {
 }
 
 // The holders change with each entry, so no two refusals can share a list.
-func TestRefusalsCostTheSameWithManyHolders(t *testing.T) {
+func TestRejectionsCostTheSameWithManyHolders(t *testing.T) {
 	allocated := func(holders uint64) uint64 {
 		p := fullPool(holders)
 		p.RefusalLocked(nil, "pool")
@@ -153,7 +153,7 @@ func TestRefusalsCostTheSameWithManyHolders(t *testing.T) {
 	require.Less(t, allocated(10_000), 2*allocated(200))
 }
 
-func TestRefusalOmitsTheCallersOwnHold(t *testing.T) {
+func TestRejectionOmitsTheCallersOwnHold(t *testing.T) {
 	for _, holders := range []uint64{2, 2 * fewHolders} {
 		p := fullPool(holders)
 		all := p.RefusalLocked(nil, "pool").HeldError().Holders

@@ -1,0 +1,39 @@
+package lockfsm
+
+import (
+	"encoding/hex"
+	"maps"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+// bindDisk binds a replica ID to a disk ID, the random identifier of a replica's data directory. The first binding is
+// permanent, because replica IDs are never reused.
+func (f *FSM) bindDisk(replica uint64, diskID [16]byte) {
+	e := Effect{Kind: diskBound, N: replica, Name: hex.EncodeToString(diskID[:])}
+	switch known, ok := f.diskIDs[replica]; {
+	case ok && known != diskID:
+		e.Cause = causeOtherDisk
+	case ok || len(f.diskIDs) >= wire.MaxPairs:
+		return
+	default:
+		f.diskIDs[replica] = diskID
+		f.newDiskBindings = append(f.newDiskBindings, wire.Paired{Replica: replica, Storage: diskID})
+	}
+	f.emit(e)
+}
+
+// TakeDiskBindings returns the bindings added since the last call.
+func (f *FSM) TakeDiskBindings() []wire.Paired {
+	added := f.newDiskBindings
+	f.newDiskBindings = nil
+	return added
+}
+
+func (f *FSM) diskBindingList() (list []wire.Paired) {
+	for _, id := range slices.Sorted(maps.Keys(f.diskIDs)) {
+		list = append(list, wire.Paired{Replica: id, Storage: f.diskIDs[id]})
+	}
+	return list
+}

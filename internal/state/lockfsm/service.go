@@ -1,0 +1,154 @@
+package lockfsm
+
+import (
+	"math"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A lock-service session belongs to a remote caller that does not run this library. Any replica may act for it, even
+// several at once, so it has no batches of its own: its commands travel in the replicas' batches. Unless the caller
+// numbers its claims (lock requests), the session has at most one claim per name. A caller that does not know the
+// outcome of a call retries it and finds its existing hold or queue position. See docs/design/clients.md.
+
+// isServiceClient reports whether id belongs to a live lock-service client.
+func (f *FSM) isServiceClient(id sessions.ID) bool {
+	return wire.IsServiceSession(id) && f.isClient(id)
+}
+
+// openServiceSession enrolls a lock-service client and opens its only session. With several Raft groups, the first
+// group assigns the client number.
+func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
+	f.enroll(c, wire.HostedEpoch)
+	id := sessions.ID{Replica: f.clientNumbers[c.More.Storage], Epoch: wire.HostedEpoch, Seq: 1}
+	if f.registry.Process(id.Replica, id.Epoch) == nil {
+		return CauseStranger
+	}
+	if f.registry.Session(id) == nil {
+		f.openSession(id, at, c)
+		if c.Op == wire.OpenNumbered {
+			f.serviceState(id).used = new(wire.ReplayWindow)
+		}
+	}
+	return 0
+}
+
+// onBehalf runs an operation for a lock-service session and renews the session. For a lock request it returns the claim
+// number. The code below the level check replays entries from before NumberedLevel.
+func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64, cause Cause) {
+	if f.level >= NumberedLevel {
+		return f.applyServiceCall(proposer, at, c)
+	}
+	id := c.More.Who
+	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
+		return 0, causeSession
+	}
+	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
+	claim := f.table.claimByName(id, c.Name)
+	end := wire.Command{Op: wire.Op(c.More.What), Lock: Hash(c.Name)}
+	switch end.Op {
+	case wire.Close:
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
+	case wire.Renew:
+		if claim != nil && claim.Seq == c.Hold {
+			f.restartWaitTimeout(claim)
+		}
+	case wire.Take:
+		if claim != nil {
+			return f.retryTake(claim, c)
+		}
+		return f.takeOnBehalf(id, at, c)
+	case wire.Release:
+		if claim == nil || claim.Seq != c.Hold {
+			return 0, CauseGone
+		}
+		end.Hold = claim.Seq
+		f.releaseOrCancel(id, at, &end)
+	case wire.Cancel:
+		if claim == nil || claim.Seq != c.Hold || claim.Holds() && (c.Wait || claim.Is(queue.Repeated)) {
+			break // the claim is gone, or another call may have reported the grant to the caller
+		}
+		end.Hold = claim.Seq
+		f.releaseOrCancel(id, at, &end)
+	}
+	return 0, 0
+}
+
+// takeOnBehalf creates a claim with the session's next number, and starts its wait timeout if it has to wait.
+func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (hold uint64, cause Cause) {
+	take := takeCommand(c, f.registry.Process(id.Replica, id.Epoch).Claimed+1)
+	if cause = f.take(id, at, &take); cause != 0 {
+		return 0, cause
+	}
+	f.restartWaitTimeout(f.table.claimByName(id, c.Name))
+	return take.Hold, 0
+}
+
+// takeCommand converts an OnBehalf command into the equivalent Take command.
+func takeCommand(c *wire.Command, hold uint64) wire.Command {
+	m := c.More
+	return wire.Command{Op: wire.Take, Hold: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
+		More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}
+}
+
+// retryTake attaches a retried call to the claim of an earlier call. From then on, a disconnect of either call does not
+// release the hold.
+func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (hold uint64, cause Cause) {
+	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.More.Permits {
+		return 0, CauseMode
+	}
+	f.markRepeated(claim, c.Name)
+	f.restartWaitTimeout(claim)
+	return claim.Seq, 0
+}
+
+func (f *FSM) markRepeated(claim *queue.Claim, name string) {
+	if !claim.Is(queue.Repeated) {
+		q := f.table.inflate(f.table.seek(Hash(name), name))
+		if claim.Queue() == nil { // the lock was stored as a record
+			claim = q.Alone()
+		}
+		claim.State |= queue.Repeated
+	}
+}
+
+// restartWaitTimeout restarts the timer that cancels a lock-service wait when no replica renews it any longer.
+func (f *FSM) restartWaitTimeout(c *queue.Claim) {
+	if c == nil || c.Holds() {
+		return
+	}
+	id := TimeID{c.Session, c.Seq, WaitTimeout}
+	f.stopTimer(id)
+	f.startTimer(id, timer{claim: c, d: f.registry.Session(c.Session).TTL})
+}
+
+// claimByName returns the claim of a lock-service session on a name, or nil. The result is read-only.
+func (t *table) claimByName(id sessions.ID, name string) *queue.Claim {
+	return t.claimByNameUsing(id, name, t.indexForSearch)
+}
+
+// claimByNameUsing is claimByName with a caller-supplied index lookup, because concurrent readers must not build an
+// index.
+func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.Queue) *queueIndex) *queue.Claim {
+	m, s := t.byID[id], t.seek(Hash(name), name)
+	switch {
+	case m == 0 || s.free():
+		return nil
+	case s.queue == nil:
+		x := &t.page[s.page].records[s.slot]
+		if x.session != m {
+			return nil
+		}
+		c := t.claimOf(x)
+		c.Token = x.token
+		return &c
+	}
+	return findServiceClaim(s.queue, &t.sessions[m], index)
+}
+
+// ServiceClaim returns the claim of a lock-service session on a name, or nil.
+func (v View) Hosted(id sessions.ID, name string) *queue.Claim {
+	return v.f.table.claimByNameUsing(id, name, v.f.table.existingIndex)
+}

@@ -1,0 +1,196 @@
+package lockfsm
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// NumberedLevel is the feature level from which this file handles the calls of lock-service sessions (see service.go).
+// Earlier entries are replayed by the older logic in FSM.onBehalf.
+const NumberedLevel = 10
+
+// A serviceCall is the context for applying one OnBehalf command to a live lock-service session.
+type serviceCall struct {
+	*wire.Command
+	f        *FSM
+	proposer uint64 // replica that proposed the command
+	id       sessions.ID
+	state    *serviceState
+	at       int64 // timestamp of the entry, in Unix milliseconds
+}
+
+// applyServiceCall implements onBehalf from NumberedLevel on.
+func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (hold uint64, cause Cause) {
+	id := c.More.Who
+	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
+		return 0, causeSession
+	}
+	x := serviceCall{c, f, proposer, id, f.serviceState(id), at}
+	op := wire.Op(c.More.What)
+	switch {
+	case op == wire.Cancel: // sent by the replica's handler, not by the caller, so it does not renew the session
+		x.cancel()
+		return 0, 0
+	case x.state.used == nil && len(x.state.lost) > 0 && op != wire.Release && op != wire.Close:
+		return 0, CauseRevoked // a new lease would seem to cover the lost hold, and an unnumbered caller understands only an error
+	}
+	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
+	switch op {
+	case wire.Close:
+		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
+	case wire.Renew:
+		x.renew()
+	case wire.Take, wire.Rejoin:
+		return x.take(op == wire.Take)
+	case wire.Release:
+		return 0, x.release()
+	}
+	return 0, 0
+}
+
+// claim returns the claim (lock request) with the command's name and number, or nil.
+func (x *serviceCall) claim() *queue.Claim { return x.f.table.claimByNumber(x.id, x.Name, x.Hold) }
+
+// take finds the caller's claim or, if mayCreate is set, creates it. It returns the claim number.
+func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
+	f, numbered := x.f, x.state.used != nil
+	claim := x.claim()
+	if !numbered {
+		claim = f.table.claimByName(x.id, x.Name)
+	}
+	if claim != nil && mayCreate && x.state.timeouts[claim.Seq].Abandoned && !x.sameOptions(claim) {
+		f.releaseOrCancel(x.id, x.at, &wire.Command{Op: wire.Cancel, Lock: Hash(x.Name), Hold: claim.Seq})
+		claim = nil
+	}
+	switch {
+	case claim != nil && (claim.Mode != queue.Mode(x.Mode) || uint64(claim.Permits) != x.More.Permits):
+		return 0, CauseMode
+	case claim != nil:
+		if !numbered {
+			f.markRepeated(claim, x.Name)
+		}
+		hold = claim.Seq
+	case !mayCreate:
+		return 0, CauseGone
+	case numbered && !x.state.used.Use(x.Hold):
+		return 0, CauseEnded
+	case len(x.state.lost) >= wire.MaxLost:
+		return 0, CauseQueueFull
+	default:
+		if hold, cause = x.createClaim(); cause != 0 {
+			return 0, cause
+		}
+	}
+	x.restartTimeout(hold, x.proposer, x.More.Call)
+	return hold, 0
+}
+
+// sameOptions reports whether the command has the same mode, permits, lock delay and value as an existing claim.
+func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
+	var delay time.Duration
+	if claim.Terms != nil {
+		delay = claim.Terms.Delay
+	}
+	m := x.More
+	return claim.Mode == queue.Mode(x.Mode) && uint64(claim.Permits) == m.Permits && delay == durationOf(m.Delay) && claim.Value == m.Value
+}
+
+// createClaim creates a claim. In a numbered session it uses the caller's number.
+func (x *serviceCall) createClaim() (hold uint64, cause Cause) {
+	p := x.f.registry.Process(x.id.Replica, x.id.Epoch)
+	highest := p.Claimed
+	if x.state.used != nil { // the replay window has accepted the number, even if a higher one arrived first
+		p.Claimed = x.Hold - 1
+	}
+	take := takeCommand(x.Command, p.Claimed+1)
+	cause = x.f.take(x.id, x.at, &take)
+	p.Claimed = max(p.Claimed, highest)
+	return take.Hold, cause
+}
+
+// restartTimeout restarts the timeout of a wait, or of a hold in a fast-tier slot. A strict-tier hold needs no timeout,
+// because it lasts as long as its session.
+func (x *serviceCall) restartTimeout(hold, replica, call uint64) {
+	f := x.f
+	f.stopTimer(TimeID{x.id, hold, WaitTimeout}) // left over from before NumberedLevel
+	f.stopClaimTimeout(x.id, hold)
+	claim := f.table.claimByNumber(x.id, x.Name, hold)
+	if claim == nil || claim.Holds() && !f.inSlot {
+		return
+	}
+	d := f.registry.Session(x.id).TTL
+	if f.inSlot {
+		d = sessions.Lease(d).Truncate(time.Millisecond)
+	}
+	f.startClaimTimeout(x.id, wire.ClaimTimeout{Hold: hold, Name: strings.Clone(x.Name), Duration: d, Replica: replica, Call: call})
+}
+
+// renew restarts the timeout of the command's claim, and extends the session if the command asks for it.
+func (x *serviceCall) renew() {
+	if x.claim() != nil {
+		if ct := x.state.timeouts[x.Hold]; !ct.Abandoned {
+			x.restartTimeout(x.Hold, ct.Replica, ct.Call)
+		}
+	}
+	if d := durationOf(x.More.Delay); d > 0 {
+		d = max(d, x.state.timeouts[0].Duration) // never shorten a running extension: the caller may depend on it
+		x.f.stopClaimTimeout(x.id, 0)
+		x.f.startClaimTimeout(x.id, wire.ClaimTimeout{Duration: d})
+	}
+}
+
+func (x *serviceCall) release() Cause {
+	if x.state.used != nil {
+		x.state.used.Use(x.Hold) // a delayed Acquire with this number may still arrive
+	}
+	if x.claim() == nil {
+		x.state.lost = slices.DeleteFunc(x.state.lost, func(h wire.LostHold) bool { return h.Hold == x.Hold && h.Name == x.Name })
+		return CauseGone
+	}
+	x.releaseOrCancel(wire.Release)
+	return 0
+}
+
+func (x *serviceCall) releaseOrCancel(op wire.Op) {
+	x.f.releaseOrCancel(x.id, x.at, &wire.Command{Op: op, Lock: Hash(x.Name), Hold: x.Hold})
+}
+
+// cancel withdraws a call's request because the call timed out or its caller disconnected.
+func (x *serviceCall) cancel() {
+	claim, disconnected := x.claim(), !x.Wait
+	ct := x.state.timeouts[x.Hold]
+	superseded := ct.Call != 0 && (ct.Replica != x.proposer || ct.Call != x.Limit) // a later call requested the same claim
+	switch {
+	case claim == nil, disconnected && x.state.used != nil:
+	case claim.Holds():
+		if disconnected && !claim.Is(queue.Repeated) { // otherwise another call may have reported the grant
+			x.releaseOrCancel(wire.Cancel)
+		}
+	case superseded && (disconnected || x.state.used != nil):
+	case !superseded && (!disconnected || ct.Hold == 0):
+		x.releaseOrCancel(wire.Cancel)
+	case !ct.Abandoned: // even if this call reports a timeout to its caller, because the later call may be dead
+		x.f.stopClaimTimeout(x.id, x.Hold)
+		ct.Abandoned, ct.Duration = true, min(abandonedGrace, ct.Duration)
+		x.f.startClaimTimeout(x.id, ct)
+	}
+}
+
+// claimByNumber returns the session's claim with number seq if it is on the given name, or nil. The result is
+// read-only.
+func (t *table) claimByNumber(id sessions.ID, name string, seq uint64) *queue.Claim {
+	c := t.claim(id, name, seq)
+	switch {
+	case c == nil:
+	case c.Queue() != nil && c.Queue().Name == name:
+		return c
+	case c.Queue() == nil && t.nameAt(t.findRecord(t.byID[id], Hash(name), seq)) == name:
+		return c
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package lockfsm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A serviceState is the state of a lock-service session (see service.go) apart from its claims (lock requests). It
+// exists from NumberedLevel on.
+type serviceState struct {
+	used     *wire.ReplayWindow           // claim numbers already used; nil unless the session is numbered
+	lost     []wire.LostHold              // revoked holds that the caller has not released yet
+	timeouts map[uint64]wire.ClaimTimeout // by claim number; key 0 is the session extension
+}
+
+// abandonedGrace is how long a wait keeps its queue position after its caller disconnects. A proxy may have cut the
+// call.
+const abandonedGrace = time.Second
+
+// serviceState returns the state of a live lock-service session, creating it if necessary.
+func (f *FSM) serviceState(id sessions.ID) *serviceState {
+	if f.services[id] == nil {
+		f.services[id] = &serviceState{timeouts: make(map[uint64]wire.ClaimTimeout)}
+	}
+	return f.services[id]
+}
+
+// deleteServiceState stops the timeouts of a session that has ended and deletes its state.
+func (f *FSM) deleteServiceState(id sessions.ID) {
+	if h := f.services[id]; h != nil {
+		for _, hold := range slices.Sorted(maps.Keys(h.timeouts)) {
+			f.stopClaimTimeout(id, hold)
+		}
+		delete(f.services, id)
+	}
+}
+
+// recordLostHold remembers a revoked hold until its caller releases it. A fast-tier slot does not need this, because
+// the next Acquire reports the loss there.
+func (f *FSM) recordLostHold(c *queue.Claim) {
+	if f.level < NumberedLevel || f.inSlot || !f.isServiceClient(c.Session) {
+		return
+	}
+	if h := f.serviceState(c.Session); !h.timeouts[c.Seq].Abandoned { // the grant of an abandoned claim was never reported
+		h.lost = append(h.lost, wire.LostHold{Name: strings.Clone(c.Queue().Name), Hold: c.Seq, Token: c.Token})
+	}
+}
+
+// timeoutID returns the timer ID of a claim timeout. It stores the renewal number in the session's Seq, which is
+// otherwise always 1. A FireTimer command that is proposed before a renewal and applied after it therefore matches no
+// running timer.
+func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimeID {
+	id.Seq = ct.Renewal
+	if ct.Abandoned {
+		return TimeID{id, ct.Hold, Grace}
+	}
+	return TimeID{id, ct.Hold, ClaimTimeout}
+}
+
+func (f *FSM) startClaimTimeout(id sessions.ID, ct wire.ClaimTimeout) {
+	ct.Renewal = f.registry.Process(id.Replica, id.Epoch).Renewal
+	f.services[id].timeouts[ct.Hold] = ct
+	f.startTimer(timeoutID(id, ct), timer{d: ct.Duration})
+}
+
+func (f *FSM) stopClaimTimeout(id sessions.ID, hold uint64) {
+	if ct, ok := f.claimTimeout(id, hold); ok {
+		delete(f.services[id].timeouts, hold)
+		f.stopTimer(timeoutID(id, ct))
+	}
+}
+
+func (f *FSM) claimTimeout(id sessions.ID, hold uint64) (ct wire.ClaimTimeout, ok bool) {
+	if h := f.services[id]; h != nil {
+		ct, ok = h.timeouts[hold]
+	}
+	return ct, ok
+}
+
+// onServiceGrant stops the timers of a wait that was granted. The claim timeout keeps running in a fast-tier slot,
+// where it serves as the lease, and for an abandoned wait.
+func (f *FSM) onServiceGrant(c *queue.Claim) {
+	f.stopTimer(TimeID{c.Session, c.Seq, WaitTimeout})
+	if ct, _ := f.claimTimeout(c.Session, c.Seq); !ct.Abandoned && !f.inSlot {
+		f.stopClaimTimeout(c.Session, c.Seq)
+	}
+}
+
+// onClaimTimeout handles the expiry of a running claim timeout or session extension.
+func (f *FSM) onClaimTimeout(due TimeID, at int64) {
+	id := serviceSessionID(due.Who.Replica)
+	ct, _ := f.claimTimeout(id, due.Hold)
+	end := wire.Command{Op: wire.Cancel, Lock: Hash(ct.Name), Hold: ct.Hold}
+	switch {
+	case ct.Hold == 0:
+		f.stopClaimTimeout(id, 0)
+	case ct.Abandoned: // no grant was reported, so no lock delay is needed
+		f.releaseOrCancel(id, at, &end)
+	default:
+		f.loseHold(f.inflateClaim(id, &end), CauseExpired, "", at)
+	}
+}
+
+func serviceSessionID(client uint64) sessions.ID {
+	return sessions.ID{Replica: client, Epoch: wire.HostedEpoch, Seq: 1}
+}
+
+// serviceSessionList returns the lock-service state in snapshot form.
+func (f *FSM) serviceSessionList() (all []wire.ServiceSession) {
+	for _, id := range slices.SortedFunc(maps.Keys(f.services), sessions.ID.Compare) {
+		h := f.services[id]
+		x := wire.ServiceSession{Client: id.Replica, Used: h.used, Lost: h.lost}
+		for _, hold := range slices.Sorted(maps.Keys(h.timeouts)) {
+			x.Timeouts = append(x.Timeouts, h.timeouts[hold])
+		}
+		if x.Used != nil || len(x.Lost)+len(x.Timeouts) > 0 {
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// loadServiceSessions loads the lock-service state from a snapshot. The queues must already be loaded. All timeouts
+// restart from their full duration.
+func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
+	for _, x := range all {
+		id := serviceSessionID(x.Client)
+		if !f.isServiceClient(id) || f.registry.Session(id) == nil {
+			return fmt.Errorf("%w: hosted session %s is not in the registry", wire.ErrMalformed, id)
+		}
+		h := f.serviceState(id)
+		h.used, h.lost = x.Used, x.Lost
+		for _, ct := range x.Timeouts {
+			if ct.Hold != 0 && f.table.claimByNumber(id, ct.Name, ct.Hold) == nil {
+				return fmt.Errorf("%w: %q: a lapse runs for claim %s/%d, which is not there", wire.ErrMalformed, ct.Name, id, ct.Hold)
+			}
+			h.timeouts[ct.Hold] = ct
+			f.timers[timeoutID(id, ct)] = timer{d: ct.Duration}
+		}
+	}
+	return nil
+}
+
+// Numbered reports whether the caller of a lock-service session numbers its claims.
+func (v View) Numbered(id sessions.ID) bool {
+	return v.f.services[id] != nil && v.f.services[id].used != nil
+}
+
+// NumberedClaim returns the session's claim with the given name and number, or nil.
+func (v View) NumberedClaim(id sessions.ID, name string, number uint64) *queue.Claim {
+	return v.f.table.claimByNumber(id, name, number)
+}
+
+// Abandoned reports whether a claim of a lock-service session will end soon unless a call rejoins it.
+func (v View) Abandoned(id sessions.ID, hold uint64) bool {
+	ct, _ := v.f.claimTimeout(id, hold)
+	return ct.Abandoned
+}
+
+// TimeoutName returns the lock name of a lock-service client's claim if the claim has a running timeout, or "".
+func (v View) LapsingName(client, hold uint64) string {
+	ct, _ := v.f.claimTimeout(serviceSessionID(client), hold)
+	return ct.Name
+}
+
+// Lost returns the holds of a lock-service session that were revoked and not yet released.
+func (v View) Lost(id sessions.ID) []wire.LostHold {
+	if h := v.f.services[id]; h != nil {
+		return h.lost
+	}
+	return nil
+}
+
+// Extended reports whether a process has a running session extension, which prevents expiry however old its last
+// renewal is.
+func (v View) Reprieved(replica uint64) bool {
+	_, runs := v.f.claimTimeout(serviceSessionID(replica), 0)
+	return runs
+}

@@ -1,0 +1,184 @@
+package lockfsm
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// The state machine has no clock, so timers work through the log. The state machine records which timers are running,
+// and emits an effect when one starts or stops. Each replica notes on its own monotonic clock when it applied the
+// start. When a timer elapses on the leader, the leader proposes a FireTimer command, which is ignored unless the timer
+// is still running. A timer therefore never fires early, whichever replica proposes the command and however late it
+// arrives: every replica starts counting after the moment from which the duration is guaranteed.
+
+// A TimerID identifies a timer. For a lock delay, Session is zero and Hold is the ID of the delay.
+type TimeID struct {
+	Who  sessions.ID
+	Hold uint64
+	What timerKind
+}
+
+// A timerKind is the purpose of a timer. The values are part of the stored format.
+type timerKind uint8
+
+const (
+	MaxHold      timerKind = 1 // ends a hold that has lasted too long
+	MinHold      timerKind = 2 // allows a hold to end
+	LockDelay    timerKind = 3 // blocks grants after a hold was lost
+	WaitTimeout  timerKind = 4 // ends a lock-service wait, below NumberedLevel
+	ClaimTimeout timerKind = 5 // see wire.ClaimTimeout
+	Grace        timerKind = 6 // the ClaimTimeout of an abandoned claim
+)
+
+func (k timerKind) String() string {
+	names := [...]string{MaxHold: "max hold", MinHold: "min hold", LockDelay: "lock delay", WaitTimeout: "wait", ClaimTimeout: "lapse", Grace: "grace"}
+	if int(k) < len(names) {
+		return names[k]
+	}
+	return "time?"
+}
+
+// A timer is a running timer of a claim (lock request) or, for a lock delay, of a queue.
+type timer struct {
+	d     time.Duration
+	claim *queue.Claim
+	queue *queue.Queue
+}
+
+// startTimer records a timer and emits TimerStarted.
+func (f *FSM) startTimer(id TimeID, t timer) {
+	f.timers[id] = t
+	f.emit(Effect{Kind: Timed, Session: id.Who, Hold: id.Hold, What: id.What, N: uint64(t.d / time.Millisecond)})
+}
+
+func (f *FSM) stopTimer(id TimeID) {
+	if _, ok := f.timers[id]; ok {
+		delete(f.timers, id)
+		f.emit(Effect{Kind: Untimed, Session: id.Who, Hold: id.Hold, What: id.What})
+	}
+}
+
+// stopClaimTimers stops all timers of a claim.
+func (f *FSM) stopClaimTimers(c *queue.Claim) {
+	if c.Terms != nil {
+		f.stopTimer(TimeID{c.Session, c.Seq, MaxHold})
+		f.stopTimer(TimeID{c.Session, c.Seq, MinHold})
+	}
+	if wire.IsServiceSession(c.Session) {
+		f.stopTimer(TimeID{c.Session, c.Seq, WaitTimeout})
+		f.stopClaimTimeout(c.Session, c.Seq)
+	}
+}
+
+// withinMinHold reports whether c is a hold whose MinHold has not elapsed yet.
+func (f *FSM) withinMinHold(c *queue.Claim) bool {
+	return c.Holds() && c.Terms != nil && c.Terms.MinHold > 0 && !c.Is(queue.Matured)
+}
+
+// retain keeps a released hold until its MinHold elapses. The hold no longer depends on its session.
+func (f *FSM) retain(c *queue.Claim) {
+	f.stopTimer(TimeID{c.Session, c.Seq, MaxHold})
+	for _, p := range c.Parts() {
+		f.table.beforeQueueWrite(p.Queue())
+		p.State |= queue.Leaving
+		f.emit(Effect{Kind: Kept, Session: p.Session, Hold: p.Seq, Name: p.Queue().Name, Token: p.Token})
+	}
+}
+
+// startLockDelay blocks grants of a lost hold's locks for the delay that the hold requested, because the holder may not
+// know of the loss yet.
+func (f *FSM) startLockDelay(c *queue.Claim) {
+	if !c.Holds() || c.Terms == nil || c.Terms.Delay == 0 {
+		return
+	}
+	for _, p := range c.Parts() {
+		f.token++ // the counter also provides unique lock delay IDs
+		b := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
+		f.table.beforeQueueWrite(p.Queue())
+		p.Queue().AddDelay(b)
+		f.startTimer(TimeID{Hold: b.ID, What: LockDelay}, timer{queue: p.Queue(), d: b.For})
+	}
+}
+
+// DelayedSnapshot returns the snapshot of a state that contains only a lock delay of d on each name.
+func DelayedSnapshot(names []string, d time.Duration) []byte {
+	f := New(wire.BaseVersion)
+	for _, name := range names {
+		f.restoreDelay(wire.NamedDelay{Name: name, For: d})
+		f.resetEffects()
+	}
+	return f.View().Bytes()
+}
+
+// fireTimer handles the expiry of a timer. It does nothing if the timer is no longer running.
+func (f *FSM) fireTimer(id TimeID, at int64) {
+	t, ok := f.timers[id]
+	if !ok {
+		return
+	}
+	switch c := t.claim; id.What {
+	case MaxHold:
+		f.loseHold(c, CauseMaxHold, "", at)
+	case MinHold:
+		if c.Is(queue.Leaving) {
+			f.removeRequest(c, Released, Left, 0, "", at)
+			return
+		}
+		f.stopTimer(id)
+		for _, p := range c.Parts() {
+			f.table.beforeQueueWrite(p.Queue())
+			p.State |= queue.Matured
+		}
+	case LockDelay:
+		f.stopTimer(id)
+		f.table.beforeQueueWrite(t.queue)
+		t.queue.EndDelay(id.Hold)
+		f.advanceQueue(t.queue, at)
+	case WaitTimeout:
+		f.removeRequest(c, Lost, Left, CauseExpired, "", at)
+	case ClaimTimeout, Grace:
+		f.onClaimTimeout(id, at)
+	}
+}
+
+// loseHold ends a hold that its holder did not release, and starts its lock delay.
+func (f *FSM) loseHold(c *queue.Claim, cause Cause, note string, at int64) {
+	f.startLockDelay(c)
+	f.removeRequest(c, Lost, Left, cause, note, at)
+}
+
+// startMaxHold starts the MaxHold timer when the holder confirms that it has seen the grant.
+func (f *FSM) startMaxHold(id sessions.ID, c *wire.Command) {
+	claim, _ := f.findClaim(id, c)
+	if claim == nil || !claim.Holds() || claim.Terms == nil || claim.Terms.MaxHold == 0 || claim.Is(queue.Started) {
+		return
+	}
+	for _, p := range claim.Parts() {
+		f.table.beforeQueueWrite(p.Queue())
+		p.State |= queue.Started
+	}
+	f.startTimer(TimeID{claim.Session, claim.Seq, MaxHold}, timer{claim: claim, d: claim.Terms.MaxHold})
+}
+
+// findClaim looks up the request that a session's command refers to. It returns the claim if the lock is a queue, or
+// the ref if the lock is a record (an uncontended lock).
+func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
+	m := f.table.sessionIndex(id)
+	if m == 0 {
+		return nil, 0
+	}
+	if r := f.table.findRecord(m, c.Lock, c.Hold); r != 0 {
+		return nil, r
+	}
+	if claim := f.table.sessions[m].claims[c.Hold]; claim != nil && Hash(claim.Queue().Name) == c.Lock {
+		return claim, 0
+	}
+	return nil, 0
+}
+
+func durationOf(ms uint64) time.Duration {
+	return time.Duration(min(ms, uint64(wire.MaxTerm/time.Millisecond))) * time.Millisecond
+}

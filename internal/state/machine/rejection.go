@@ -1,0 +1,75 @@
+package machine
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/queue"
+)
+
+// HeldError builds the error that explains why a lock is not available. It lists at most limit holders and no waiters,
+// so its cost does not depend on the length of the queue.
+func HeldError(state lockfsm.View, name string, limit int) *locktype.HeldError {
+	e := &locktype.HeldError{Name: strings.Clone(name)}
+	if q := state.Queue(name); q != nil {
+		e.Holders, e.Limit, e.Taken, e.Delayed = holders(state, q, limit), int(q.Limit()), int(q.Taken()), q.Delayed()
+		e.Ahead = q.Waiting()
+		if q.Holding() > 0 {
+			e.Mode = ModeOf(q)
+		}
+	}
+	return e
+}
+
+// A Rejection is a lazily built HeldError that lists all holders. It is captured under the state machine's lock and
+// completed without it.
+type Refusal struct {
+	held    *locktype.HeldError
+	holders func() []locktype.Holder // nil if held already lists all holders
+	granted holdID                   // the caller's own request, if it is among the holders
+}
+
+// RejectionLocked captures why a call of this process cannot get the named lock. own is the call's claim (lock
+// request), or nil if the state has none. The caller must hold m.mu for writing.
+func (m *Machine) RefusalLocked(own *queue.Claim, name string) *Refusal {
+	state, r := m.ViewLocked(), new(Refusal)
+	if q := state.Queue(name); q != nil && q.Holding() > fewHolders {
+		r.held, r.holders = HeldError(state, name, 0), m.lists.snapshot(state, q)
+	} else {
+		r.held = HeldError(state, name, fewHolders)
+	}
+	if own == nil {
+		return r
+	}
+	r.held.Ahead = 0
+	for _, p := range own.Parts() {
+		if q := p.Queue(); q != nil && q.Name == name {
+			r.held.Ahead = p.Ahead()
+		}
+	}
+	if own.Holds() { // granted after the caller gave up; do not report it as a conflicting holder
+		r.granted = holdID{own.Session, own.Seq}
+	}
+	return r
+}
+
+// HeldError builds the error for the caller. Its cost may grow with the number of holders, so call it without holding a
+// lock.
+func (r *Refusal) HeldError() *locktype.HeldError {
+	held := *r.held
+	if r.holders != nil {
+		held.Holders = r.holders()
+	}
+	if r.granted != (holdID{}) {
+		held.Holders = slices.DeleteFunc(slices.Clone(held.Holders), func(h locktype.Holder) bool { return idOf(&h) == r.granted })
+	}
+	return &held
+}
+
+func (r *Refusal) Error() string { return r.HeldError().Error() }
+
+// Unwrap returns ErrHeld.
+func (r *Refusal) Unwrap() error { return errs.ErrHeld }

@@ -1,0 +1,50 @@
+package wire
+
+import "encoding/binary"
+
+// MaxDiskBindings is the maximum number of replica IDs that can be bound to a disk. Further bindings are ignored.
+const MaxPairs = 1 << 16
+
+// A DiskBinding ties a replica ID to a disk ID, the random number that a replica's data directory gets at first start.
+type Paired struct {
+	Replica uint64
+	Storage [16]byte
+}
+
+// key writes a 16-byte value, such as a disk ID or a client key, as two integers.
+func (w writer) key(s [16]byte) {
+	w.uint(binary.BigEndian.Uint64(s[:8]))
+	w.uint(binary.BigEndian.Uint64(s[8:]))
+}
+
+// key reads a 16-byte value, which must not be zero.
+func (r *reader) key() (s [16]byte) {
+	binary.BigEndian.PutUint64(s[:8], r.uint())
+	binary.BigEndian.PutUint64(s[8:], r.uint())
+	if r.err == nil && s == [16]byte{} {
+		r.fail("storage 0")
+	}
+	return s
+}
+
+func (w writer) diskBindings(all []Paired) {
+	w.array(len(all))
+	for _, p := range all {
+		w.array(3)
+		w.uint(p.Replica)
+		w.key(p.Storage)
+	}
+}
+
+func (r *reader) diskBindings() (all []Paired) {
+	n := r.arrayLen(MaxPairs, "pairs")
+	for i := 0; i < n && r.err == nil; i++ {
+		r.array(3, "pair")
+		p := Paired{Replica: r.uint(), Storage: r.key()}
+		if r.err == nil && (p.Replica == 0 || i > 0 && p.Replica <= all[i-1].Replica) {
+			r.fail("pair of replica %d out of order", p.Replica)
+		}
+		all = append(all, p)
+	}
+	return all
+}

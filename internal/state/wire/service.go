@@ -1,0 +1,112 @@
+package wire
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+)
+
+// A lock-service session belongs to a remote caller that does not run this library. Replicas act for it with OnBehalf
+// commands, which carry the operation in Extras.Kind. From feature level 10 on, the operations use these fields:
+//
+//	Take     Name and the options; Hold is the number of the claim (lock request) if the session is numbered
+//	Rejoin   same as Take
+//	Renew    Name and Hold of a wait, if any; Extras.Delay is a session extension in milliseconds, if any
+//	Release  Name and Hold
+//	Cancel   Name and Hold; Limit is the requesting call's number; Wait is true on a timeout, false on a disconnect
+//	Close    none
+
+// Rejoin is a Take that looks up the session's existing claim and never creates one. It is valid only inside OnBehalf.
+const Rejoin Op = 128
+
+// MaxLost is the number of lost, unreleased holds at which a lock-service session can no longer request locks.
+const MaxLost = 1024
+
+// ServiceSession is the snapshot state of a lock-service session, apart from its registry entry and its claims.
+type ServiceSession struct {
+	Client   uint64         // client number
+	Used     *ReplayWindow  // claim numbers already used; nil unless the session is numbered
+	Lost     []LostHold     // in the order in which they were lost
+	Timeouts []ClaimTimeout // sorted by Hold
+}
+
+// A LostHold is a hold that was revoked and that its caller has not released yet.
+type LostHold struct {
+	Name  string
+	Hold  uint64
+	Token fencing.Token
+}
+
+// A ClaimTimeout ends a claim of a lock-service session unless a call renews the claim first. With Hold 0 it is a
+// session extension instead: the session cannot expire while it runs.
+type ClaimTimeout struct {
+	Hold     uint64 // claim number; 0 for a session extension
+	Name     string
+	Renewal  uint64 // the session's renewal number when the timeout started
+	Duration time.Duration
+
+	Replica, Call uint64 // the latest call that requested the claim
+	Abandoned     bool   // the caller has disconnected
+}
+
+func (w writer) serviceSessions(all []ServiceSession) {
+	w.array(len(all))
+	for _, h := range all {
+		w.array(4)
+		w.uint(h.Client)
+		w.window(h.Used)
+		w.array(len(h.Lost))
+		for _, x := range h.Lost {
+			w.array(3)
+			w.string(x.Name)
+			w.uint(x.Hold)
+			w.uint(uint64(x.Token))
+		}
+		w.array(len(h.Timeouts))
+		for _, x := range h.Timeouts {
+			w.array(7)
+			w.uint(x.Hold)
+			w.string(x.Name)
+			w.uint(x.Renewal)
+			w.duration(x.Duration)
+			w.uint(x.Replica)
+			w.uint(x.Call)
+			w.bool(x.Abandoned)
+		}
+	}
+}
+
+func (r *reader) serviceSessions() (all []ServiceSession) {
+	n := r.arrayLen(1<<30, "hosted sessions")
+	for i := 0; i < n && r.err == nil; i++ {
+		r.array(4, "hosted session")
+		h := ServiceSession{Client: r.uint(), Used: r.window(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
+		if r.err == nil && i > 0 && h.Client <= all[i-1].Client {
+			r.fail("hosted session %d out of order", h.Client)
+		}
+		all = append(all, h)
+	}
+	return all
+}
+
+func (r *reader) lostHolds() (all []LostHold) {
+	n := r.arrayLen(1<<30, "lost holds")
+	for i := 0; i < n && r.err == nil; i++ {
+		r.array(3, "lost hold")
+		all = append(all, LostHold{Name: r.name(), Hold: r.uint(), Token: fencing.Token(r.uint())})
+	}
+	return all
+}
+
+func (r *reader) claimTimeouts() (all []ClaimTimeout) {
+	n := r.arrayLen(1<<30, "lapses")
+	for i := 0; i < n && r.err == nil; i++ {
+		r.array(7, "lapse")
+		t := ClaimTimeout{Hold: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
+		if r.err == nil && i > 0 && t.Hold <= all[i-1].Hold {
+			r.fail("lapse of claim %d out of order", t.Hold)
+		}
+		all = append(all, t)
+	}
+	return all
+}
