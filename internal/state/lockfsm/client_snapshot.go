@@ -70,7 +70,10 @@ func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recall
 // A Digest is an order-independent hash of a client's process, sessions and claims. The client and its replica each
 // compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
 // protocol: a release that computes it differently exchanges a full client snapshot with other releases every time.
-type Sum struct{ Things, Hash uint64 }
+type Sum struct {
+	Things uint64 `json:"Things"` // number of items added
+	Hash   uint64 `json:"Hash"`   // sum of their hashes
+}
 
 // NewDigest starts the digest of a client whose last applied batch is batch.
 func SumOf(level byte, client sessions.ID, batch uint64) (s Sum) {

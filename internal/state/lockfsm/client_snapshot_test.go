@@ -2,6 +2,7 @@ package lockfsm
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
@@ -53,4 +54,15 @@ func TestDigestMatchesClientSnapshot(t *testing.T) {
 	}
 	require.Greater(t, len(bySum), 300)
 	require.NotZero(t, recalled)
+}
+
+// A client sends its digests as JSON in the handshake, so the keys must not change.
+func TestDigestJSON(t *testing.T) {
+	const golden = `{"Things":3,"Hash":7}`
+	b, err := json.Marshal(Sum{3, 7})
+	require.NoError(t, err)
+	require.Equal(t, golden, string(b))
+	var got Sum
+	require.NoError(t, json.Unmarshal([]byte(golden), &got))
+	require.Equal(t, Sum{3, 7}, got)
 }
