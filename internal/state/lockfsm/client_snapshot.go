@@ -71,8 +71,8 @@ func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recall
 // compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
 // protocol: a release that computes it differently exchanges a full client snapshot with other releases every time.
 type Sum struct {
-	Things uint64 `json:"Things"` // number of items added
-	Hash   uint64 `json:"Hash"`   // sum of their hashes
+	Count uint64 `json:"Things"` // number of items added
+	Hash  uint64 `json:"Hash"`   // sum of their hashes
 }
 
 // NewDigest starts the digest of a client whose last applied batch is batch.
@@ -97,7 +97,7 @@ func (s *Sum) add(words ...uint64) {
 		h = (h ^ h>>27) * 0x94d049bb133111eb
 		h ^= h >> 31
 	}
-	s.Things++
+	s.Count++
 	s.Hash += h
 }
 
