@@ -57,7 +57,7 @@ func (t *table) beforeQueueWrite(q *queue.Queue) { t.beforeWrite(PageOf(Hash(q.N
 // caller must hold the lock that guards changes to the table.
 func (c *Capture) AppendPage(b []byte, i int) []byte {
 	if c.table == nil {
-		panic("quorumlock: page taken of a capture that has ended") // changes since Close were not saved
+		panic("quorumlock: AppendPage on a closed capture") // changes since Close were not saved
 	}
 	saved := c.saved[i]
 	c.done[i], c.saved[i] = true, nil

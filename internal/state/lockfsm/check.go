@@ -41,7 +41,7 @@ func Check(t Reporter, f *FSM) {
 		for _, name := range f.table.names(i) {
 			q := f.table.queue(name)
 			if name != q.Name || PageOf(Hash(name)) != i {
-				t.Fatalf("queue %q stands as %q on page %d", q.Name, name, i)
+				t.Fatalf("queue %q is stored as %q on page %d", q.Name, name, i)
 			}
 			n.queues++
 			n.checkQueue(t, f, q)
@@ -50,7 +50,7 @@ func Check(t Reporter, f *FSM) {
 	for c := range n.parts {
 		for _, p := range c.Parts() {
 			if !n.parts[p] || p.Holds() != c.Holds() || p.State != c.State || p.Session != c.Session || p.Seq != c.Seq || p.Value != c.Value {
-				t.Fatalf("%q: claim %v/%d and what it is joined with on %q are not one", c.Queue().Name, c.Session, c.Seq, p.Queue().Name)
+				t.Fatalf("%q: claim %v/%d differs from its part on %q", c.Queue().Name, c.Session, c.Seq, p.Queue().Name)
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func checkJobs(t Reporter, f *FSM) {
 	}
 	for name, j := range f.jobs {
 		if name != j.Name || j.By.Epoch == 0 || !sessions.IsClient(j.By.Replica) && j.By.Epoch > epochs[j.By.Replica] || j.By.Seq != 0 {
-			t.Fatalf("job %q stands as %q, claimed by %v", j.Name, name, j.By)
+			t.Fatalf("job %q is stored as %q, claimed by %v", j.Name, name, j.By)
 		}
 	}
 }
@@ -97,24 +97,24 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 	isRecord := f.table.page[PageOf(Hash(q.Name))].queues[q.Name] == nil
 	switch {
 	case q.Empty():
-		t.Fatalf("queue %q is empty and not forgotten", q.Name)
+		t.Fatalf("queue %q is empty but still in the table", q.Name)
 	case q.Next() != nil:
-		t.Fatalf("%q: nobody is in the way of %v/%d, which waits", q.Name, q.Next().Session, q.Next().Seq)
+		t.Fatalf("%q: waiter %v/%d could be granted", q.Name, q.Next().Session, q.Next().Seq)
 	case fitsRecord(q) && !isRecord:
-		t.Fatalf("%q is held alone and no record", q.Name)
+		t.Fatalf("%q is uncontended but not a record", q.Name)
 	case !fitsRecord(q) && isRecord:
-		t.Fatalf("%q is a record, which cannot say all there is to say", q.Name)
+		t.Fatalf("%q is a record, but needs a queue", q.Name)
 	}
 	for _, b := range q.Delays() {
 		if n.delays[b.ID] || fencing.Token(b.ID) > f.token {
-			t.Fatalf("%q: delay %d stands twice or has a number to come", q.Name, b.ID)
+			t.Fatalf("%q: delay %d appears twice or has an ID above the counter", q.Name, b.ID)
 		}
 		n.delays[b.ID] = true
 		n.timers[TimeID{Hold: b.ID, What: LockDelay}] = b.For
 	}
 	n.checkCompatible(t, f, q)
 	if q.Trying() > 0 && !q.Hopeful() {
-		t.Fatalf("%q: requests that only try wait for more than an answer", q.Name)
+		t.Fatalf("%q: non-blocking requests wait for more than a write-back", q.Name)
 	}
 	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
@@ -151,7 +151,7 @@ func (n *checker) checkCompatible(t Reporter, f *FSM, q *queue.Queue) {
 		}
 		if c == first || c.Mode != queue.Shared {
 			if n.tokens[c.Token] != "" && f.level < 5 { // from level 5 on, token blocks of different names may overlap
-				t.Fatalf("%q: token %d stands twice", q.Name, c.Token)
+				t.Fatalf("%q: token %d appears twice", q.Name, c.Token)
 			}
 			n.tokens[c.Token] = q.Name
 		}
@@ -196,7 +196,7 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 	indexed := f.table.claim(c.Session, q.Name, c.Seq)
 	if leaving {
 		if indexed != nil {
-			t.Fatalf("%q: %v/%d was released and its session still leads there", q.Name, c.Session, c.Seq)
+			t.Fatalf("%q: %v/%d was released and its session still indexes it", q.Name, c.Session, c.Seq)
 		}
 		return
 	}
@@ -204,7 +204,7 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 	case indexed == nil || indexed.Seq != c.Seq || indexed.Session != c.Session || indexed.Token.IsZero() == c.Holds():
 		t.Fatalf("%q: claim %v/%d is not found", q.Name, c.Session, c.Seq)
 	case len(c.Parts()) > 1 && indexed != c.Parts()[0]:
-		t.Fatalf("%q: claim %v/%d of several names is not known by its first", q.Name, c.Session, c.Seq)
+		t.Fatalf("%q: claim %v/%d of several names is not indexed by its first part", q.Name, c.Session, c.Seq)
 	case f.registry.Session(c.Session) == nil:
 		t.Fatalf("%q: claim %v/%d of a dead session", q.Name, c.Session, c.Seq)
 	}
@@ -243,7 +243,7 @@ func checkPage(t Reporter, tab *table, i int) {
 	case live != p.live || entered != live || garbage != p.garbage:
 		t.Fatalf("page %d: %d records counted as %d, %d in the index; %d bytes of garbage counted as %d", i, live, p.live, entered, garbage, p.garbage)
 	case live == 0 && (cap(p.records) > 2 || cap(p.names) > 128 || len(p.index) > 8), p.queues != nil && len(p.queues) == 0:
-		t.Fatalf("page %d has no queue and keeps its room", i)
+		t.Fatalf("page %d is empty but retains memory", i)
 	}
 }
 
@@ -256,7 +256,7 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 		alive += p.Len()
 	}
 	if alive != len(f.table.byID) {
-		t.Fatalf("%d sessions are alive, %d are members", alive, len(f.table.byID))
+		t.Fatalf("%d sessions are alive, %d have table entries", alive, len(f.table.byID))
 	}
 	clients := 0
 	for p := range f.registry.Processes() {
@@ -271,7 +271,7 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 		t.Fatalf("%d clients, %d keys", clients, len(f.clientNumbers))
 	}
 	if len(f.table.sessions) > 0 && (f.table.sessions[0].claims != nil || f.table.sessions[0].waits != 0) {
-		t.Fatalf("nobody has claims")
+		t.Fatalf("the unused session entry 0 has claims")
 	}
 	queued := 0
 	defer func() {
@@ -285,22 +285,22 @@ func (n *checker) checkSessions(t Reporter, f *FSM) {
 		queued += found
 		for r, prev := entry.first, ref(0); r != 0; r, prev = f.table.at(r).next, r {
 			if x := f.table.at(r); x.session != m || x.prev != prev {
-				t.Fatalf("record %q is chained to the wrong ones", f.table.nameAt(r))
+				t.Fatalf("record %q has wrong list links", f.table.nameAt(r))
 			}
 			found++
 		}
 		for seq, c := range entry.claims {
 			if c.Seq != seq || c.Session != id || !n.parts[c] {
-				t.Fatalf("member %v leads to claim %v/%d as its %d", id, c.Session, c.Seq, seq)
+				t.Fatalf("session %v indexes claim %v/%d under number %d", id, c.Session, c.Seq, seq)
 			}
 		}
 		switch {
 		case entry.id != id || f.registry.Session(id) == nil || found != n.claims[id]:
-			t.Fatalf("member %v has %d claims, not %d; session in the registry: %v", id, found, n.claims[id], f.registry.Session(id))
+			t.Fatalf("session %v has %d claims, not %d; session in the registry: %v", id, found, n.claims[id], f.registry.Session(id))
 		case entry.waits != n.waits[id]:
-			t.Fatalf("member %v waits in %d places, counted as %d", id, n.waits[id], entry.waits)
+			t.Fatalf("session %v waits in %d places, counted as %d", id, n.waits[id], entry.waits)
 		case entry.claims != nil && len(entry.claims) == 0:
-			t.Fatalf("member %v keeps the room of its claims", id)
+			t.Fatalf("session %v retains an empty claim map", id)
 		}
 	}
 }
@@ -311,12 +311,12 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 	t.Helper()
 	for id, h := range f.services {
 		if f.registry.Session(id) == nil {
-			t.Fatalf("hosted session %v has ended and is not forgotten", id)
+			t.Fatalf("lock-service session %v has ended but still has state", id)
 		}
 		for hold, ct := range h.timeouts {
 			c := f.table.claimByNumber(id, ct.Name, hold)
 			if hold != 0 && (c == nil || c.Holds() && !ct.Abandoned && !f.inSlot) {
-				t.Fatalf("%q: a lapse runs for %v/%d, which needs none", ct.Name, id, hold)
+				t.Fatalf("%q: a timeout runs for %v/%d, which needs none", ct.Name, id, hold)
 			}
 			n.timers[timeoutID(id, ct)] = ct.Duration
 		}
@@ -338,6 +338,6 @@ func (n *checker) checkTimers(t Reporter, f *FSM) {
 		}
 	}
 	if !maps.Equal(run, n.timers) {
-		t.Fatalf("these times run: %v, and these should: %v", run, n.timers)
+		t.Fatalf("running timers: %v, want %v", run, n.timers)
 	}
 }

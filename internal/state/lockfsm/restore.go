@@ -81,7 +81,7 @@ func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 		slices.Sort(seqs)
 		for i := range seqs[1:] {
 			if seqs[i] == seqs[i+1] {
-				return fmt.Errorf("%w: claim %s/%d stands twice", wire.ErrMalformed, id, seqs[i])
+				return fmt.Errorf("%w: claim %s/%d appears twice", wire.ErrMalformed, id, seqs[i])
 			}
 		}
 	}
@@ -92,7 +92,7 @@ func (f *FSM) checkNumbers(numbers map[sessions.ID][]uint64) error {
 // its single-name claims to numbers.
 func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error {
 	if q.Empty() || f.table.queue(q.Name) != nil || f.table.full(PageOf(Hash(q.Name)), 1) {
-		return fmt.Errorf("%w: queue %q is empty, stands twice, or is one too many", wire.ErrMalformed, q.Name)
+		return fmt.Errorf("%w: queue %q is empty, appears twice, or does not fit its page", wire.ErrMalformed, q.Name)
 	}
 	for _, side := range []func(func(*queue.Claim) bool){q.Holders(), q.Waiters()} {
 		for c := range side {
@@ -107,7 +107,7 @@ func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error 
 	for _, b := range q.Delays() {
 		id := TimeID{Hold: b.ID, What: LockDelay}
 		if _, twice := f.timers[id]; twice || b.ID > uint64(f.token) {
-			return fmt.Errorf("%w: %q: delay %d stands twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
+			return fmt.Errorf("%w: %q: delay %d appears twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
 		}
 		f.timers[id] = timer{queue: q, d: b.For}
 	}
@@ -161,7 +161,7 @@ func (f *FSM) checkClaim(c *queue.Claim) error {
 func (f *FSM) checkQueues() error {
 	for q := range f.table.allQueues {
 		if q.Next() != nil {
-			return fmt.Errorf("%w: %q: a waiter that nobody is in the way of", wire.ErrMalformed, q.Name)
+			return fmt.Errorf("%w: %q: a waiter could be granted the lock", wire.ErrMalformed, q.Name)
 		}
 	}
 	return nil

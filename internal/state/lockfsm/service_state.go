@@ -133,13 +133,13 @@ func (f *FSM) loadServiceSessions(all []wire.ServiceSession) error {
 	for _, x := range all {
 		id := serviceSessionID(x.Client)
 		if !f.isServiceClient(id) || f.registry.Session(id) == nil {
-			return fmt.Errorf("%w: hosted session %s is not in the registry", wire.ErrMalformed, id)
+			return fmt.Errorf("%w: lock-service session %s is not in the registry", wire.ErrMalformed, id)
 		}
 		h := f.serviceState(id)
 		h.used, h.lost = x.Used, x.Lost
 		for _, ct := range x.Timeouts {
 			if ct.Hold != 0 && f.table.claimByNumber(id, ct.Name, ct.Hold) == nil {
-				return fmt.Errorf("%w: %q: a lapse runs for claim %s/%d, which is not there", wire.ErrMalformed, ct.Name, id, ct.Hold)
+				return fmt.Errorf("%w: %q: timeout for missing claim %s/%d", wire.ErrMalformed, ct.Name, id, ct.Hold)
 			}
 			h.timeouts[ct.Hold] = ct
 			f.timers[timeoutID(id, ct)] = timer{d: ct.Duration}

@@ -67,7 +67,7 @@ func (s *SnapshotReader) claim() *queue.Claim {
 	}
 	c.Value = r.text(MaxValue, "value")
 	if r.err == nil && c.Plain() {
-		r.fail("a plain claim that is written as another")
+		r.fail("plain claim in the long encoding")
 	}
 	return c
 }
@@ -103,7 +103,7 @@ func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 		s.parts[id] = p
 	}
 	if p.claims = append(p.claims, c); len(p.claims) > p.want || int(parts) != p.want {
-		s.r.fail("claim %s/%d stands too often", c.Session, c.Seq)
+		s.r.fail("claim %s/%d has too many parts", c.Session, c.Seq)
 	}
 }
 

@@ -311,7 +311,7 @@ func DecodeEntry(b []byte, e *Entry) error {
 		r.fail("%d bytes after the entry", r.remaining())
 	}
 	if r.err == nil && (e.Replica == 0 || e.Epoch == 0) {
-		r.fail("no speaker")
+		r.fail("no proposer")
 	}
 	return r.err
 }

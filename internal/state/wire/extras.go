@@ -207,7 +207,7 @@ func (r *reader) take(c *Command, m *More) {
 		m.Names = append(m.Names, name)
 	}
 	if r.err == nil && n == 0 {
-		r.fail("take of nothing")
+		r.fail("take without names")
 	}
 	c.Mode, c.Wait, c.Limit = r.uint8(), r.bool(), r.uint()
 	m.MaxWaits = r.uint()

@@ -325,7 +325,7 @@ func (s *SnapshotReader) Queue() (*queue.Queue, error) {
 func (s *SnapshotReader) finish() error {
 	for id, p := range s.parts {
 		if len(p.claims) != p.want {
-			return malformed("claim %s/%d on %d names is one on %d", id.Session, id.Seq, p.want, len(p.claims))
+			return malformed("claim %s/%d on %d names has %d parts", id.Session, id.Seq, p.want, len(p.claims))
 		}
 		slices.SortFunc(p.claims, func(a, b *queue.Claim) int { return strings.Compare(a.Queue().Name, b.Queue().Name) })
 		first := p.claims[0]
@@ -335,7 +335,7 @@ func (s *SnapshotReader) finish() error {
 				return malformed("claim %s/%d on %d names: its parts differ", id.Session, id.Seq, p.want)
 			}
 			if i > 0 && c.Queue().Name == p.claims[i-1].Queue().Name {
-				return malformed("claim %s/%d stands twice in %q", id.Session, id.Seq, c.Queue().Name)
+				return malformed("claim %s/%d appears twice in %q", id.Session, id.Seq, c.Queue().Name)
 			}
 		}
 		queue.Join(p.claims)
@@ -357,11 +357,11 @@ func (r *reader) registry(registry *sessions.Registry, version byte) {
 			r.client(&p, version)
 		}
 		if r.err == nil && !registry.Restore(p) {
-			r.fail("replica %d stands twice", p.Replica)
+			r.fail("replica %d appears twice", p.Replica)
 		}
 		for _, s := range list {
 			if r.err == nil && registry.Session(s.ID) != nil {
-				r.fail("session %s stands twice", s.ID)
+				r.fail("session %s appears twice", s.ID)
 			}
 			if r.err == nil {
 				registry.Open(s)
@@ -426,13 +426,13 @@ func (s *SnapshotReader) readQueue() *queue.Queue {
 	}
 	for _, c := range waiters {
 		if r.err == nil && (c.Holds() || len(c.Slots) > 0 || c.State&^(queue.Lingers|queue.Tries|queue.Repeated) != 0) {
-			r.fail("%q: %s/%d waits for it and has it", q.Name, c.Session, c.Seq)
+			r.fail("%q: %s/%d is a waiter with the state of a holder", q.Name, c.Session, c.Seq)
 		}
 		if r.err == nil && (c.Mode == queue.Counted) != (q.Limit() > 0) {
 			r.fail("%q: %s/%d waits for it in another mode", q.Name, c.Session, c.Seq)
 		}
 		if r.err == nil && c.Permits > q.Limit() {
-			r.fail("%q: %s/%d waits for more than there is", q.Name, c.Session, c.Seq)
+			r.fail("%q: %s/%d waits for more permits than the lock has", q.Name, c.Session, c.Seq)
 		}
 		q.Wait(c)
 	}
@@ -450,13 +450,13 @@ func (s *SnapshotReader) limitAndDelays(q *queue.Queue) {
 	q.SetLimit(uint32(limit))
 	n := r.arrayLen(maxHolders, "delays")
 	if r.err == nil && limit == 0 && n == 0 {
-		r.fail("%q: a plain queue that is written as another", q.Name)
+		r.fail("%q: plain queue in the long encoding", q.Name)
 	}
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(2, "delay")
 		b := queue.Delay{ID: r.uint(), For: r.duration()}
 		if r.err == nil && (b.ID == 0 || b.ID > uint64(s.token) || s.delayIDs[b.ID]) {
-			r.fail("%q: delay %d was never set, or stands twice", q.Name, b.ID)
+			r.fail("%q: delay %d was never set, or appears twice", q.Name, b.ID)
 		}
 		s.delayIDs[b.ID] = true
 		q.AddDelay(b)

@@ -938,7 +938,7 @@ func TestMalformedLines(t *testing.T) {
 	holds := func(c *rawClaim) { c.token = 1 }
 	waitFor := func(name string, claims ...rawClaim) rawLine { return rawLine{name: name, waiters: claims} }
 	value := func(value string) func(*rawClaim) { return func(c *rawClaim) { c.value = value } }
-	const hold, wait, mode, over = "cannot hold it", "waits for it and has it", "in another mode", "a time of"
+	const hold, wait, mode, over = "cannot hold it", "is a waiter with the state of a holder", "in another mode", "a time of"
 
 	for what, c := range map[string]struct {
 		why   string
@@ -958,7 +958,7 @@ func TestMalformedLines(t *testing.T) {
 		"counted waits, no limit":    {mode, plain(nil, list{waiter(1, n, 1)})},
 		"exclusive waits, limit":     {mode, limited(5, nil, list{waiter(1, x, 0)})},
 		"shared waits, limit":        {mode, limited(5, list{holder(1, n, 1)}, list{waiter(2, s, 0)})},
-		"waits for more than is":     {"for more than there is", limited(5, list{holder(1, n, 1)}, list{waiter(2, n, 6)})},
+		"waits for more than is":     {"for more permits than the lock has", limited(5, list{holder(1, n, 1)}, list{waiter(2, n, 6)})},
 		"waiter with a slot":         {wait, limited(5, nil, list{waiter(1, n, 1).with(func(c *rawClaim) { c.slots = []uint64{0} })})},
 		"waiter in a state":          {wait, plain(nil, list{waiter(1, x, 0).with(timed(1, 1, 0, queue.Started))})},
 		"limit too high":             {"permits", limited(MaxPermits+1, nil, nil)},
@@ -1006,14 +1006,14 @@ func TestMalformedLines(t *testing.T) {
 		"of no names":                {"claim on 0 names", []rawLine{waitFor("a", part(1, 0))}},
 		"of 65 names":                {"claim on 65 names", []rawLine{waitFor("a", part(1, MaxNames+1))}},
 		"of names that wrap":         {"claim on 4294967298 names", []rawLine{waitFor("a", part(1, 1<<32+2)), waitFor("b", part(1, 1<<32+2))}},
-		"a part is missing":          {"on 3 names is one on 2", []rawLine{waitFor("a", part(1, 3)), waitFor("b", part(1, 3))}},
-		"a part is alone":            {"on 2 names is one on 1", []rawLine{waitFor("a", part(1, 2))}},
+		"a part is missing":          {"on 3 names has 2 parts", []rawLine{waitFor("a", part(1, 3)), waitFor("b", part(1, 3))}},
+		"a part is alone":            {"on 2 names has 1 parts", []rawLine{waitFor("a", part(1, 2))}},
 		"a part too many":            {"too often", []rawLine{waitFor("a", part(1, 2)), waitFor("b", part(1, 2)), waitFor("c", part(1, 2))}},
 		"parts count differently":    {"too often", []rawLine{waitFor("a", part(1, 2)), waitFor("b", part(1, 3))}},
-		"a part is of another":       {"is one on 1", []rawLine{waitFor("a", part(1, 2)), waitFor("b", part(2, 2))}},
-		"a part is of another session": {"is one on 1", []rawLine{waitFor("a", part(1, 2)),
+		"a part is of another":       {"has 1 parts", []rawLine{waitFor("a", part(1, 2)), waitFor("b", part(2, 2))}},
+		"a part is of another session": {"has 1 parts", []rawLine{waitFor("a", part(1, 2)),
 			waitFor("b", part(1, 2).with(func(c *rawClaim) { c.session = 2 }))}},
-		"two parts in a line": {"stands twice", []rawLine{waitFor("a", part(1, 2), part(1, 2))}},
+		"two parts in a line": {"appears twice", []rawLine{waitFor("a", part(1, 2), part(1, 2))}},
 		"a part holds":        {"differ", []rawLine{waitFor("a", part(1, 2)), {name: "b", holders: list{part(1, 2).with(holds)}}}},
 		"parts share":         {"differ", []rawLine{waitFor("a", part(1, 2).with(func(c *rawClaim) { c.mode = 2 })), waitFor("b", part(1, 2).with(func(c *rawClaim) { c.mode = 2 }))}},
 		"a part shares":       {"differ", []rawLine{waitFor("a", part(1, 2)), waitFor("b", part(1, 2).with(func(c *rawClaim) { c.mode = 2 }))}},
@@ -1226,8 +1226,8 @@ func TestMalformedSnapshots(t *testing.T) {
 		"two million processes":   {"process: code", head(func(w writer) { w.array(1 << 21) })}, // there may be so many clients
 		"process of replica 0":    {"process 0.1", head(func(w writer) { w.array(1); process(w, 0, 1); w.array(0) })},
 		"process of epoch 0":      {"process 1.0", head(func(w writer) { w.array(1); process(w, 1, 0); w.array(0) })},
-		"replica stands twice":    {"replica 1 stands twice", head(func(w writer) { w.array(2); process(w, 1, 1); w.array(0); process(w, 1, 2); w.array(0) })},
-		"session stands twice":    {"session 1.1.1 stands twice", of(2, func(w writer) { session(w, 1, 1, ""); session(w, 1, 1, "") })},
+		"replica stands twice":    {"replica 1 appears twice", head(func(w writer) { w.array(2); process(w, 1, 1); w.array(0); process(w, 1, 2); w.array(0) })},
+		"session stands twice":    {"session 1.1.1 appears twice", of(2, func(w writer) { session(w, 1, 1, ""); session(w, 1, 1, "") })},
 		"TTL too long":            {"TTL", of(1, func(w writer) { session(w, 1, uint64(MaxTTL/time.Millisecond)+1, "") })},
 		"TTL that would wrap":     {"TTL", of(1, func(w writer) { session(w, 1, 1<<63/1_000_000+1, "") })},
 		"over-long owner":         {"owner: length", of(1, func(w writer) { session(w, 1, 1, strings.Repeat("o", MaxOwner+1)) })},

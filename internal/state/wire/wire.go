@@ -43,7 +43,7 @@ const (
 type VersionError struct{ Version byte }
 
 func (e *VersionError) Error() string {
-	return fmt.Sprintf("wire: version %d, and no more than %d is known", e.Version, Version)
+	return fmt.Sprintf("wire: version %d is newer than the highest supported version %d", e.Version, Version)
 }
 
 // Is reports whether err is ErrVersion.
