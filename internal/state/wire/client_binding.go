@@ -10,23 +10,18 @@ type Binding struct {
 }
 
 func (w writer) bindings(all []Binding) {
-	w.array(len(all))
-	for _, b := range all {
-		w.array(4)
+	writeList(w, all, 4, func(b Binding) {
 		w.uint(b.Client)
 		w.session(b.Parent)
-	}
+	})
 }
 
-func (r *reader) bindings() (all []Binding) {
-	n := r.arrayLen(1<<30, "bindings")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(4, "binding")
+func (r *reader) bindings() []Binding {
+	return readList(r, 1<<30, 4, "binding", func(prev *Binding) Binding {
 		b := Binding{Client: r.uint(), Parent: r.session()}
-		if r.err == nil && i > 0 && b.Client <= all[i-1].Client {
+		if prev != nil && b.Client <= prev.Client {
 			r.fail("binding of client %d out of order", b.Client)
 		}
-		all = append(all, b)
-	}
-	return all
+		return b
+	})
 }

@@ -28,23 +28,18 @@ func (r *reader) key() (s [16]byte) {
 }
 
 func (w writer) diskBindings(all []Paired) {
-	w.array(len(all))
-	for _, p := range all {
-		w.array(3)
-		w.uint(p.Replica)
-		w.key(p.Storage)
-	}
+	writeList(w, all, 3, func(b Paired) {
+		w.uint(b.Replica)
+		w.key(b.Storage)
+	})
 }
 
-func (r *reader) diskBindings() (all []Paired) {
-	n := r.arrayLen(MaxPairs, "pairs")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(3, "pair")
-		p := Paired{Replica: r.uint(), Storage: r.key()}
-		if r.err == nil && (p.Replica == 0 || i > 0 && p.Replica <= all[i-1].Replica) {
-			r.fail("pair of replica %d out of order", p.Replica)
+func (r *reader) diskBindings() []Paired {
+	return readList(r, MaxPairs, 3, "pair", func(prev *Paired) Paired {
+		b := Paired{Replica: r.uint(), Storage: r.key()}
+		if b.Replica == 0 || prev != nil && b.Replica <= prev.Replica {
+			r.fail("pair of replica %d out of order", b.Replica)
 		}
-		all = append(all, p)
-	}
-	return all
+		return b
+	})
 }

@@ -288,3 +288,25 @@ func (r *reader) text(limit int, what string) string {
 	}
 	return s
 }
+
+// writeList writes an array whose elements are arrays with the given number of fields. write writes those fields.
+func writeList[T any](w writer, list []T, fields int, write func(T)) {
+	w.array(len(list))
+	for _, x := range list {
+		w.array(fields)
+		write(x)
+	}
+}
+
+// readList reads at most limit elements that writeList wrote. read reads the fields of one element. It receives the
+// previous element, or nil for the first, so that it can check the order. what names an element in errors.
+func readList[T any](r *reader, limit, fields int, what string, read func(prev *T) T) (list []T) {
+	n := r.arrayLen(limit, what+"s")
+	var prev *T
+	for i := 0; i < n && r.err == nil; i++ {
+		r.array(fields, what)
+		list = append(list, read(prev))
+		prev = &list[i]
+	}
+	return list
+}
