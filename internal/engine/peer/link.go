@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 const (
@@ -21,7 +23,7 @@ type Link struct {
 	route      Route
 	conn       *Conn
 	dial       *linkDial // whose result was not collected yet
-	pause      time.Duration
+	backoff    backoff.Exponential
 	next       time.Time
 	backoffCtx context.Context // canceled when the replica restarts after a failed dial; nil if the last dial succeeded
 }
@@ -50,7 +52,7 @@ type Route interface {
 
 // Link returns a way to replica.
 func (t *Transport) Link(replica uint64, route Route) *Link {
-	return &Link{t: t, replica: replica, route: route}
+	return &Link{t: t, replica: replica, route: route, backoff: backoff.Exponential{Min: minLinkPause, Max: maxLinkPause}}
 }
 
 // Send sends one message or loses it, and reports whether it was handed to the
@@ -134,15 +136,15 @@ func (l *Link) collect() bool {
 		return false
 	}
 	if d.err == nil {
-		l.conn, l.pause, l.backoffCtx = d.conn, 0, nil
+		l.conn, l.backoffCtx = d.conn, nil
+		l.backoff.Reset()
 		l.next = d.ended.Add(minLinkPause) // it may end at once, again and again
 		return true
 	}
 	if l.backoffCtx = d.untilRestart; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
-	l.pause = min(max(2*l.pause, minLinkPause), maxLinkPause)
-	wait := l.pause
+	wait := l.backoff.Next()
 	if refusal := (*Refusal)(nil); errors.As(d.err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
 		wait = l.t.base(refusedPause)
 		if f := l.t.cfg.Faults; f != nil {

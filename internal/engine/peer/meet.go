@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 const (
@@ -79,21 +81,20 @@ func (t *Transport) Meet(replicas []uint64, route Route) {
 		return
 	}
 	t.workers.Go(func() {
-		pause := minMeetPause
+		delays := backoff.Exponential{Min: minMeetPause, Max: maxMeetPause}
 		for {
 			changed := t.cfg.Book.change()
 			missing := t.unmet(t.cfg.Book.among(replicas))
 			var again <-chan time.Time
 			if len(missing) > 0 {
 				t.meet(missing, route)
-				again = time.After(pause)
-				pause = min(2*pause, maxMeetPause)
+				again = time.After(delays.Next())
 			}
 			select {
 			case <-t.stop:
 				return
 			case <-changed:
-				pause = minMeetPause
+				delays.Reset()
 			case <-again:
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 const (
@@ -200,25 +201,25 @@ func (t *Transport) passing() bool {
 // accept goes on after every error: a process that runs out of descriptors for
 // a moment must not lose its port, let alone its life.
 func (t *Transport) accept() {
-	pause := minAcceptPause
+	delays := backoff.Exponential{Min: minAcceptPause, Max: maxAcceptPause}
 	for {
 		conn, err := t.cfg.Listener.Accept()
 		if err == nil {
-			pause = minAcceptPause
+			delays.Reset()
 			t.seats <- struct{}{} // soon: half of those at least had to make way
 			t.welcome(conn)
 			continue
 		}
+		delay := delays.Next()
 		select {
 		case <-t.stop:
 			return
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		t.cfg.Logger.Warn("cannot accept a connection", "err", err, "pause", pause)
-		pause = min(2*pause, maxAcceptPause)
+		t.cfg.Logger.Warn("cannot accept a connection", "err", err, "pause", delay)
 	}
 }
 
