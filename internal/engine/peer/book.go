@@ -2,7 +2,6 @@ package peer
 
 import (
 	"cmp"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -101,9 +100,7 @@ func OpenBook(path string) (*Book, error) {
 	}
 	for _, p := range file.Peers {
 		r := record{epoch: p.Epoch, incarnation: p.Incarnation, said: said{epoch: p.Said, at: p.At, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
-		storage, err := hex.DecodeString(p.Storage)
-		copy(r.storage[:], storage)
-		if err != nil || len(storage) != len(r.storage) || p.Replica == 0 {
+		if r.storage.UnmarshalText([]byte(p.Storage)) != nil || p.Replica == 0 {
 			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrBook, path, p.Replica, p.Storage)
 		}
 		copy(r.told[:], p.Told)

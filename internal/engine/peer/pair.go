@@ -2,7 +2,6 @@ package peer
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -235,11 +234,11 @@ func (b *Book) pairRecords() (list []pairRecord) {
 func (b *Book) readPairs(list []pairRecord) error {
 	pairs := make(map[uint64]Storage)
 	for _, p := range list {
-		s, err := hex.DecodeString(p.Storage)
-		if err != nil || len(s) != len(Storage{}) || p.Replica == 0 {
+		var s Storage
+		if s.UnmarshalText([]byte(p.Storage)) != nil || p.Replica == 0 {
 			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrBook, b.path, p.Replica, p.Storage)
 		}
-		pairs[p.Replica] = Storage(s)
+		pairs[p.Replica] = s
 	}
 	b.pairs.Store(&pairs)
 	return nil
