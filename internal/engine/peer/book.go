@@ -14,199 +14,197 @@ import (
 	"time"
 )
 
-// A Book is what a replica has on record of the others. It lives in a file and
-// is written there before a connection that changed it carries any message: a
-// vote or an acknowledgement is only ever counted from a storage on record.
+// A Store is a replica's durable record of its peers: their disk IDs (which identify data directories), latest boots
+// (process starts) and addresses. Changes are written to its file before the connection that caused them carries any
+// message, so a vote or an acknowledgment only ever counts if it comes from a recorded disk.
 type Book struct {
 	path string
 
 	mu      sync.Mutex
 	records map[uint64]record
-	gone    map[uint64]bool // replicas that were removed, which have no record
-	changed chan struct{}   // closed, and made anew, when it names another replica or address
+	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
+	changed chan struct{}   // closed and replaced when the set of peers or an address changes
 
-	disputes map[uint64]dispute
-	pairs    atomic.Pointer[map[uint64]Storage] // changed with mu held; see pair.go
-	lineages map[uint64]Lineage                 // in the last greeting of each, since this process began
+	conflicts map[uint64]diskConflict            // unbound replica IDs that were seen with two disks
+	bindings  atomic.Pointer[map[uint64]Storage] // disk ID that the Raft log binds to each replica ID; written under mu
+	histories map[uint64]Lineage                 // boot history in each peer's last hello; not persisted
 }
 
-// record is what is known of one replica.
+// record holds what is known about one peer.
 type record struct {
-	storage     Storage // zero while only its address is known
-	epoch       uint64  // the highest seen; 0 when known by hearsay only
-	incarnation uint64  // seen with that epoch
-	told        rumours // what others have seen of it since
-	said
+	diskID      Storage       // zero if only the address is known
+	epoch       uint64        // highest boot number seen directly; 0 if known only through gossip
+	incarnation uint64        // random ID of that boot
+	gossiped    gossipedBoots // boots that other replicas have reported since
+	advertisement
 }
 
-// ErrBook is returned when the file of a Book cannot be read or is damaged.
+// ErrStoreDamaged is returned when the file of a Store cannot be read or parsed.
 var ErrBook = errors.New("peer: record of the peers is damaged")
 
-// ErrFull is returned when there is no room for one more replica.
+// ErrFull is returned when the Store has reached its limit of peers.
 var ErrFull = fmt.Errorf("peer: %d replicas are recorded already", maxRoster)
 
-// bookFile is the format of the file.
-type bookFile struct {
-	Format  int          `json:"format"`
-	Peers   []peerRecord `json:"peers"`
-	Removed []uint64     `json:"removed,omitempty"`
-	Pairs   []pairRecord `json:"pairs,omitempty"`
+// storeFile is the JSON format of a Store's file.
+type storeFile struct {
+	Format   int             `json:"format"`
+	Peers    []peerRecord    `json:"peers"`
+	Removed  []uint64        `json:"removed,omitempty"`
+	Bindings []bindingRecord `json:"pairs,omitempty"`
 }
 
 type peerRecord struct {
-	Replica     uint64 `json:"replica"`
-	Storage     string `json:"storage"`
-	Epoch       uint64 `json:"epoch"`
-	Incarnation uint64 `json:"life"`
-	Address     string `json:"address,omitempty"`
-	Zone        string `json:"zone,omitempty"`
-	NoVote      bool   `json:"no_vote,omitempty"`
-	Said        uint64 `json:"said,omitempty"` // in which incarnation it said so
-	At          int64  `json:"at,omitempty"`   // and when another said it of it
+	Replica         uint64 `json:"replica"`
+	DiskID          string `json:"storage"`
+	Epoch           uint64 `json:"epoch"`
+	Incarnation     uint64 `json:"life"`
+	Address         string `json:"address,omitempty"`
+	Zone            string `json:"zone,omitempty"`
+	NoVote          bool   `json:"no_vote,omitempty"`
+	AdvertisedEpoch uint64 `json:"said,omitempty"` // epoch in which the peer advertised its address
+	OverriddenAt    int64  `json:"at,omitempty"`   // when another replica overrode the address, in Unix ms
 
-	Told []Start `json:"told,omitempty"`
+	GossipedBoots []Start `json:"told,omitempty"`
 }
 
-const bookFormat = 1
+const storeFormat = 1
 
-// CreateBook starts an empty record at path.
+// CreateStore creates an empty Store at path.
 func CreateBook(path string) (*Book, error) {
-	b := newBook(path)
-	return b, b.save(b.records, b.gone)
+	s := newStore(path)
+	return s, s.save(s.records, s.removed)
 }
 
-func newBook(path string) *Book {
-	return &Book{path: path, records: make(map[uint64]record), gone: make(map[uint64]bool), changed: make(chan struct{}),
-		lineages: make(map[uint64]Lineage)}
+func newStore(path string) *Book {
+	return &Book{path: path, records: make(map[uint64]record), removed: make(map[uint64]bool), changed: make(chan struct{}),
+		histories: make(map[uint64]Lineage)}
 }
 
-// OpenBook reads the record at path. A file that is not there is an error: it
-// would mean to trust everybody anew.
+// OpenStore loads the Store at path. A missing file is an error, because an empty Store would accept any disk under any
+// replica ID.
 func OpenBook(path string) (*Book, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBook, err)
 	}
-	var file bookFile
+	var file storeFile
 	if err := json.Unmarshal(raw, &file); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrBook, path, err)
 	}
-	if file.Format != bookFormat {
-		return nil, fmt.Errorf("%w: %s: format %d, this version knows %d", ErrBook, path, file.Format, bookFormat)
+	if file.Format != storeFormat {
+		return nil, fmt.Errorf("%w: %s: format %d, this version knows %d", ErrBook, path, file.Format, storeFormat)
 	}
-	b := newBook(path)
+	s := newStore(path)
 	for _, id := range file.Removed {
-		b.gone[id] = true
+		s.removed[id] = true
 	}
 	for _, p := range file.Peers {
-		r := record{epoch: p.Epoch, incarnation: p.Incarnation, said: said{epoch: p.Said, at: p.At, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
-		if r.storage.UnmarshalText([]byte(p.Storage)) != nil || p.Replica == 0 {
-			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrBook, path, p.Replica, p.Storage)
+		r := record{epoch: p.Epoch, incarnation: p.Incarnation, advertisement: advertisement{epoch: p.AdvertisedEpoch, overriddenAt: p.OverriddenAt, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
+		if r.diskID.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
+			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrBook, path, p.Replica, p.DiskID)
 		}
-		copy(r.told[:], p.Told)
-		b.records[p.Replica] = r
+		copy(r.gossiped[:], p.GossipedBoots)
+		s.records[p.Replica] = r
 	}
-	if err := b.readPairs(file.Pairs); err != nil {
+	if err := s.loadBindings(file.Bindings); err != nil {
 		return nil, err
 	}
-	return b, nil
+	return s, nil
 }
 
-// Address returns where replica said that it is dialled, or where it was said to be
-// when it was added, or "".
-func (b *Book) Address(replica uint64) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.records[replica].address
+// Address returns the address that replica advertised, or the one that it was added with, or "".
+func (s *Book) Address(replica uint64) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records[replica].address
 }
 
-// Addresses returns all replicas that are on record, and where each said that it is
-// dialled, or "".
-func (b *Book) Addresses() map[uint64]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	all := make(map[uint64]string, len(b.records))
-	for id, r := range b.records {
+// Addresses returns the address of every recorded peer. An unknown address is "".
+func (s *Book) Addresses() map[uint64]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := make(map[uint64]string, len(s.records))
+	for id, r := range s.records {
 		all[id] = r.address
 	}
 	return all
 }
 
-// Zone returns the zone that replica said that it is in, or "".
-func (b *Book) Zone(replica uint64) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.records[replica].zone
+// Zone returns the zone that replica advertised, or "".
+func (s *Book) Zone(replica uint64) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records[replica].zone
 }
 
-// WantsVote tells whether replica is not known to want none.
-func (b *Book) WantsVote(replica uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return !b.records[replica].noVote
+// WantsVote reports whether replica wants to be a voter. The default for an unknown replica is true.
+func (s *Book) WantsVote(replica uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.records[replica].noVote
 }
 
-// storage returns the storage that is known for replica, or zero.
-func (b *Book) storage(replica uint64) Storage {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return cmp.Or(b.Pairs()[replica], b.records[replica].storage)
+// diskID returns the disk ID that is bound to or recorded for replica, or zero.
+func (s *Book) diskID(replica uint64) Storage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.Pairs()[replica], s.records[replica].diskID)
 }
 
-// Heard tells whether replica has ever spoken for itself, to this one or to another.
-func (b *Book) Heard(replica uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r := b.records[replica]
-	return r.epoch != 0 || r.said.epoch != 0
+// EverConnected reports whether replica has ever completed a handshake, with this replica or with another.
+func (s *Book) Heard(replica uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.records[replica]
+	return r.epoch != 0 || r.advertisement.epoch != 0
 }
 
-// among returns those that have a record, and those of replicas that were not removed.
-func (b *Book) among(replicas []uint64) []uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	all := slices.AppendSeq(slices.Clone(replicas), maps.Keys(b.records))
+// withKnownPeers returns the sorted union of replicas and all recorded peers, without removed replicas.
+func (s *Book) withKnownPeers(replicas []uint64) []uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := slices.AppendSeq(slices.Clone(replicas), maps.Keys(s.records))
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(id uint64) bool { return b.gone[id] })
+	return slices.DeleteFunc(slices.Compact(all), func(id uint64) bool { return s.removed[id] })
 }
 
-// Removed tells whether replica was removed from the cluster.
-func (b *Book) Removed(replica uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.gone[replica]
+// Removed reports whether replica was removed from the cluster.
+func (s *Book) Removed(replica uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.removed[replica]
 }
 
-// Unused returns an id above all that are known here, and above those given. Ids of 2^32 and more do not count.
-func (b *Book) Unused(others ...uint64) uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(b.records)), maps.Keys(b.gone)), maps.Keys(b.Pairs()))
+// NextID returns a replica ID above all known IDs and above others. IDs of 2^32 and more are ignored.
+func (s *Book) Unused(others ...uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(s.records)), maps.Keys(s.removed)), maps.Keys(s.Pairs()))
 	return 1 + slices.Max(append(slices.DeleteFunc(used, func(id uint64) bool { return id > math.MaxUint32 }), 0))
 }
 
-// Introduce notes where a replica is that was just added: above what was said of it
-// before, by whatever clock, and below what it said itself. The error is ErrFull if there
-// is no room for one more.
-func (b *Book) Introduce(replica uint64, address string, at time.Time) error {
-	return b.place(replica, address, at, false)
+// AddAddress records the address of a replica that was just added. It replaces an address that another replica supplied
+// earlier, regardless of clock skew, but not one that the replica advertised itself. It returns ErrFull if the Store is
+// full.
+func (s *Book) Introduce(replica uint64, address string, at time.Time) error {
+	return s.setAddress(replica, address, at, false)
 }
 
-// Relocate notes where a replica is that nobody finds where it said that it is: above what
-// it said itself until now, in its latest incarnation, and below what it says from now on.
-func (b *Book) Relocate(replica uint64, address string, at time.Time) error {
-	return b.place(replica, address, at, true)
+// OverrideAddress records a new address for a replica that is unreachable at the one that it advertised. The override
+// takes precedence over what the replica has advertised so far, until it next advertises an address.
+func (s *Book) Relocate(replica uint64, address string, at time.Time) error {
+	return s.setAddress(replica, address, at, true)
 }
 
-func (b *Book) place(replica uint64, address string, at time.Time, above bool) error {
+func (s *Book) setAddress(replica uint64, address string, at time.Time, override bool) error {
 	full := false
-	err := b.update(func(records map[uint64]record, gone map[uint64]bool) {
+	err := s.update(func(records map[uint64]record, removed map[uint64]bool) {
 		r, known := records[replica]
-		full = !known && !gone[replica] && len(records) >= maxRoster
-		if full || gone[replica] || r.said.epoch > 0 && !above || r.address == address {
+		full = !known && !removed[replica] && len(records) >= maxRoster
+		if full || removed[replica] || r.advertisement.epoch > 0 && !override || r.address == address {
 			return
 		}
-		r.said.at, r.said.address = max(at.UnixMilli(), r.at+1), address
+		r.advertisement.overriddenAt, r.advertisement.address = max(at.UnixMilli(), r.overriddenAt+1), address
 		records[replica] = r
 	})
 	if full {
@@ -215,196 +213,200 @@ func (b *Book) place(replica uint64, address string, at time.Time, above bool) e
 	return err
 }
 
-// Remove notes that replicas were removed: nobody under their ids is talked to again.
-func (b *Book) Remove(replicas ...uint64) error {
-	return b.update(func(records map[uint64]record, gone map[uint64]bool) {
+// Remove records that replicas were removed from the cluster. Their IDs are rejected from then on.
+func (s *Book) Remove(replicas ...uint64) error {
+	return s.update(func(records map[uint64]record, removed map[uint64]bool) {
 		for _, id := range replicas {
-			gone[id] = true
+			removed[id] = true
 			delete(records, id)
-			delete(b.disputes, id)
+			delete(s.conflicts, id)
 		}
 	})
 }
 
-// update makes a change durable before it counts.
-func (b *Book) update(change func(records map[uint64]record, gone map[uint64]bool)) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.updateLocked(change)
+// update applies change to a copy of the state, and persists the copy before it takes effect.
+func (s *Book) update(change func(records map[uint64]record, removed map[uint64]bool)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.updateLocked(change)
 }
 
-func (b *Book) updateLocked(change func(records map[uint64]record, gone map[uint64]bool)) error {
-	records, gone := maps.Clone(b.records), maps.Clone(b.gone)
-	change(records, gone)
-	if maps.Equal(records, b.records) && maps.Equal(gone, b.gone) {
+func (s *Book) updateLocked(change func(records map[uint64]record, removed map[uint64]bool)) error {
+	records, removed := maps.Clone(s.records), maps.Clone(s.removed)
+	change(records, removed)
+	if maps.Equal(records, s.records) && maps.Equal(removed, s.removed) {
 		return nil
 	}
-	if err := b.save(records, gone); err != nil {
+	if err := s.save(records, removed); err != nil {
 		return err
 	}
-	sameAddress := func(a, b record) bool { return a.address == b.address }
-	if !maps.EqualFunc(records, b.records, sameAddress) {
-		close(b.changed)
-		b.changed = make(chan struct{})
+	sameAddress := func(a, s record) bool { return a.address == s.address }
+	if !maps.EqualFunc(records, s.records, sameAddress) {
+		close(s.changed)
+		s.changed = make(chan struct{})
 	}
-	b.records, b.gone = records, gone
+	s.records, s.removed = records, removed
 	return nil
 }
 
-// change is closed when the book names another replica, or another address, than now.
-func (b *Book) change() <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.changed
+// changeSignal returns a channel that is closed when the set of peers or one of their addresses next changes.
+func (s *Book) changeSignal() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.changed
 }
 
-// admit compares a greeting with the record and keeps what it adds; it returns with whom
-// all talk ends by what it tells, who was removed and who has to greet once more as
-// another start of it was seen; and where those are who have another storage than the log
-// names for their id. The error is a *Refusal when the other must not
-// be talked to, and another one when what was learned could not be made durable.
-func (b *Book) admit(self uint64, h *hello) (ended []uint64, overruled map[uint64]string, disputes []dispute, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if err := b.judge(self, h); err != nil {
+// admit checks a hello against the store and persists the new information in it. It returns:
+//   - disconnect: the peers whose connections must be closed, because they were removed, or because a different boot of
+//     them was seen and they must repeat the handshake.
+//   - superseded: the addresses of peers whose recorded disk is not the one that the Raft log binds to their ID.
+//   - conflicts: the unbound IDs for which the sender has recorded a different disk.
+//
+// The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.
+func (s *Book) admit(self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.checkLocked(self, h); err != nil {
 		return nil, nil, nil, err
 	}
-	overruled, disputes, err = b.hearPairs(self, h)
+	superseded, conflicts, err = s.mergeBindingsLocked(self, h)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	var removed, doubted []uint64
-	for _, id := range h.gone {
-		if id != self && id != h.Replica && !b.gone[id] {
-			removed = append(removed, id)
+	var newlyRemoved, rebooted []uint64
+	for _, id := range h.removed {
+		if id != self && id != h.Replica && !s.removed[id] {
+			newlyRemoved = append(newlyRemoved, id)
 		}
 	}
-	err = b.updateLocked(func(records map[uint64]record, gone map[uint64]bool) {
-		for _, id := range removed {
-			gone[id] = true
+	err = s.updateLocked(func(records map[uint64]record, removed map[uint64]bool) {
+		for _, id := range newlyRemoved {
+			removed[id] = true
 			delete(records, id)
 		}
-		if r := records[h.Replica]; r.epoch != 0 && r.start() != h.start() {
-			doubted = append(doubted, h.Replica) // its former incarnation, which may be another process
+		if r := records[h.Replica]; r.epoch != 0 && r.boot() != h.boot() {
+			rebooted = append(rebooted, h.Replica) // its previous boot may still be running as another process
 		}
-		records[h.Replica] = record{storage: h.Storage, epoch: h.Epoch, incarnation: h.Incarnation,
-			said: h.says(records[h.Replica].said)}
-		doubted = append(doubted, b.hears(records, gone, self, h)...)
+		records[h.Replica] = record{diskID: h.Storage, epoch: h.Epoch, incarnation: h.Incarnation,
+			advertisement: h.advertisement(records[h.Replica].advertisement)}
+		rebooted = append(rebooted, s.mergeGossip(records, removed, self, h)...)
 	})
-	if err != nil { // what was overruled is on disk all the same
-		return nil, overruled, nil, fmt.Errorf("peer: record of replica %d: %w", h.Replica, err)
+	if err != nil { // the bindings that superseded those peers are already persisted
+		return nil, superseded, nil, fmt.Errorf("peer: record of replica %d: %w", h.Replica, err)
 	}
-	b.lineages[h.Replica] = h.lineage()
-	return append(removed, doubted...), overruled, disputes, nil
+	s.histories[h.Replica] = h.bootHistory()
+	return append(newlyRemoved, rebooted...), superseded, conflicts, nil
 }
 
-// says is what a replica says of itself, in place of what was known. What another said of it
-// in the same incarnation (Relocate) is overruled, here and wherever it was told.
-func (h *hello) says(known said) said {
-	now := said{epoch: h.Epoch, at: known.at, address: h.Address, zone: h.Zone, noVote: h.NoVote}
+// advertisement returns the sender's advertisement, which replaces known. If an override (OverrideAddress) was made in
+// the same epoch, the result is ordered after it, so that it also wins on the replicas that received the override
+// through gossip.
+func (h *hello) advertisement(known advertisement) advertisement {
+	next := advertisement{epoch: h.Epoch, overriddenAt: known.overriddenAt, address: h.Address, zone: h.Zone, noVote: h.NoVote}
 	switch {
 	case known.epoch != h.Epoch:
-		now.at = 0
-	case known.at > 0 && known != now:
-		now.at++
+		next.overriddenAt = 0
+	case known.overriddenAt > 0 && known != next:
+		next.overriddenAt++
 	}
-	return now
+	return next
 }
 
-// hears keeps what a greeting tells of others, and returns of whom another start was seen.
-func (b *Book) hears(records map[uint64]record, gone map[uint64]bool, self uint64, h *hello) (doubted []uint64) {
-	welcome := func(id uint64) bool {
+// mergeGossip merges what a hello reports about third replicas into records. It returns the replicas for which a new
+// boot was reported.
+func (s *Book) mergeGossip(records map[uint64]record, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
+	accepts := func(id uint64) bool {
 		_, known := records[id]
-		return id != 0 && id != self && id != h.Replica && !gone[id] && (known || len(records) < maxRoster)
+		return id != 0 && id != self && id != h.Replica && !removed[id] && (known || len(records) < maxRoster)
 	}
-	for _, s := range h.roster {
-		if !welcome(s.replica) {
+	for _, entry := range h.roster {
+		if !accepts(entry.replica) {
 			continue
 		}
-		r, other := records[s.replica], false
-		if r.storage == (Storage{}) {
-			r.storage = s.storage
+		r, isNew := records[entry.replica], false
+		if r.diskID == (Storage{}) {
+			r.diskID = entry.diskID
 		}
-		if r.storage == s.storage {
-			r, other = r.hears(s.start, b.lineages[s.replica])
+		if r.diskID == entry.diskID {
+			r, isNew = r.withGossipedBoot(entry.boot, s.histories[entry.replica])
 		}
-		records[s.replica] = r
-		if other {
-			doubted = append(doubted, s.replica)
-		}
-	}
-	for _, n := range h.news {
-		if r := records[n.replica]; welcome(n.replica) && n.said.newer(r.said) && !h.another(n.replica, r.storage) {
-			r.said = n.said
-			records[n.replica] = r
+		records[entry.replica] = r
+		if isNew {
+			rebooted = append(rebooted, entry.replica)
 		}
 	}
-	return doubted
+	for _, g := range h.gossip {
+		if r := records[g.replica]; accepts(g.replica) && g.advertisement.newerThan(r.advertisement) && !h.namesOtherDisk(g.replica, r.diskID) {
+			r.advertisement = g.advertisement
+			records[g.replica] = r
+		}
+	}
+	return rebooted
 }
 
-// again judges a greeting once more: others may have told something since it was admitted.
-func (b *Book) again(self uint64, h *hello) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.judge(self, h)
+// recheck repeats the checks of an admitted hello, since gossip may have invalidated it in the meantime.
+func (s *Book) recheck(self uint64, h *hello) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.checkLocked(self, h)
 }
 
-// judge wants b.mu held.
-func (b *Book) judge(self uint64, h *hello) error {
-	known, ok := b.records[h.Replica]
-	pair, paired := b.Pairs()[h.Replica]
+// checkLocked returns a *Rejection if the sender was removed, has the wrong disk or a rolled-back copy of it, or does
+// not fit in the store. The caller must hold s.mu.
+func (s *Book) checkLocked(self uint64, h *hello) error {
+	known, ok := s.records[h.Replica]
+	boundDisk, bound := s.Pairs()[h.Replica]
 	switch {
-	case b.gone[h.Replica]:
+	case s.removed[h.Replica]:
 		return &Refusal{Code: CodeRemoved, By: self, Text: fmt.Sprintf("replica %d was removed from the cluster", h.Replica)}
-	case paired && pair != h.Storage:
+	case bound && boundDisk != h.Storage:
 		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but by the log this id belongs to storage %s", h.Replica, h.Storage, pair)}
-	case h.disowned(): // on record, it would stand in the way of the storage that the log names
+			"replica %d comes with storage %s, but by the log this id belongs to storage %s", h.Replica, h.Storage, boundDisk)}
+	case h.contradictsOwnBinding(): // recording this disk would block the one that the log binds to the ID
 		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, and says itself that by the log this id belongs to storage %s", h.Replica, h.Storage, h.pairs[h.Replica])}
-	case !ok && len(b.records) >= maxRoster:
+			"replica %d comes with storage %s, and says itself that by the log this id belongs to storage %s", h.Replica, h.Storage, h.bindings[h.Replica])}
+	case !ok && len(s.records) >= maxRoster:
 		return &Refusal{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxRoster)}
-	case !ok, known.storage == Storage{}:
+	case !ok, known.diskID == Storage{}:
 		return nil
-	case known.storage != h.Storage:
+	case known.diskID != h.Storage:
 		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but was seen with storage %s before", h.Replica, h.Storage, known.storage)}
+			"replica %d comes with storage %s, but was seen with storage %s before", h.Replica, h.Storage, known.diskID)}
 	}
-	return known.judge(self, h)
+	return known.checkHistory(self, h)
 }
 
-// tell puts all that is known of others into a greeting, as far as there is room: the
-// newest ids first, of which others may not have heard. heard tells how long ago a
-// replica was heard.
-func (b *Book) tell(h *hello, heard func(replica uint64) time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// fillHello adds what is known about other replicas to a hello, up to the size limits. The highest IDs come first,
+// since the receiver is least likely to know them. sinceContact returns the time since the last contact with a replica.
+func (s *Book) fillHello(h *hello, sinceContact func(replica uint64) time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	size := 0
-	for _, id := range slices.Backward(slices.Sorted(maps.Keys(b.records))) {
-		r := b.records[id]
-		if r.storage != (Storage{}) {
-			h.roster = append(h.roster, sighting{replica: id, storage: r.storage, start: r.tells()})
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(s.records))) {
+		r := s.records[id]
+		if r.diskID != (Storage{}) {
+			h.roster = append(h.roster, rosterEntry{replica: id, diskID: r.diskID, boot: r.bootToGossip()})
 		}
-		n := news{replica: id, heard: heard(id), said: r.said}
-		if size += len(n.append(nil)); size <= maxNews {
-			h.news = append(h.news, n)
+		g := gossip{replica: id, sinceContact: sinceContact(id), advertisement: r.advertisement}
+		if size += len(g.append(nil)); size <= maxGossipBytes {
+			h.gossip = append(h.gossip, g)
 		}
 	}
-	gone := slices.Sorted(maps.Keys(b.gone))
-	h.gone = gone[max(len(gone)-maxGone, 0):]
-	b.tellPairs(h)
+	removed := slices.Sorted(maps.Keys(s.removed))
+	h.removed = removed[max(len(removed)-maxRemovedIDs, 0):]
+	s.fillBindingsLocked(h)
 }
 
-func (b *Book) save(records map[uint64]record, gone map[uint64]bool) error {
-	file := bookFile{Format: bookFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(gone)), Pairs: b.pairRecords()}
+func (s *Book) save(records map[uint64]record, removed map[uint64]bool) error {
+	file := storeFile{Format: storeFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(removed)), Bindings: s.bindingRecords()}
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
-		file.Peers = append(file.Peers, peerRecord{Replica: id, Storage: r.storage.String(), Epoch: r.epoch, Incarnation: r.incarnation,
-			Address: r.address, Zone: r.zone, NoVote: r.noVote, Said: r.said.epoch, At: r.at, Told: slices.DeleteFunc(slices.Clone(r.told[:]), func(s Start) bool { return s.Epoch == 0 })})
+		file.Peers = append(file.Peers, peerRecord{Replica: id, DiskID: r.diskID.String(), Epoch: r.epoch, Incarnation: r.incarnation,
+			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossiped[:]), func(boot Start) bool { return boot.Epoch == 0 })})
 	}
 	raw, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {
 		return err
 	}
-	return ReplaceFile(b.path, append(raw, '\n'))
+	return ReplaceFile(s.path, append(raw, '\n'))
 }

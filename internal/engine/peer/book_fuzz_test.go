@@ -24,10 +24,10 @@ func FuzzOpenBook(f *testing.F) {
 			require.ErrorIs(t, err, ErrBook)
 			return
 		}
-		require.NoError(t, b.save(b.records, b.gone))
+		require.NoError(t, b.save(b.records, b.removed))
 		again, err := OpenBook(path)
 		require.NoError(t, err)
 		require.Equal(t, b.records, again.records)
-		require.Equal(t, b.gone, again.gone)
+		require.Equal(t, b.removed, again.removed)
 	})
 }

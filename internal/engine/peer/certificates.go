@@ -16,96 +16,95 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// TLSFiles are files in PEM.
+// TLSFiles holds the paths of a replica's PEM files.
 type TLSFiles struct {
-	Cert string // of this replica, and what it takes to get from it to an authority
-	Key  string // of that certificate
-	CA   string // the authorities by whom the others' certificates may be signed
+	Cert string // this replica's certificate, followed by any intermediates
+	Key  string // private key of the certificate
+	CA   string // CAs that may sign the certificates of peers
 }
 
-// Certificates are what TLSFiles hold. They are looked at again and again, and
-// what is new there is used by every connection that is made from then on.
+// Certificates holds the credentials loaded from TLSFiles. The files are polled, and new connections use the latest
+// valid contents.
 type Certificates struct {
-	files TLSFiles
-	who   Identity // whose certificate it must be
+	files    TLSFiles
+	identity Identity // the replica that the certificate must identify
 
-	now atomic.Pointer[credentials]
+	current atomic.Pointer[credentials]
 
-	// Of the goroutine that looks.
-	fault  string       // why what was found last cannot be used
-	warned bool         // of fault
-	aging  *credentials // of which was said that they end soon
+	// Only the watch goroutine uses these fields.
+	lastErr      string       // why the last reload failed, or ""
+	warned       bool         // whether lastErr was logged
+	expiryWarned *credentials // the credentials whose upcoming expiry was logged
 }
 
-// credentials are one reading of the files.
+// credentials are the parsed contents of the files at one point in time.
 type credentials struct {
-	from  contents
-	own   tls.Certificate
-	roots *x509.CertPool
+	source pemContents
+	cert   tls.Certificate
+	roots  *x509.CertPool
 }
 
-type contents struct{ cert, key, ca string }
+type pemContents struct{ cert, key, ca string }
 
-// LoadCertificates reads the files. The certificate must be one by which the
-// others will know who: see speaksFor. They were told no other address than that
-// of who. The error lists every fault.
-func LoadCertificates(files TLSFiles, who Identity) (*Certificates, error) {
-	c := &Certificates{files: files, who: who}
-	from, err := files.read()
+// LoadCertificates reads and validates the files. The certificate must be valid for identity (see verifyCertIdentity),
+// assuming that peers are configured with identity.Address only. The error lists every problem found.
+func LoadCertificates(files TLSFiles, identity Identity) (*Certificates, error) {
+	c := &Certificates{files: files, identity: identity}
+	pems, err := files.read()
 	if err != nil {
 		return nil, err
 	}
-	now, err := c.parse(from)
+	creds, err := c.parse(pems)
 	if err != nil {
 		return nil, err
 	}
-	c.now.Store(now)
+	c.current.Store(creds)
 	return c, nil
 }
 
-func (f TLSFiles) read() (c contents, err error) {
-	var faults []error
+func (f TLSFiles) read() (c pemContents, err error) {
+	var errs []error
 	for _, file := range []struct {
 		field, name string
 		to          *string
 	}{{"Cert", f.Cert, &c.cert}, {"Key", f.Key, &c.key}, {"CA", f.CA, &c.ca}} {
 		if file.name == "" {
-			faults = append(faults, fmt.Errorf("TLS.%s is empty: must be a file in PEM", file.field))
+			errs = append(errs, fmt.Errorf("TLS.%s is empty: must be a file in PEM", file.field))
 			continue
 		}
 		raw, err := os.ReadFile(file.name)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("TLS.%s: %w", file.field, err))
+			errs = append(errs, fmt.Errorf("TLS.%s: %w", file.field, err))
 		}
 		*file.to = string(raw)
 	}
-	return c, errors.Join(faults...)
+	return c, errors.Join(errs...)
 }
 
-// parse accepts only what the other replicas will accept too, if they have the
-// same authorities: better an error here than a replica that nobody talks to.
-func (c *Certificates) parse(from contents) (*credentials, error) {
-	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(from.cert)), typed.PEM([]byte(from.key)))
+// parse accepts only credentials that peers with the same CAs will accept too. An early error is better than a replica
+// that every peer rejects.
+func (c *Certificates) parse(pems pemContents) (*credentials, error) {
+	own, ownErr := tls.X509KeyPair(typed.PEM([]byte(pems.cert)), typed.PEM([]byte(pems.key)))
 	if ownErr != nil {
 		ownErr = fmt.Errorf("TLS.Cert %q with TLS.Key %q: %w", c.files.Cert, c.files.Key, ownErr)
 	}
-	roots, err := authorities(typed.PEM([]byte(from.ca)))
+	roots, err := parseCAs(typed.PEM([]byte(pems.ca)))
 	if err != nil {
 		err = fmt.Errorf("TLS.CA %q: %w", c.files.CA, err)
 	}
 	if err := errors.Join(ownErr, err); err != nil {
 		return nil, err
 	}
-	now := &credentials{from: from, own: own, roots: roots}
-	if err := c.check(now); err != nil {
+	creds := &credentials{source: pems, cert: own, roots: roots}
+	if err := c.check(creds); err != nil {
 		return nil, fmt.Errorf("TLS.Cert %q: %w", c.files.Cert, err)
 	}
-	return now, nil
+	return creds, nil
 }
 
-func (c *Certificates) check(now *credentials) error {
+func (c *Certificates) check(creds *credentials) error {
 	var chain []*x509.Certificate
-	for _, der := range now.own.Certificate {
+	for _, der := range creds.cert.Certificate {
 		cert, err := x509.ParseCertificate(der)
 		if err != nil {
 			return err
@@ -113,23 +112,23 @@ func (c *Certificates) check(now *credentials) error {
 		chain = append(chain, cert)
 	}
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := now.verify(chain, use); err != nil {
+		if err := creds.verify(chain, use); err != nil {
 			return fmt.Errorf("it must be for server and client authentication, and signed by an authority in TLS.CA %q: %w", c.files.CA, err)
 		}
 	}
-	var told []string
-	if c.who.Address != "" {
-		told = append(told, c.who.Address)
+	var addrs []string
+	if c.identity.Address != "" {
+		addrs = append(addrs, c.identity.Address)
 	}
-	return speaksFor(now.own.Leaf, c.who.Cluster, c.who.Replica, told)
+	return verifyCertIdentity(creds.cert.Leaf, c.identity.Cluster, c.identity.Replica, addrs)
 }
 
-func authorities(raw []byte) (*x509.CertPool, error) {
+func parseCAs(raw []byte) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), 0
 	for raw = bytes.TrimSpace(raw); len(raw) > 0; {
 		var block *pem.Block
 		if block, raw = pem.Decode(raw); block == nil {
-			break // text behind the last one
+			break // trailing text after the last block
 		}
 		if block.Type != "CERTIFICATE" {
 			continue
@@ -147,81 +146,83 @@ func authorities(raw []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// verify checks that a chain leads to one of the authorities. Its errors do not
-// change with the time, so that the same one is known again.
+// verify checks that chain leads to a trusted CA. Its error messages omit the current time, so that repeated errors can
+// be deduplicated.
 func (c *credentials) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
 		return errors.New("there is no certificate")
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, cert := range chain[1:] {
-		between.AddCert(cert)
+		intermediates.AddCert(cert)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}})
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}})
 	if invalid := (x509.CertificateInvalidError{}); errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-		of := invalid.Cert
-		return fmt.Errorf("the certificate of %q is valid only from %s to %s", of.Subject, of.NotBefore.UTC().Format(time.RFC3339), of.NotAfter.UTC().Format(time.RFC3339))
+		expired := invalid.Cert
+		return fmt.Errorf("the certificate of %q is valid only from %s to %s", expired.Subject, expired.NotBefore.UTC().Format(time.RFC3339), expired.NotAfter.UTC().Format(time.RFC3339))
 	}
 	return err
 }
 
-// Until returns when the certificate ends that is shown to others.
-func (c *Certificates) Until() time.Time { return c.now.Load().own.Leaf.NotAfter }
+// NotAfter returns the expiry time of the current certificate.
+func (c *Certificates) Until() time.Time { return c.current.Load().cert.Leaf.NotAfter }
 
-// NamesReplica reports whether the certificate that is shown to others names a replica id, and so is of no use to its successor.
-func (c *Certificates) NamesReplica() bool { return namesReplica(c.now.Load().own.Leaf, c.who.Cluster) }
+// NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
+// cannot use such a certificate.
+func (c *Certificates) NamesReplica() bool {
+	return namesReplica(c.current.Load().cert.Leaf, c.identity.Cluster)
+}
 
-// Holds tells whether cert, in PEM, is what is shown to others.
-func (c *Certificates) Holds(cert []byte) bool { return c.now.Load().from.cert == string(cert) }
+// UsesCert reports whether cert, in PEM, is the current certificate.
+func (c *Certificates) Holds(cert []byte) bool { return c.current.Load().source.cert == string(cert) }
 
-// lookPause is how soon a new file is seen.
-const lookPause = 500 * time.Millisecond
+// reloadInterval is how often the files are polled.
+const reloadInterval = 500 * time.Millisecond
 
-// watch looks at the files until stop is closed.
+// watch polls the files until stop is closed.
 func (c *Certificates) watch(stop <-chan struct{}, logger *slog.Logger) {
-	tick := time.NewTicker(lookPause)
+	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-stop:
 			return
 		case <-tick.C:
-			c.look(logger)
+			c.reload(logger)
 		}
 	}
 }
 
-// look takes over what the files hold now. If that cannot be used, what was
-// there before stays. It is said when a second look finds the same, since the
-// files may not all be replaced at one moment.
-func (c *Certificates) look(logger *slog.Logger) {
-	now := c.now.Load()
-	from, err := c.files.read()
-	if err == nil && from != now.from {
+// reload loads the files if they have changed, and keeps the previous credentials if the new ones are invalid. An error
+// is logged only when it occurs twice in a row, because the files may not all be replaced at once.
+func (c *Certificates) reload(logger *slog.Logger) {
+	creds := c.current.Load()
+	pems, err := c.files.read()
+	if err == nil && pems != creds.source {
 		var next *credentials
-		if next, err = c.parse(from); err == nil {
-			now = next
-			c.now.Store(now)
-			logger.Info("new TLS files are in use", "until", now.own.Leaf.NotAfter)
+		if next, err = c.parse(pems); err == nil {
+			creds = next
+			c.current.Store(creds)
+			logger.Info("new TLS files are in use", "until", creds.cert.Leaf.NotAfter)
 		}
 	}
 	if err == nil {
-		c.fault, c.warned = "", false
-	} else if fault := err.Error(); fault != c.fault {
-		c.fault, c.warned = fault, false
+		c.lastErr, c.warned = "", false
+	} else if msg := err.Error(); msg != c.lastErr {
+		c.lastErr, c.warned = msg, false
 	} else if !c.warned {
 		c.warned = true
-		logger.Warn("the TLS files cannot be used, the previous ones stay in use", "err", strings.ReplaceAll(fault, "\n", "; "))
+		logger.Warn("the TLS files cannot be used, the previous ones stay in use", "err", strings.ReplaceAll(msg, "\n", "; "))
 	}
-	c.mindAge(now, logger)
+	c.warnIfExpiring(creds, logger)
 }
 
-// mindAge warns once, when a tenth of the certificate's time is left.
-func (c *Certificates) mindAge(now *credentials, logger *slog.Logger) {
-	leaf := now.own.Leaf
-	if c.aging == now || time.Until(leaf.NotAfter) > leaf.NotAfter.Sub(leaf.NotBefore)/10 {
+// warnIfExpiring logs one warning when a tenth of the certificate's validity period is left.
+func (c *Certificates) warnIfExpiring(creds *credentials, logger *slog.Logger) {
+	leaf := creds.cert.Leaf
+	if c.expiryWarned == creds || time.Until(leaf.NotAfter) > leaf.NotAfter.Sub(leaf.NotBefore)/10 {
 		return
 	}
-	c.aging = now
+	c.expiryWarned = creds
 	logger.Warn("the TLS certificate of this replica expires soon, and no replica will connect to it then", "until", leaf.NotAfter)
 }

@@ -7,95 +7,99 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// Wherever addresses are reused, replicas meet those of other clusters with the same name. So a greeting first settles
-// which cluster it is from, by the storage ids that both sides know. docs/design/membership.md has the argument.
+// Where addresses are reused, a replica can reach a replica of another cluster with the same name. The handshake
+// therefore first determines which cluster a hello comes from, by comparing the disk IDs (random IDs of data
+// directories) that both sides know. See docs/design/membership.md for the reasoning.
 
-// A relation is what a greeting shows about its sender. A refusal carries it back, so the values are part of the protocol.
+// A relation says whether the sender of a hello belongs to the receiver's cluster. It is sent back in a Rejection, so
+// the values are part of the protocol.
 type relation byte
 
 const (
-	unstated     relation = iota // releases up to 0652077 do not check
-	sameCluster                  // both know the same storages
-	otherCluster                 // both belong to a cluster, and not to the same
-	undecided                    // one of the two belongs to no cluster yet
-	misdirected                  // undecided, and the dialler was looking for a process with another address
+	relationUnknown relation = iota // releases up to 0652077 do not check
+	sameCluster                     // both sides know the same disks
+	otherCluster                    // the two sides belong to different clusters
+	undecided                       // one side does not belong to a cluster yet
+	misdirected                     // like undecided, and the dialed process advertises a different address
 )
 
-// An overlap compares the storages that a greeting names with those on record.
+// An overlap is the result of comparing the disk IDs in a hello with those in the Store.
 type overlap struct {
-	shared      int  // ids under which both know the same storage
-	conflicting int  // ids under which they know only different ones
-	removed     bool // one has removed an id that the other knows
-	denied      bool // the greeting has this replica's id as removed, or with another storage
+	shared      int  // number of replica IDs for which both sides know the same disk
+	conflicting int  // number of replica IDs for which they know only different disks
+	removed     bool // one side has removed an ID that the other knows
+	deniesSelf  bool // the hello lists this replica's ID as removed, or with another disk
 }
 
-func (b *Book) overlap(self *Identity, h *hello) (o overlap) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	ours := func(id uint64) []Storage {
-		known := []Storage{b.records[id].storage, b.Pairs()[id]}
+func (s *Book) overlap(self *Identity, h *hello) (o overlap) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	knownDisks := func(id uint64) []Storage {
+		known := []Storage{s.records[id].diskID, s.Pairs()[id]}
 		if id == self.Replica {
 			known = append(known, self.Storage)
 		}
-		return slices.DeleteFunc(known, func(s Storage) bool { return s == Storage{} })
+		return slices.DeleteFunc(known, func(disk Storage) bool { return disk == Storage{} })
 	}
-	for id, theirs := range h.storages() {
-		switch known := ours(id); {
-		case slices.ContainsFunc(known, func(s Storage) bool { return slices.Contains(theirs, s) }):
+	for id, theirs := range h.diskIDs() {
+		switch known := knownDisks(id); {
+		case slices.ContainsFunc(known, func(disk Storage) bool { return slices.Contains(theirs, disk) }):
 			o.shared++
 		case len(known) > 0:
 			o.conflicting++
-			o.denied = o.denied || id == self.Replica
+			o.deniesSelf = o.deniesSelf || id == self.Replica
 		}
-		o.removed = o.removed || b.gone[id]
+		o.removed = o.removed || s.removed[id]
 	}
-	for _, id := range h.gone {
-		o.removed = o.removed || len(ours(id)) > 0
-		o.denied = o.denied || id == self.Replica
+	for _, id := range h.removed {
+		o.removed = o.removed || len(knownDisks(id)) > 0
+		o.deniesSelf = o.deniesSelf || id == self.Replica
 	}
 	return o
 }
 
-// storages returns all that a greeting names, by replica id.
-func (h *hello) storages() map[uint64][]Storage {
+// diskIDs returns all disk IDs that the hello mentions, by replica ID.
+func (h *hello) diskIDs() map[uint64][]Storage {
 	all := map[uint64][]Storage{h.Replica: {h.Storage}}
 	for _, s := range h.roster {
-		all[s.replica] = append(all[s.replica], s.storage)
+		all[s.replica] = append(all[s.replica], s.diskID)
 	}
-	for id, s := range h.pairs {
+	for id, s := range h.bindings {
 		all[id] = append(all[id], s)
 	}
 	return all
 }
 
-// established reports whether this replica belongs to a cluster: a log names storages for it, or it has bootstrapped
-// with others. A replica that joins takes part from its start, so whom it has met proves nothing.
+// established reports whether this replica belongs to a cluster: it knows ID bindings from a Raft log, or it has
+// bootstrapped with other replicas. A joining replica participates as soon as it starts, so its handshakes alone prove
+// nothing.
 func (t *Transport) established() bool {
-	book := t.cfg.Book
-	return book != nil && (len(book.Pairs()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(book.Seen()) > 0)
+	store := t.cfg.Book
+	return store != nil && (len(store.Pairs()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.Seen()) > 0)
 }
 
-// established is Transport.established for the sender, for which a removal is proof of a log too. Release a7f6501, which
-// states no election timeout, takes part at once.
+// established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
+// Release a7f6501, which sends no election timeout, participates as soon as it starts.
 func (h *hello) established() bool {
-	return len(h.pairs) > 0 || len(h.gone) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.Election == 0) && len(h.roster) > 0
+	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.Election == 0) && len(h.roster) > 0
 }
 
-// FoundedApart reports whether two replicas are known to be of different bootstraps.
+// DifferentBootstraps reports whether two bootstrap IDs are both known and differ.
 func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }
 
-// classify decides which cluster a greeting is from. dialled is the address that this replica dialled, or "".
-func (t *Transport) classify(h *hello, dialled string) {
+// classify determines which cluster a hello comes from, and sets h.relation and h.verified. dialed is the address that
+// this replica dialed, or "" on an inbound connection.
+func (t *Transport) classify(h *hello, dialed string) {
 	self := &t.cfg.Self
-	o, established, intended := t.cfg.Book.overlap(self, h), t.established(), h.intended(self, dialled)
-	twoLogs := len(h.pairs) > 0 && len(t.cfg.Book.Pairs()) > 0
+	o, established, intended := t.cfg.Book.overlap(self, h), t.established(), h.reachedIntendedAddress(self, dialed)
+	twoLogs := len(h.bindings) > 0 && len(t.cfg.Book.Pairs()) > 0
 	switch {
 	case FoundedApart(h.Founding, self.Founding):
 		h.relation = otherCluster
-	// One shared storage is not enough: an older release may have recorded a stranger's.
+	// One shared disk is not enough: an older release may have recorded a disk of another cluster.
 	case h.Founding != "" && h.Founding == self.Founding, o.shared > o.conflicting:
 		h.relation = sameCluster
-	case o.denied && (established || !intended),
+	case o.deniesSelf && (established || !intended),
 		established && h.established() && (o.conflicting > 0 || o.removed || twoLogs):
 		h.relation = otherCluster
 	case established && !intended:
@@ -106,58 +110,60 @@ func (t *Transport) classify(h *hello, dialled string) {
 	h.verified = h.relation == sameCluster || !established && intended
 }
 
-// refuseUnexpected refuses a joining replica that was looking for another address, unless it was added at its own.
-// Recording it would give an id of this cluster to what may be a newcomer of another.
-func (t *Transport) refuseUnexpected(h *hello) error {
-	if h.relation != misdirected || h.dialled == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Book.Address(h.Replica), h.Address) {
+// rejectUnexpected rejects a joining replica that meant to reach a different address, unless this cluster has added it
+// at the address that it advertises. Recording it could give one of this cluster's IDs to a replica that is joining
+// another cluster.
+func (t *Transport) rejectUnexpected(h *hello) error {
+	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Book.Address(h.Replica), h.Address) {
 		return nil
 	}
 	return &Refusal{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
-		"%s leads to %s, whose cluster has not added replica %d at %s", h.dialled, t.cfg.Self.Address, h.Replica, h.Address)}
+		"%s leads to %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
 }
 
-// intended reports whether the address that was dialled is the one that its process advertises. If a release that does
-// not say has dialled, the address that it has on record stands in.
-func (h *hello) intended(self *Identity, dialled string) bool {
-	switch i := slices.IndexFunc(h.news, func(n news) bool { return n.replica == self.Replica }); {
-	case dialled != "":
-		return hostport.Same(dialled, h.Address)
-	case h.dialled != "":
-		return hostport.Same(h.dialled, self.Address)
-	case i >= 0 && h.news[i].address != "":
-		return hostport.Same(h.news[i].address, self.Address)
+// reachedIntendedAddress reports whether the dialed address is the one that the accepting process advertises. Older
+// releases do not send the address that they dialed, so the address that they gossip for this replica is used instead.
+func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
+	switch i := slices.IndexFunc(h.gossip, func(n gossip) bool { return n.replica == self.Replica }); {
+	case dialed != "":
+		return hostport.Same(dialed, h.Address)
+	case h.dialedAddr != "":
+		return hostport.Same(h.dialedAddr, self.Address)
+	case i >= 0 && h.gossip[i].address != "":
+		return hostport.Same(h.gossip[i].address, self.Address)
 	}
 	return true
 }
 
-// verifyRefusal reports whether to believe a refusal that came in place of a greeting. addr is the IP address and port that
-// sent it, since another record of the name may lead to the real replica.
-func (t *Transport) verifyRefusal(r *Refusal, addr string) bool {
+// verifyRejection reports whether to trust a rejection that was received instead of a hello. addr is the IP address and
+// port that sent it, since another DNS record of the same name may lead to the real replica.
+func (t *Transport) verifyRejection(r *Refusal, addr string) bool {
 	switch {
 	case r.relation == sameCluster:
 		return true
 	case !t.established():
 		return r.relation != misdirected
-	case r.relation != unstated:
+	case r.relation != relationUnknown:
 		return false
 	}
-	// An older release may at least say which storage it has.
-	storage := t.cfg.Book.storage(r.By)
-	if storage == (Storage{}) {
+	// An older release does not state the relation, but may answer a query for its disk ID.
+	diskID := t.cfg.Book.diskID(r.By)
+	if diskID == (Storage{}) {
 		return false
 	}
-	_, err := t.ask(r.By, storage, addr)
+	_, err := t.queryBoot(r.By, diskID, addr)
 	return err == nil
 }
 
-// downgrade replaces a refusal that would stop this replica, and whose sender has not shown that it is of this cluster.
+// downgrade turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
+// proved that it belongs to this cluster.
 func (t *Transport) downgrade(r *Refusal) *Refusal {
 	return &Refusal{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
 		"%s (ignored, since it may be of another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
 }
 
-// refuseForeign names a replica of another cluster in Status, and returns its refusal.
-func (t *Transport) refuseForeign(h *hello) *Refusal {
+// rejectForeign returns the rejection for a replica of another cluster, and records that replica for status reports.
+func (t *Transport) rejectForeign(h *hello) *Refusal {
 	self := &t.cfg.Self
 	text, named := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
 	if h.Cluster == self.Cluster {
@@ -165,7 +171,7 @@ func (t *Transport) refuseForeign(h *hello) *Refusal {
 		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped apart: "+
 			"correct the address, or empty the directories of the one that was given up", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
-	t.trouble.noteForeign(foreigner{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
+	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
 		h.Replica, h.Address, named, h.Cluster))})
 	return &Refusal{Code: CodeCluster, By: self.Replica, Text: text}
 }

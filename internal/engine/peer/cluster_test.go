@@ -14,17 +14,17 @@ import (
 // member starts a replica of the cluster whose log names these storages, for the ids from 1 on.
 func member(t *testing.T, id uint64, storages ...byte) *node {
 	n := setup{id: Identity{Replica: id, Storage: Storage{storages[id-1]}, Epoch: 1, Election: time.Second}}.start(t)
-	pairs := make(map[uint64]Storage)
+	bindings := make(map[uint64]Storage)
 	for i, s := range storages {
-		pairs[uint64(i+1)] = Storage{s}
+		bindings[uint64(i+1)] = Storage{s}
 	}
-	_, err := n.book.Pair(id, pairs)
+	_, err := n.book.Pair(id, bindings)
 	require.NoError(t, err)
 	return n
 }
 
-func joiner(t *testing.T, id uint64, storage byte) *node {
-	return setup{id: Identity{Replica: id, Storage: Storage{storage}, Epoch: 1, Election: time.Second}}.start(t)
+func joiner(t *testing.T, id uint64, diskID byte) *node {
+	return setup{id: Identity{Replica: id, Storage: Storage{diskID}, Epoch: 1, Election: time.Second}}.start(t)
 }
 
 // alias is a name that no replica advertises.
@@ -52,7 +52,7 @@ func (n *node) pointAlias(addrs ...string) {
 
 // olderRelease listens as a replica 2 that refuses every greeting without a word about its cluster. It answers the
 // question for its storage unless that is zero.
-func olderRelease(t *testing.T, code Code, storage Storage) (addr string) {
+func olderRelease(t *testing.T, code Code, diskID Storage) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var serving sync.WaitGroup
@@ -60,12 +60,12 @@ func olderRelease(t *testing.T, code Code, storage Storage) (addr string) {
 	serving.Go(func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 			var buf []byte
-			switch kind, _, _ := readFrame(c, maxGreeting, &buf); {
+			switch kind, _, _ := readFrame(c, maxHandshakeFrame, &buf); {
 			case kind == kindHello:
-				refusal := (&Refusal{Code: code, By: 2, Text: "no"}).encode()
-				_ = writeFrame(c, kindRefuse, refusal[:len(refusal)-1], &buf)
-			case kind == kindAsk && storage != Storage{}:
-				_ = writeFrame(c, kindRuns, append(storage[:], make([]byte, 16)...), &buf)
+				rejection := (&Refusal{Code: code, By: 2, Text: "no"}).encode()
+				_ = writeFrame(c, kindReject, rejection[:len(rejection)-1], &buf)
+			case kind == kindBootQuery && diskID != Storage{}:
+				_ = writeFrame(c, kindBootResponse, append(diskID[:], make([]byte, 16)...), &buf)
 			}
 			_ = c.Close()
 		}
@@ -74,10 +74,10 @@ func olderRelease(t *testing.T, code Code, storage Storage) (addr string) {
 }
 
 func TestOlderReleaseMustProveItsCluster(t *testing.T) {
-	for name, storage := range map[string]Storage{"ours": {2}, "foreign": {99}, "cannot say": {}} {
+	for name, diskID := range map[string]Storage{"ours": {2}, "foreign": {99}, "cannot say": {}} {
 		for _, code := range []Code{CodeWiped, CodeRemoved, CodeMembers, CodeGroups} {
 			a := member(t, 1, 1, 2, 3)
-			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, storage))
+			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, diskID))
 			require.Error(t, err)
 			told := receive(t, a.refused)
 			require.Equal(t, name != "ours", told.Unverified, name)
@@ -102,9 +102,9 @@ func TestNothingOfAnotherClusterIsRecorded(t *testing.T) {
 		func() (*Conn, error) { return ours.dial(t, 4, theirs) },
 	} {
 		_, err := dial()
-		var refusal *Refusal
-		require.ErrorAs(t, err, &refusal)
-		require.Equal(t, CodeCluster, refusal.Code)
+		var rejection *Refusal
+		require.ErrorAs(t, err, &rejection)
+		require.Equal(t, CodeCluster, rejection.Code)
 	}
 	require.Empty(t, ours.book.Addresses())
 	require.False(t, ours.book.Removed(2))
@@ -132,7 +132,7 @@ func TestJoinerThatHasMetAWipedReplicaIsNoStranger(t *testing.T) {
 	require.NoError(t, err)
 	_, err = newcomer.dial(t, 1, a)
 	require.NoError(t, err)
-	require.Equal(t, Storage{3}, newcomer.book.storage(3))
+	require.Equal(t, Storage{3}, newcomer.book.diskID(3))
 }
 
 func TestLongAbsentMemberIsNoStranger(t *testing.T) {

@@ -9,50 +9,50 @@ import (
 	"time"
 )
 
-// A Conn carries messages one way, to one replica. Keepalives and acknowledgements come back.
+// A Conn carries messages in one direction, to one replica. Only keepalives and acknowledgments flow back.
 type Conn struct {
 	t       *Transport
-	raw     net.Conn
-	conn    net.Conn
+	raw     net.Conn // the TCP connection
+	conn    net.Conn // raw, or the TLS connection over it
 	replica uint64
 
-	// From the other's greeting.
-	storage   Storage
-	election  time.Duration
-	keepalive bool // it sends and answers the frames of keepalive.go
-	compact   bool // it reads Raft messages in their compact encoding
-	verified  bool // its refusals count: see cluster.go
+	// These fields are copied from the peer's hello.
+	diskID          Storage
+	electionTimeout time.Duration
+	keepalive       bool // the peer supports keepalive and acknowledgment frames
+	compact         bool // the peer can decode the compact encoding of Raft messages
+	verified        bool // the peer is known to be in this cluster, so its rejections are trusted
 
-	welcomed bool // the handshake of a dial is complete; guarded by t.mu
+	welcomed bool // the outbound handshake is complete; guarded by t.mu
 
-	// bulk marks a Stream, or a connection with acknowledgements, such as a snapshot's. Its queue delays no Raft message, so its
-	// round trip is not recorded.
+	// bulk is set for a Stream, and for a connection that uses acknowledgments, such as a snapshot transfer. Queuing on
+	// such a connection delays no Raft message, so its round-trip time is not recorded.
 	bulk atomic.Bool
 
-	writing chan struct{} // has a token during a write. A mutex would stop simulated time while a write blocks
-	scratch []byte
-	acks    chan struct{}
-	closed  chan struct{}
-	close   sync.Once
+	writeSem  chan struct{} // write lock; a sync.Mutex would stop simulated time while a write blocks
+	scratch   []byte
+	acks      chan struct{}
+	closed    chan struct{}
+	closeOnce sync.Once
 
 	watchdog watchdog
 }
 
-// MaxUnacked is how many acknowledgements may be requested and not yet awaited.
+// MaxUnacked is the maximum number of RequestAck calls without a matching AwaitAck.
 const MaxUnacked = 2
 
 func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 	return &Conn{t: t, raw: raw, conn: raw, replica: replica,
-		writing: make(chan struct{}, 1), acks: make(chan struct{}, MaxUnacked), closed: make(chan struct{})}
+		writeSem: make(chan struct{}, 1), acks: make(chan struct{}, MaxUnacked), closed: make(chan struct{})}
 }
 
-func (c *Conn) greeted(h *hello) {
-	c.storage, c.election, c.keepalive, c.compact, c.verified = h.Storage, h.Election, h.keepalive, h.compact, h.verified
+func (c *Conn) applyHello(h *hello) {
+	c.diskID, c.electionTimeout, c.keepalive, c.compact, c.verified = h.Storage, h.Election, h.keepalive, h.compact, h.verified
 }
 
-// Close ends the connection at once, which may lose messages that were sent. It is idempotent.
+// Close closes the connection immediately, so messages in flight may be lost. It is idempotent.
 func (c *Conn) Close() {
-	c.close.Do(func() {
+	c.closeOnce.Do(func() {
 		c.t.mu.Lock()
 		delete(c.t.outbound, c)
 		c.t.mu.Unlock()
@@ -71,8 +71,9 @@ func (c *Conn) isClosed() bool {
 	}
 }
 
-// Shutdown closes the connection once the receiver has handled all messages, or ctx has ended. After a plain Close, the
-// receiver's next keepalive would reset the connection and discard what has not arrived. No other acknowledgement may be pending.
+// Shutdown closes the connection once the receiver has handled all messages, or ctx is done. After a plain Close, the
+// receiver's next keepalive would reset the connection and discard undelivered data. No other acknowledgment may be
+// pending.
 func (c *Conn) Shutdown(ctx context.Context) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, c.Close)() // the request may block too
@@ -81,7 +82,7 @@ func (c *Conn) Shutdown(ctx context.Context) {
 	}
 }
 
-// Send writes one message, which may be lost. It does not keep payload.
+// Send writes one message, without a guarantee of delivery. It does not retain payload.
 func (c *Conn) Send(kind Kind, payload []byte) error {
 	if c.t.cfg.Faults == nil {
 		return c.write(kind, payload)
@@ -89,22 +90,23 @@ func (c *Conn) Send(kind Kind, payload []byte) error {
 	return c.t.cfg.Faults.Send(c.t.cfg.Self.Replica, c.replica, payload, func(p []byte) error { return c.write(kind, p) })
 }
 
-// SendAll writes one part of a stream of which all parts must arrive: what a
-// test takes from it ends the connection.
+// SendReliable writes one part of a stream in which no part may be skipped. Where Send would silently drop the message,
+// as on an injected fault, SendReliable returns an error.
 func (c *Conn) SendAll(kind Kind, payload []byte) error {
 	if f := c.t.cfg.Faults; f != nil {
 		if err := f.SendStream(c.t.cfg.Self.Replica, c.replica); err != nil {
 			return err
 		}
 	}
-	if !c.t.talks(c.replica, c.storage) {
-		return errSilenced
+	if !c.t.authorized(c.replica, c.diskID) {
+		return errUnauthorized
 	}
 	return c.write(kind, payload)
 }
 
-// RequestAck asks the receiver to confirm that it has handled everything that was sent so far. A write that succeeds
-// says only that a buffer took the bytes. Releases up to 0652077 cannot be asked, and count as having confirmed.
+// RequestAck asks the receiver to confirm that it has handled everything sent so far. A successful write only means
+// that the bytes were buffered. Releases up to 0652077 do not support acknowledgments, and are treated as having
+// confirmed.
 func (c *Conn) RequestAck() error {
 	if !c.keepalive {
 		return nil
@@ -113,7 +115,8 @@ func (c *Conn) RequestAck() error {
 	return c.writeFrame(kindAck, nil)
 }
 
-// AwaitAck waits for the answer to the oldest RequestAck. It needs no timeout, since a silent connection is closed.
+// AwaitAck waits for the response to the oldest pending RequestAck. It needs no timeout, since the watchdog closes a
+// silent connection.
 func (c *Conn) AwaitAck(ctx context.Context) error {
 	if !c.keepalive {
 		return nil
@@ -128,44 +131,46 @@ func (c *Conn) AwaitAck(ctx context.Context) error {
 	}
 }
 
-// readAcks reads what comes back, and closes the connection as soon as the other side has. Where an address goes with
-// its process, as a pod's does, nobody is left to refuse what is written later.
+// readAcks reads keepalives and acknowledgments, and closes the connection as soon as the peer closes its end. Waiting
+// for a write to fail is not enough: if the address disappears with the process, as a pod's does, no host is left to
+// reset the connection.
 func (c *Conn) readAcks() {
 	defer c.Close()
 	var buf []byte
 	for in := c.reader(); ; {
-		kind, payload, err := readFrame(in, maxGreeting, &buf)
+		kind, payload, err := readFrame(in, maxHandshakeFrame, &buf)
 		if err != nil {
 			return
 		}
 		switch kind {
 		case kindKeepalive:
-			c.receiveStamps(payload)
+			c.handleKeepalive(payload)
 		case kindAck:
 			select {
 			case c.acks <- struct{}{}:
-			default: // nobody asked for it
+			default: // unsolicited acknowledgment
 			}
 		}
 	}
 }
 
-// receive returns the next message, or the other's refusal as an error.
+// receive returns the next message, and handles control frames on the way. A rejection by the peer is returned as an
+// error.
 func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 	for {
 		kind, payload, err := readFrame(in, MaxPayload, buf)
 		switch {
 		case err != nil:
 			return 0, nil, err
-		case kind == kindRefuse:
-			return 0, nil, c.t.refused(c.replica, payload, func(*Refusal) bool { return c.verified })
+		case kind == kindReject:
+			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Refusal) bool { return c.verified })
 		case kind == kindAck: // the caller has handled all earlier messages
 			c.bulk.Store(true)
 			if err := c.writeFrame(kindAck, nil); err != nil {
 				return 0, nil, err
 			}
 		case kind == kindKeepalive:
-			c.receiveStamps(payload)
+			c.handleKeepalive(payload)
 		default:
 			return kind, payload, nil
 		}
@@ -173,22 +178,22 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 }
 
 func (c *Conn) write(kind Kind, payload []byte) error {
-	if !c.t.passing() {
+	if !c.t.waitOpen() {
 		return ErrClosed
 	}
-	if !c.t.talks(c.replica, c.storage) {
-		return nil // lost; to dial anew would tell this replica nothing that the other does not tell it by itself
+	if !c.t.authorized(c.replica, c.diskID) {
+		return nil // drop the message; redialing would reveal nothing that the peer's own dials do not
 	}
 	return c.writeFrame(kind, payload)
 }
 
 func (c *Conn) writeFrame(kind Kind, payload []byte) error {
-	c.writing <- struct{}{}
-	defer func() { <-c.writing }()
+	c.writeSem <- struct{}{}
+	defer func() { <-c.writeSem }()
 	return c.writeFrameLocked(kind, payload)
 }
 
-// writeFrameLocked is writeFrame for a caller that has the token of c.writing.
+// writeFrameLocked writes one frame. The caller must hold c.writeSem.
 func (c *Conn) writeFrameLocked(kind Kind, payload []byte) error {
 	err := writeFrame(deadlineWriter{c}, kind, payload, &c.scratch)
 	if isTimeout(err) {
@@ -197,18 +202,18 @@ func (c *Conn) writeFrameLocked(kind Kind, payload []byte) error {
 	return err
 }
 
-// A deadlineWriter gives each piece of a long message its own deadline, so that a slow path is not taken for a peer that
-// has stopped reading.
+// A deadlineWriter sets a new deadline for each chunk of a long message, so that a slow network is not mistaken for a
+// peer that has stopped reading.
 type deadlineWriter struct{ c *Conn }
 
 func (w deadlineWriter) Write(b []byte) (int, error) {
-	timeout := w.c.t.base(writeTimeout)
+	timeout := w.c.t.baseTimeouts(writeTimeout)
 	if !w.c.keepalive {
-		timeout = w.c.t.base(legacyWrite)
+		timeout = w.c.t.baseTimeouts(legacyWriteTimeout)
 	}
 	sent := 0
 	for {
-		piece := b[sent:min(len(b), sent+pieceLen)]
+		piece := b[sent:min(len(b), sent+writeChunkLen)]
 		_ = w.c.raw.SetWriteDeadline(time.Now().Add(timeout))
 		n, err := w.c.conn.Write(piece)
 		sent += n

@@ -22,11 +22,11 @@ func simulatedConn(t *testing.T, handle func()) (*Conn, *simnet.Host) {
 		host := network.NewHost("")
 		listener, err := host.Listen(":7000")
 		require.NoError(t, err)
-		book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+		store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 		require.NoError(t, err)
 		transport := New(Config{
 			Self: Identity{Cluster: "test", Replica: id, Storage: Storage{byte(id)}, Address: host.IP().String() + ":7000"},
-			Book: book, Listener: listener, Network: Network{Dial: host.Dial}, Logger: slog.New(slog.DiscardHandler),
+			Book: store, Listener: listener, Network: Network{Dial: host.Dial}, Logger: slog.New(slog.DiscardHandler),
 			Receive: func(uint64, Kind, []byte) error { handle(); return nil },
 		})
 		transport.Open()
@@ -73,7 +73,7 @@ func TestIdleConnectionOutlivesItsWriteDeadline(t *testing.T) {
 		for range 2 {
 			require.NoError(t, conn.RequestAck())
 			require.NoError(t, conn.AwaitAck(t.Context()))
-			<-time.After(2 * conn.t.base(writeTimeout))
+			<-time.After(2 * conn.t.baseTimeouts(writeTimeout))
 		}
 	})
 }
@@ -101,9 +101,9 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 		require.NoError(t, conn.Send(kindTest, nil))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		begun := time.Now()
+		started := time.Now()
 		conn.Shutdown(ctx)
-		require.Equal(t, time.Minute, time.Since(begun))
+		require.Equal(t, time.Minute, time.Since(started))
 		require.Error(t, conn.Send(kindTest, nil))
 	})
 }

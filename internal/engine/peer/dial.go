@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A DialError keeps the cause of a failed dial apart from the replica and its address, which a report may have named already.
+// A DialError describes a failed dial. Err holds the cause alone, for reports that already name the replica and its
+// address.
 type DialError struct {
 	replica uint64
 	addr    string
@@ -20,12 +21,12 @@ func (e *DialError) Error() string {
 }
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Dial connects to replica at addr. The error is a *Refusal when the other will
-// not talk to this replica, or this one not to the other.
+// Dial connects to replica at addr and performs the handshake. The error wraps a *Rejection if either side rejects the
+// other.
 func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Conn, error) {
 	c, err := t.dial(ctx, replica, addr)
 	if err != nil {
-		if reproach(err) && t.trouble.first(err.Error()) {
+		if isAuthFailure(err) && t.failures.shouldLog(err.Error()) {
 			t.cfg.Logger.Warn("cannot connect", "replica", replica, "err", err)
 		}
 		return nil, err
@@ -37,22 +38,22 @@ func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Con
 	return c, nil
 }
 
-// dial returns a connection that nobody reads yet.
+// dial is like Dial, but does not start a goroutine that reads from the connection.
 func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *Conn, err error) {
-	begun := time.Now()
-	defer func() { t.trouble.dialled(replica, begun, err) }()
+	started := time.Now()
+	defer func() { t.failures.recordDial(replica, started, err) }()
 	if err := t.checkDial(replica); err != nil {
 		return nil, err
 	}
 	if addr == "" {
 		return nil, fmt.Errorf("peer: dial replica %d: unknown address", replica)
 	}
-	c, err = race[*Conn]{discard: (*Conn).Close, handshake: func(ctx context.Context, raw net.Conn) (*Conn, error) {
+	c, err = dialRace[*Conn]{discard: (*Conn).Close, handshake: func(ctx context.Context, raw net.Conn) (*Conn, error) {
 		c := t.newConn(raw, replica)
-		if !t.adopt(c) {
+		if !t.trackOutbound(c) {
 			return nil, ErrClosed
 		}
-		if err := c.introduce(ctx, addr); err != nil {
+		if err := c.clientHandshake(ctx, addr); err != nil {
 			c.Close()
 			return nil, err
 		}
@@ -64,48 +65,48 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 	t.mu.Lock()
 	t.welcomed[replica], c.welcomed = true, true
 	t.mu.Unlock()
-	c.watch()
+	c.startWatchdog()
 	return c, nil
 }
 
-// introduce does the dialler's half of the handshake.
-func (c *Conn) introduce(ctx context.Context, addr string) error {
+// clientHandshake performs the dialer's side of the handshake: TLS if configured, and then the exchange of hellos.
+func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	t := c.t
-	conn, err := t.secure(ctx, c.raw, c.replica)
+	conn, err := t.maybeTLS(ctx, c.raw, c.replica)
 	if err != nil {
 		return err
 	}
 	c.conn = conn
-	// In TLS 1.3 it is only now that the other side judges our certificate. What
-	// it says of that can be read although it takes no greeting any more.
-	greeting, err := t.hello(c.replica, addr)
+	// In TLS 1.3 the server verifies the client certificate after the client's handshake has returned. Its alert can be
+	// read even if writing the hello fails, so the read error takes precedence below.
+	encoded, err := t.encodeHello(c.replica, addr)
 	if err != nil {
 		return err
 	}
-	greeted := time.Now()
-	sent := writeFrame(conn, kindHello, greeting, &c.scratch)
+	helloSentAt := time.Now()
+	writeErr := writeFrame(conn, kindHello, encoded, &c.scratch)
 	var buf []byte
-	kind, payload, err := readFrame(conn, maxGreeting, &buf)
+	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
 	switch {
-	case cmp.Or(err, sent) != nil:
-		return declined(cmp.Or(err, sent))
-	case kind == kindRefuse:
-		return t.refused(c.replica, payload, func(r *Refusal) bool { return t.verifyRefusal(r, c.raw.RemoteAddr().String()) })
+	case cmp.Or(err, writeErr) != nil:
+		return wrapRemoteAlert(cmp.Or(err, writeErr))
+	case kind == kindReject:
+		return t.handleRejection(c.replica, payload, func(r *Refusal) bool { return t.verifyRejection(r, c.raw.RemoteAddr().String()) })
 	case kind != kindWelcome:
-		return errForeign
+		return errBadProtocol
 	}
-	h, err := t.examine(conn, payload, c, addr)
+	h, err := t.checkHello(conn, payload, c, addr)
 	if err != nil {
-		t.refuse(conn, &h, err)
+		t.sendRejection(conn, &h, err)
 		return err
 	}
-	t.hearGossip(&h, greeted)
-	c.greeted(&h)
+	t.recordGossipedContacts(&h, helloSentAt)
+	c.applyHello(&h)
 	return nil
 }
 
-// adopt registers c, so that Close and Cut end it.
-func (t *Transport) adopt(c *Conn) bool {
+// trackOutbound registers c, so that Close and Disconnect close it. It returns false if the Transport is closed.
+func (t *Transport) trackOutbound(c *Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {

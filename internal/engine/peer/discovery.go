@@ -16,21 +16,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// An empty directory has no replica id, so it cannot greet. It sends a Query instead, and answers those of others.
+// A process with an empty data directory has no replica ID, so it cannot send a hello. To find a cluster or bootstrap
+// one, it sends a Query instead, and answers the queries of other processes.
 
-// A Query asks what runs at an address.
+// A Query asks the process at an address to describe itself.
 type Query struct {
-	// Applicant is set to ask a member for admission.
+	// JoinRequest, if set, also asks a member to admit the sender to its cluster.
 	Applicant *Applicant `json:"applicant,omitempty"`
 }
 
-// An Applicant is an empty directory that wants to join.
+// A JoinRequest identifies a process with an empty data directory that wants to join a cluster.
 type Applicant struct {
 	Address string  `json:"address"`
 	Storage Storage `json:"storage"`
 }
 
-// A Standing answers a Query.
+// A QueryResponse describes the process that received a Query.
 type Standing struct {
 	Cluster string  `json:"cluster"`
 	Address string  `json:"address"`
@@ -38,35 +39,35 @@ type Standing struct {
 	Groups  int     `json:"groups"`
 	Level   byte    `json:"level"`
 
-	Peers []string `json:"peers,omitempty"` // a replica of 0652077 does not say
+	Peers []string `json:"peers,omitempty"` // the configured address list; release 0652077 omits it
 
-	// Of an empty directory.
-	Backup    string `json:"backup,omitempty"`    // the sum of the one that it would restore
-	Confirmed string `json:"confirmed,omitempty"` // the founding that it has agreed to
-	Seen      string `json:"seen,omitempty"`      // the founding that its last round would make
-	Heard     bool   `json:"heard,omitempty"`     // of a cluster, so it only joins
+	// These fields are set by a process with an empty data directory.
+	Backup    string `json:"backup,omitempty"`    // checksum of the backup that it would restore
+	Confirmed string `json:"confirmed,omitempty"` // bootstrap ID that it has agreed to
+	Seen      string `json:"seen,omitempty"`      // bootstrap ID that its last discovery round would produce
+	Heard     bool   `json:"heard,omitempty"`     // it knows of an existing cluster, so it will not bootstrap
 	Join      bool   `json:"join,omitempty"`      // its options forbid a bootstrap
 
-	// Of a replica.
+	// These fields are set by a replica.
 	Replica   uint64     `json:"replica,omitempty"`
 	Founding  string     `json:"founding,omitempty"`
-	Waits     bool       `json:"waits,omitempty"`  // to bootstrap from Members, so there may be no cluster
+	Waits     bool       `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
 	Unmet     bool       `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
-	Dir       string     `json:"dir,omitempty"`    // for the command that recovers
-	Admits    bool       `json:"admits,omitempty"` // it has a list of addresses
-	Voters    []uint64   `json:"voters,omitempty"` // of the first group, as far as it has the log
+	Dir       string     `json:"dir,omitempty"`    // data directory, for use in the recovery command
+	Admits    bool       `json:"admits,omitempty"` // it is configured with an address list and handles join requests
+	Voters    []uint64   `json:"voters,omitempty"` // voters of the first group, according to its local log
 	Quorum    bool       `json:"quorum,omitempty"`
-	Ready     bool       `json:"ready,omitempty"` // it has a list of addresses, and may grant locks
+	Ready     bool       `json:"ready,omitempty"` // it accepts join requests and can grant locks
 	Leads     bool       `json:"leads,omitempty"`
 	Admission *Admission `json:"admission,omitempty"`
 }
 
-// An Admission answers an Applicant.
+// A JoinResponse is a member's response to a JoinRequest.
 type Admission struct {
-	Replica  uint64   `json:"replica,omitempty"`  // its id; 0 if it must ask again
-	Replaces []uint64 `json:"replaces,omitempty"` // the silent members at its address
-	Spent    bool     `json:"spent,omitempty"`    // its storage has taken part before, and it needs another
-	Why      string   `json:"why,omitempty"`      // it must ask again
+	Replica  uint64   `json:"replica,omitempty"`  // the assigned replica ID, or 0 if the requester must retry
+	Replaces []uint64 `json:"replaces,omitempty"` // unresponsive members at the requester's address
+	Spent    bool     `json:"spent,omitempty"`    // the disk ID was used before, so the requester needs a new one
+	Why      string   `json:"why,omitempty"`      // why the requester must retry
 }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -81,33 +82,33 @@ func (s *Storage) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Discover sends a query to addr. Only a process that has this cluster name and advertises addr may answer. With TLS it
-// needs a certificate for that host, or for the replica that answers.
+// Discover sends a query to addr. It accepts a response only from a process that has the same cluster name and
+// advertises addr. With TLS, the responder needs a certificate for that host or for its replica ID.
 func (t *Transport) Discover(ctx context.Context, addr string, q Query) (Standing, error) {
-	r := race[Standing]{handshake: func(ctx context.Context, raw net.Conn) (Standing, error) {
+	r := dialRace[Standing]{handshake: func(ctx context.Context, raw net.Conn) (Standing, error) {
 		defer func() { _ = raw.Close() }()
 		return t.discover(ctx, raw, addr, q)
 	}}
-	if q.Applicant != nil { // the member has just answered, and now calls back and asks the log
-		r.timeout = t.base(maxHandshake)
+	if q.Applicant != nil { // the member is known to be up, and needs time to call back and commit to the log
+		r.timeout = t.baseTimeouts(maxHandshake)
 	}
 	return r.run(ctx, t, addr)
 }
 
 func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (s Standing, err error) {
-	var leaf *x509.Certificate // which is judged once it is known who answers
-	conn, err := t.handshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
+	var leaf *x509.Certificate // verified below, once the response has named the replica
+	conn, err := t.tlsHandshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
 	if err != nil {
 		return s, err
 	}
-	payload, err := query(conn, q)
+	payload, err := sendQuery(conn, q)
 	switch {
 	case err != nil:
 		return s, err
-	case json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxFounding:
-		return Standing{}, errForeign
+	case json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxBootstrapID:
+		return Standing{}, errBadProtocol
 	case leaf != nil:
-		if err := speaksFor(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
+		if err := verifyCertIdentity(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
 			return Standing{}, err
 		}
 	}
@@ -120,49 +121,49 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	return s, nil
 }
 
-func query(conn net.Conn, q Query) ([]byte, error) {
-	question, err := json.Marshal(q)
+func sendQuery(conn net.Conn, q Query) ([]byte, error) {
+	request, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
 	}
 	var buf []byte
-	sent := writeFrame(conn, kindQuery, question, &buf)
-	kind, payload, err := readFrame(conn, maxGreeting, &buf)
+	writeErr := writeFrame(conn, kindQuery, request, &buf)
+	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
 	switch {
 	case err != nil:
-		return nil, declined(err)
-	case sent != nil:
-		return nil, sent
-	case kind == kindRefuse:
-		if refusal, err := decodeRefusal(payload); err == nil {
-			return nil, refusal
+		return nil, wrapRemoteAlert(err)
+	case writeErr != nil:
+		return nil, writeErr
+	case kind == kindReject:
+		if rejection, err := decodeRejection(payload); err == nil {
+			return nil, rejection
 		}
-	case kind == kindStanding:
+	case kind == kindQueryResponse:
 		return payload, nil
 	}
-	return nil, errForeign
+	return nil, errBadProtocol
 }
 
-// errQueried is why a connection ends over which a query was answered.
-var errQueried = errors.New("peer: it asked what runs here")
+// errQueryAnswered is the reason for closing a connection after its Query was answered.
+var errQueryAnswered = errors.New("peer: it asked what runs here")
 
-// stand answers a query that came over conn.
-func (t *Transport) stand(conn net.Conn, question []byte) error {
+// handleQuery responds to a Query received on conn.
+func (t *Transport) handleQuery(conn net.Conn, request []byte) error {
 	var q Query
-	if t.cfg.Standing == nil || json.Unmarshal(question, &q) != nil {
-		return errForeign
+	if t.cfg.Standing == nil || json.Unmarshal(request, &q) != nil {
+		return errBadProtocol
 	}
-	answer, err := json.Marshal(t.cfg.Standing(q))
+	response, err := json.Marshal(t.cfg.Standing(q))
 	if err == nil {
-		err = writeFrame(conn, kindStanding, answer, new([]byte))
+		err = writeFrame(conn, kindQueryResponse, response, new([]byte))
 	}
 	if err != nil {
 		return err
 	}
-	return errQueried
+	return errQueryAnswered
 }
 
-// namesReplica reports whether a certificate names a replica of the cluster by its id.
+// namesReplica reports whether a certificate has a URI that names a replica ID in cluster.
 func namesReplica(leaf *x509.Certificate, cluster string) bool {
 	return slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool {
 		_, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
@@ -170,8 +171,8 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 	})
 }
 
-// refuseAsEmpty is the answer of an empty directory to a greeting.
-func (t *Transport) refuseAsEmpty(h *hello) error {
+// rejectAsEmpty returns the rejection with which a process that has no replica ID yet responds to every hello.
+func (t *Transport) rejectAsEmpty(h *hello) error {
 	if h.Bootstrapped && t.cfg.Sought != nil {
 		t.cfg.Sought()
 	}

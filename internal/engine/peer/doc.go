@@ -1,18 +1,15 @@
 // Package peer carries messages between the replicas of one cluster over TCP.
 //
-// Every connection starts with a handshake in which both sides say who they
-// are: which cluster, which replica, bootstrapped with whom, and which storage they
-// have. A replica keeps on disk what it learned of the others, and from then on
-// refuses a replica that comes back under a used id with another or an older
-// storage: such a replica has forgotten its votes and what it acknowledged, and
-// could help to decide the same thing twice.
+// Every connection starts with a handshake, in which each side sends a hello with its identity: its cluster, replica
+// ID, initial members and disk ID (a random ID of its data directory). A replica persists what it learns about its
+// peers in a Store. From then on it rejects a peer that returns under a used replica ID with a different disk, or with
+// an older copy of the same disk. Such a peer has forgotten its votes and the entries that it acknowledged, and could
+// help to commit two different entries at one index.
 //
-// A replica of another cluster is refused before any of that: in cluster.go.
+// A replica of another cluster is rejected before any of these checks: see cluster.go.
 //
-// With Config.TLS both sides also show a certificate, which must be for the replica
-// that they say they are: in secure.go.
+// With Config.TLS, each side also presents a certificate, which must match the replica ID that it claims: see tls.go.
 //
-// Messages are framed, bounded and checked with a CRC. They may be lost with a
-// connection, never altered. Nothing that arrives at the port can crash the
-// process or make it allocate more than was really sent.
+// Messages are framed, bounded in size and protected by a CRC. They may be lost when a connection fails, but are never
+// altered. No input on the port can crash the process or make it allocate much more than was actually sent.
 package peer

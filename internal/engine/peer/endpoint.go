@@ -12,24 +12,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// maxEndpoints bounds the cache, since replicas may get new addresses for years.
+// maxEndpoints bounds the endpoint cache, which would otherwise grow as replicas change addresses.
 const maxEndpoints = 2 * maxRoster
 
-// An endpoint is what earlier dials have learned about a host:port.
+// An endpoint caches the DNS records and adaptive timeouts of one host:port across dials.
 type endpoint struct {
 	host, port string
-	used       time.Time // guarded by Transport.mu
+	lastUsed   time.Time // guarded by Transport.mu
 
 	mu        sync.Mutex
-	records   []string      // ip:port, from the last lookup that succeeded
-	lookupErr error         // of the last lookup
-	worked    string        // the ip:port of the last handshake that succeeded
-	resolving chan struct{} // closed when the lookup in flight ends; nil without one
+	records   []string      // ip:port addresses from the last successful lookup
+	lookupErr error         // error of the last lookup
+	lastGood  string        // ip:port of the last successful handshake
+	resolving chan struct{} // closed when the lookup in flight ends; nil if there is none
 
 	lookup, handshake raft.Timeout
 }
 
-// endpoint returns the cache entry of an address.
+// endpoint returns the cache entry for addr. If it creates one in a full cache, it evicts the least recently used
+// entry.
 func (t *Transport) endpoint(addr string) *endpoint {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,7 +38,7 @@ func (t *Transport) endpoint(addr string) *endpoint {
 	if e == nil {
 		if len(t.endpoints) >= maxEndpoints {
 			delete(t.endpoints, slices.MinFunc(slices.Collect(maps.Keys(t.endpoints)), func(a, b string) int {
-				return t.endpoints[a].used.Compare(t.endpoints[b].used)
+				return t.endpoints[a].lastUsed.Compare(t.endpoints[b].lastUsed)
 			}))
 		}
 		e = &endpoint{handshake: raft.Timeout{MaxFactor: maxHandshake / minHandshake}}
@@ -49,12 +50,13 @@ func (t *Transport) endpoint(addr string) *endpoint {
 		}
 		t.endpoints[addr] = e
 	}
-	e.used = time.Now()
+	e.lastUsed = time.Now()
 	return e
 }
 
-// resolve starts a lookup or joins the one in flight, and returns a channel that is closed when it ends. The lookup
-// outlives the dial that started it, so the next dial has the answer of a name server that is slower than any dial.
+// resolve starts a DNS lookup or joins the one in flight, and returns a channel that is closed when the lookup ends.
+// The lookup outlives the dial that started it, so even a name server that is slower than the dial timeout serves the
+// next dial.
 func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -71,15 +73,15 @@ func (t *Transport) resolve(e *endpoint) <-chan struct{} {
 }
 
 func (t *Transport) lookUp(e *endpoint) {
-	try := e.lookup.Begin(t.base(minLookup))
-	ctx, cancel := context.WithTimeout(t.ctx, try.Limit+t.allowance())
+	attempt := e.lookup.Begin(t.baseTimeouts(minLookup))
+	ctx, cancel := context.WithTimeout(t.ctx, attempt.Limit+t.slack())
 	defer cancel()
-	begun := time.Now()
+	started := time.Now()
 	ips, err := t.cfg.Network.Lookup(ctx, e.host)
 	if err == nil && len(ips) == 0 {
 		err = &net.DNSError{Err: "no such host", Name: e.host, IsNotFound: true}
 	}
-	try.End(time.Since(begun), err == nil)
+	attempt.End(time.Since(started), err == nil)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.lookupErr = err; err == nil {
@@ -92,14 +94,14 @@ func (t *Transport) lookUp(e *endpoint) {
 	e.resolving = nil
 }
 
-// next returns the best ip:port that is not among tried, or "" and the error of the last lookup. The address that worked
-// last comes first, unless the name server has since answered without it: then it may be a stranger's.
+// next returns the best ip:port that is not in tried, or "" and the error of the last lookup. The last good address
+// comes first, unless a later lookup no longer returned it: it may then belong to an unrelated host.
 func (e *endpoint) next(tried []string) (string, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	targets := e.records
-	if e.worked != "" && (e.lookupErr != nil || slices.Contains(e.records, e.worked)) {
-		targets = append([]string{e.worked}, e.records...)
+	if e.lastGood != "" && (e.lookupErr != nil || slices.Contains(e.records, e.lastGood)) {
+		targets = append([]string{e.lastGood}, e.records...)
 	}
 	for _, target := range targets {
 		if !slices.Contains(tried, target) {
@@ -112,5 +114,5 @@ func (e *endpoint) next(tried []string) (string, error) {
 func (e *endpoint) succeeded(target string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.worked = target
+	e.lastGood = target
 }

@@ -11,7 +11,7 @@ type FaultInjector interface {
 	Send(from, to uint64, payload []byte, write func([]byte) error) error
 	// SendStream returns an error if the next part of a stream is lost.
 	SendStream(from, to uint64) error
-	// Shorten may cut a wait for an absent peer, which would otherwise dominate a test's running time.
+	// Shorten may reduce a wait for an absent peer, which would otherwise dominate a test's running time.
 	Shorten(wait time.Duration) time.Duration
 }
 

@@ -6,16 +6,16 @@ import (
 	"path/filepath"
 )
 
-// ReplaceFile makes path hold data so that a crash at any moment leaves either
-// the old or the new content, and a return without error the new one for good.
+// ReplaceFile atomically replaces the contents of path with data. A crash leaves either the old or the new contents. If
+// it returns nil, the new contents are durable.
 func ReplaceFile(path string, data []byte) error {
 	dir := filepath.Dir(path)
 	tmp, err := os.CreateTemp(dir, TempPrefix+"*")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.Remove(tmp.Name()) }() // gone already when all went well
-	if err := fill(tmp, data); err != nil {
+	defer func() { _ = os.Remove(tmp.Name()) }() // no-op after a successful rename
+	if err := writeAndClose(tmp, data); err != nil {
 		return fmt.Errorf("write %s: %w", tmp.Name(), err)
 	}
 	if err := os.Rename(tmp.Name(), path); err != nil {
@@ -24,10 +24,10 @@ func ReplaceFile(path string, data []byte) error {
 	return SyncDir(dir)
 }
 
-// TempPrefix starts the names of files that ReplaceFile did not get to rename.
+// TempPrefix is the name prefix of ReplaceFile's temporary files, which a crash may leave behind.
 const TempPrefix = ".quorumlock-tmp-"
 
-func fill(f *os.File, data []byte) error {
+func writeAndClose(f *os.File, data []byte) error {
 	_, err := f.Write(data)
 	if err == nil {
 		err = f.Sync()
@@ -38,7 +38,7 @@ func fill(f *os.File, data []byte) error {
 	return err
 }
 
-// SyncDir makes the names in dir durable.
+// SyncDir fsyncs dir, which makes its entries durable.
 func SyncDir(dir string) error {
 	d, err := OpenDir(dir)
 	if err != nil {
@@ -51,20 +51,20 @@ func SyncDir(dir string) error {
 	return err
 }
 
-// MakeDir makes dir and what leads to it, and the name of each durable: what is synced in
-// dir would be lost with its name. sync is SyncDir, but in tests.
+// MakeDir creates dir and any missing parents, and syncs the parent of each new directory. Otherwise a crash could lose
+// dir along with the files synced in it. sync is SyncDir, except in tests.
 func MakeDir(dir string, sync func(dir string) error) error {
-	var made []string // from dir upwards
+	var created []string // ordered from dir upward
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
 		if _, err := os.Stat(at); err == nil || at == filepath.Dir(at) {
 			break
 		}
-		made = append(made, at)
+		created = append(created, at)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for _, name := range made {
+	for _, name := range created {
 		if err := sync(filepath.Dir(name)); err != nil {
 			return err
 		}

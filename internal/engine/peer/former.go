@@ -9,55 +9,58 @@ import (
 	"net"
 )
 
-// errAsked is why a connection ends over which another asked which start runs here.
-var errAsked = errors.New("peer: it asked which start runs here")
+// errBootQueryAnswered is the reason for closing a connection after its boot query was answered.
+var errBootQueryAnswered = errors.New("peer: it asked which start runs here")
 
-// undisturbed refuses a greeting if another start of the same directory runs where that is
-// known to be. A former start of the greeter is its original: what comes is a copy that was
-// taken meanwhile, and what the original has promised since is not in it. Its list of starts cannot
-// show that, as it goes through the start that is on record. Of two starts that both come
-// after what is on record, and not one after the other, nobody can tell here which is of the
-// copy: that refuses, and isolates nobody.
+// checkNoDuplicate detects two processes that run on copies of one data directory. When a hello shows a new boot
+// (process start) of a peer, it queries the peer's recorded address, and rejects the hello if a different boot responds
+// there.
 //
-// After a restart nobody is there, or the one that greets. Where not even a kernel answers,
-// this takes the connect timeout of ask, and its whole timeout where a process is busy or frozen.
-// Versions before this one end the connection, or do not tell their former starts.
-func (t *Transport) undisturbed(h *hello) error {
-	addr := t.cfg.Book.former(h)
+// If the running boot is in the sender's boot history, the sender is a copy that was taken while the original was
+// running, and it lacks whatever the original has acknowledged since. The history alone cannot show this, because it
+// includes the recorded boot. If both boots descend from the recorded one but the sender does not descend from the
+// other, there is no way to tell which is the copy. The hello is then rejected with a code that isolates neither
+// process.
+//
+// After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
+// timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
+// connection, or respond without a boot history.
+func (t *Transport) checkNoDuplicate(h *hello) error {
+	addr := t.cfg.Book.previousBootAddress(h)
 	if addr == "" || t.checkDial(h.Replica) != nil {
 		return nil
 	}
 	self := t.cfg.Self.Replica
-	runs, err := t.ask(h.Replica, h.Storage, addr)
+	running, err := t.queryBoot(h.Replica, h.Storage, addr)
 	switch {
-	case err != nil || runs.start() == h.start():
+	case err != nil || running.boot() == h.boot():
 		return nil
-	case h.lineage().from(runs.start()) == descends:
+	case h.bootHistory().ancestryOf(running.boot()) == descended:
 		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
 			"replica %d comes with a copy of its storage %s, whose original runs: start %d of it answers at %s, and this is start %d of the copy",
-			h.Replica, h.Storage, runs.Epoch, addr, h.Epoch)}
-	case len(runs.Lineage.Starts) > 0 && t.cfg.Book.again(self, &hello{Identity: runs}) == nil:
-		return &Refusal{Code: CodeUntold, By: self, Text: fmt.Sprintf(
+			h.Replica, h.Storage, running.Epoch, addr, h.Epoch)}
+	case len(running.Lineage.Starts) > 0 && t.cfg.Book.recheck(self, &hello{Identity: running}) == nil:
+		return &Refusal{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
 			"two processes run as replica %d, each with a copy of storage %s: one greets at its start %d, and one answers at %s at its start %d. "+
 				"Replica %d cannot tell which is the original: stop the copy",
-			h.Replica, h.Storage, h.Epoch, addr, runs.Epoch, self)}
+			h.Replica, h.Storage, h.Epoch, addr, running.Epoch, self)}
 	}
 	return nil
 }
 
-// former returns where a start of the greeter before the present one may run, or "". Those
-// that judge refuses need no question.
-func (b *Book) former(h *hello) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r := b.records[h.Replica]
-	if r.storage != h.Storage || r.start() == h.start() {
+// previousBootAddress returns the address at which an earlier boot of the sender may still be running, or "". It also
+// returns "" if checkLocked will reject the hello anyway.
+func (s *Book) previousBootAddress(h *hello) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.records[h.Replica]
+	if r.diskID != h.Storage || r.boot() == h.boot() {
 		return ""
 	}
-	lineage, seen := h.lineage(), false
-	for _, s := range append(r.told[:], r.start()) {
-		seen = seen || s.Epoch != 0 && s != h.start()
-		if s.Epoch != 0 && lineage.from(s) != descends {
+	history, seen := h.bootHistory(), false
+	for _, boot := range append(r.gossiped[:], r.boot()) {
+		seen = seen || boot.Epoch != 0 && boot != h.boot()
+		if boot.Epoch != 0 && history.ancestryOf(boot) != descended {
 			return ""
 		}
 	}
@@ -67,69 +70,70 @@ func (b *Book) former(h *hello) string {
 	return r.address
 }
 
-// ask returns the starts of the process that runs at addr as replica, with this storage. A dialler is kept waiting
-// meanwhile, so the timeouts fit into its shortest one.
-func (t *Transport) ask(replica uint64, storage Storage, addr string) (Identity, error) {
-	timeout := t.base(3) / 2
-	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.allowance())
+// queryBoot returns the boot and boot history of the process at addr, which must have the given replica ID and disk ID.
+// A dialer is waiting for its handshake meanwhile, so the timeouts here fit within the shortest handshake timeout.
+func (t *Transport) queryBoot(replica uint64, diskID Storage, addr string) (Identity, error) {
+	timeout := t.baseTimeouts(3) / 2
+	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.slack())
 	defer cancel()
-	return race[Identity]{
-		connectTimeout: cmp.Or(t.cfg.Self.Election, t.base(1)) * 2 / 5, // two of the longest round trips
+	return dialRace[Identity]{
+		connectTimeout: cmp.Or(t.cfg.Self.Election, t.baseTimeouts(1)) * 2 / 5, // twice the longest supported round trip
 		timeout:        timeout,
 		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()
-			runs, err := t.askOver(ctx, raw, replica)
-			if err == nil && runs.Storage != storage {
-				err = fmt.Errorf("peer: storage %s runs there", runs.Storage)
+			running, err := t.queryBootOn(ctx, raw, replica)
+			if err == nil && running.Storage != diskID {
+				err = fmt.Errorf("peer: storage %s runs there", running.Storage)
 			}
-			return runs, err
+			return running, err
 		},
 	}.run(ctx, t, addr)
 }
 
-func (t *Transport) askOver(ctx context.Context, raw net.Conn, replica uint64) (runs Identity, err error) {
-	conn, err := t.secure(ctx, raw, replica)
+func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint64) (running Identity, err error) {
+	conn, err := t.maybeTLS(ctx, raw, replica)
 	if err != nil {
-		return runs, err
+		return running, err
 	}
 	var buf []byte
-	if err := writeFrame(conn, kindAsk, t.question(replica), &buf); err != nil {
-		return runs, err
+	if err := writeFrame(conn, kindBootQuery, t.encodeBootQuery(replica), &buf); err != nil {
+		return running, err
 	}
-	kind, payload, err := readFrame(conn, maxGreeting, &buf)
+	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
 	if err != nil {
-		return runs, err
+		return running, err
 	}
 	r := reader{b: payload}
-	runs = Identity{Replica: replica, Storage: Storage(r.bytes(len(Storage{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
+	running = Identity{Replica: replica, Storage: Storage(r.bytes(len(Storage{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
 	if len(r.b) > 0 {
-		runs.Lineage = r.lineage(runs.start())
+		running.Lineage = r.bootHistory(running.boot())
 	}
-	if kind != kindRuns || r.bad {
-		return runs, errForeign
+	if kind != kindBootResponse || r.failed {
+		return running, errBadProtocol
 	}
-	return runs, nil
+	return running, nil
 }
 
-// question is what kindAsk holds. What follows in a later version is ignored.
-func (t *Transport) question(replica uint64) []byte {
+// encodeBootQuery returns the payload of a kindBootQuery frame. Receivers ignore trailing bytes, which later releases
+// may add.
+func (t *Transport) encodeBootQuery(replica uint64) []byte {
 	return binary.BigEndian.AppendUint64(appendString(nil, t.cfg.Self.Cluster), replica)
 }
 
-// runs answers a question that came over conn.
-func (t *Transport) runs(conn net.Conn, question []byte) error {
+// handleBootQuery responds to a boot query with this replica's disk ID, current boot and boot history.
+func (t *Transport) handleBootQuery(conn net.Conn, request []byte) error {
 	self := t.cfg.Self
-	r := reader{b: question}
-	if r.string(maxCluster) != self.Cluster || r.uint64() != self.Replica || r.bad {
-		return errForeign
+	r := reader{b: request}
+	if r.string(maxCluster) != self.Cluster || r.uint64() != self.Replica || r.failed {
+		return errBadProtocol
 	}
 	b := binary.BigEndian.AppendUint64(self.Storage[:], self.Epoch)
 	b = binary.BigEndian.AppendUint64(b, self.Incarnation)
 	if len(self.Lineage.Starts) > 0 {
 		b = self.Lineage.append(b)
 	}
-	if err := writeFrame(conn, kindRuns, b, new([]byte)); err != nil {
+	if err := writeFrame(conn, kindBootResponse, b, new([]byte)); err != nil {
 		return err
 	}
-	return errAsked
+	return errBootQueryAnswered
 }

@@ -115,9 +115,9 @@ func TestOlderCopyBesideTheOriginal(t *testing.T) {
 		var r *Refusal
 		_, err = dial()
 		require.ErrorAs(t, err, &r)
-		require.Equal(t, CodeUntold, r.Code, "it may be the original")
+		require.Equal(t, CodeUnverifiable, r.Code, "it may be the original")
 		require.ErrorContains(t, err, "two processes run as replica 1")
-		require.Equal(t, CodeUntold, receive(t, beside.refused).Code)
+		require.Equal(t, CodeUnverifiable, receive(t, beside.refused).Code)
 	}
 	_, err = missed.dial(t, 2, saw)
 	require.NoError(t, err)
@@ -144,14 +144,14 @@ func TestOriginalIsMetAfterItsCopy(t *testing.T) {
 	var r *Refusal
 	_, err = missed.dial(t, 1, original)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUntold, r.Code)
+	require.Equal(t, CodeUnverifiable, r.Code)
 	original.Meet([]uint64{1, 2}, route{2: missed.addr})
-	require.Equal(t, CodeUntold, receive(t, original.refused).Code, "as long as the copy runs")
+	require.Equal(t, CodeUnverifiable, receive(t, original.refused).Code, "as long as the copy runs")
 	require.NoError(t, beside.Close())
 	require.Eventually(t, func() bool {
 		missed.book.mu.Lock()
 		defer missed.book.mu.Unlock()
-		return missed.book.records[1].start() == original.cfg.Self.start()
+		return missed.book.records[1].boot() == original.cfg.Self.boot()
 	}, enough, time.Millisecond)
 }
 
@@ -183,7 +183,7 @@ func TestRestartIsAskedOnce(t *testing.T) {
 // process that listens and says nothing is waited for within the time of the greeting.
 func TestFormerThatDoesNotAnswer(t *testing.T) {
 	for name, serve := range map[string]func(net.Conn){
-		"a former version": func(c net.Conn) { _, _, _ = readFrame(c, maxGreeting, new([]byte)); _ = c.Close() },
+		"a former version": func(c net.Conn) { _, _, _ = readFrame(c, maxHandshakeFrame, new([]byte)); _ = c.Close() },
 		"silence":          func(c net.Conn) { _, _ = c.Read(make([]byte, 1000)); _, _ = c.Read(make([]byte, 1)); _ = c.Close() },
 		"another storage":  answering(func(i *Identity) { i.Storage = Storage{99} }),
 		"another branch":   answering(func(i *Identity) { i.Incarnation, i.Lineage = 23, born(11, 23).Lineage }),
@@ -204,14 +204,14 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 					serve(c)
 				}
 			}()
-			book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+			store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 			require.NoError(t, err)
-			peer := setup{id: Identity{Replica: 2}, book: book, dial: patiently}.start(t)
+			peer := setup{id: Identity{Replica: 2}, book: store, dial: patiently}.start(t)
 			first := setup{id: born(11, 22)}.start(t)
 			_, err = first.dial(t, 2, peer)
 			require.NoError(t, err)
 			require.NoError(t, first.Close())
-			require.NoError(t, book.Relocate(1, l.Addr().String(), time.Now()))
+			require.NoError(t, store.Relocate(1, l.Addr().String(), time.Now()))
 			_, err = setup{id: born(11, 22, 33)}.start(t).dial(t, 2, peer)
 			require.NoError(t, err)
 			receive(t, served)
@@ -227,8 +227,8 @@ func answering(change func(*Identity)) func(net.Conn) {
 	change(&i)
 	t := &Transport{cfg: Config{Self: i}}
 	return func(c net.Conn) {
-		if _, question, err := readFrame(c, maxGreeting, new([]byte)); err == nil {
-			_ = t.runs(c, question)
+		if _, request, err := readFrame(c, maxHandshakeFrame, new([]byte)); err == nil {
+			_ = t.handleBootQuery(c, request)
 		}
 		_ = c.Close()
 	}

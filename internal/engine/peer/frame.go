@@ -8,47 +8,47 @@ import (
 	"io"
 )
 
-// A Kind tells what a frame holds. The kinds from KindUser on are the caller's.
+// A Kind is the type of a frame. Values from KindUser up are reserved for users of this package.
 type Kind uint8
 
 const (
 	kindHello Kind = iota + 1
 	kindWelcome
-	kindRefuse
-	kindAsk    // which start runs here? see former.go
-	kindRuns   // the answer
-	kindStream // of a Stream
+	kindReject
+	kindBootQuery    // asks which boot of a replica is running; see boot_query.go
+	kindBootResponse // response to kindBootQuery
+	kindStream       // data of a Stream
 	kindQuery
-	kindStanding
+	kindQueryResponse
 	kindKeepalive
-	kindAck // a request from the dialler, and the answer to it
+	kindAck // the dialer's request for an acknowledgment, and the response
 
 	// KindUser is the first kind that a caller may send.
 	KindUser Kind = 16
 )
 
 const (
-	// MaxPayload bounds one message. The engine sends at most 64 MiB of entries
-	// at once and then one entry more.
+	// MaxPayload bounds the size of one message. The Raft engine sends at most 64 MiB of entries plus one entry at a
+	// time.
 	MaxPayload = 160 << 20
 
-	// maxGreeting bounds the frames of the handshake, which strangers may send.
-	maxGreeting = 64 << 10
+	// maxHandshakeFrame bounds the frames of the handshake, which unauthenticated clients can send.
+	maxHandshakeFrame = 64 << 10
 
-	// growth is how much memory is taken ahead of what has arrived, so that a
-	// header that claims a huge payload costs its sender the bytes first.
-	growth = 256 << 10
+	// readAhead is how much memory is allocated ahead of the bytes received, so that a header alone cannot force a huge
+	// allocation.
+	readAhead = 256 << 10
 
-	// keep is the largest buffer a connection holds on to between messages.
-	keep = 1 << 20
+	// maxRetainedBuffer is the size of the largest buffer that a connection keeps between messages.
+	maxRetainedBuffer = 1 << 20
 
-	// copyLen is up to what length copying a payload is cheaper than a second
-	// system call, and pieceLen how much is written under one deadline.
-	copyLen  = 16 << 10
-	pieceLen = 1 << 20
+	// maxCopyLen is the payload size up to which a copy is cheaper than a second system call. writeChunkLen is the
+	// number of bytes written under one deadline.
+	maxCopyLen    = 16 << 10
+	writeChunkLen = 1 << 20
 
-	// header: magic (2), version of the framing (1), kind (1), length of the
-	// payload (4), CRC-32C over all of that and the payload (4).
+	// A frame header consists of the magic (2 bytes), framing version (1), kind (1), payload length (4), and a CRC-32C
+	// of those fields and the payload (4).
 	headerLen    = 12
 	magic0       = 'q'
 	magic1       = 'L'
@@ -58,13 +58,12 @@ const (
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-	errForeign  = errors.New("peer: not our protocol")
-	errTooLong  = errors.New("peer: frame is too long")
-	errChecksum = errors.New("peer: frame is damaged")
+	errBadProtocol = errors.New("peer: not our protocol")
+	errTooLong     = errors.New("peer: frame is too long")
+	errChecksum    = errors.New("peer: frame is damaged")
 )
 
-// writeFrame sends one frame, a short one in a single call of Write. scratch is
-// where that is put together.
+// writeFrame writes one frame. A short frame is assembled in scratch and sent with a single Write.
 func writeFrame(w io.Writer, kind Kind, payload []byte, scratch *[]byte) error {
 	if len(payload) > MaxPayload {
 		return fmt.Errorf("%w: %d bytes", errTooLong, len(payload))
@@ -73,7 +72,7 @@ func writeFrame(w io.Writer, kind Kind, payload []byte, scratch *[]byte) error {
 	header[0], header[1], header[2], header[3] = magic0, magic1, frameVersion, byte(kind)
 	binary.BigEndian.PutUint32(header[4:], uint32(len(payload)))
 	binary.BigEndian.PutUint32(header[8:], checksum(&header, payload))
-	if len(payload) > copyLen {
+	if len(payload) > maxCopyLen {
 		if _, err := w.Write(header[:]); err != nil {
 			return err
 		}
@@ -99,7 +98,7 @@ func readFrame(r io.Reader, limit int, buf *[]byte) (Kind, []byte, error) {
 		return 0, nil, err
 	}
 	if header[0] != magic0 || header[1] != magic1 || header[2] != frameVersion {
-		return 0, nil, errForeign
+		return 0, nil, errBadProtocol
 	}
 	size := binary.BigEndian.Uint32(header[4:])
 	if uint64(size) > uint64(limit) {
@@ -115,21 +114,20 @@ func readFrame(r io.Reader, limit int, buf *[]byte) (Kind, []byte, error) {
 	return Kind(header[3]), payload, nil
 }
 
-// isTLS recognizes the beginning of a handshake or an alert, which is shorter than
-// a header of ours.
+// isTLS reports whether b starts a TLS handshake or alert record. An alert is shorter than a frame header.
 func isTLS(b []byte) bool {
 	return len(b) > 1 && (b[0] == 21 || b[0] == 22) && b[1] == 3
 }
 
 func readPayload(r io.Reader, size int, buf *[]byte) ([]byte, error) {
-	if cap(*buf) > keep && size <= keep {
+	if cap(*buf) > maxRetainedBuffer && size <= maxRetainedBuffer {
 		*buf = nil
 	}
 	b := (*buf)[:0]
 	for len(b) < size {
-		step := min(size-len(b), max(growth, len(b)))
-		if room := cap(b) - len(b); room >= step || room >= growth {
-			step = min(room, size-len(b))
+		step := min(size-len(b), max(readAhead, len(b)))
+		if spare := cap(b) - len(b); spare >= step || spare >= readAhead {
+			step = min(spare, size-len(b))
 		} else {
 			grown := make([]byte, len(b), len(b)+step)
 			copy(grown, b)

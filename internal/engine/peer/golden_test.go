@@ -26,14 +26,14 @@ func TestJSONKeysAreStable(t *testing.T) {
 		})
 	requireJSON(t, `{"format":1,"peers":[{"replica":2,"storage":"s","epoch":3,"life":4,"address":"a:1","zone":"z",`+
 		`"no_vote":true,"said":5,"at":6,"told":[{"epoch":7,"life":8}]}],"removed":[9],"pairs":[{"replica":10,"storage":"p"}]}`,
-		bookFile{
-			Format: bookFormat,
+		storeFile{
+			Format: storeFormat,
 			Peers: []peerRecord{{
-				Replica: 2, Storage: "s", Epoch: 3, Incarnation: 4, Address: "a:1", Zone: "z",
-				NoVote: true, Said: 5, At: 6, Told: []Start{{Epoch: 7, Incarnation: 8}},
+				Replica: 2, DiskID: "s", Epoch: 3, Incarnation: 4, Address: "a:1", Zone: "z",
+				NoVote: true, AdvertisedEpoch: 5, OverriddenAt: 6, GossipedBoots: []Start{{Epoch: 7, Incarnation: 8}},
 			}},
-			Removed: []uint64{9},
-			Pairs:   []pairRecord{{Replica: 10, Storage: "p"}},
+			Removed:  []uint64{9},
+			Bindings: []bindingRecord{{Replica: 10, DiskID: "p"}},
 		})
 }
 

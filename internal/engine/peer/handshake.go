@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// greet does the acceptor's half of the handshake. It waits as long as any dialler, who decides when to give up.
-func (t *Transport) greet(raw net.Conn) (hello, net.Conn, error) {
-	timeout := t.base(maxHandshake) + t.allowance()
+// serverHandshake performs the accepting side of the handshake. It uses the longest timeout of any dialer, so that the
+// dialer decides when to give up.
+func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
+	timeout := t.baseTimeouts(maxHandshake) + t.slack()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	_ = raw.SetDeadline(time.Now().Add(timeout))
-	tune(raw)
-	conn, err := t.secure(ctx, raw, 0)
+	setSocketOptions(raw)
+	conn, err := t.maybeTLS(ctx, raw, 0)
 	if err != nil {
 		if errors.Is(err, errNoTLS) {
-			t.refuse(raw, &hello{}, &Refusal{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
+			t.sendRejection(raw, &hello{}, &Refusal{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
 		}
 		return hello{}, nil, err
 	}
-	h, err := t.answer(conn)
+	h, err := t.handleFirstFrame(conn)
 	if err != nil {
 		return hello{}, nil, err
 	}
@@ -30,161 +31,165 @@ func (t *Transport) greet(raw net.Conn) (hello, net.Conn, error) {
 	return h, conn, nil
 }
 
-// answer reads the greeting and says welcome, or refuses.
-func (t *Transport) answer(conn net.Conn) (hello, error) {
+// handleFirstFrame reads the first frame of an inbound connection. It responds to a hello with a welcome (this
+// replica's own hello) or a rejection. For a query, it sends the response and returns an error, which closes the
+// connection.
+func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 	var buf []byte
-	kind, payload, err := readFrame(conn, maxGreeting, &buf)
+	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
 	if err != nil {
 		return hello{}, err
 	}
 	switch kind {
-	case kindAsk:
-		return hello{}, t.runs(conn, payload)
+	case kindBootQuery:
+		return hello{}, t.handleBootQuery(conn, payload)
 	case kindQuery:
-		return hello{}, t.stand(conn, payload)
+		return hello{}, t.handleQuery(conn, payload)
 	case kindHello:
 	default:
-		return hello{}, errForeign
+		return hello{}, errBadProtocol
 	}
-	h, err := t.examine(conn, payload, nil, "")
+	h, err := t.checkHello(conn, payload, nil, "")
 	if err != nil {
-		t.refuse(conn, &h, err)
+		t.sendRejection(conn, &h, err)
 		return hello{}, err
 	}
-	welcome, err := t.hello(h.Replica, "")
+	welcome, err := t.encodeHello(h.Replica, "")
 	if err != nil {
 		return hello{}, err
 	}
 	return h, writeFrame(conn, kindWelcome, welcome, &buf)
 }
 
-// examine decides about a greeting that came over conn. dialled is the connection that this replica has dialled at addr,
-// and nil if the other has dialled.
-func (t *Transport) examine(conn net.Conn, payload []byte, dialled *Conn, addr string) (hello, error) {
+// checkHello decodes a hello received on conn, runs all identity checks, and records the sender if they pass. If this
+// replica dialed, outbound is the connection and addr the dialed address. Otherwise outbound is nil.
+func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr string) (hello, error) {
 	self := t.cfg.Self
-	refuse := func(code Code, format string, args ...any) error {
+	reject := func(code Code, format string, args ...any) error {
 		return &Refusal{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
 	}
 	h, version, err := decodeHello(payload)
 	switch {
-	case version != protocol:
-		return h, refuse(CodeProtocol, "protocol version %d, not %d", version, protocol)
+	case version != protocolVersion:
+		return h, reject(CodeProtocol, "protocol version %d, not %d", version, protocolVersion)
 	case err != nil:
 		return h, err
 	case h.Cluster != self.Cluster:
-		return h, t.refuseForeign(&h)
+		return h, t.rejectForeign(&h)
 	case self.Replica == 0:
-		return h, t.refuseAsEmpty(&h)
+		return h, t.rejectAsEmpty(&h)
 	}
 	switch t.classify(&h, addr); {
 	case h.relation == otherCluster:
-		return h, t.refuseForeign(&h)
+		return h, t.rejectForeign(&h)
 	case h.to != self.Replica:
-		return h, refuse(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
+		return h, reject(CodeReplica, "this is replica %d, not %d", self.Replica, h.to)
 	case h.Replica == self.Replica:
-		return h, refuse(CodeReplica, "replica %d is here", self.Replica)
-	case dialled != nil && h.Replica != dialled.replica:
-		return h, refuse(CodeReplica, "replica %d answered in place of %d", h.Replica, dialled.replica)
+		return h, reject(CodeReplica, "replica %d is here", self.Replica)
+	case dialed != nil && h.Replica != dialed.replica:
+		return h, reject(CodeReplica, "replica %d answered in place of %d", h.Replica, dialed.replica)
 	}
-	// Before anything is noted under the id that the other claims.
-	if err := t.vouch(conn, h.Replica); err != nil {
-		return h, refuse(CodeCertificate, "%v", err)
+	// Authenticate the peer before anything is recorded under the ID that it claims.
+	if err := t.verifyPeerCert(conn, h.Replica); err != nil {
+		return h, reject(CodeCertificate, "%v", err)
 	}
-	if err := t.refuseUnexpected(&h); err != nil {
+	if err := t.rejectUnexpected(&h); err != nil {
 		return h, err
 	}
-	if err := t.differs(&h); err != nil {
+	if err := t.checkBootstrap(&h); err != nil {
 		return h, err
 	}
-	if refusal := t.disowned(&h); refusal != nil {
-		return h, refusal
+	if rejection := t.checkOwnBinding(&h); rejection != nil {
+		return h, rejection
 	}
-	if refusal := t.undisturbed(&h); refusal != nil {
-		return h, refusal
+	if rejection := t.checkNoDuplicate(&h); rejection != nil {
+		return h, rejection
 	}
-	return h, t.admit(&h, dialled)
+	return h, t.admit(&h, dialed)
 }
 
-// admit records a greeting and what it tells, unless the record refuses it.
-func (t *Transport) admit(h *hello, dialled *Conn) error {
+// admit records a hello and its gossip, unless the peer store rejects it.
+func (t *Transport) admit(h *hello, dialed *Conn) error {
 	self := &t.cfg.Self
-	ended, overruled, disputes, err := t.cfg.Book.admit(self.Replica, h)
-	t.overrule(overruled)
+	disconnect, superseded, conflicts, err := t.cfg.Book.admit(self.Replica, h)
+	t.evictAsync(superseded)
 	if err != nil {
-		// This replica's disk, and nothing that the other could mend.
-		if !errors.As(err, new(*Refusal)) && t.trouble.first(fmt.Sprint("record of ", h.Replica)) {
+		// An error other than a rejection is a local disk failure, which the peer cannot fix.
+		if !errors.As(err, new(*Refusal)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
 			t.cfg.Logger.Warn("connection refused: the record of the peer cannot be written", "peer", h.Replica, "err", err)
 		}
 		return err
 	}
-	t.trouble.greeted(h.Replica)
-	t.trouble.forgetForeign(h.Address)
-	t.tellDisputes(disputes)
+	t.failures.recordHello(h.Replica)
+	t.failures.forgetForeign(h.Address)
+	t.logConflicts(conflicts)
 	if t.cfg.Met != nil {
 		t.cfg.Met(h.Identity)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, id := range ended { // they are told why when they dial again
-		t.cutLocked(id, dialled)
+	for _, id := range disconnect { // they learn the reason when they redial
+		t.disconnectLocked(id, dialed)
 	}
-	t.meetLocked(h, dialled != nil)
-	t.hearLocked(h.Replica, time.Now())
+	t.recordHandshakeLocked(h, dialed != nil)
+	t.recordContactLocked(h.Replica, time.Now())
 	return nil
 }
 
-// hearGossip records when the sender of a welcome last heard the other replicas. It counts back from when the greeting was sent,
-// which is before the welcome was written. Counted from its arrival, each exchange would add its delay, and a dead replica would
-// seem to be heard for as long as the others greet each other. The age of a greeting is unknown, so only welcomes count.
-func (t *Transport) hearGossip(welcome *hello, greeted time.Time) {
+// recordGossipedContacts records when the sender of a welcome last had contact with other replicas. The reported ages
+// are subtracted from helloSentAt, which precedes the writing of the welcome. Subtracting them from the arrival time
+// would add the network delay at each exchange, and a dead replica would seem alive for as long as the others keep
+// shaking hands. The age of an inbound hello is unknown, so only welcomes are used.
+func (t *Transport) recordGossipedContacts(welcome *hello, helloSentAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, n := range welcome.news {
-		if n.heard >= 0 && n.replica != t.cfg.Self.Replica {
-			t.hearLocked(n.replica, greeted.Add(-n.heard))
+	for _, n := range welcome.gossip {
+		if n.sinceContact >= 0 && n.replica != t.cfg.Self.Replica {
+			t.recordContactLocked(n.replica, helloSentAt.Add(-n.sinceContact))
 		}
 	}
 }
 
-// hello is this replica's greeting to another, which it has dialled at an address, or "".
-func (t *Transport) hello(to uint64, dialled string) ([]byte, error) {
+// encodeHello returns this replica's hello for replica to. dialed is the address that was dialed, or "" for a welcome.
+func (t *Transport) encodeHello(to uint64, dialed string) ([]byte, error) {
 	if t.cfg.Show != nil {
 		if err := t.cfg.Show(); err != nil {
 			return nil, err
 		}
 	}
-	h := hello{Identity: t.cfg.Self, to: to, dialled: dialled, keepalive: true, compact: true}
+	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, keepalive: true, compact: true}
 	h.Bootstrapped = t.bootstrapped()
-	t.cfg.Book.tell(&h, t.Heard)
+	t.cfg.Book.fillHello(&h, t.Heard)
 	return h.encode(), nil
 }
 
-// refuse tells the sender of a greeting why, if the error is a refusal.
-func (t *Transport) refuse(conn net.Conn, h *hello, err error) {
-	refusal, ok := errors.AsType[*Refusal](err)
+// sendRejection sends err to the sender of h, if err is a *Rejection.
+func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
+	rejection, ok := errors.AsType[*Refusal](err)
 	if !ok {
 		return
 	}
-	r := *refusal // the callback may have kept it
-	if r.relation = h.relation; r.Code.endsID() {
+	r := *rejection // copy it, since Config.OnRejected may have retained the original
+	if r.relation = h.relation; r.Code.retiresID() {
 		r.Unused = t.cfg.Book.Unused(t.cfg.Self.Replica)
 	}
-	if werr := writeFrame(conn, kindRefuse, r.encode(), new([]byte)); werr != nil {
+	if werr := writeFrame(conn, kindReject, r.encode(), new([]byte)); werr != nil {
 		t.cfg.Logger.Debug("refusal not sent", "err", werr)
 	}
 }
 
-// refused reports that replica by will not talk to this one. What another says in its place, such as who it is itself,
-// is only an error. verify is asked about a refusal over which this replica might stop.
-func (t *Transport) refused(by uint64, payload []byte, verify func(*Refusal) bool) error {
-	r, err := decodeRefusal(payload)
+// handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. A rejection from
+// a different replica is only returned, unless it is about the wrong replica, cluster or protocol version. A rejection
+// that could stop this replica is downgraded unless verify accepts it.
+func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Refusal) bool) error {
+	r, err := decodeRejection(payload)
 	if err != nil {
 		return err
 	}
 	if r.By != by && r.Code != CodeReplica && r.Code != CodeCluster && r.Code != CodeProtocol {
 		return r
 	}
-	if r.Code.stops() && !verify(r) {
+	if r.Code.mayBeFatal() && !verify(r) {
 		r = t.downgrade(r)
 	}
 	t.cfg.Refused(r)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// protocol is the version of the handshake and of what follows it.
-const protocol = 1
+// protocolVersion is the version of the handshake and of the frames that follow it.
+const protocolVersion = 1
 
 const (
 	maxCluster = 1024
@@ -17,164 +17,162 @@ const (
 	maxText    = 4096
 	maxRoster  = 256
 
-	maxFounding = 64
+	maxBootstrapID = 64
 
 	// MaxZone bounds the name of a zone, in bytes.
 	MaxZone = 64
 
-	// maxNews bounds what of a greeting is about others' addresses, in bytes, and
-	// maxGone the removed replicas that it names: it is a frame of maxGreeting.
-	maxNews = 20 << 10
-	maxGone = 128
-	// maxTold is how many initial members' ids are told at most.
-	maxTold = 128
+	// maxGossipBytes bounds the address gossip in a hello, and maxRemovedIDs the number of removed replicas that it
+	// lists, so that it fits in maxHandshakeFrame.
+	maxGossipBytes = 20 << 10
+	maxRemovedIDs  = 128
+	// maxMemberIDs bounds the number of initial member IDs that are sent.
+	maxMemberIDs = 128
 )
 
-// A Storage names one incarnation of a replica's directory: it is drawn at random when
-// the directory is first used, and gone when the directory is wiped.
+// A DiskID identifies a replica's data directory. It is generated at random when the directory is first used, and is
+// lost when the directory is wiped.
 type Storage [16]byte
 
 func (s Storage) String() string { return hex.EncodeToString(s[:]) }
 
-// An Identity is what a replica says of itself.
+// An Identity is a replica's description of itself in the handshake.
 type Identity struct {
-	Cluster     string  // differently named clusters refuse each other
+	Cluster     string  // cluster name; replicas with different names reject each other
 	Replica     uint64  // never 0
-	Storage     Storage // of its directory
-	MembersHash uint64  // hash of the initial members' ids; 0 when it joined later
-	Epoch       uint64  // how often its directory was opened
-	Incarnation uint64  // drawn at random each time, since an old copy counts on from where it was
-	Lineage     Lineage // of its directory, up to this start; empty if nothing is known of former ones
-	Address     string  // where it is dialled
-	Level       byte    // the highest feature level that its process speaks; 0 before there were any
-	Groups      int     // Raft groups that the cluster was bootstrapped with; 0 stands for 1
-	Zone        string  // what fails together with it; for people, and for those who place replicas
-	NoVote      bool    // it wants no vote
+	Storage     Storage // ID of the data directory
+	MembersHash uint64  // hash of the initial members' IDs; 0 for a replica that joined later
+	Epoch       uint64  // number of times that the directory has been opened
+	Incarnation uint64  // random for each boot, since a restored copy of the directory repeats epochs
+	Lineage     Lineage // boots of the directory, ending with this one; empty if unknown
+	Address     string  // advertised address
+	Level       byte    // highest supported feature level; 0 for releases without levels
+	Groups      int     // number of Raft groups at bootstrap; 0 means 1
+	Zone        string  // failure domain, for operators and for replica placement
+	NoVote      bool    // the replica does not want to be a voter
 
-	// Members are the initial members' ids behind MembersHash, to say in what two lists differ, and
-	// Bootstrapped says that it takes part in a cluster: most of them were found to agree.
-	Members      []uint64
+	// Members lists the IDs behind MembersHash, so that a mismatch can be explained.
+	Members []uint64
+	// Bootstrapped is set once the replica participates in a cluster: a quorum of Members was found to agree.
 	Bootstrapped bool
-	// Election is after how long without a leader it elects another; 0 if it did not say.
+	// ElectionTimeout is the replica's election timeout, or 0 if it did not send one.
 	Election time.Duration
-	// Founding is a digest of the initial members' storages, if the cluster was bootstrapped from a list of addresses.
+	// BootstrapID is a digest of the initial members' disk IDs, if the cluster was bootstrapped from an address list.
 	Founding string
 }
 
-// hello is the greeting of either side: who it is, whom it wants to talk to,
-// and whose storages it knows. The roster spreads what only one replica has
-// seen, so that a wiped directory is refused even by those who never met it.
+// hello is the handshake message of both sides. It holds the sender's identity, the intended receiver, and what the
+// sender knows about other replicas. The roster spreads disk IDs that only one replica has seen, so that a wiped
+// replica is rejected even by peers that never connected to it.
 type hello struct {
 	Identity
-	to     uint64
-	roster []sighting
-	news   []news
-	gone   []uint64 // replicas that were removed for good
-	pairs  map[uint64]Storage
+	to       uint64 // replica ID of the intended receiver
+	roster   []rosterEntry
+	gossip   []gossip
+	removed  []uint64           // replicas that were removed from the cluster
+	bindings map[uint64]Storage // disk ID that the Raft log binds to each replica ID
 
-	dialled   string // the address at which the dialler looked for the receiver
-	keepalive bool   // the sender speaks kindKeepalive and kindAck
-	compact   bool   // the sender reads Raft messages in their compact encoding
+	dialedAddr string // the address that the sender dialed, or ""
+	keepalive  bool   // the sender supports kindKeepalive and kindAck
+	compact    bool   // the sender can decode the compact encoding of Raft messages
 
-	// Set by the receiver: see Transport.classify.
+	// The receiver sets these fields in Transport.classify.
 	relation relation
-	verified bool // the sender counts as a member of this cluster, so its refusals may stop this replica
+	verified bool // the sender counts as a member of this cluster, so its rejections may stop this replica
 }
 
-// sighting is the storage that a replica was seen with, and its latest start.
-type sighting struct {
+// A rosterEntry holds the disk ID and the latest boot that the sender knows for a replica.
+type rosterEntry struct {
 	replica uint64
-	storage Storage
-	start   Start // zero if nobody has told of one
+	diskID  Storage
+	boot    Start // zero if unknown
 }
 
-// news is what a replica tells of another, beside its storage.
-type news struct {
-	replica uint64
-	heard   time.Duration // how long ago it was last heard, at first or second hand; negative for never
-	said
+// gossip holds the address and liveness information that the sender has about another replica.
+type gossip struct {
+	replica      uint64
+	sinceContact time.Duration // time since the last direct or gossiped contact; negative for never
+	advertisement
 }
 
-// said is what a replica said of itself, or was said of it when it was added.
-type said struct {
-	epoch   uint64 // of the incarnation in which it last said something; 0 when only others did
-	at      int64  // when another said where it is, since then: Unix time in ms
-	address string
-	zone    string
-	noVote  bool
+// An advertisement holds a replica's address and placement, as announced by the replica itself or supplied when it was
+// added.
+type advertisement struct {
+	epoch        uint64 // epoch of the replica's last announcement; 0 if it has made none
+	overriddenAt int64  // when another replica set the address since then, in Unix ms
+	address      string
+	zone         string
+	noVote       bool
 }
 
-// newer tells whether s was said later than t.
-func (s said) newer(t said) bool {
-	return s.epoch > t.epoch || s.epoch == t.epoch && s.at > t.at
+// newerThan reports whether a supersedes other.
+func (a advertisement) newerThan(other advertisement) bool {
+	return a.epoch > other.epoch || a.epoch == other.epoch && a.overriddenAt > other.overriddenAt
 }
 
-// A Code says why a replica refuses another.
+// A Code is the reason for a Rejection.
 type Code uint8
 
 const (
-	// CodeProtocol: the other speaks another version of the protocol.
+	// CodeProtocol means that the peer uses a different protocol version.
 	CodeProtocol Code = iota + 1
-	// CodeCluster: the other belongs to another cluster.
+	// CodeCluster means that the peer belongs to another cluster.
 	CodeCluster
-	// CodeReplica: the other is not the replica it was taken for.
+	// CodeReplica means that one side does not have the replica ID that the other expected.
 	CodeReplica
-	// CodeMembers: the other was bootstrapped with other members.
+	// CodeMembers means that the peer was bootstrapped with different members.
 	CodeMembers
-	// CodeWiped: the other's storage is not the one its replica id was seen
-	// with, or is an older copy of it.
+	// CodeWiped means that the peer's disk is not the one recorded for its replica ID, or is an older copy of it.
 	CodeWiped
-	// CodeCertificate: the other's TLS certificate is not that of the replica
-	// which it says it is.
+	// CodeCertificate means that the peer's TLS certificate does not match the replica ID that it claims.
 	CodeCertificate
-	// CodeGroups: the other was bootstrapped with another number of groups.
+	// CodeGroups means that the peer was bootstrapped with a different number of groups.
 	CodeGroups
-	// CodeRemoved: the other was removed from the cluster.
+	// CodeRemoved means that the peer was removed from the cluster.
 	CodeRemoved
-	// CodeUntold: the other may be what its replica id was seen with, or an older
-	// copy of that: it was started too often since for anyone to tell, or both run.
-	CodeUntold
-	// CodeEmpty: an empty directory without a replica id is at the address.
+	// CodeUnverifiable means that the peer's disk may be either the recorded one or an older copy. Its boot history no
+	// longer reaches back far enough, or two copies are running.
+	CodeUnverifiable
+	// CodeEmpty means that the rejecting process has an empty data directory and no replica ID yet.
 	CodeEmpty
 )
 
-// stops reports whether the refused replica may stop over it.
-func (c Code) stops() bool {
-	return c.endsID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
+// mayBeFatal reports whether the rejected replica may stop because of c.
+func (c Code) mayBeFatal() bool {
+	return c.retiresID() || c == CodeMembers || c == CodeGroups || c == CodeReplica
 }
 
-// endsID reports whether the refused replica needs a successor.
-func (c Code) endsID() bool { return c == CodeWiped || c == CodeRemoved }
+// retiresID reports whether the rejected replica must be replaced by one with a new ID.
+func (c Code) retiresID() bool { return c == CodeWiped || c == CodeRemoved }
 
-// A Refusal is the answer of a replica that will not talk to another. It is an
-// error.
+// A Rejection is the error with which a replica declines a handshake.
 type Refusal struct {
 	Code Code
-	By   uint64 // the replica that refuses
-	Text string // why, and what to do
+	By   uint64 // the rejecting replica
+	Text string // the reason and the remedy
 
-	// Of the replica that refuses, as in its Identity; not said by older versions.
+	// Members and Bootstrapped are copied from the rejecting replica's Identity. Older releases omit them.
 	Members      []uint64
 	Bootstrapped bool
-	// Unused is an id for a successor of the refused replica; 0 if none was said.
+	// NextID is an unused ID for a replacement of the rejected replica, or 0 if none was sent.
 	Unused uint64
-	// Unverified marks a CodeCluster that stands for a graver refusal by a replica that may be of another cluster.
+	// Unverified marks a CodeCluster that replaces a more severe rejection, whose sender may belong to another cluster.
 	Unverified bool
 
-	relation relation // of the refused replica, as the refusing one saw it
+	relation relation // how the rejecting replica classified the rejected one
 }
 
 func (r *Refusal) Error() string {
-	if r.By == 0 { // an empty directory
+	if r.By == 0 { // sent by a process without a replica ID
 		return Printable(r.Text)
 	}
 	return fmt.Sprintf("replica %d refuses: %s", r.By, Printable(r.Text))
 }
 
-var errGreeting = errors.New("peer: malformed greeting")
+var errMalformedHello = errors.New("peer: malformed greeting")
 
 func (h *hello) encode() []byte {
-	b := binary.BigEndian.AppendUint16(nil, protocol)
+	b := binary.BigEndian.AppendUint16(nil, protocolVersion)
 	b = appendString(b, h.Cluster)
 	b = binary.BigEndian.AppendUint64(b, h.Replica)
 	b = append(b, h.Storage[:]...)
@@ -186,20 +184,20 @@ func (h *hello) encode() []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.roster)))
 	for _, s := range h.roster {
 		b = binary.BigEndian.AppendUint64(b, s.replica)
-		b = append(b, s.storage[:]...)
+		b = append(b, s.diskID[:]...)
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(h.groups()))
 	b = append(b, h.Level)
 	b = appendString(b, h.Zone)
 	b = appendBool(b, h.NoVote)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.news)))
-	for _, n := range h.news {
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.gossip)))
+	for _, n := range h.gossip {
 		b = n.append(b)
 	}
-	b = appendIDs(b, h.gone)
+	b = appendIDs(b, h.removed)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.Election))
 	b = appendBootstrap(b, h.Bootstrapped, h.Members)
-	b = h.appendPairs(b)
+	b = h.appendBindings(b)
 	return h.appendParts(b)
 }
 
@@ -211,15 +209,15 @@ func appendIDs(b []byte, ids []uint64) []byte {
 	return b
 }
 
-// What a greeting holds behind that is in parts, of which each says what it is and how
-// long: a version that does not know one goes on behind it.
+// A hello ends with optional parts, each prefixed with its type and length, so that a release can skip the parts that
+// it does not know.
 const (
-	partLineage   = 1
-	partStarts    = 2 // the latest start of each of the roster, in its order
-	partFounding  = 3
-	partDialled   = 4
-	partKeepalive = 5 // empty
-	partCompact   = 6 // empty
+	partBootHistory = 1
+	partRosterBoots = 2 // the latest boot of each roster entry, in roster order
+	partBootstrapID = 3
+	partDialedAddr  = 4
+	partKeepalive   = 5 // empty
+	partCompact     = 6 // empty
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -229,21 +227,21 @@ func (h *hello) appendParts(b []byte) []byte {
 		b = append(b, content...)
 	}
 	if len(h.Lineage.Starts) > 0 {
-		part(partLineage, h.Lineage.append(nil))
+		part(partBootHistory, h.Lineage.append(nil))
 	}
-	var starts []byte
+	var boots []byte
 	for _, s := range h.roster {
-		starts = binary.BigEndian.AppendUint64(starts, s.start.Epoch)
-		starts = binary.BigEndian.AppendUint64(starts, s.start.Incarnation)
+		boots = binary.BigEndian.AppendUint64(boots, s.boot.Epoch)
+		boots = binary.BigEndian.AppendUint64(boots, s.boot.Incarnation)
 	}
-	if len(starts) > 0 {
-		part(partStarts, starts)
+	if len(boots) > 0 {
+		part(partRosterBoots, boots)
 	}
 	if h.Founding != "" {
-		part(partFounding, appendString(nil, h.Founding))
+		part(partBootstrapID, appendString(nil, h.Founding))
 	}
-	if h.dialled != "" {
-		part(partDialled, appendString(nil, h.dialled))
+	if h.dialedAddr != "" {
+		part(partDialedAddr, appendString(nil, h.dialedAddr))
 	}
 	if h.keepalive {
 		part(partKeepalive, nil)
@@ -255,57 +253,56 @@ func (h *hello) appendParts(b []byte) []byte {
 }
 
 func appendBootstrap(b []byte, bootstrapped bool, members []uint64) []byte {
-	return appendIDs(appendBool(b, bootstrapped), members[:min(len(members), maxTold)])
+	return appendIDs(appendBool(b, bootstrapped), members[:min(len(members), maxMemberIDs)])
 }
 
 func (h *hello) decodeParts(r *reader) {
-	for !r.bad && len(r.b) >= 3 {
+	for !r.failed && len(r.b) >= 3 {
 		kind, size := r.bytes(1)[0], int(r.uint16())
 		if size > len(r.b) {
-			return // no part: whatever it is, a newer version added it
+			return // not a part, so a newer release must have added these bytes
 		}
 		part := reader{b: r.bytes(size)}
 		switch kind {
-		case partLineage:
-			h.Lineage = part.lineage(h.start())
-		case partFounding:
-			h.Founding = part.string(maxFounding)
-		case partDialled:
-			h.dialled = part.string(maxAddress)
+		case partBootHistory:
+			h.Lineage = part.bootHistory(h.boot())
+		case partBootstrapID:
+			h.Founding = part.string(maxBootstrapID)
+		case partDialedAddr:
+			h.dialedAddr = part.string(maxAddress)
 		case partKeepalive:
 			h.keepalive = true
 		case partCompact:
 			h.compact = true
-		case partStarts:
+		case partRosterBoots:
 			for i := range h.roster {
-				h.roster[i].start = Start{part.uint64(), part.uint64()}
+				h.roster[i].boot = Start{part.uint64(), part.uint64()}
 			}
 		}
-		r.bad = r.bad || part.bad
+		r.failed = r.failed || part.failed
 	}
 }
 
-func (n news) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, n.replica)
-	b = binary.BigEndian.AppendUint64(b, uint64(n.heard))
-	b = binary.BigEndian.AppendUint64(b, n.epoch)
-	b = binary.BigEndian.AppendUint64(b, uint64(n.at))
-	b = appendString(b, n.address)
-	b = appendString(b, n.zone)
-	return appendBool(b, n.noVote)
+func (g gossip) append(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, g.replica)
+	b = binary.BigEndian.AppendUint64(b, uint64(g.sinceContact))
+	b = binary.BigEndian.AppendUint64(b, g.epoch)
+	b = binary.BigEndian.AppendUint64(b, uint64(g.overriddenAt))
+	b = appendString(b, g.address)
+	b = appendString(b, g.zone)
+	return appendBool(b, g.noVote)
 }
 
-// groups is how many groups there are: one where none was said.
+// groups returns the number of Raft groups, which defaults to 1.
 func (i *Identity) groups() int { return max(i.Groups, 1) }
 
-// decodeHello reads a greeting. Bytes behind the known fields are a newer
-// version's additions, and ignored. The protocol version comes back even when
-// the rest cannot be read, since another version may mean another layout.
+// decodeHello decodes a hello. It ignores trailing bytes, which newer releases may add. It returns the protocol version
+// even on error, since a different version may have a different layout.
 func decodeHello(b []byte) (h hello, version uint16, err error) {
 	r := reader{b: b}
 	version = r.uint16()
-	if r.bad || version != protocol {
-		return hello{}, version, errGreeting
+	if r.failed || version != protocolVersion {
+		return hello{}, version, errMalformedHello
 	}
 	h.Cluster = r.string(maxCluster)
 	h.Replica = r.uint64()
@@ -317,47 +314,47 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	h.to = r.uint64()
 	n := int(r.uint16())
 	if n > maxRoster {
-		return hello{}, version, errGreeting
+		return hello{}, version, errMalformedHello
 	}
 	for range n {
-		var s sighting
+		var s rosterEntry
 		s.replica = r.uint64()
-		copy(s.storage[:], r.bytes(16))
+		copy(s.diskID[:], r.bytes(16))
 		h.roster = append(h.roster, s)
 	}
-	if len(r.b) > 0 { // a version that knew one group only did not say so
+	if len(r.b) > 0 { // releases with a single group omit this field
 		h.Groups = int(r.uint16())
 	}
-	if len(r.b) > 0 { // nor its level
+	if len(r.b) > 0 { // releases without feature levels omit this field
 		h.Level = r.bytes(1)[0]
 	}
 	if len(r.b) > 0 {
-		h.decodeMore(&r)
+		h.decodeGossip(&r)
 	}
 	if len(r.b) > 0 {
 		h.Election = time.Duration(r.uint64())
 		h.Bootstrapped, h.Members = r.bootstrap()
 	}
 	if len(r.b) > 0 {
-		h.decodePairs(&r)
+		h.decodeBindings(&r)
 		h.decodeParts(&r)
 	}
-	if r.bad || h.Replica == 0 || h.Storage == (Storage{}) {
-		return hello{}, version, errGreeting
+	if r.failed || h.Replica == 0 || h.Storage == (Storage{}) {
+		return hello{}, version, errMalformedHello
 	}
 	return h, version, nil
 }
 
-// decodeMore reads what was not there in the first version of the greeting.
-func (h *hello) decodeMore(r *reader) {
+// decodeGossip decodes the zone, voting preference, gossip and removed IDs, which the earliest releases omit.
+func (h *hello) decodeGossip(r *reader) {
 	h.Zone, h.NoVote = r.string(MaxZone), r.bool()
-	for n := int(r.uint16()); n > 0 && !r.bad; n-- {
-		h.news = append(h.news, news{
-			replica: r.uint64(), heard: time.Duration(r.uint64()),
-			said: said{epoch: r.uint64(), at: int64(r.uint64()), address: r.string(maxAddress), zone: r.string(MaxZone), noVote: r.bool()},
+	for n := int(r.uint16()); n > 0 && !r.failed; n-- {
+		h.gossip = append(h.gossip, gossip{
+			replica: r.uint64(), sinceContact: time.Duration(r.uint64()),
+			advertisement: advertisement{epoch: r.uint64(), overriddenAt: int64(r.uint64()), address: r.string(maxAddress), zone: r.string(MaxZone), noVote: r.bool()},
 		})
 	}
-	h.gone = r.ids()
+	h.removed = r.ids()
 }
 
 func (r *Refusal) encode() []byte {
@@ -365,30 +362,30 @@ func (r *Refusal) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, r.By)
 	b = appendString(b, r.Text[:min(len(r.Text), maxText)])
 	b = appendBootstrap(b, r.Bootstrapped, r.Members)
-	if r.Code.endsID() {
+	if r.Code.retiresID() {
 		b = binary.BigEndian.AppendUint64(b, r.Unused)
 	}
 	return append(b, byte(r.relation))
 }
 
-func decodeRefusal(b []byte) (*Refusal, error) {
+func decodeRejection(b []byte) (*Refusal, error) {
 	r := reader{b: b}
 	code := r.bytes(1)
-	refusal := &Refusal{By: r.uint64(), Text: r.string(maxText)}
+	rejection := &Refusal{By: r.uint64(), Text: r.string(maxText)}
 	if len(r.b) > 0 {
-		refusal.Bootstrapped, refusal.Members = r.bootstrap()
+		rejection.Bootstrapped, rejection.Members = r.bootstrap()
 	}
-	if len(r.b) >= 8 && Code(code[0]).endsID() {
-		refusal.Unused = r.uint64()
+	if len(r.b) >= 8 && Code(code[0]).retiresID() {
+		rejection.Unused = r.uint64()
 	}
 	if len(r.b) > 0 {
-		refusal.relation = relation(r.bytes(1)[0])
+		rejection.relation = relation(r.bytes(1)[0])
 	}
-	if r.bad {
-		return nil, errGreeting
+	if r.failed {
+		return nil, errMalformedHello
 	}
-	refusal.Code = Code(code[0])
-	return refusal, nil
+	rejection.Code = Code(code[0])
+	return rejection, nil
 }
 
 func appendString(b []byte, s string) []byte {
@@ -403,15 +400,15 @@ func appendBool(b []byte, yes bool) []byte {
 	return append(b, 0)
 }
 
-// reader takes fields off b until one is missing.
+// A reader consumes fields from b. Once a field is truncated or invalid, it sets failed and returns zero values.
 type reader struct {
-	b   []byte
-	bad bool
+	b      []byte
+	failed bool
 }
 
 func (r *reader) bytes(n int) []byte {
-	if r.bad || len(r.b) < n {
-		r.bad = true
+	if r.failed || len(r.b) < n {
+		r.failed = true
 		return make([]byte, n)
 	}
 	b := r.b[:n]
@@ -424,11 +421,11 @@ func (r *reader) uint64() uint64 { return binary.BigEndian.Uint64(r.bytes(8)) }
 
 func (r *reader) bootstrap() (bootstrapped bool, members []uint64) {
 	bootstrapped, members = r.bool(), r.ids()
-	return bootstrapped, members[:min(len(members), maxTold)]
+	return bootstrapped, members[:min(len(members), maxMemberIDs)]
 }
 
 func (r *reader) ids() (ids []uint64) {
-	for n := int(r.uint16()); n > 0 && !r.bad; n-- {
+	for n := int(r.uint16()); n > 0 && !r.failed; n-- {
 		ids = append(ids, r.uint64())
 	}
 	return ids
@@ -436,10 +433,10 @@ func (r *reader) ids() (ids []uint64) {
 
 func (r *reader) bool() bool { return r.bytes(1)[0] == 1 }
 
-func (r *reader) string(most int) string {
+func (r *reader) string(limit int) string {
 	n := int(r.uint16())
-	if n > most {
-		r.bad = true
+	if n > limit {
+		r.failed = true
 		return ""
 	}
 	return string(r.bytes(n))

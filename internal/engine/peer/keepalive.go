@@ -9,34 +9,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// A proxy satisfies TCP's timeouts whether or not it passes anything on. So both ends of a connection send keepalives,
-// which also keep a proxy from dropping it as idle, and each closes it when nothing arrives.
+// A proxy satisfies TCP's timeouts whether or not it forwards any data. So both ends of a connection send keepalives,
+// and each end closes the connection when nothing arrives. Keepalives also stop a proxy from dropping the connection as
+// idle.
 
-// A watchdog closes a silent connection. It counts its own ticks and not time, so a pause of this process is no silence.
+// A watchdog closes a connection on which nothing arrives. It counts its own ticks instead of elapsed time, so a pause
+// of this process is not mistaken for a silent peer.
 type watchdog struct {
-	reading  atomic.Bool // a Read is blocked. Otherwise this end is the slow one
+	reading  atomic.Bool // a Read is in progress; if not, this end is the slow one
 	received atomic.Bool // bytes have arrived since the last tick
 
 	mu      sync.Mutex
 	timer   *time.Timer
 	stopped bool
 	silent  time.Duration // how long nothing has arrived
-	attempt raft.Attempt  // has the limit of the present silence
-	steady  time.Duration // how long every tick has found new bytes
+	attempt raft.Attempt  // holds the timeout for the current silence
+	steady  time.Duration // how long the connection has gone without a silent tick
 
-	stamp, stampedAt time.Duration   // the time in the last keepalive received, and this end's time at its arrival
-	payload          [stampsLen]byte // of the keepalive that is being written
+	stamp, stampedAt time.Duration      // timestamp of the last keepalive received, and its local arrival time
+	payload          [keepaliveLen]byte // buffer for the outgoing keepalive
 }
 
-// keepaliveInterval is a third of the shorter of the two ends' timeouts, which differ while ElectionTimeout is changed.
+// keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. They differ while a change of
+// ElectionTimeout is rolled out.
 func (c *Conn) keepaliveInterval() time.Duration {
-	return minSilence * BaseTimeout(min(c.t.cfg.Self.Election, c.election)) / 3
+	return minSilence * BaseTimeout(min(c.t.cfg.Self.Election, c.electionTimeout)) / 3
 }
 
-// watch starts to send keepalives and to expect them, or else leaves the connection to TCP.
-func (c *Conn) watch() {
+// startWatchdog starts sending and expecting keepalives. If the peer does not support them, it sets a TCP timeout
+// instead.
+func (c *Conn) startWatchdog() {
 	if !c.keepalive {
-		setUnackedTimeout(c.raw, c.t.base(legacyUnacked))
+		setUnackedTimeout(c.raw, c.t.baseTimeouts(legacyUnackedTimeout))
 		return
 	}
 	w := &c.watchdog
@@ -62,34 +66,35 @@ func (c *Conn) tick() {
 		return
 	}
 	select {
-	case c.writing <- struct{}{}:
-		err := c.writeFrameLocked(kindKeepalive, c.stamps())
-		if <-c.writing; err != nil {
-			c.watchdog.stop() // the reader may have frames left, and closes the connection after them
+	case c.writeSem <- struct{}{}:
+		err := c.writeFrameLocked(kindKeepalive, c.keepalivePayload())
+		if <-c.writeSem; err != nil {
+			c.watchdog.stop() // the reader closes the connection after it has drained the remaining frames
 		}
-	default: // a message is being written, which does as well
+	default: // a message is being written, which serves as a keepalive
 	}
 }
 
-// checkSilence accounts for one tick and schedules the next.
+// checkSilence accounts for one tick and reports whether the connection has timed out. If not, it schedules the next
+// tick.
 func (c *Conn) checkSilence() (dead bool) {
 	t, w := c.t, &c.watchdog
-	interval, allowance := c.keepaliveInterval(), t.allowance()
+	interval, slack := c.keepaliveInterval(), t.slack()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stopped {
 		return false
 	}
 	if w.received.Swap(false) || !w.reading.Load() {
-		if w.silent, w.steady = 0, w.steady+interval; w.steady >= t.base(maxSilence) {
+		if w.silent, w.steady = 0, w.steady+interval; w.steady >= t.baseTimeouts(maxSilence) {
 			w.steady = 0
 			t.silenceTimeout(c.replica).Shrink()
 		}
 	} else {
 		if w.silent == 0 {
-			w.attempt = t.silenceTimeout(c.replica).Begin(t.base(minSilence))
+			w.attempt = t.silenceTimeout(c.replica).Begin(t.baseTimeouts(minSilence))
 		}
-		if w.silent, w.steady = w.silent+interval, 0; w.silent+interval/2 >= w.attempt.Limit+allowance {
+		if w.silent, w.steady = w.silent+interval, 0; w.silent+interval/2 >= w.attempt.Limit+slack {
 			w.attempt.Expire()
 			return true
 		}
@@ -102,13 +107,14 @@ func (c *Conn) checkSilence() (dead bool) {
 func (t *Transport) silenceTimeout(replica uint64) *raft.Timeout {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.silence[replica] == nil {
-		t.silence[replica] = &raft.Timeout{MaxFactor: maxSilence / minSilence}
+	if t.silenceTimeouts[replica] == nil {
+		t.silenceTimeouts[replica] = &raft.Timeout{MaxFactor: maxSilence / minSilence}
 	}
-	return t.silence[replica]
+	return t.silenceTimeouts[replica]
 }
 
-// reader returns the input of the connection. Any byte is a sign of life, so a long message on a slow path is no silence.
+// reader returns a reader that reports progress to the watchdog. Every byte counts, so a long message on a slow network
+// does not time out.
 func (c *Conn) reader() io.Reader { return watchedReader{c} }
 
 type watchedReader struct{ c *Conn }

@@ -72,17 +72,17 @@ func TestLineagesAtRandom(t *testing.T) {
 	if testing.Short() {
 		rounds = 6
 	}
-	accepted, refused := 0, 0
+	accepted, rejections := 0, 0
 	seeds := testenv.Rand(t, 0)
 	for range rounds {
 		yes, no := lineagesAtRandom(t, seeds.Uint64())
-		accepted, refused = accepted+yes, refused+no
+		accepted, rejections = accepted+yes, rejections+no
 	}
 	require.Greater(t, accepted, rounds)
-	require.Greater(t, refused, rounds)
+	require.Greater(t, rejections, rounds)
 }
 
-func lineagesAtRandom(t *testing.T, seed uint64) (accepted, refused int) {
+func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var log []string
@@ -98,7 +98,7 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, refused int) {
 	}
 	dirs := []*treeDirectory{{}}
 	dirs[0].start(1)
-	storage := Storage{1}
+	diskID := Storage{1}
 	for step := range 80 {
 		p, n := peers[rng.IntN(len(peers))], rng.IntN(len(dirs))
 		d := dirs[n]
@@ -125,18 +125,18 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, refused int) {
 				continue
 			}
 			h := hello{Identity: Identity{Cluster: "c", Replica: q.id, Storage: Storage{byte(q.id)}, Epoch: 1, Incarnation: q.id}}
-			q.book.tell(&h, func(uint64) time.Duration { return -1 })
+			q.book.fillHello(&h, func(uint64) time.Duration { return -1 })
 			for _, s := range h.roster {
-				if s.replica == 1 && s.start.Epoch != 0 {
-					p.heard = append(p.heard, s.start)
-					note("peer %d tells %d of start %d, life %d", q.id, p.id, s.start.Epoch, s.start.Incarnation)
+				if s.replica == 1 && s.boot.Epoch != 0 {
+					p.heard = append(p.heard, s.boot)
+					note("peer %d tells %d of start %d, life %d", q.id, p.id, s.boot.Epoch, s.boot.Incarnation)
 				}
 			}
 			_, _, _, err := p.book.admit(p.id, &h)
 			require.NoError(t, err, says())
 		default:
 			d.shown = true
-			h := hello{Identity: Identity{Cluster: "c", Replica: 1, Storage: storage, Epoch: d.latest.Epoch, Incarnation: d.latest.Incarnation, Lineage: d.lineage}}
+			h := hello{Identity: Identity{Cluster: "c", Replica: 1, Storage: diskID, Epoch: d.latest.Epoch, Incarnation: d.latest.Incarnation, Lineage: d.lineage}}
 			_, _, _, err := p.book.admit(p.id, &h)
 			note("directory %d greets peer %d at start %d, life %d: %v", n, p.id, h.Epoch, h.Incarnation, err)
 			knows := func(s Start) bool { return s == Start{} || d.latest.after(s) }
@@ -153,13 +153,13 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, refused int) {
 					alike := slices.ContainsFunc(p.heard, func(s Start) bool { return s.Epoch == newest.Epoch && knows(s) })
 					require.True(t, alike, "accepted, and it does not come after what was told: %s", says())
 				}
-				p.seen, p.heard = h.start(), nil
+				p.seen, p.heard = h.boot(), nil
 				accepted++
 			default:
 				require.False(t, knows(p.seen) && all, "refused, and it comes after all that is known: %s", says())
-				refused++
+				rejections++
 			}
 		}
 	}
-	return accepted, refused
+	return accepted, rejections
 }

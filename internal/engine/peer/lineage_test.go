@@ -47,9 +47,9 @@ func copyRefused(t *testing.T, by, back *node) {
 // of its starts, however many there are, and what it copied is not.
 func TestRolledBack(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	book, err := CreateBook(path)
+	store, err := CreateBook(path)
 	require.NoError(t, err)
-	peer := setup{id: Identity{Replica: 2}, book: book}.start(t)
+	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
 	now := setup{id: born(11, 22, 33, 44, 55)}.start(t)
 	for range 2 {
 		_, err := now.dial(t, 2, peer)
@@ -62,9 +62,9 @@ func TestRolledBack(t *testing.T) {
 			copyRefused(t, peer, setup{id: born(copies[name]...)}.start(t))
 		}
 		require.NoError(t, peer.Close())
-		book, err = OpenBook(path)
+		store, err = OpenBook(path)
 		require.NoError(t, err)
-		peer = setup{id: Identity{Replica: 2}, book: book}.start(t)
+		peer = setup{id: Identity{Replica: 2}, book: store}.start(t)
 	}
 	_, err = now.dial(t, 2, peer)
 	require.NoError(t, err, "the original is none the worse")
@@ -83,7 +83,7 @@ func TestRolledBackFormerVersion(t *testing.T) {
 		i := Identity{Replica: 1, Lineage: Unwritten(since)}
 		for n, life := range lives {
 			i.Epoch, i.Incarnation = since.Epoch+uint64(n)+1, life
-			i.Lineage = i.Lineage.Next(i.start())
+			i.Lineage = i.Lineage.Next(i.boot())
 		}
 		return i
 	}
@@ -124,10 +124,10 @@ func TestRolledBackFormerVersion(t *testing.T) {
 // which it was talking.
 func TestRolledBackHearsay(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	book, err := CreateBook(path)
+	store, err := CreateBook(path)
 	require.NoError(t, err)
 	saw := setup{id: Identity{Replica: 2}}.start(t)
-	missed := setup{id: Identity{Replica: 3}, book: book}.start(t)
+	missed := setup{id: Identity{Replica: 3}, book: store}.start(t)
 	first := setup{id: born(11)}.start(t)
 	_, err = first.dial(t, 3, missed)
 	require.NoError(t, err)
@@ -154,9 +154,9 @@ func TestRolledBackHearsay(t *testing.T) {
 	}
 	copyRefused(t, missed, back)
 	require.NoError(t, missed.Close())
-	book, err = OpenBook(path)
+	store, err = OpenBook(path)
 	require.NoError(t, err)
-	missed = setup{id: Identity{Replica: 3}, book: book}.start(t)
+	missed = setup{id: Identity{Replica: 3}, book: store}.start(t)
 	copyRefused(t, missed, setup{id: born(11, 91, 92, 93, 94)}.start(t))
 	require.NotContains(t, fmt.Sprint(drain(missed.got)), "after")
 
@@ -248,11 +248,11 @@ func TestTooManyStarts(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, old.Close())
 	present := setup{id: Identity{Replica: 3}}.start(t)
-	lives := make([]uint64, MaxStarts+2)
+	lives := make([]uint64, MaxBoots+2)
 	for i := range lives {
 		lives[i] = uint64(i + 1)
 	}
-	reaches := setup{id: born(lives[:MaxStarts+1]...)}.start(t)
+	reaches := setup{id: born(lives[:MaxBoots+1]...)}.start(t)
 	_, err = reaches.dial(t, 3, present)
 	require.NoError(t, err)
 	back := setup{id: born(append([]uint64{1}, lives[2:]...)...)}.start(t)
@@ -268,12 +268,12 @@ func TestTooManyStarts(t *testing.T) {
 	var r *Refusal
 	_, err = now.dial(t, 2, away)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUntold, r.Code)
+	require.Equal(t, CodeUnverifiable, r.Code)
 	require.ErrorContains(t, err, "replace it")
 	require.Equal(t, r, receive(t, now.refused))
 	_, err = away.dial(t, 1, now)
 	require.ErrorAs(t, err, &r)
-	require.Equal(t, CodeUntold, r.Code)
+	require.Equal(t, CodeUnverifiable, r.Code)
 	require.Contains(t, said.String(), "away for too long")
 	_, err = now.dial(t, 3, present)
 	require.NoError(t, err, "others go on with both")
@@ -289,29 +289,29 @@ func TestLongestGreeting(t *testing.T) {
 	h := hello{Identity: born(1), to: 2}
 	h.Storage, h.Groups = Storage{9}, 1
 	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxCluster), strings.Repeat("a", maxAddress), strings.Repeat("z", MaxZone)
-	for i := range uint64(MaxStarts) {
+	for i := range uint64(MaxBoots) {
 		h.Epoch += 1 << 20 // starts that nobody saw lie between those that are named
 		h.Incarnation = i
-		h.Lineage = h.Lineage.Next(h.start())
+		h.Lineage = h.Lineage.Next(h.boot())
 	}
-	book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	for id := range uint64(maxRoster) {
-		book.records[id+10] = record{storage: Storage{1}, epoch: 1 << 40, said: said{epoch: 1 << 40, address: h.Address}}
+		store.records[id+10] = record{diskID: Storage{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
 	}
-	for id := range uint64(2 * maxGone) {
-		book.gone[id+1000] = true
+	for id := range uint64(2 * maxRemovedIDs) {
+		store.removed[id+1000] = true
 	}
-	book.tell(&h, func(uint64) time.Duration { return 0 })
+	store.fillHello(&h, func(uint64) time.Duration { return 0 })
 	for id := range uint64(maxRoster) {
-		h.pair(id+10, Storage{1})
+		h.addBinding(id+10, Storage{1})
 	}
-	for id := range uint64(maxTold) {
+	for id := range uint64(maxMemberIDs) {
 		h.Members = append(h.Members, id+1)
 	}
 	b := h.encode()
-	require.Less(t, len(b), maxGreeting)
-	require.Greater(t, len(b), maxGreeting*3/4, "or the bounds could be wider")
+	require.Less(t, len(b), maxHandshakeFrame)
+	require.Greater(t, len(b), maxHandshakeFrame*3/4, "or the bounds could be wider")
 	got, _, err := decodeHello(b)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
@@ -321,7 +321,7 @@ func TestLongestGreeting(t *testing.T) {
 // begins with the same bytes. The hexadecimal digits are what that version's encoder wrote.
 func TestFormerGreeting(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, MembersHash: 5, Epoch: 6, Incarnation: 7, Address: "a:1", Level: 3, Groups: 1, Zone: "z"},
-		to: 4, roster: []sighting{{replica: 8, storage: Storage{2}}}, gone: []uint64{9}}
+		to: 4, roster: []rosterEntry{{replica: 8, diskID: Storage{2}}}, removed: []uint64{9}}
 	former, err := hex.DecodeString("00010001630000000000000003010000000000000000000000000000000000000000000005" +
 		"000000000000000600000000000000070003613a3100000000000000040001000000000000000802000000000000000000000000000000" +
 		"00010300017a0000000001" + "0000000000000009")
@@ -329,10 +329,10 @@ func TestFormerGreeting(t *testing.T) {
 	got, _, err := decodeHello(former)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
-	require.Equal(t, Unwritten(Start{6, 7}), got.lineage())
+	require.Equal(t, Unwritten(Start{6, 7}), got.bootHistory())
 
-	h.Lineage = Lineage{From: 2}.Next(Start{2, 1}).Next(h.start())
-	h.roster[0].start = Start{3, 4}
+	h.Lineage = Lineage{From: 2}.Next(Start{2, 1}).Next(h.boot())
+	h.roster[0].boot = Start{3, 4}
 	b := h.encode()
 	require.Equal(t, hex.EncodeToString(former), hex.EncodeToString(b[:len(former)]))
 	got, _, err = decodeHello(b)
@@ -356,7 +356,7 @@ func TestShownBeforeItIsSeen(t *testing.T) {
 	require.ErrorIs(t, err, failing)
 	_, err = b.dial(t, 1, a)
 	require.Error(t, err)
-	require.Empty(t, b.book.among(nil), "it was not heard")
+	require.Empty(t, b.book.withKnownPeers(nil), "it was not heard")
 	require.EqualValues(t, 2, shown.Load())
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()

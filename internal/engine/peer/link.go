@@ -9,30 +9,29 @@ import (
 )
 
 const (
-	minLinkPause = 20 * time.Millisecond
-	maxLinkPause = 250 * time.Millisecond
+	minLinkBackoff = 20 * time.Millisecond
+	maxLinkBackoff = 250 * time.Millisecond
 )
 
-// A Link is a lasting way to one replica: it connects again by itself, with
-// pauses so short that a replica that comes back hears from the others before
-// it could start an election. What it cannot send is lost. One goroutine may
-// use it at a time.
+// A Link is a connection to one replica that reconnects automatically. Its backoff is short enough that a restarted
+// replica is contacted before it can start an election. Messages that cannot be sent are dropped. A Link is not safe
+// for concurrent use.
 type Link struct {
 	t          *Transport
 	replica    uint64
 	route      Route
 	conn       *Conn
-	dial       *linkDial // whose result was not collected yet
+	dial       *linkDial // the dial whose result has not been collected, or nil
 	backoff    backoff.Exponential
-	next       time.Time
+	nextDial   time.Time       // earliest time for the next dial
 	backoffCtx context.Context // canceled when the replica restarts after a failed dial; nil if the last dial succeeded
 }
 
-// A linkDial runs in the background, so that it can take longer than messages wait for it.
+// A linkDial is a dial that runs in the background, so that it can outlast the time that Send waits for it.
 type linkDial struct {
 	addr         string
 	untilRestart context.Context // canceled when the replica restarts after the dial began
-	deadline     time.Time       // of the messages that wait for it
+	deadline     time.Time       // when Send stops waiting for this dial
 	cancel       context.CancelFunc
 	done         chan struct{}
 
@@ -41,22 +40,20 @@ type linkDial struct {
 	ended time.Time
 }
 
-// A Route knows where replicas may be dialled.
+// A Route supplies the addresses of replicas.
 type Route interface {
 	// Address returns where to dial replica, or "".
 	Address(replica uint64) string
-	// Failed says that replica was not found at addr, so that another of its
-	// addresses is tried next.
+	// Failed reports that replica could not be reached at addr, so that its next address is tried.
 	Failed(replica uint64, addr string)
 }
 
-// Link returns a way to replica.
+// Link returns a Link to replica. It connects on the first Send.
 func (t *Transport) Link(replica uint64, route Route) *Link {
-	return &Link{t: t, replica: replica, route: route, backoff: backoff.Exponential{Min: minLinkPause, Max: maxLinkPause}}
+	return &Link{t: t, replica: replica, route: route, backoff: backoff.Exponential{Min: minLinkBackoff, Max: maxLinkBackoff}}
 }
 
-// Send sends one message or loses it, and reports whether it was handed to the
-// network. It does not keep payload.
+// Send sends or drops one message, and reports whether it was handed to the network. It does not retain payload.
 func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	for range 2 { // the peer may have restarted since the last message
 		if l.conn == nil && !l.connect(ctx) {
@@ -70,21 +67,22 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	return false
 }
 
-// ReadsCompact reports whether the present connection leads to a replica that reads Raft messages in their compact encoding.
-// Releases up to 0652077 do not.
+// ReadsCompact reports whether the currently connected peer can decode the compact encoding of Raft messages. Releases
+// up to 0652077 cannot.
 func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.compact }
 
 // RoundTrip is Transport.RoundTrip for the link's replica.
 func (l *Link) RoundTrip() time.Duration { return l.t.RoundTrip(l.replica) }
 
-// connect waits only briefly for a dial. The sender's queue would fill meanwhile, and a replica that returns over a slow
-// path would have to read all those stale messages first.
+// connect starts a dial if the backoff allows, and reports whether the link is connected. It waits only briefly,
+// because the sender's queue fills meanwhile, and a replica that returns over a slow network would have to read all
+// those stale messages first.
 func (l *Link) connect(ctx context.Context) bool {
 	if l.dial != nil && l.collect() {
 		return true
 	}
 	if l.dial == nil {
-		if time.Now().Before(l.next) && !l.restarted() {
+		if time.Now().Before(l.nextDial) && !l.restarted() {
 			return false
 		}
 		l.startDial()
@@ -103,14 +101,14 @@ func (l *Link) connect(ctx context.Context) bool {
 	return l.collect()
 }
 
-// restarted reports whether another start of the replica has greeted since the last dial failed.
+// restarted reports whether a new boot of the replica has sent a hello since the last dial failed.
 func (l *Link) restarted() bool { return l.backoffCtx != nil && l.backoffCtx.Err() != nil }
 
 func (l *Link) startDial() {
 	t, failing := l.t, l.backoffCtx != nil && !l.restarted()
 	ctx, cancel := context.WithCancel(t.ctx)
 	d := &linkDial{addr: l.route.Address(l.replica), untilRestart: t.untilRestart(l.replica), cancel: cancel, done: make(chan struct{}),
-		deadline: time.Now().Add(t.base(3)/4 + t.allowance())} // three of the longest round trips
+		deadline: time.Now().Add(t.baseTimeouts(3)/4 + t.slack())} // three times the longest supported round trip
 	l.dial = d
 	dial := func() {
 		defer close(d.done)
@@ -122,7 +120,7 @@ func (l *Link) startDial() {
 		d.ended = time.Now()
 	}
 	if !t.spawn(dial) {
-		dial() // which fails at once
+		dial() // the transport is closed, so this fails immediately
 	}
 }
 
@@ -138,25 +136,25 @@ func (l *Link) collect() bool {
 	if d.err == nil {
 		l.conn, l.backoffCtx = d.conn, nil
 		l.backoff.Reset()
-		l.next = d.ended.Add(minLinkPause) // it may end at once, again and again
+		l.nextDial = d.ended.Add(minLinkBackoff) // avoid a busy loop if every connection closes immediately
 		return true
 	}
 	if l.backoffCtx = d.untilRestart; !errors.Is(d.err, context.Canceled) {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()
-	if refusal := (*Refusal)(nil); errors.As(d.err, &refusal) && refusal.Code != CodeEmpty { // which is about to start
-		wait = l.t.base(refusedPause)
+	if rejection := (*Refusal)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // after CodeEmpty, the replica is about to start
+		wait = l.t.baseTimeouts(rejectedBackoff)
 		if f := l.t.cfg.Faults; f != nil {
 			wait = f.Shorten(wait)
 		}
 	}
-	l.next = d.ended.Add(wait)
+	l.nextDial = d.ended.Add(wait)
 	l.t.cfg.Logger.Debug("cannot connect", "replica", l.replica, "err", d.err, "pause", wait)
 	return false
 }
 
-// Close ends the present connection; the next Send makes another.
+// Close closes the current connection and cancels any dial. The next Send reconnects.
 func (l *Link) Close() {
 	if l.dial != nil {
 		l.dial.cancel()

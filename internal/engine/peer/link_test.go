@@ -27,10 +27,10 @@ func TestLinkDropsMessagesWhileADialHangs(t *testing.T) {
 		link := a.Link(2, route{2: "silent.test:7000"})
 		defer link.Close()
 
-		begun := time.Now()
+		started := time.Now()
 		for range 100 {
 			require.False(t, link.Send(t.Context(), kindTest, nil))
 		}
-		require.Equal(t, BaseTimeout(0)*3/4, time.Since(begun))
+		require.Equal(t, BaseTimeout(0)*3/4, time.Since(started))
 	})
 }

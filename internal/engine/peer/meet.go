@@ -11,30 +11,30 @@ import (
 )
 
 const (
-	minMeetPause = 200 * time.Millisecond
-	maxMeetPause = 2 * time.Second
+	minAnnounceBackoff = 200 * time.Millisecond
+	maxAnnounceBackoff = 2 * time.Second
 )
 
-// meetTimeout bounds one round of Meet, in multiples of BaseTimeout.
-const meetTimeout = 3
+// announceTimeout bounds one round of Announce, in multiples of BaseTimeout.
+const announceTimeout = 3
 
-// MeetTime is how long a replica must have listened until every other one that runs, has it
-// among those to meet, and can reach it has greeted it: the longest try, the longest pause,
-// and the try after that.
+// AnnounceTime returns how long a replica must listen to be sure of a hello from every running peer that knows it and
+// can reach it. That is the longest attempt, the longest backoff, and one more attempt.
 func MeetTime(election time.Duration) time.Duration {
-	return 2*meetTimeout*BaseTimeout(election) + maxMeetPause
+	return 2*announceTimeout*BaseTimeout(election) + maxAnnounceBackoff
 }
 
-// Probe greets all of addresses at once and returns, when all have answered or
-// ctx ended, who welcomed this replica and who refused; of a replica that was found
-// at the address of another, that it is there (CodeReplica). Who did not answer is in neither.
-func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (welcome []uint64, refused []*Refusal) {
+// Probe performs a handshake with all addresses concurrently, and returns when all have finished or ctx is done. It
+// returns the replicas that accepted this one, and the rejections. A replica found at another's address yields a
+// CodeReplica rejection. Replicas that did not respond are in neither result.
+func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (accepted []uint64, rejections []*Refusal) {
 	return t.ProbeFunc(ctx, addresses, func(int) {})
 }
 
-// ProbeFunc is Probe, and calls welcomed after each welcome with their number so far. The calls do not overlap.
+// ProbeFunc is like Probe, but also calls welcomed after each successful handshake with the count so far. The calls are
+// serialized.
 func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
-	welcomed func(n int)) (welcome []uint64, refused []*Refusal) {
+	welcomed func(n int)) (accepted []uint64, rejections []*Refusal) {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
@@ -49,31 +49,30 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			defer mu.Unlock()
 			var (
 				r     *Refusal
-				other *otherReplica
+				other *wrongReplicaError
 			)
 			switch {
 			case err == nil:
 				conn.Close()
-				welcome = append(welcome, id)
-				welcomed(len(welcome))
+				accepted = append(accepted, id)
+				welcomed(len(accepted))
 			case errors.As(err, &r):
-				refused = append(refused, r)
-			case errors.As(err, &other): // which with TLS is seen before it could say so
-				refused = append(refused, &Refusal{Code: CodeReplica, By: other.replica, Text: other.Error()})
+				rejections = append(rejections, r)
+			case errors.As(err, &other): // TLS detects the wrong replica before it can send a rejection
+				rejections = append(rejections, &Refusal{Code: CodeReplica, By: other.replica, Text: other.Error()})
 			}
 		})
 	}
 	wg.Wait()
-	slices.Sort(welcome)
-	slices.SortFunc(refused, func(a, b *Refusal) int { return int(a.By) - int(b.By) })
-	return welcome, refused
+	slices.Sort(accepted)
+	slices.SortFunc(rejections, func(a, b *Refusal) int { return int(a.By) - int(b.By) })
+	return accepted, rejections
 }
 
-// Meet sees to it that each of replicas, and of those that its Book names, has welcomed this
-// replica at least once, so that each has the other's start on record even when the
-// engine gives them nothing to talk about, and learns whom the other knows. That another one
-// has greeted is not enough: it may refuse the answer. Meet returns at once and goes on until
-// the Transport is closed.
+// Announce dials the given replicas and all peers in the Store until each has accepted a handshake. Every peer thus
+// records this replica's current boot, and shares the peers that it knows, even if Raft sends it no messages. An
+// inbound handshake does not count, since the dialer may still reject the response. Announce returns immediately, and
+// continues in the background until the Transport is closed.
 func (t *Transport) Meet(replicas []uint64, route Route) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,41 +80,41 @@ func (t *Transport) Meet(replicas []uint64, route Route) {
 		return
 	}
 	t.workers.Go(func() {
-		delays := backoff.Exponential{Min: minMeetPause, Max: maxMeetPause}
+		delays := backoff.Exponential{Min: minAnnounceBackoff, Max: maxAnnounceBackoff}
 		for {
-			changed := t.cfg.Book.change()
-			missing := t.unmet(t.cfg.Book.among(replicas))
-			var again <-chan time.Time
+			changed := t.cfg.Book.changeSignal()
+			missing := t.notWelcomedBy(t.cfg.Book.withKnownPeers(replicas))
+			var retry <-chan time.Time
 			if len(missing) > 0 {
-				t.meet(missing, route)
-				again = time.After(delays.Next())
+				t.announceOnce(missing, route)
+				retry = time.After(delays.Next())
 			}
 			select {
 			case <-t.stop:
 				return
 			case <-changed:
 				delays.Reset()
-			case <-again:
+			case <-retry:
 			}
 		}
 	})
 }
 
-func (t *Transport) meet(missing []uint64, route Route) {
+func (t *Transport) announceOnce(missing []uint64, route Route) {
 	addrs := make(map[uint64]string)
 	for _, id := range missing {
 		addrs[id] = route.Address(id)
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, t.base(meetTimeout)+t.allowance())
+	ctx, cancel := context.WithTimeout(t.ctx, t.baseTimeouts(announceTimeout)+t.slack())
 	defer cancel()
 	t.Probe(ctx, addrs)
-	for _, id := range t.unmet(missing) {
+	for _, id := range t.notWelcomedBy(missing) {
 		route.Failed(id, addrs[id])
 	}
 }
 
-// unmet returns those of replicas that have not welcomed this one yet.
-func (t *Transport) unmet(replicas []uint64) []uint64 {
+// notWelcomedBy returns the subset of replicas that have not yet accepted a handshake from this replica.
+func (t *Transport) notWelcomedBy(replicas []uint64) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var missing []uint64
@@ -127,12 +126,12 @@ func (t *Transport) unmet(replicas []uint64) []uint64 {
 	return missing
 }
 
-// Met returns who was greeted or has greeted, and each one's latest incarnation.
+// PeerEpochs returns the latest epoch (boot number) of every peer whose hello was accepted, in either direction.
 func (t *Transport) Met() map[uint64]uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	epochs := make(map[uint64]uint64)
-	for id, last := range t.met {
+	for id, last := range t.peers {
 		epochs[id] = last.epoch
 	}
 	return epochs

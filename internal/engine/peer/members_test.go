@@ -14,9 +14,9 @@ import (
 // only heard of it, and under any storage; a connection that it has ends, and tells it.
 func TestRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	book, err := CreateBook(path)
+	store, err := CreateBook(path)
 	require.NoError(t, err)
-	a := setup{id: Identity{Replica: 1}, book: book}.start(t)
+	a := setup{id: Identity{Replica: 1}, book: store}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c := setup{id: Identity{Replica: 3}}.start(t)
 	conn, err := b.dial(t, 1, a)
@@ -43,9 +43,9 @@ func TestRemoved(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, c.book.Removed(2))
 	require.NoError(t, a.Close())
-	book, err = OpenBook(path)
+	store, err = OpenBook(path)
 	require.NoError(t, err)
-	a = setup{id: Identity{Replica: 1, Epoch: 1}, book: book}.start(t)
+	a = setup{id: Identity{Replica: 1, Epoch: 1}, book: store}.start(t)
 	anew := setup{id: Identity{Replica: 2, Storage: Storage{99}}}.start(t)
 	for _, removed := range []*node{b, anew} {
 		for id, by := range map[uint64]*node{1: a, 3: c} {
@@ -114,9 +114,9 @@ func TestIntroduced(t *testing.T) {
 	_, err = b.dial(t, 1, a)
 	require.NoError(t, err)
 	require.Equal(t, "right:1", b.book.Address(4))
-	book, err := OpenBook(b.book.path)
+	store, err := OpenBook(b.book.path)
 	require.NoError(t, err)
-	require.Equal(t, "right:1", book.Address(4), "it is on disk")
+	require.Equal(t, "right:1", store.Address(4), "it is on disk")
 
 	first := setup{id: Identity{Replica: 4, Epoch: 1, Zone: "z1", NoVote: true}}.start(t)
 	_, err = first.dial(t, 2, b)
@@ -164,18 +164,18 @@ func TestRelocated(t *testing.T) {
 			require.True(t, n.book.Heard(4))
 		}
 	}
-	book, err := OpenBook(b.book.path)
+	store, err := OpenBook(b.book.path)
 	require.NoError(t, err)
-	require.Equal(t, b.book.records, book.records, "it is on disk")
+	require.Equal(t, b.book.records, store.records, "it is on disk")
 
 	meet(moves, 1, a) // it was there all the time
 	meet(b, 1, a)
 	for _, n := range []*node{a, b} {
 		require.Equal(t, moves.addr, n.book.Address(4), "what others said is overruled wherever it was told")
 	}
-	stays := b.book.records[4].said
+	stays := b.book.records[4].advertisement
 	meet(moves, 2, b)
-	require.Equal(t, stays, b.book.records[4].said, "and not written again for nothing")
+	require.Equal(t, stays, b.book.records[4].advertisement, "and not written again for nothing")
 	require.NoError(t, moves.Close())
 	later := setup{id: Identity{Replica: 4, Epoch: 4}}.start(t)
 	meet(later, 2, b)
@@ -237,29 +237,29 @@ func TestHeardOf(t *testing.T) {
 // The longest greeting fits.
 func TestGreetingLengths(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 1, Storage: Storage{1}, Address: "a:1"}, to: 2}
-	book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, book.update(func(records map[uint64]record, gone map[uint64]bool) {
+	require.NoError(t, store.update(func(records map[uint64]record, removed map[uint64]bool) {
 		for id := uint64(2); len(records) < maxRoster; id++ {
-			records[id] = record{storage: Storage{1}, said: said{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
+			records[id] = record{diskID: Storage{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
 		for id := range uint64(1000) {
-			gone[10_000+id] = true
+			removed[10_000+id] = true
 		}
 	}))
-	pairs := make(map[uint64]Storage)
+	bindings := make(map[uint64]Storage)
 	for id := range uint64(2 * maxRoster) {
-		pairs[id+1] = Storage{1}
+		bindings[id+1] = Storage{1}
 	}
-	_, err = book.Pair(1, pairs)
+	_, err = store.Pair(1, bindings)
 	require.NoError(t, err)
 	h.Groups, h.Cluster, h.Address = 3, string(make([]byte, maxCluster)), string(make([]byte, maxAddress))
-	for id := range uint64(maxTold) {
+	for id := range uint64(maxMemberIDs) {
 		h.Members = append(h.Members, math.MaxUint64-id)
 	}
-	book.tell(&h, func(uint64) time.Duration { return -1 })
+	store.fillHello(&h, func(uint64) time.Duration { return -1 })
 	raw := h.encode()
-	require.Less(t, len(raw), maxGreeting)
+	require.Less(t, len(raw), maxHandshakeFrame)
 	got, _, err := decodeHello(raw)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
@@ -268,33 +268,33 @@ func TestGreetingLengths(t *testing.T) {
 	h.Members = append(h.Members, 1)
 	got, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
-	require.Equal(t, h.Members[:maxTold], got.Members)
-	r := Refusal{Code: CodeMembers, By: 1, Text: h.otherMembers(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
+	require.Equal(t, h.Members[:maxMemberIDs], got.Members)
+	r := Refusal{Code: CodeMembers, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
 	require.Greater(t, len(r.Text), maxText)
-	back, err := decodeRefusal(r.encode())
+	back, err := decodeRejection(r.encode())
 	require.NoError(t, err)
 	require.Equal(t, r.Text[:maxText], back.Text)
-	require.Len(t, got.pairs, maxRoster)
+	require.Len(t, got.bindings, maxRoster)
 }
 
 // There is never more on record than a greeting may tell.
 func TestBookIsFull(t *testing.T) {
-	book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, book.update(func(records map[uint64]record, _ map[uint64]bool) {
+	require.NoError(t, store.update(func(records map[uint64]record, _ map[uint64]bool) {
 		for id := range uint64(maxRoster) {
-			records[id+2] = record{storage: Storage{1}, epoch: 1}
+			records[id+2] = record{diskID: Storage{1}, epoch: 1}
 		}
 	}))
-	require.NoError(t, book.Introduce(2, "known:1", time.Now()))
-	require.ErrorIs(t, book.Introduce(999, "one:1", time.Now()), ErrFull)
-	require.NoError(t, book.Remove(2))
-	require.NoError(t, book.Introduce(999, "one:1", time.Now()))
-	_, _, _, err = book.admit(1, &hello{Identity: Identity{Replica: 999, Storage: Storage{2}, Epoch: 1}})
+	require.NoError(t, store.Introduce(2, "known:1", time.Now()))
+	require.ErrorIs(t, store.Introduce(999, "one:1", time.Now()), ErrFull)
+	require.NoError(t, store.Remove(2))
+	require.NoError(t, store.Introduce(999, "one:1", time.Now()))
+	_, _, _, err = store.admit(1, &hello{Identity: Identity{Replica: 999, Storage: Storage{2}, Epoch: 1}})
 	require.NoError(t, err)
 	var h hello
 	h.Replica, h.Storage = 1, Storage{3}
-	book.tell(&h, func(uint64) time.Duration { return -1 })
+	store.fillHello(&h, func(uint64) time.Duration { return -1 })
 	_, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
 }

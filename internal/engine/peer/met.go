@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// met is what a replica said in its latest incarnation.
-type met struct {
-	epoch    uint64
-	level    byte
-	election time.Duration
+// peerInfo holds values from the hello of a peer's latest boot (process start).
+type peerInfo struct {
+	epoch           uint64
+	level           byte
+	electionTimeout time.Duration
 }
 
-// A restartSignal is a context that is canceled when a replica greets after a restart.
+// A restartSignal is a context that is canceled when a peer connects after a restart.
 type restartSignal struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-// untilRestart returns a context that ends when replica is met for the first time, or after a restart.
+// untilRestart returns a context that is canceled when replica dials in for the first time, or after a restart.
 func (t *Transport) untilRestart(replica uint64) context.Context {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -31,48 +31,47 @@ func (t *Transport) untilRestart(replica uint64) context.Context {
 	return s.ctx
 }
 
-// meetLocked records a greeting that was admitted. dialled says that this replica has dialled. t.mu is held.
-func (t *Transport) meetLocked(h *hello, dialled bool) {
-	last, known := t.met[h.Replica]
-	if h.Epoch < last.epoch { // two starts of it may greet at a time
+// recordHandshakeLocked records an admitted hello, and signals a restart of its sender. dialed is true if this replica
+// dialed. The caller must hold t.mu.
+func (t *Transport) recordHandshakeLocked(h *hello, dialed bool) {
+	last, known := t.peers[h.Replica]
+	if h.Epoch < last.epoch { // handshakes of two boots may overlap
 		return
 	}
-	t.met[h.Replica] = met{h.Epoch, h.Level, h.Election}
-	if dialled || known && h.Epoch == last.epoch {
+	t.peers[h.Replica] = peerInfo{h.Epoch, h.Level, h.Election}
+	if dialed || known && h.Epoch == last.epoch {
 		return
 	}
-	t.trouble.dialled(h.Replica, time.Now(), nil) // what failed was the dial of an earlier start
+	t.failures.recordDial(h.Replica, time.Now(), nil) // any failed dial was to an earlier boot
 	if s, ok := t.restarts[h.Replica]; ok {
 		s.cancel()
 		delete(t.restarts, h.Replica)
 	}
 }
 
-// Levels returns which feature level each replica that is connected to this one
-// speaks, as its last greeting said.
+// Levels returns the feature level of each replica that has an inbound connection, according to its last hello.
 func (t *Transport) Levels() map[uint64]byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.levels)
 }
 
-// Speaks returns which feature level replica said that it speaks when it was last met, be
-// it connected or not; 0 if it never was, or does not say.
+// LastLevel returns the feature level in the last hello of replica, whether or not it is still connected. It returns 0
+// if the level is unknown.
 func (t *Transport) Speaks(replica uint64) byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.met[replica].level
+	return t.peers[replica].level
 }
 
-// Elections returns after how long without a leader each replica elects another, as it
-// said when it was last met. Who never said so is left out.
+// ElectionTimeouts returns the election timeout in each peer's last hello. Peers that sent none are omitted.
 func (t *Transport) Elections() map[uint64]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make(map[uint64]time.Duration)
-	for id, m := range t.met {
-		if m.election != 0 {
-			all[id] = m.election
+	for id, m := range t.peers {
+		if m.electionTimeout != 0 {
+			all[id] = m.electionTimeout
 		}
 	}
 	return all

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 )
 
-// A Network resolves names and opens connections. The zero value is the machine's own.
+// A Network resolves names and opens connections. The zero value uses the operating system's network.
 type Network struct {
-	// Dial connects to an IP address and port. Without Lookup, it is given names too.
+	// Dial connects to an IP address and port. If Lookup is nil, it also receives host names.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 }

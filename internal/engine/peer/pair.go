@@ -8,94 +8,95 @@ import (
 	"slices"
 )
 
-// A replica id belongs to one storage. Which one, the log of the replicas says: it is told to
-// the Book, which keeps it, and travels in greetings. What was merely seen yields to it.
+// An ID binding ties a replica ID to one disk ID, the random ID of a data directory. Bindings are committed in the Raft
+// log, persisted in the Store and gossiped in hellos. A binding overrides a disk ID that was only observed in a
+// handshake.
 
-// ErrParted is returned for a pair that contradicts one on record. Each comes from a log, and
-// one log has one pair for an id: there are two.
+// ErrBindingConflict is returned for a binding that contradicts a recorded one. A log binds each ID only once, so the
+// cluster must have two logs.
 var ErrParted = errors.New("peer: two logs of one cluster")
 
-// A dispute is an id that is not paired yet, and under which replicas have seen two storages.
-type dispute struct {
-	replica uint64
-	ours    Storage // what is on record here
-	by      uint64  // who says otherwise
-	theirs  Storage
+// A diskConflict describes a replica ID that is not bound yet and has been seen with two different disks.
+type diskConflict struct {
+	replica  uint64
+	ours     Storage // the disk recorded locally
+	reporter uint64  // the peer that reported a different disk
+	theirs   Storage
 }
 
-func (d dispute) Error() string {
+func (d diskConflict) Error() string {
 	return fmt.Sprintf("two processes run under replica id %d: storage %s is on record here, and replica %d has storage %s on record. "+
 		"Neither takes part before the log names one of them: stop the process that was started by mistake, and start it under an id "+
 		"of its own. If neither is ever named, call RemoveReplica(ctx, %d) and add a replica under a new id",
-		d.replica, d.ours, d.by, d.theirs, d.replica)
+		d.replica, d.ours, d.reporter, d.theirs, d.replica)
 }
 
-// Pairs returns the storages that replica ids belong to. They must not be changed.
-func (b *Book) Pairs() map[uint64]Storage {
-	if pairs := b.pairs.Load(); pairs != nil {
-		return *pairs
+// Bindings returns the disk ID that is bound to each replica ID. The caller must not modify the map.
+func (s *Book) Pairs() map[uint64]Storage {
+	if bindings := s.bindings.Load(); bindings != nil {
+		return *bindings
 	}
 	return nil
 }
 
-// Pair notes to which storages replica ids belong, durably. It returns the ids under which
-// another storage was on record, and where that one was dialled. The error is ErrParted, with nothing changed, if one of them
-// belongs to another storage already.
+// Bind persists ID bindings. It returns the addresses of the replicas that were recorded with a different disk. If an
+// ID is already bound to another disk, it changes nothing and returns ErrBindingConflict.
 //
-// Pairs that say no more than the record does are kept also when they cannot be written, until
-// something is: the record, which is on disk, refuses any other storage as well. So does
-// the pair of self, of which the log tells this replica at its next start.
-func (b *Book) Pair(self uint64, pairs map[uint64]Storage) (overruled map[uint64]string, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.pairLocked(self, pairs)
+// Bindings that only confirm the existing records take effect even if the write fails, and are persisted by the next
+// write. This is safe because the persisted records already reject any other disk. The same applies to the binding of
+// self, which this replica reads from the log again at its next start.
+func (s *Book) Pair(self uint64, bindings map[uint64]Storage) (superseded map[uint64]string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bindLocked(self, bindings)
 }
 
-func (b *Book) pairLocked(self uint64, pairs map[uint64]Storage) (overruled map[uint64]string, err error) {
-	before := b.Pairs()
-	if id, theirs, parted := contradiction(before, pairs); parted {
+func (s *Book) bindLocked(self uint64, bindings map[uint64]Storage) (superseded map[uint64]string, err error) {
+	before := s.Pairs()
+	if id, theirs, conflict := findBindingConflict(before, bindings); conflict {
 		return nil, fmt.Errorf("%w: replica id %d belongs to storage %s in one, and to %s in the other", ErrParted, id, before[id], theirs)
 	}
 	after := maps.Clone(before)
 	if after == nil {
 		after = make(map[uint64]Storage)
 	}
-	maps.Copy(after, pairs)
+	maps.Copy(after, bindings)
 	if len(after) == len(before) {
 		return nil, nil
 	}
-	records := maps.Clone(b.records)
-	overruled = make(map[uint64]string)
-	says := false // more than the record does
-	for id, s := range pairs {
+	records := maps.Clone(s.records)
+	superseded = make(map[uint64]string)
+	mustPersist := false // whether a binding adds to what the records say
+	for id, disk := range bindings {
 		r, known := records[id]
-		if id == self || r.storage == s || before[id] == s {
+		if id == self || r.diskID == disk || before[id] == disk {
 			continue
 		}
-		says = true
+		mustPersist = true
 		switch {
 		case !known:
-		case r.storage == Storage{}:
-			r.storage = s
+		case r.diskID == Storage{}:
+			r.diskID = disk
 			records[id] = r
-		default: // what is known is of another storage
-			records[id] = record{storage: s}
-			delete(b.lineages, id)
-			overruled[id] = r.address
+		default: // the record describes a different disk
+			records[id] = record{diskID: disk}
+			delete(s.histories, id)
+			superseded[id] = r.address
 		}
 	}
-	b.pairs.Store(&after)
-	if err := b.save(records, b.gone); err != nil && says {
-		b.pairs.Store(&before)
+	s.bindings.Store(&after)
+	if err := s.save(records, s.removed); err != nil && mustPersist {
+		s.bindings.Store(&before)
 		return nil, err
 	}
-	b.records = records
-	maps.DeleteFunc(b.disputes, func(id uint64, _ dispute) bool { return after[id] != Storage{} })
-	return overruled, nil
+	s.records = records
+	maps.DeleteFunc(s.conflicts, func(id uint64, _ diskConflict) bool { return after[id] != Storage{} })
+	return superseded, nil
 }
 
-// contradiction returns an id that belongs to different storages.
-func contradiction(ours, theirs map[uint64]Storage) (id uint64, storage Storage, found bool) {
+// findBindingConflict returns the lowest replica ID that ours and theirs bind to different disks, and its disk in
+// theirs.
+func findBindingConflict(ours, theirs map[uint64]Storage) (id uint64, diskID Storage, found bool) {
 	for _, id := range slices.Sorted(maps.Keys(theirs)) {
 		if s, ok := ours[id]; ok && s != theirs[id] {
 			return id, theirs[id], true
@@ -104,142 +105,142 @@ func contradiction(ours, theirs map[uint64]Storage) (id uint64, storage Storage,
 	return 0, Storage{}, false
 }
 
-// Owns tells whether replica may have a storage: whether its id belongs to no other one.
-func (b *Book) Owns(replica uint64, storage Storage) bool {
-	s, paired := b.Pairs()[replica]
-	return !paired || s == storage
+// AllowsDisk reports whether replica is either unbound or bound to diskID.
+func (s *Book) Owns(replica uint64, diskID Storage) bool {
+	disk, bound := s.Pairs()[replica]
+	return !bound || disk == diskID
 }
 
-// Seen returns the storages with which replicas were met by this one itself.
-func (b *Book) Seen() map[uint64]Storage {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// SeenDisks returns the disk IDs of the peers that this replica has had a handshake with.
+func (s *Book) Seen() map[uint64]Storage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	seen := make(map[uint64]Storage)
-	for id, r := range b.records {
+	for id, r := range s.records {
 		if r.epoch > 0 {
-			seen[id] = r.storage
+			seen[id] = r.diskID
 		}
 	}
 	return seen
 }
 
-// Disputes returns why some ids take no part.
-func (b *Book) Disputes() map[uint64]error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	all := make(map[uint64]error, len(b.disputes))
-	for id, d := range b.disputes {
+// Conflicts returns an error for each replica ID that is excluded because it was seen with two disks.
+func (s *Book) Conflicts() map[uint64]error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := make(map[uint64]error, len(s.conflicts))
+	for id, d := range s.conflicts {
 		all[id] = d
 	}
 	return all
 }
 
-// Disputed tells whether two storages are known of an id that is not paired.
-func (b *Book) Disputed(replica uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	_, yes := b.disputes[replica]
-	return yes
+// HasConflict reports whether replica is unbound and was seen with two disks.
+func (s *Book) Disputed(replica uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.conflicts[replica]
+	return ok
 }
 
-// hearPairs takes over what a greeting says of pairs and returns whom that overrules, and which
-// sightings of the other contradict the record of an id that is not paired. b.mu is held.
-func (b *Book) hearPairs(self uint64, h *hello) (overruled map[uint64]string, disputes []dispute, err error) {
-	ours := b.Pairs()
-	if id, theirs, parted := contradiction(ours, h.pairs); parted {
+// mergeBindingsLocked adopts the bindings in a hello. It returns the peers that they supersede, as Bind does, and the
+// unbound IDs for which the sender's roster contradicts the local records. The caller must hold s.mu.
+func (s *Book) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
+	ours := s.Pairs()
+	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
 		return nil, nil, &Refusal{Code: CodeMembers, By: self, Text: fmt.Sprintf(
 			"replica id %d belongs to storage %s in the log of replica %d, and to storage %s in that of replica %d: "+
 				"the cluster was bootstrapped twice", id, ours[id], self, theirs, h.Replica)}
 	}
-	overruled, err = b.pairLocked(self, h.pairs)
+	superseded, err = s.bindLocked(self, h.bindings)
 	if err != nil {
 		return nil, nil, fmt.Errorf("peer: record of replica %d: %w", h.Replica, err)
 	}
-	for _, s := range h.roster {
-		known := b.records[s.replica].storage
-		if _, paired := b.Pairs()[s.replica]; paired || known == (Storage{}) || known == s.storage || s.replica == self {
+	for _, entry := range h.roster {
+		known := s.records[entry.replica].diskID
+		if _, bound := s.Pairs()[entry.replica]; bound || known == (Storage{}) || known == entry.diskID || entry.replica == self {
 			continue
 		}
-		d := dispute{s.replica, known, h.Replica, s.storage}
-		if b.disputes == nil {
-			b.disputes = make(map[uint64]dispute)
+		d := diskConflict{entry.replica, known, h.Replica, entry.diskID}
+		if s.conflicts == nil {
+			s.conflicts = make(map[uint64]diskConflict)
 		}
-		b.disputes[s.replica] = d
-		disputes = append(disputes, d)
+		s.conflicts[entry.replica] = d
+		conflicts = append(conflicts, d)
 	}
-	return overruled, disputes, nil
+	return superseded, conflicts, nil
 }
 
-// disowned tells whether a greeting says itself that its id belongs to another storage.
-func (h *hello) disowned() bool {
-	s, paired := h.pairs[h.Replica]
-	return paired && s != h.Storage
+// contradictsOwnBinding reports whether the hello itself binds the sender's ID to a different disk.
+func (h *hello) contradictsOwnBinding() bool {
+	s, bound := h.bindings[h.Replica]
+	return bound && s != h.Storage
 }
 
-// another tells whether a greeting's news of a replica are of another storage than the one on
-// record here.
-func (h *hello) another(replica uint64, known Storage) bool {
-	return slices.ContainsFunc(h.roster, func(s sighting) bool {
-		return s.replica == replica && s.storage != known && known != Storage{}
+// namesOtherDisk reports whether the hello's roster lists replica with a disk other than known. The hello's gossip
+// about that replica then describes a different process.
+func (h *hello) namesOtherDisk(replica uint64, known Storage) bool {
+	return slices.ContainsFunc(h.roster, func(s rosterEntry) bool {
+		return s.replica == replica && s.diskID != known && known != Storage{}
 	})
 }
 
-func (h *hello) appendPairs(b []byte) []byte {
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.pairs)))
-	for _, id := range slices.Sorted(maps.Keys(h.pairs)) {
-		s := h.pairs[id]
+func (h *hello) appendBindings(b []byte) []byte {
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.bindings)))
+	for _, id := range slices.Sorted(maps.Keys(h.bindings)) {
+		s := h.bindings[id]
 		b = append(binary.BigEndian.AppendUint64(b, id), s[:]...)
 	}
 	return b
 }
 
-func (h *hello) decodePairs(r *reader) {
+func (h *hello) decodeBindings(r *reader) {
 	n := int(r.uint16())
-	for ; n > 0 && !r.bad; n-- {
-		h.pair(r.uint64(), Storage(r.bytes(len(Storage{}))))
+	for ; n > 0 && !r.failed; n-- {
+		h.addBinding(r.uint64(), Storage(r.bytes(len(Storage{}))))
 	}
 }
 
-func (h *hello) pair(replica uint64, storage Storage) {
-	if h.pairs == nil {
-		h.pairs = make(map[uint64]Storage)
+func (h *hello) addBinding(replica uint64, diskID Storage) {
+	if h.bindings == nil {
+		h.bindings = make(map[uint64]Storage)
 	}
-	h.pairs[replica] = storage
+	h.bindings[replica] = diskID
 }
 
-// tellPairs puts the pairs into a greeting: those of the newest ids, if there are too many.
-// b.mu is held.
-func (b *Book) tellPairs(h *hello) {
-	pairs := b.Pairs()
-	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(pairs)), func(id uint64) bool { return b.gone[id] })
+// fillBindingsLocked adds the bindings to a hello. If there are too many, it keeps those of the highest IDs. The caller
+// must hold s.mu.
+func (s *Book) fillBindingsLocked(h *hello) {
+	bindings := s.Pairs()
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(bindings)), func(id uint64) bool { return s.removed[id] })
 	for _, id := range ids[max(len(ids)-maxRoster, 0):] {
-		h.pair(id, pairs[id])
+		h.addBinding(id, bindings[id])
 	}
 }
 
-// pairRecord is a pair in the file of a Book.
-type pairRecord struct {
+// bindingRecord is the JSON format of a binding in a Store's file.
+type bindingRecord struct {
 	Replica uint64 `json:"replica"`
-	Storage string `json:"storage"`
+	DiskID  string `json:"storage"`
 }
 
-func (b *Book) pairRecords() (list []pairRecord) {
-	pairs := b.Pairs()
-	for _, id := range slices.Sorted(maps.Keys(pairs)) {
-		list = append(list, pairRecord{id, pairs[id].String()})
+func (s *Book) bindingRecords() (list []bindingRecord) {
+	bindings := s.Pairs()
+	for _, id := range slices.Sorted(maps.Keys(bindings)) {
+		list = append(list, bindingRecord{id, bindings[id].String()})
 	}
 	return list
 }
 
-func (b *Book) readPairs(list []pairRecord) error {
-	pairs := make(map[uint64]Storage)
+func (s *Book) loadBindings(list []bindingRecord) error {
+	bindings := make(map[uint64]Storage)
 	for _, p := range list {
-		var s Storage
-		if s.UnmarshalText([]byte(p.Storage)) != nil || p.Replica == 0 {
-			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrBook, b.path, p.Replica, p.Storage)
+		var disk Storage
+		if disk.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
+			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrBook, s.path, p.Replica, p.DiskID)
 		}
-		pairs[p.Replica] = s
+		bindings[p.Replica] = disk
 	}
-	b.pairs.Store(&pairs)
+	s.bindings.Store(&bindings)
 	return nil
 }

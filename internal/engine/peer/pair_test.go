@@ -16,8 +16,8 @@ func newTestBook(t *testing.T) *Book {
 	return b
 }
 
-func greeting(replica uint64, storage byte, address string) *hello {
-	return &hello{Identity: Identity{Replica: replica, Storage: Storage{storage}, Epoch: 3, Incarnation: 4, Address: address}}
+func greeting(replica uint64, diskID byte, address string) *hello {
+	return &hello{Identity: Identity{Replica: replica, Storage: Storage{diskID}, Epoch: 3, Incarnation: 4, Address: address}}
 }
 
 // What the log says of an id stands above what was seen, and is there after a restart.
@@ -25,9 +25,9 @@ func TestPairOverrules(t *testing.T) {
 	b := newTestBook(t)
 	_, _, _, err := b.admit(1, greeting(5, 0xb, "b:1"))
 	require.NoError(t, err)
-	overruled, err := b.Pair(1, map[uint64]Storage{5: {0xa}, 6: {0xc}})
+	superseded, err := b.Pair(1, map[uint64]Storage{5: {0xa}, 6: {0xc}})
 	require.NoError(t, err)
-	require.Equal(t, map[uint64]string{5: "b:1"}, overruled)
+	require.Equal(t, map[uint64]string{5: "b:1"}, superseded)
 	again, err := OpenBook(b.path)
 	require.NoError(t, err)
 	for _, b := range []*Book{b, again} {
@@ -38,9 +38,9 @@ func TestPairOverrules(t *testing.T) {
 		require.True(t, b.Owns(7, Storage{0xb}))
 		for _, id := range []uint64{5, 6} { // 6 was never met
 			_, _, _, err = b.admit(1, greeting(id, 0xb, "b:1"))
-			var refusal *Refusal
-			require.ErrorAs(t, err, &refusal)
-			require.Equal(t, CodeWiped, refusal.Code)
+			var rejection *Refusal
+			require.ErrorAs(t, err, &rejection)
+			require.Equal(t, CodeWiped, rejection.Code)
 			require.ErrorContains(t, err, Storage{0xb}.String())
 			require.ErrorContains(t, err, b.Pairs()[id].String())
 		}
@@ -65,8 +65,8 @@ func TestPairThatCannotBeWritten(t *testing.T) {
 	_, err = b.Pair(1, map[uint64]Storage{5: {0xa}, 1: {1}})
 	require.NoError(t, err)
 	require.False(t, b.Owns(5, Storage{0xb}))
-	for _, pairs := range []map[uint64]Storage{{6: {0xc}}, {5: {0xa}, 6: {0xc}}} {
-		_, err = b.Pair(1, pairs)
+	for _, bindings := range []map[uint64]Storage{{6: {0xc}}, {5: {0xa}, 6: {0xc}}} {
+		_, err = b.Pair(1, bindings)
 		require.ErrorIs(t, err, fs.ErrNotExist)
 		require.True(t, b.Owns(6, Storage{0xd}), "it does not count")
 	}
@@ -95,22 +95,22 @@ func TestPairByHearsay(t *testing.T) {
 	_, _, _, err = one.admit(1, b)
 	require.NoError(t, err)
 
-	from := func(book *Book, replica uint64) *hello {
+	from := func(store *Book, replica uint64) *hello {
 		h := greeting(replica, byte(replica), "x:1")
-		book.tell(h, func(uint64) time.Duration { return -1 })
+		store.fillHello(h, func(uint64) time.Duration { return -1 })
 		decoded, _, err := decodeHello(h.encode())
 		require.NoError(t, err)
 		return &decoded
 	}
-	_, overruled, disputes, err := two.admit(2, from(one, 1))
+	_, superseded, conflicts, err := two.admit(2, from(one, 1))
 	require.NoError(t, err)
-	require.Empty(t, overruled)
-	require.Empty(t, disputes, "the log has decided")
+	require.Empty(t, superseded)
+	require.Empty(t, conflicts, "the log has decided")
 	require.Equal(t, "a:1", two.Address(5), "not where B is, though B has had more starts")
-	_, overruled, disputes, err = one.admit(1, from(two, 2))
+	_, superseded, conflicts, err = one.admit(1, from(two, 2))
 	require.NoError(t, err)
-	require.Equal(t, map[uint64]string{5: "b:1"}, overruled)
-	require.Empty(t, disputes)
+	require.Equal(t, map[uint64]string{5: "b:1"}, superseded)
+	require.Empty(t, conflicts)
 	require.Equal(t, two.Pairs(), one.Pairs())
 	require.Equal(t, "a:1", one.Address(5))
 
@@ -119,9 +119,9 @@ func TestPairByHearsay(t *testing.T) {
 	_, err = three.Pair(1, map[uint64]Storage{5: {0xb}})
 	require.NoError(t, err)
 	_, _, _, err = one.admit(1, from(three, 3))
-	var refusal *Refusal
-	require.ErrorAs(t, err, &refusal)
-	require.Equal(t, CodeMembers, refusal.Code)
+	var rejection *Refusal
+	require.ErrorAs(t, err, &rejection)
+	require.Equal(t, CodeMembers, rejection.Code)
 }
 
 // Two storages under an id that the log does not name yet are noticed on both sides when those
@@ -133,19 +133,19 @@ func TestContradictoryGreetings(t *testing.T) {
 	_, _, _, err = two.admit(2, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err)
 	h1, h2 := greeting(1, 1, "one:1"), greeting(2, 2, "two:1")
-	one.tell(h1, func(uint64) time.Duration { return -1 })
-	two.tell(h2, func(uint64) time.Duration { return -1 })
+	one.fillHello(h1, func(uint64) time.Duration { return -1 })
+	two.fillHello(h2, func(uint64) time.Duration { return -1 })
 	_, _, d1, err := one.admit(1, h2)
 	require.NoError(t, err)
 	_, _, d2, err := two.admit(2, h1)
 	require.NoError(t, err)
-	require.Equal(t, []dispute{{5, Storage{0xb}, 2, Storage{0xa}}}, d1)
-	require.Equal(t, []dispute{{5, Storage{0xa}, 1, Storage{0xb}}}, d2)
+	require.Equal(t, []diskConflict{{5, Storage{0xb}, 2, Storage{0xa}}}, d1)
+	require.Equal(t, []diskConflict{{5, Storage{0xa}, 1, Storage{0xb}}}, d2)
 	for _, b := range []*Book{one, two} {
 		require.True(t, b.Disputed(5))
-		require.ErrorContains(t, b.Disputes()[5], Storage{0xa}.String())
-		require.ErrorContains(t, b.Disputes()[5], Storage{0xb}.String())
-		require.ErrorContains(t, b.Disputes()[5], "RemoveReplica(ctx, 5)")
+		require.ErrorContains(t, b.Conflicts()[5], Storage{0xa}.String())
+		require.ErrorContains(t, b.Conflicts()[5], Storage{0xb}.String())
+		require.ErrorContains(t, b.Conflicts()[5], "RemoveReplica(ctx, 5)")
 	}
 	_, err = one.Pair(1, map[uint64]Storage{5: {0xa}})
 	require.NoError(t, err)
@@ -160,11 +160,11 @@ func TestDisownedByItsOwnGreeting(t *testing.T) {
 	b, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	wrong := greeting(5, 0xb, "b:1")
-	wrong.pair(5, Storage{0xa})
-	var refusal *Refusal
+	wrong.addBinding(5, Storage{0xa})
+	var rejection *Refusal
 	_, _, _, err = b.admit(1, wrong)
-	require.ErrorAs(t, err, &refusal)
-	require.Equal(t, CodeWiped, refusal.Code)
+	require.ErrorAs(t, err, &rejection)
+	require.Equal(t, CodeWiped, rejection.Code)
 	_, _, _, err = b.admit(1, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err, "the storage that the log names is isolated")
 }

@@ -136,7 +136,7 @@ func TestMessages(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c, err := a.dial(t, 2, b)
 	require.NoError(t, err)
-	for _, size := range []int{0, 1, copyLen, copyLen + 1, growth, 5 << 20} {
+	for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, readAhead, 5 << 20} {
 		payload := bytes.Repeat([]byte{'x'}, size)
 		require.NoError(t, c.Send(kindTest, payload))
 		require.True(t, receive(t, b.got) == "1:"+string(payload), "payload of %d bytes", size)
@@ -181,7 +181,7 @@ func TestRefusals(t *testing.T) {
 			require.Equal(t, tt.code, r.Code)
 			require.EqualValues(t, 2, r.By)
 			require.Equal(t, r, receive(t, a.refused))
-			require.Empty(t, b.book.among(nil), "a refused replica must not be put on record")
+			require.Empty(t, b.book.withKnownPeers(nil), "a refused replica must not be put on record")
 		})
 	}
 }
@@ -202,15 +202,15 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 		}
 		defer func() { _ = conn.Close() }()
 		var buf []byte
-		if _, _, err := readFrame(conn, maxGreeting, &buf); err != nil {
+		if _, _, err := readFrame(conn, maxHandshakeFrame, &buf); err != nil {
 			return
 		}
 		other := hello{Identity: Identity{Cluster: "test", Replica: 3, Storage: Storage{3}, Address: l.Addr().String(), Epoch: 1}, to: 1}
 		if writeFrame(conn, kindWelcome, other.encode(), new([]byte)) != nil {
 			return
 		}
-		if kind, payload, err := readFrame(conn, maxGreeting, &buf); err == nil && kind == kindRefuse {
-			if r, err := decodeRefusal(payload); err == nil {
+		if kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf); err == nil && kind == kindReject {
+			if r, err := decodeRejection(payload); err == nil {
 				said <- r
 			}
 		}
@@ -224,7 +224,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	require.Equal(t, CodeReplica, r.Code)
 	require.EqualValues(t, 1, r.By)
 	require.ErrorContains(t, err, "replica 3 answered in place of 2")
-	require.Empty(t, a.book.among(nil))
+	require.Empty(t, a.book.withKnownPeers(nil))
 	r.relation = undecided // which is added as it is sent
 	require.Equal(t, r, receive(t, said))
 	require.Empty(t, a.refused, "it is not this one that is refused")
@@ -242,17 +242,17 @@ func TestJoinedReplicaHasNoInitialMembers(t *testing.T) {
 func TestWiped(t *testing.T) {
 	seen := setup{id: Identity{Replica: 1, Storage: Storage{1}}}.start(t)
 	path := filepath.Join(t.TempDir(), "peers.json")
-	book, err := CreateBook(path)
+	store, err := CreateBook(path)
 	require.NoError(t, err)
-	peer := setup{id: Identity{Replica: 2}, book: book}.start(t)
+	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
 	_, err = seen.dial(t, 2, peer)
 	require.NoError(t, err)
 	require.NoError(t, seen.Close())
 	require.NoError(t, peer.Close())
 
-	book, err = OpenBook(path)
+	store, err = OpenBook(path)
 	require.NoError(t, err)
-	peer = setup{id: Identity{Replica: 2}, book: book}.start(t)
+	peer = setup{id: Identity{Replica: 2}, book: store}.start(t)
 	wiped := setup{id: Identity{Replica: 1, Storage: Storage{99}}}.start(t)
 
 	_, err = wiped.dial(t, 2, peer)
@@ -290,12 +290,12 @@ func TestHearsay(t *testing.T) {
 // The record is on disk before a connection carries anything.
 func TestRecordBeforeMessage(t *testing.T) {
 	dir := t.TempDir()
-	book, err := CreateBook(filepath.Join(dir, "peers.json"))
+	store, err := CreateBook(filepath.Join(dir, "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(dir)) // nothing can be written any more
 	a := setup{id: Identity{Replica: 1}}.start(t)
 	said, logger := newWarnings()
-	b := setup{id: Identity{Replica: 2}, book: book, logger: logger}.start(t)
+	b := setup{id: Identity{Replica: 2}, book: store, logger: logger}.start(t)
 	_, err = a.dial(t, 2, b)
 	require.Error(t, err)
 	_, err = b.dial(t, 1, a)
@@ -345,11 +345,11 @@ func TestGarbage(t *testing.T) {
 		"http":          []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
 		"zeros":         make([]byte, 4096),
 		"huge":          frameWith(kindHello, 0xffffffff, 0, make([]byte, 100)),
-		"long greeting": frameWith(kindHello, maxGreeting+1, 0, make([]byte, 100)),
+		"long greeting": frameWith(kindHello, maxHandshakeFrame+1, 0, make([]byte, 100)),
 		"bad sum":       frameWith(kindHello, 4, 1, []byte("abcd")),
 		"no greeting":   frameWith(kindTest, 0, 0x0, nil),
 		"newer framing": {magic0, magic1, 9, byte(kindHello), 0, 0, 0, 0, 0, 0, 0, 0},
-		"refuse first":  frameWith(kindRefuse, 0, 0, nil),
+		"refuse first":  frameWith(kindReject, 0, 0, nil),
 		"welcome first": frameWith(kindWelcome, 0, 0, nil),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -389,9 +389,9 @@ func TestClaimedLength(t *testing.T) {
 
 func TestStrangersAreBounded(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
-	begun := time.Now()
+	started := time.Now()
 	var silent []net.Conn
-	for range maxStrangers + 20 {
+	for range maxHandshaking + 20 {
 		conn, err := net.Dial("tcp", b.addr)
 		require.NoError(t, err)
 		silent = append(silent, conn)
@@ -402,13 +402,13 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 	}()
 	// The first ones had to make way at once, without a greeting's deadline.
-	require.NoError(t, silent[0].SetReadDeadline(begun.Add(BaseTimeout(0)*maxHandshake/2)))
+	require.NoError(t, silent[0].SetReadDeadline(started.Add(BaseTimeout(0)*maxHandshake/2)))
 	_, err := silent[0].Read(make([]byte, 1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 	a := setup{id: Identity{Replica: 1}}.start(t)
 	_, err = a.dial(t, 2, b)
-	require.NoError(t, err, "a replica gets in beside %d silent strangers", maxStrangers)
+	require.NoError(t, err, "a replica gets in beside %d silent strangers", maxHandshaking)
 }
 
 func TestInboundIsBounded(t *testing.T) {
@@ -454,11 +454,11 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAcceptGoesOn(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	book, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	b := New(Config{
 		Self:     Identity{Cluster: "test", Replica: 2, Storage: Storage{2}},
-		Book:     book,
+		Book:     store,
 		Listener: &failing{Listener: l, left: 5},
 		Receive:  func(uint64, Kind, []byte) error { return nil },
 		Refused:  func(*Refusal) {},
@@ -554,14 +554,14 @@ func (v *vanishing) Close() error {
 // Who ends says so, and a link that has nothing to send hears it all the same: its next
 // message goes to where the other is now.
 func TestLinkHearsTheEnd(t *testing.T) {
-	dialled := make(chan *vanishing, 100)
+	dialed := make(chan *vanishing, 100)
 	a := setup{id: Identity{Replica: 1}, dial: func(ctx context.Context, addr string) (net.Conn, error) {
 		raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 		if err != nil {
 			return nil, err
 		}
 		v := &vanishing{Conn: raw, closed: make(chan struct{})}
-		dialled <- v
+		dialed <- v
 		return v, nil
 	}}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
@@ -570,11 +570,11 @@ func TestLinkHearsTheEnd(t *testing.T) {
 	defer link.Close()
 	say(t, link, "one")
 	require.Equal(t, "1:one", receive(t, b.got))
-	for len(dialled) > 1 {
-		<-dialled // it took too long
+	for len(dialed) > 1 {
+		<-dialed // it took too long
 	}
 	require.NoError(t, b.Close())
-	receive(t, receive(t, dialled).closed)
+	receive(t, receive(t, dialed).closed)
 
 	b = setup{id: Identity{Replica: 2}}.start(t)
 	to[2] = b.addr
@@ -586,12 +586,12 @@ func TestProbe(t *testing.T) {
 	a := setup{id: Identity{Replica: 1, MembersHash: 7}}.start(t)
 	b := setup{id: Identity{Replica: 2, MembersHash: 7}}.start(t)
 	c := setup{id: Identity{Replica: 3, MembersHash: 8}}.start(t)
-	gone := setup{id: Identity{Replica: 4}}.start(t)
-	require.NoError(t, gone.Close())
-	welcome, refused := a.Probe(t.Context(), map[uint64]string{1: a.addr, 2: b.addr, 3: c.addr, 4: gone.addr})
+	removed := setup{id: Identity{Replica: 4}}.start(t)
+	require.NoError(t, removed.Close())
+	welcome, rejections := a.Probe(t.Context(), map[uint64]string{1: a.addr, 2: b.addr, 3: c.addr, 4: removed.addr})
 	require.Equal(t, []uint64{2}, welcome)
-	require.Len(t, refused, 1)
-	require.Equal(t, CodeMembers, refused[0].Code)
+	require.Len(t, rejections, 1)
+	require.Equal(t, CodeMembers, rejections[0].Code)
 }
 
 func TestMeet(t *testing.T) {
@@ -688,15 +688,15 @@ func TestCloseWhileSending(t *testing.T) {
 }
 
 func FuzzHello(f *testing.F) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, Address: "a:1"}, to: 4, roster: []sighting{{replica: 1, storage: Storage{2}}}}
+	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, Address: "a:1"}, to: 4, roster: []rosterEntry{{replica: 1, diskID: Storage{2}}}}
 	f.Add(h.encode())
 	f.Add([]byte{})
-	h.Zone, h.NoVote, h.gone = "z", true, []uint64{7}
+	h.Zone, h.NoVote, h.removed = "z", true, []uint64{7}
 	h.Members, h.Bootstrapped, h.Election = []uint64{1, 3}, true, time.Second
-	h.news = []news{{replica: 5, heard: -1, said: said{epoch: 1, at: 2, address: "b:1", zone: "y", noVote: true}}}
+	h.gossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, overriddenAt: 2, address: "b:1", zone: "y", noVote: true}}}
 	f.Add(h.encode())
-	h.Epoch, h.Incarnation, h.roster[0].start = 4, 44, Start{3, 33}
-	h.Lineage = Lineage{From: 1, Former: true}.Next(Start{1, 11}).Next(h.start())
+	h.Epoch, h.Incarnation, h.roster[0].boot = 4, 44, Start{3, 33}
+	h.Lineage = Lineage{From: 1, Former: true}.Next(Start{1, 11}).Next(h.boot())
 	f.Add(h.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, _, err := decodeHello(b)
@@ -713,11 +713,11 @@ func FuzzRefusal(f *testing.F) {
 	f.Add((&Refusal{Code: CodeWiped, By: 7, Text: "why"}).encode())
 	f.Add((&Refusal{Code: CodeMembers, By: 7, Text: "why", Members: []uint64{1, 7}, Bootstrapped: true}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeRefusal(b)
+		r, err := decodeRejection(b)
 		if err != nil {
 			return
 		}
-		again, err := decodeRefusal(r.encode())
+		again, err := decodeRejection(r.encode())
 		require.NoError(t, err)
 		require.Equal(t, r, again)
 	})
@@ -773,13 +773,13 @@ func TestGreetingWithoutALevel(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, h, got)
 	// Nor is anything of others, of a zone and of votes, of the bootstrap or of pairs.
-	const bootstrap, pairs = 8 + 1 + 2, 2
-	for _, missing := range []int{pairs, bootstrap + pairs} {
+	const bootstrap, bindings = 8 + 1 + 2, 2
+	for _, missing := range []int{bindings, bootstrap + bindings} {
 		got, _, err = decodeHello(b[:len(b)-missing])
 		require.NoError(t, err)
 		require.Equal(t, h, got)
 	}
-	bare := b[:len(b)-pairs-bootstrap-2-1-2-2]
+	bare := b[:len(b)-bindings-bootstrap-2-1-2-2]
 	got, _, err = decodeHello(bare)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
@@ -798,7 +798,7 @@ func TestGreetingWithoutALevel(t *testing.T) {
 	r := &Refusal{Code: CodeMembers, By: 1, Text: "why"}
 	b = r.encode()
 	for _, b := range [][]byte{b, b[:len(b)-1], b[:len(b)-4], append(b, "of a newer version"...)} {
-		got, err := decodeRefusal(b)
+		got, err := decodeRejection(b)
 		require.NoError(t, err)
 		require.Equal(t, r, got)
 	}

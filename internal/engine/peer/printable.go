@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// Printable makes a text of another process fit for an error, which may reach a terminal or a
-// log: what cannot be seen, or what a terminal obeys, is escaped.
+// Printable escapes control characters and other unprintable runes, so that text from another process is safe to
+// include in an error that may reach a terminal or a log.
 func Printable(text string) string {
 	var b strings.Builder
 	for _, r := range text {

@@ -10,14 +10,15 @@ import (
 
 // The delays of Happy Eyeballs (RFC 8305), as divisors of BaseTimeout.
 const (
-	resolutionDelay = 20 // before cached records are dialled without waiting for the lookup
-	attemptDelay    = 4  // before the next record is dialled beside the last
+	resolutionDelay = 20 // wait for the DNS lookup before dialing cached records
+	attemptDelay    = 4  // wait for an attempt before dialing the next record in parallel
 )
 
-// A race connects to one of the records of an address. An attempt includes the handshake, since a proxy accepts
-// connections for a dead host, and a stranger may have a record's IP address.
-type race[T any] struct {
-	// handshake returns when its connection fails. The connection is closed if it returns an error.
+// A dialRace dials the DNS records of an address in staggered, parallel attempts, and keeps the first that succeeds. An
+// attempt includes the handshake, because a proxy accepts connections for a dead host, and a record's IP address may
+// now belong to an unrelated process.
+type dialRace[T any] struct {
+	// handshake must return when its connection fails. If it returns an error, the connection is closed.
 	handshake func(ctx context.Context, raw net.Conn) (T, error)
 	// discard, when set, releases the result of an attempt that succeeded too late.
 	discard func(T)
@@ -30,14 +31,15 @@ type attempt[T any] struct {
 	err    error
 }
 
-// run returns the result of the first attempt that succeeds. If all fail, a refusal is the most telling error.
-func (r race[T]) run(ctx context.Context, t *Transport, addr string) (result T, err error) {
+// run returns the result of the first successful attempt. If all attempts fail, it prefers a *Rejection to other
+// errors.
+func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result T, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
 	e := t.endpoint(addr)
 	resolved, finished := t.resolve(e), make(chan attempt[T])
-	delay := time.NewTimer(t.base(1) / resolutionDelay)
+	delay := time.NewTimer(t.baseTimeouts(1) / resolutionDelay)
 	defer delay.Stop()
 	var tried []string
 	for pending := 0; ctx.Err() == nil; {
@@ -57,11 +59,11 @@ func (r race[T]) run(ctx context.Context, t *Transport, addr string) (result T, 
 		}
 		switch target, lookupErr := e.next(tried); {
 		case target != "":
-			if !t.spawn(func() { r.report(ctx, r.try(ctx, t, e, target), finished) }) {
+			if !t.spawn(func() { r.report(ctx, r.runAttempt(ctx, t, e, target), finished) }) {
 				return result, ErrClosed
 			}
 			tried, pending = append(tried, target), pending+1
-			delay.Reset(t.base(1) / attemptDelay)
+			delay.Reset(t.baseTimeouts(1) / attemptDelay)
 		case pending == 0 && (len(tried) > 0 || resolved == nil):
 			return result, cmp.Or(err, lookupErr, ErrClosed)
 		}
@@ -69,7 +71,7 @@ func (r race[T]) run(ctx context.Context, t *Transport, addr string) (result T, 
 	return result, cmp.Or(err, ctx.Err())
 }
 
-func (r race[T]) report(ctx context.Context, a attempt[T], finished chan<- attempt[T]) {
+func (r dialRace[T]) report(ctx context.Context, a attempt[T], finished chan<- attempt[T]) {
 	if ctx.Err() == nil { // otherwise the error would only say that the attempt was interrupted
 		select {
 		case finished <- a:
@@ -82,12 +84,12 @@ func (r race[T]) report(ctx context.Context, a attempt[T], finished chan<- attem
 	}
 }
 
-func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
-	adaptive := e.handshake.Begin(t.base(minHandshake))
+func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, target string) (a attempt[T]) {
+	adaptive := e.handshake.Begin(t.baseTimeouts(minHandshake))
 	timeout := cmp.Or(r.timeout, adaptive.Limit)
-	begun, allowance := time.Now(), t.allowance()
-	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.base(maxConnect))+allowance)
-	bounded, cancel := context.WithTimeout(ctx, timeout+allowance)
+	started, slack := time.Now(), t.slack()
+	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.baseTimeouts(maxConnect))+slack)
+	bounded, cancel := context.WithTimeout(ctx, timeout+slack)
 	defer cancel()
 	connecting, connected := context.WithTimeout(bounded, connectTimeout)
 	raw, err := t.cfg.Network.Dial(connecting, target)
@@ -100,20 +102,20 @@ func (r race[T]) try(ctx context.Context, t *Transport, e *endpoint, target stri
 	}
 	switch {
 	case r.timeout != 0 || ctx.Err() != nil:
-	case isTimeout(a.err): // also if only the connect timeout has expired, which grows with the other
+	case isTimeout(a.err): // includes the connect timeout, which grows with the handshake timeout
 		adaptive.Expire()
 	default:
-		adaptive.End(time.Since(begun), a.err == nil)
+		adaptive.End(time.Since(started), a.err == nil)
 	}
 	return a
 }
 
 // runHandshake runs the handshake until ctx ends.
-func (r race[T]) runHandshake(ctx context.Context, raw net.Conn) (a attempt[T]) {
-	tune(raw)
+func (r dialRace[T]) runHandshake(ctx context.Context, raw net.Conn) (a attempt[T]) {
+	setSocketOptions(raw)
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 	a.result, a.err = r.handshake(ctx, raw)
-	if !stop() && a.err == nil && r.discard != nil { // the deadline has ruined a connection that was to be kept
+	if !stop() && a.err == nil && r.discard != nil { // the expired deadline has made the connection unusable
 		r.discard(a.result)
 		a.err = ctx.Err()
 	}

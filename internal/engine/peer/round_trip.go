@@ -5,64 +5,65 @@ import (
 	"time"
 )
 
-// On a long path messages arrive as often as on a short one, so silence says nothing about latency. Keepalives measure it as
-// TCP's timestamps do: each has the time at which it was sent, and echoes that of the last one received.
+// Messages arrive as often on a high-latency path as on a fast one, so gaps between them do not reveal latency.
+// Keepalives measure it as TCP timestamps do: each carries its send time and echoes the timestamp of the last keepalive
+// received.
 
-// stampsLen is the length of a keepalive's payload: the sender's time, and the echo or 0.
-const stampsLen = 16
+// keepaliveLen is the length of a keepalive's payload: the sender's timestamp, and the echoed timestamp or 0.
+const keepaliveLen = 16
 
-// stamps returns the payload of the next keepalive. The caller has the token of c.writing.
-func (c *Conn) stamps() []byte {
-	w, now := &c.watchdog, time.Since(c.t.start)
+// keepalivePayload returns the payload of the next keepalive. The caller must hold c.writeSem.
+func (c *Conn) keepalivePayload() []byte {
+	w, now := &c.watchdog, time.Since(c.t.timeOrigin)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var echo time.Duration
 	if w.stamp != 0 {
-		echo = w.stamp + now - w.stampedAt // the wait for this tick is no part of the round trip
+		echo = w.stamp + now - w.stampedAt // exclude the wait for this tick from the round trip
 	}
 	binary.BigEndian.PutUint64(w.payload[:], uint64(now))
 	binary.BigEndian.PutUint64(w.payload[8:], uint64(echo))
 	return w.payload[:]
 }
 
-// receiveStamps takes the payload of a keepalive, which may be empty.
-func (c *Conn) receiveStamps(payload []byte) {
-	if len(payload) < stampsLen {
+// handleKeepalive records the timestamp of a keepalive and the round-trip time that it shows. The payload may be empty.
+func (c *Conn) handleKeepalive(payload []byte) {
+	if len(payload) < keepaliveLen {
 		return
 	}
-	w, now := &c.watchdog, time.Since(c.t.start)
+	w, now := &c.watchdog, time.Since(c.t.timeOrigin)
 	w.mu.Lock()
 	w.stamp, w.stampedAt = time.Duration(binary.BigEndian.Uint64(payload)), now
 	w.mu.Unlock()
 	if echo := time.Duration(binary.BigEndian.Uint64(payload[8:])); echo > 0 && !c.bulk.Load() {
-		c.t.noteRoundTrip(c, max(now-echo, 0))
+		c.t.recordRoundTrip(c, max(now-echo, 0))
 	}
 }
 
-// A latency has the last round trips to one replica. A request and its answer travel on connections that different ends have
-// dialled, and a proxy may delay only one of them.
+// A latency holds the latest round-trip samples for one replica. There is one per direction, because a request and its
+// response travel on connections dialed by different ends, and a proxy may delay only one of them.
 type latency struct {
 	outbound, inbound roundTrip
-	longSince         time.Time // since when the mean has been half an election timeout or more; zero if it is less
+	longSince         time.Time // when the mean reached half an election timeout; zero while it is lower
 }
 
 type roundTrip struct {
-	took time.Duration
-	at   time.Time
-	on   *Conn
+	duration time.Duration
+	at       time.Time
+	conn     *Conn
 }
 
-// update keeps the longest round trip of all connections in one direction. Each has its own queue, so an idle one says nothing
-// about the one that carries the messages.
+// update keeps the longest recent sample among the connections in one direction. Each connection has its own queue, so
+// an idle one says nothing about the one that carries the messages.
 func (r *roundTrip) update(next roundTrip, recent time.Time) {
-	if r.on == next.on || next.took >= r.took || !r.at.After(recent) || r.closed() {
+	if r.conn == next.conn || next.duration >= r.duration || !r.at.After(recent) || r.closed() {
 		*r = next
 	}
 }
 
-func (r *roundTrip) closed() bool { return r.on != nil && r.on.isClosed() }
+func (r *roundTrip) closed() bool { return r.conn != nil && r.conn.isClosed() }
 
-// mean returns the mean of the round trips that were measured after a time, and the time of the later one.
+// mean averages the samples taken after the given time. The result has the time of the later sample.
 func (l *latency) mean(after time.Time) roundTrip {
 	older, newer := l.outbound, l.inbound
 	if older.at.After(newer.at) {
@@ -70,20 +71,20 @@ func (l *latency) mean(after time.Time) roundTrip {
 	}
 	switch {
 	case older.at.After(after):
-		return roundTrip{took: older.took/2 + newer.took/2, at: newer.at}
+		return roundTrip{duration: older.duration/2 + newer.duration/2, at: newer.at}
 	case newer.at.After(after):
 		return newer
 	}
 	return roundTrip{}
 }
 
-func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
+func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	now := time.Now()
-	recent := now.Add(-t.base(minSilence))
+	recent := now.Add(-t.baseTimeouts(minSilence))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.latencies[c.replica]
-	if l.mean(recent).at.IsZero() { // a silence ends the series
+	if l.mean(recent).at.IsZero() { // a gap in the samples ends the series
 		l.longSince = time.Time{}
 	}
 	if c.welcomed {
@@ -91,7 +92,7 @@ func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
 	} else {
 		l.inbound.update(roundTrip{took, now, c}, recent)
 	}
-	if l.mean(recent).took < t.cfg.Self.Election/2 {
+	if l.mean(recent).duration < t.cfg.Self.Election/2 {
 		l.longSince = time.Time{}
 	} else if l.longSince.IsZero() {
 		l.longSince = now
@@ -99,21 +100,22 @@ func (t *Transport) noteRoundTrip(c *Conn, took time.Duration) {
 	t.latencies[c.replica] = l
 }
 
-// LongRoundTrip returns the round trip to a replica if that is half an election timeout or more, and otherwise 0. It takes several
-// keepalives in a row, since one that waited through a pause of either process looks the same.
+// LongRoundTrip returns the round-trip time to replica if it is at least half an election timeout, and otherwise 0. It
+// requires several slow keepalives in a row, since a pause of either process can delay a single one.
 func (t *Transport) LongRoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
 	t.mu.Unlock()
-	last := l.mean(time.Now().Add(-t.base(minSilence)))
-	if l.longSince.IsZero() || last.at.Sub(l.longSince) < t.base(minSilence) {
+	last := l.mean(time.Now().Add(-t.baseTimeouts(minSilence)))
+	if l.longSince.IsZero() || last.at.Sub(l.longSince) < t.baseTimeouts(minSilence) {
 		return 0
 	}
-	return last.took
+	return last.duration
 }
 
-// RoundTrip returns for how long a request to a replica may be in flight, or 0 if that is unknown. Only open connections count,
-// since nothing is in flight on the others. For one keepalive interval it may include a short pause of either process.
+// RoundTrip returns how long a request to replica may be in flight, or 0 if unknown. Only open connections count, since
+// nothing is in flight on closed ones. For one keepalive interval, the result may include a short pause of either
+// process.
 func (t *Transport) RoundTrip(replica uint64) time.Duration {
 	t.mu.Lock()
 	l := t.latencies[replica]
@@ -124,12 +126,12 @@ func (t *Transport) RoundTrip(replica uint64) time.Duration {
 	if l.inbound.closed() {
 		l.inbound = roundTrip{}
 	}
-	return l.mean(time.Now().Add(-t.base(minSilence))).took
+	return l.mean(time.Now().Add(-t.baseTimeouts(minSilence))).duration
 }
 
 // LongestRoundTrip returns the longest of the recent round trips to all replicas, or 0.
 func (t *Transport) LongestRoundTrip() (longest time.Duration) {
-	recent := time.Now().Add(-t.base(minSilence))
+	recent := time.Now().Add(-t.baseTimeouts(minSilence))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for replica, l := range t.latencies {
@@ -137,7 +139,7 @@ func (t *Transport) LongestRoundTrip() (longest time.Duration) {
 		if last.at.IsZero() { // ids are not reused, so the entries would pile up
 			delete(t.latencies, replica)
 		}
-		longest = max(longest, last.took)
+		longest = max(longest, last.duration)
 	}
 	return longest
 }

@@ -13,86 +13,83 @@ import (
 	"strings"
 )
 
-// uriScheme begins the names by which a certificate may name replicas:
-// quorumlock://CLUSTER/ID.
+// uriScheme is the scheme of the URIs with which a certificate names replicas: quorumlock://CLUSTER/ID.
 const uriScheme = "quorumlock"
 
-// application is what a handshake is told to be for, so that no other service
-// which has a certificate of the same host is taken for a replica.
-const application = "quorumlock-peer"
+// alpnProtocol is the required ALPN protocol. It prevents another service with a certificate for the same host from
+// being mistaken for a replica.
+const alpnProtocol = "quorumlock-peer"
 
 var (
-	// errUnproven: one side could not prove to the other who it is.
-	errUnproven = errors.New("peer: not proven by TLS")
-	errOnlyTLS  = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errUnproven)
-	errNoTLS    = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errUnproven)
+	// errTLSAuth means that one side failed to authenticate to the other.
+	errTLSAuth = errors.New("peer: not proven by TLS")
+	errOnlyTLS = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errTLSAuth)
+	errNoTLS   = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errTLSAuth)
 )
 
-// secure makes a fresh connection an authenticated one, if this replica uses TLS.
-// Who dialled knows from whom the certificate must be; who was dialled knows when
-// it has heard the greeting, and calls vouch.
-func (t *Transport) secure(ctx context.Context, raw net.Conn, dialled uint64) (net.Conn, error) {
-	if dialled == 0 {
-		return t.handshake(ctx, raw, nil)
+// maybeTLS performs the TLS handshake on a new connection, if TLS is configured. A dialer passes the expected replica
+// ID as dialed. The accepting side passes 0, and must call verifyPeerCert once the hello has named the peer.
+func (t *Transport) maybeTLS(ctx context.Context, raw net.Conn, dialed uint64) (net.Conn, error) {
+	if dialed == 0 {
+		return t.tlsHandshake(ctx, raw, nil)
 	}
-	return t.handshake(ctx, raw, func(leaf *x509.Certificate) error { return t.speaksFor(leaf, dialled) })
+	return t.tlsHandshake(ctx, raw, func(leaf *x509.Certificate) error { return t.verifyCertFor(leaf, dialed) })
 }
 
-// handshake is secure for a dialler that judges the other's certificate by expected, which is nil for who was dialled.
-func (t *Transport) handshake(ctx context.Context, raw net.Conn, expected func(leaf *x509.Certificate) error) (net.Conn, error) {
+// tlsHandshake implements maybeTLS. It acts as the client if verifyServer is set, and as the server otherwise.
+func (t *Transport) tlsHandshake(ctx context.Context, raw net.Conn, verifyServer func(leaf *x509.Certificate) error) (net.Conn, error) {
 	if t.cfg.TLS == nil {
 		return raw, nil
 	}
-	now := t.cfg.TLS.now.Load()
+	creds := t.cfg.TLS.current.Load()
 	use := x509.ExtKeyUsageClientAuth
-	if expected != nil {
+	if verifyServer != nil {
 		use = x509.ExtKeyUsageServerAuth
 	}
 	conf := &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
-		Certificates:                []tls.Certificate{now.own},
-		NextProtos:                  []string{application},
+		Certificates:                []tls.Certificate{creds.cert},
+		NextProtos:                  []string{alpnProtocol},
 		ClientAuth:                  tls.RequireAnyClientCert,
-		InsecureSkipVerify:          true, // by us, since the name is that of the replica and not of the address
+		InsecureSkipVerify:          true, // VerifyConnection checks the replica's identity instead of the host name
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if s.NegotiatedProtocol != application {
-				return fmt.Errorf("it is for %q, not %q", s.NegotiatedProtocol, application)
+			if s.NegotiatedProtocol != alpnProtocol {
+				return fmt.Errorf("it is for %q, not %q", s.NegotiatedProtocol, alpnProtocol)
 			}
-			if err := now.verify(s.PeerCertificates, use); err != nil || expected == nil {
+			if err := creds.verify(s.PeerCertificates, use); err != nil || verifyServer == nil {
 				return err
 			}
-			return expected(s.PeerCertificates[0])
+			return verifyServer(s.PeerCertificates[0])
 		},
 	}
 	conn := tls.Server(raw, conf)
-	if expected != nil {
+	if verifyServer != nil {
 		conn = tls.Client(raw, conf)
 	}
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, unproven(err)
+		return nil, classifyTLSError(err)
 	}
 	return conn, nil
 }
 
-// vouch checks that the certificate behind conn is one of replica's.
-func (t *Transport) vouch(conn net.Conn, replica uint64) error {
+// verifyPeerCert checks that the peer's certificate on conn is valid for replica.
+func (t *Transport) verifyPeerCert(conn net.Conn, replica uint64) error {
 	if t.cfg.TLS == nil {
 		return nil
 	}
-	return t.speaksFor(conn.(*tls.Conn).ConnectionState().PeerCertificates[0], replica)
+	return t.verifyCertFor(conn.(*tls.Conn).ConnectionState().PeerCertificates[0], replica)
 }
 
-func (t *Transport) speaksFor(leaf *x509.Certificate, replica uint64) error {
-	return speaksFor(leaf, t.cfg.Self.Cluster, replica, t.cfg.Told(replica))
+func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error {
+	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.Told(replica))
 }
 
-// speaksFor decides whether a certificate, whose chain was verified, is one of
-// replica's. If it names replicas, by URI, it speaks for these and no other.
-// Otherwise it speaks for whoever is dialled, as this replica was told, at a host
-// that it names. What the other says of its own address is no part of this.
-func speaksFor(leaf *x509.Certificate, cluster string, replica uint64, told []string) error {
+// verifyCertIdentity checks that leaf, whose chain is already verified, is valid for replica. A certificate with
+// replica URIs is valid for exactly those replicas. Any other certificate must match the host of one of addrs, the
+// locally configured addresses of replica. The address that the peer advertises is never used.
+func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, addrs []string) error {
 	id, named, other := strconv.FormatUint(replica, 10), false, uint64(0)
 	for _, u := range leaf.URIs {
 		if u.Scheme != uriScheme {
@@ -108,7 +105,7 @@ func speaksFor(leaf *x509.Certificate, cluster string, replica uint64, told []st
 		other, _ = strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 	}
 	var hosts []string
-	for _, addr := range told {
+	for _, addr := range addrs {
 		host := hostOf(addr)
 		hosts = append(hosts, host)
 		if !named && leaf.VerifyHostname(host) == nil {
@@ -117,21 +114,21 @@ func speaksFor(leaf *x509.Certificate, cluster string, replica uint64, told []st
 	}
 	if replica == 0 {
 		return fmt.Errorf("the certificate is for %s, but an empty directory has no replica id yet, and needs one for %s without a %s URI",
-			namesIn(leaf), strings.Join(hosts, ", "), uriScheme)
+			certNames(leaf), strings.Join(hosts, ", "), uriScheme)
 	}
 	wanted := fmt.Sprintf("%s://%s/%s", uriScheme, cluster, id)
 	if len(hosts) > 0 && !named {
 		wanted = strings.Join(hosts, ", ") + " or " + wanted
 	}
-	err := fmt.Errorf("the certificate is for %s, but replica %s needs one for %s", namesIn(leaf), id, wanted)
+	err := fmt.Errorf("the certificate is for %s, but replica %s needs one for %s", certNames(leaf), id, wanted)
 	if other != 0 {
-		return &otherReplica{err, other}
+		return &wrongReplicaError{err, other}
 	}
 	return err
 }
 
-// otherReplica is the error for a certificate of another replica of the cluster.
-type otherReplica struct {
+// wrongReplicaError is the error for a certificate that belongs to another replica of the cluster.
+type wrongReplicaError struct {
 	error
 	replica uint64
 }
@@ -142,13 +139,13 @@ func hostOf(addr string) string {
 		return addr
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
-		return ip.WithZone("").String() // a certificate knows no zones
+		return ip.WithZone("").String() // certificates do not contain IPv6 zones
 	}
 	return host
 }
 
-// namesIn returns what a certificate is for, as short as fits in a line of a log.
-func namesIn(leaf *x509.Certificate) string {
+// certNames lists the subject alternative names of a certificate, truncated to fit in a log line.
+func certNames(leaf *x509.Certificate) string {
 	var names []string
 	for _, ip := range leaf.IPAddresses {
 		names = append(names, ip.String())
@@ -156,10 +153,10 @@ func namesIn(leaf *x509.Certificate) string {
 	for _, u := range leaf.URIs {
 		names = append(names, u.String())
 	}
-	const most = 300
+	const maxLen = 300
 	s := strings.Join(append(names, leaf.DNSNames...), ", ")
-	if len(s) > most {
-		s = s[:most] + "..."
+	if len(s) > maxLen {
+		s = s[:maxLen] + "..."
 	}
 	if s == "" {
 		return "no host and no replica"
@@ -167,9 +164,9 @@ func namesIn(leaf *x509.Certificate) string {
 	return Printable(s)
 }
 
-// unproven tells failures of the handshake for which an operator must do something
-// from connections that merely ended.
-func unproven(err error) error {
+// classifyTLSError wraps handshake failures that need an operator's attention in errTLSAuth, to distinguish them from
+// dropped connections.
+func classifyTLSError(err error) error {
 	var (
 		header tls.RecordHeaderError
 		other  net.Error
@@ -177,46 +174,47 @@ func unproven(err error) error {
 	switch {
 	case errors.As(err, &header):
 		return fmt.Errorf("%w: %w", errNoTLS, err)
-	case errors.Is(declined(err), errUnproven):
-		return declined(err)
+	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
+		return wrapRemoteAlert(err)
 	case errors.As(err, &other), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
 		return fmt.Errorf("TLS handshake, which the other side may not know: %w", err)
 	}
-	return fmt.Errorf("%w: %w", errUnproven, err)
+	return fmt.Errorf("%w: %w", errTLSAuth, err)
 }
 
-// declined recognizes what the other side says when it ends a handshake.
-func declined(err error) error {
+// wrapRemoteAlert wraps a TLS alert from the peer in errTLSAuth, and returns other errors unchanged.
+func wrapRemoteAlert(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" {
-		return fmt.Errorf("%w: the other side does not accept this replica's certificate or handshake, and its log says why: %w", errUnproven, op.Err)
+		return fmt.Errorf("%w: the other side does not accept this replica's certificate or handshake, and its log says why: %w", errTLSAuth, op.Err)
 	}
 	return err
 }
 
-// Rejected reports whether a dial failed over what a process at the address said, and not for want of one.
+// IsRejected reports whether a dial failed because of how the process at the address responded, rather than because
+// none was reachable.
 func Rejected(err error) bool {
-	return errors.As(err, new(*Refusal)) || errors.Is(err, errUnproven) || errors.Is(err, errForeign)
+	return errors.As(err, new(*Refusal)) || errors.Is(err, errTLSAuth) || errors.Is(err, errBadProtocol)
 }
 
-// reproach tells whether err says that one side did not believe the other.
-func reproach(err error) bool {
+// isAuthFailure reports whether err means that one side did not accept the other's certificate or disk.
+func isAuthFailure(err error) bool {
 	var r *Refusal
-	return errors.Is(err, errUnproven) || errors.As(err, &r) && (r.Code == CodeCertificate || r.Code == CodeWiped || r.Code == CodeUntold)
+	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeCertificate || r.Code == CodeWiped || r.Code == CodeUnverifiable)
 }
 
-// foreign tells whether a replica was refused that is of another cluster, or was bootstrapped in another way or made by
-// another version: its operator sees only that it waits.
-func foreign(err error) bool {
+// isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.
+// Such errors are worth logging, since the operator of that replica only sees it waiting.
+func isClusterMismatch(err error) bool {
 	var r *Refusal
 	return errors.As(err, &r) && (r.Code == CodeCluster || r.Code == CodeProtocol || r.Code == CodeMembers || r.Code == CodeGroups)
 }
 
-// linger lets the other side read what it was told last: were the connection
-// closed with something unread, a reset would overtake it. The deadline of conn
-// and a greeting's length bound it.
-func linger(conn net.Conn) {
+// drainBeforeClose half-closes conn and discards its input, so that the peer can read the last response. Closing with
+// unread input would send a reset, which can overtake the response. The deadline of conn and maxHandshakeFrame bound
+// the wait.
+func drainBeforeClose(conn net.Conn) {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, conn, maxGreeting)
+		_, _ = io.CopyN(io.Discard, conn, maxHandshakeFrame)
 	}
 }

@@ -106,10 +106,10 @@ func holding(t testing.TB, ca *testca.Authority, template *x509.Certificate, tru
 	require.NoError(t, err)
 	own, err := tls.X509KeyPair([]byte(from.cert), []byte(from.key))
 	require.NoError(t, err)
-	roots, err := authorities([]byte(from.ca))
+	roots, err := parseCAs([]byte(from.ca))
 	require.NoError(t, err)
 	c := &Certificates{files: files}
-	c.now.Store(&credentials{from: from, own: own, roots: roots})
+	c.current.Store(&credentials{source: from, cert: own, roots: roots})
 	return c
 }
 
@@ -132,7 +132,7 @@ func TestTLSMessages(t *testing.T) {
 			c, err := a.dial(t, 2, b)
 			require.NoError(t, err)
 			require.EqualValues(t, tls.VersionTLS13, c.conn.(*tls.Conn).ConnectionState().Version)
-			for _, size := range []int{0, 1, copyLen, copyLen + 1, growth, 5 << 20} {
+			for _, size := range []int{0, 1, maxCopyLen, maxCopyLen + 1, readAhead, 5 << 20} {
 				payload := bytes.Repeat([]byte{'x'}, size)
 				require.NoError(t, c.Send(kindTest, payload))
 				require.True(t, receive(t, b.got) == "1:"+string(payload), "payload of %d bytes", size)
@@ -239,15 +239,15 @@ func TestProbeFindsAnotherReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			one := setup{id: Identity{Replica: 1}, told: hosts, tls: tt.one}.start(t)
 			six := setup{id: Identity{Replica: 6}, told: hosts, tls: tt.six}.start(t)
-			welcome, refused := one.Probe(t.Context(), map[uint64]string{3: six.addr})
+			welcome, rejections := one.Probe(t.Context(), map[uint64]string{3: six.addr})
 			require.Empty(t, welcome)
 			if name == "other" {
-				require.Empty(t, refused)
+				require.Empty(t, rejections)
 				return
 			}
-			require.Len(t, refused, 1)
-			require.Equal(t, CodeReplica, refused[0].Code)
-			require.EqualValues(t, 6, refused[0].By)
+			require.Len(t, rejections, 1)
+			require.Equal(t, CodeReplica, rejections[0].Code)
+			require.EqualValues(t, 6, rejections[0].By)
 		})
 	}
 }
@@ -257,9 +257,9 @@ func TestTLSStrangers(t *testing.T) {
 	ca := newCA(t, "ca")
 	log, logger := newWarnings()
 	b := setup{id: Identity{Replica: 2}, told: hosts, tls: holding(t, ca, testca.Hosts("two.test"), ca), logger: logger}.start(t)
-	mine := holding(t, ca, testca.Hosts("one.test"), ca).now.Load().own
+	mine := holding(t, ca, testca.Hosts("one.test"), ca).current.Load().cert
 	good := func() *tls.Config {
-		return &tls.Config{InsecureSkipVerify: true, NextProtos: []string{application}, Certificates: []tls.Certificate{mine}}
+		return &tls.Config{InsecureSkipVerify: true, NextProtos: []string{alpnProtocol}, Certificates: []tls.Certificate{mine}}
 	}
 	for _, tt := range []struct {
 		name   string
@@ -271,7 +271,7 @@ func TestTLSStrangers(t *testing.T) {
 		{"TLS 1.2", func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }, nil, "unsupported versions"},
 		{"no protocol", func(c *tls.Config) { c.NextProtos = nil }, nil, "it is for "},
 		{"another protocol", func(c *tls.Config) { c.NextProtos = []string{"h2"} }, nil, "unsupported application protocols"},
-		{"a long greeting", func(*tls.Config) {}, frameWith(kindHello, maxGreeting+1, 0, make([]byte, 100)), ""},
+		{"a long greeting", func(*tls.Config) {}, frameWith(kindHello, maxHandshakeFrame+1, 0, make([]byte, 100)), ""},
 		{"no greeting", func(*tls.Config) {}, []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -303,7 +303,7 @@ func TestTLSHandshakesAreConcurrent(t *testing.T) {
 	ca := newCA(t, "ca")
 	b := setup{id: Identity{Replica: 2}, told: hosts, tls: holding(t, ca, testca.Hosts("two.test"), ca)}.start(t)
 	a := setup{id: Identity{Replica: 1}, told: hosts, tls: holding(t, ca, testca.Hosts("one.test"), ca)}.start(t)
-	for range maxStrangers - 1 {
+	for range maxHandshaking - 1 {
 		conn, err := net.Dial("tcp", b.addr)
 		require.NoError(t, err)
 		defer func() { _ = conn.Close() }()
@@ -363,8 +363,8 @@ func TestSpeaksFor(t *testing.T) {
 		{"a URI of something else", testca.URI(testca.Hosts("a.test"), "spiffe://c/3"), []string{"a.test:1"}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			leaf := holding(t, ca, tt.cert, ca).now.Load().own.Leaf
-			err := speaksFor(leaf, "c", 3, tt.told)
+			leaf := holding(t, ca, tt.cert, ca).current.Load().cert.Leaf
+			err := verifyCertIdentity(leaf, "c", 3, tt.told)
 			require.Equal(t, tt.speak, err == nil, "%v", err)
 		})
 	}
@@ -373,13 +373,13 @@ func TestSpeaksFor(t *testing.T) {
 // What can be complained of is bounded: strangers cause it.
 func TestComplaintsAreBounded(t *testing.T) {
 	var said int
-	troubles := newTroubles()
-	for i := range 10 * maxSaid {
-		if troubles.first(fmt.Sprint(i)) {
+	troubles := newFailureTracker()
+	for i := range 10 * maxLogged {
+		if troubles.shouldLog(fmt.Sprint(i)) {
 			said++
 		}
 	}
-	require.Equal(t, maxSaid, said)
+	require.Equal(t, maxLogged, said)
 }
 
 func TestTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
@@ -408,7 +408,7 @@ func TestTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
 			require.NoError(t, err)
 			roots, err := os.ReadFile(filesIn(dirs[id]).CA)
 			require.NoError(t, err)
-			for now := n.cfg.TLS.now.Load(); now.from.cert != string(want) || now.from.ca != string(roots); now = n.cfg.TLS.now.Load() {
+			for now := n.cfg.TLS.current.Load(); now.source.cert != string(want) || now.source.ca != string(roots); now = n.cfg.TLS.current.Load() {
 				select {
 				case <-time.After(10 * time.Millisecond):
 				case <-late:
@@ -449,21 +449,21 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 	certs, err := LoadCertificates(files, who)
 	require.NoError(t, err)
 	log, logger := newWarnings()
-	was := certs.now.Load()
+	was := certs.current.Load()
 	for name, broken := range brokenFiles(t, ca, other) {
 		put(t, dir, ca, testca.Hosts("a.test"), ca)
-		certs.look(logger)
-		require.NotSame(t, was, certs.now.Load(), "what is mended is used")
-		was = certs.now.Load()
+		certs.reload(logger)
+		require.NotSame(t, was, certs.current.Load(), "what is mended is used")
+		was = certs.current.Load()
 		broken.spoil(dir)
 		before := len(log.lines)
-		certs.look(logger)
+		certs.reload(logger)
 		require.Len(t, log.lines, before, "%s: it may be half way through", name)
-		certs.look(logger)
-		certs.look(logger)
+		certs.reload(logger)
+		certs.reload(logger)
 		require.Len(t, log.lines, before+1, name)
 		require.Contains(t, strings.ReplaceAll(log.lines[before], `\"`, `"`), broken.want, name)
-		require.Same(t, was, certs.now.Load(), name)
+		require.Same(t, was, certs.current.Load(), name)
 
 		_, err := LoadCertificates(files, who)
 		require.ErrorContains(t, err, broken.want, name)
@@ -527,10 +527,10 @@ func TestFilesBehindALink(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.Symlink("second", link+".new"))
 	require.NoError(t, os.Rename(link+".new", link))
-	certs.look(slog.New(slog.DiscardHandler))
+	certs.reload(slog.New(slog.DiscardHandler))
 	want, err := os.ReadFile(filepath.Join(dir, "second", testca.Cert))
 	require.NoError(t, err)
-	require.Equal(t, string(want), certs.now.Load().from.cert)
+	require.Equal(t, string(want), certs.current.Load().source.cert)
 }
 
 func TestCertificateThatEndsSoon(t *testing.T) {
@@ -539,8 +539,8 @@ func TestCertificateThatEndsSoon(t *testing.T) {
 	soon.NotAfter = time.Now().Add(time.Minute) // of an hour and a minute
 	certs := holding(t, ca, soon, ca)
 	log, logger := newWarnings()
-	certs.look(logger)
-	certs.look(logger)
+	certs.reload(logger)
+	certs.reload(logger)
 	require.Len(t, log.lines, 1)
 	require.Contains(t, log.lines[0], "expires soon")
 }

@@ -6,30 +6,31 @@ import (
 	"slices"
 )
 
-// talks tells whether messages pass between this replica and a storage of another.
-func (t *Transport) talks(replica uint64, storage Storage) bool {
-	return t.cfg.Talks == nil || t.cfg.Talks(replica, storage)
+// authorized reports whether messages may be exchanged with replica, given its disk ID (the ID of its data directory).
+func (t *Transport) authorized(replica uint64, diskID Storage) bool {
+	return t.cfg.Talks == nil || t.cfg.Talks(replica, diskID)
 }
 
-// Dismiss ends all talk with replicas that the Book has as removed, or with another storage,
-// and tells them.
+// Evict disconnects replicas that the Store lists as removed or as bound to another disk. It then dials them, so that
+// they receive the rejection.
 func (t *Transport) Dismiss(addresses map[uint64]string) {
 	t.Cut(addresses)
-	t.Probe(t.ctx, addresses) // they welcome this one, and are refused
+	t.Probe(t.ctx, addresses) // each responds with its hello, which this replica rejects
 }
 
-// Cut ends the connections with replicas.
+// Disconnect closes all connections to and from the given replicas.
 func (t *Transport) Cut(replicas map[uint64]string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range replicas {
-		t.cutLocked(id, nil)
+		t.disconnectLocked(id, nil)
 	}
 }
 
-// cutLocked ends the connections with a replica that the Book has as removed, or of which it
-// has learned something: those that begin see that by themselves. t.mu is held.
-func (t *Transport) cutLocked(replica uint64, but *Conn) {
+// disconnectLocked closes the connections to and from replica, other than except. It is called after the Store has
+// learned something new about replica. Connections that are still in the handshake recheck the Store themselves. The
+// caller must hold t.mu.
+func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
 	if t.cfg.Ended != nil {
 		t.cfg.Ended(replica)
 	}
@@ -37,40 +38,40 @@ func (t *Transport) cutLocked(replica uint64, but *Conn) {
 		_ = c.Close()
 	}
 	for c := range t.outbound {
-		if c.replica == replica && c != but {
+		if c.replica == replica && c != except {
 			_ = c.raw.Close()
 		}
 	}
 }
 
-// disowned returns why this replica has failed if the other knows, by the log, that its
-// id belongs to another storage.
-func (t *Transport) disowned(h *hello) error {
+// checkOwnBinding checks whether a hello shows that the Raft log binds this replica's ID to a different disk. If so, it
+// reports a fatal rejection of this replica to Config.OnRejected, and returns it.
+func (t *Transport) checkOwnBinding(h *hello) error {
 	self := t.cfg.Self
-	s, ok := h.pairs[self.Replica]
-	if !ok || s == self.Storage || !t.cfg.Book.Owns(self.Replica, s) {
+	boundDisk, ok := h.bindings[self.Replica]
+	if !ok || boundDisk == self.Storage || !t.cfg.Book.Owns(self.Replica, boundDisk) {
 		return nil
 	}
-	refusal := &Refusal{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
-		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.Storage, s)}
-	refusal.Unused = t.cfg.Book.Unused(slices.AppendSeq(slices.Clone(h.gone), maps.Keys(h.pairs))...)
-	t.cfg.Refused(refusal)
-	_, _ = t.cfg.Book.Pair(self.Replica, map[uint64]Storage{self.Replica: s}) // so it is known at the next start
-	return refusal
+	rejection := &Refusal{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
+		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.Storage, boundDisk)}
+	rejection.Unused = t.cfg.Book.Unused(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
+	t.cfg.Refused(rejection)
+	_, _ = t.cfg.Book.Pair(self.Replica, map[uint64]Storage{self.Replica: boundDisk}) // remember the binding for the next start
+	return rejection
 }
 
-// overrule ends all talk with other storages than those that a greeting named by the log.
-func (t *Transport) overrule(others map[uint64]string) {
+// evictAsync runs Evict in the background, for peers whose disks were superseded by the bindings in a hello.
+func (t *Transport) evictAsync(others map[uint64]string) {
 	if len(others) > 0 {
 		t.spawn(func() { t.Dismiss(others) })
 	}
 }
 
-func (t *Transport) tellDisputes(disputes []dispute) {
-	for _, d := range disputes {
-		if t.trouble.first(d.Error()) {
+func (t *Transport) logConflicts(conflicts []diskConflict) {
+	for _, d := range conflicts {
+		if t.failures.shouldLog(d.Error()) {
 			t.cfg.Logger.Warn("two storages under one replica id", "replica", d.replica, "here", d.ours.String(),
-				"peer", d.by, "there", d.theirs.String(), "err", d)
+				"peer", d.reporter, "there", d.theirs.String(), "err", d)
 		}
 	}
 }

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// A Stream carries frames between two replicas in both directions, whole and in order, until one end closes it. What
-// a test takes from it ends it. One call of Receive may be under way at once.
+// A Stream carries frames between two replicas in both directions, reliably and in order, until either end closes it.
+// An injected fault ends the stream instead of dropping a frame. Receive must not be called concurrently.
 type Stream struct {
 	c   *Conn
 	in  *bufio.Reader
 	buf []byte
 }
 
-// Stream connects to replica at addr, whose Config.Stream is given the other end.
+// Stream opens a stream to replica at addr. The peer's Config.Stream receives the other end.
 func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*Stream, error) {
 	c, err := t.dial(ctx, replica, addr)
 	if err != nil {
@@ -22,25 +22,25 @@ func (t *Transport) Stream(ctx context.Context, replica uint64, addr string) (*S
 	}
 	c.bulk.Store(true)
 	s := &Stream{c: c, in: bufio.NewReaderSize(c.reader(), readBuffer)}
-	if err := s.Send(nil); err != nil { // which says what the connection is for
+	if err := s.Send(nil); err != nil { // the first frame marks the connection as a stream
 		c.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-// follow serves the other end of a stream, over a connection that is no longer one for messages.
-func (t *Transport) follow(c *Conn, in *bufio.Reader) error {
-	if !t.adopt(c) {
+// serveStream converts an inbound message connection into a Stream, and runs Config.Stream on it.
+func (t *Transport) serveStream(c *Conn, in *bufio.Reader) error {
+	if !t.trackOutbound(c) {
 		return ErrClosed
 	}
-	t.discharge(c.replica, c.raw)
+	t.removeInbound(c.replica, c.raw)
 	c.bulk.Store(true)
 	t.cfg.Stream(c.replica, &Stream{c: c, in: in})
 	return nil
 }
 
-// Send sends a frame. It does not keep it.
+// Send sends a frame. It does not retain frame.
 func (s *Stream) Send(frame []byte) error { return s.c.SendAll(kindStream, frame) }
 
 // Receive returns the next frame, which belongs to the caller.
@@ -50,12 +50,12 @@ func (s *Stream) Receive() ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case kind != kindStream:
-		return nil, errForeign
-	case !s.c.t.talks(s.c.replica, s.c.storage):
-		return nil, errSilenced
+		return nil, errBadProtocol
+	case !s.c.t.authorized(s.c.replica, s.c.diskID):
+		return nil, errUnauthorized
 	}
 	return slices.Clone(payload), nil
 }
 
-// Close ends the stream, and the calls that are under way. It is idempotent.
+// Close closes the stream and interrupts pending calls. It is idempotent.
 func (s *Stream) Close() { s.c.Close() }

@@ -6,33 +6,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// BaseTimeout is the unit of timeouts on the network. An election timeout below a second says more about the
-// wish for a quick failover than about how long a busy machine takes to answer.
+// BaseTimeout returns the unit of all network timeouts: the election timeout, but at least one second. A shorter
+// election timeout asks for fast failover, and does not mean that a busy machine responds sooner.
 func BaseTimeout(election time.Duration) time.Duration { return max(election, time.Second) }
 
-// Timeouts, in multiples of BaseTimeout. Those that grow are a raft.Timeout.
+// Timeouts, in multiples of BaseTimeout. Those with a min prefix are adaptive: see raft.Timeout.
 const (
 	minHandshake, maxHandshake = 2, 8
-	// maxConnect stays low because TCP backs off while a host is silent: a new attempt notices sooner that it is back.
+	// maxConnect is low because TCP backs off while a host is down, so a new attempt notices its return sooner.
 	maxConnect = 2
 	minLookup  = 4
 	minSilence = 2
 	maxSilence = 8
-	// writeTimeout bounds the write of one piece to a peer that sends keepalives. It is long because it has to allow for the
-	// slowest path that can carry a snapshot, and a dead path is noticed by its silence.
+	// writeTimeout bounds the write of one chunk to a peer that sends keepalives. It is long enough for the slowest
+	// network that can carry a snapshot. Missing keepalives reveal a dead connection sooner.
 	writeTimeout = 64
-	// refusedPause is how long a link waits before it dials a replica that has refused it.
-	refusedPause = 3
-	// These two guard connections to releases that send no keepalives.
-	legacyWrite, legacyUnacked = 5, 3
+	// rejectedBackoff is how long a Link waits before it redials a replica that rejected it.
+	rejectedBackoff = 3
+	// The legacy timeouts apply to connections with releases that send no keepalives.
+	legacyWriteTimeout, legacyUnackedTimeout = 5, 3
 )
 
-// base returns n times the BaseTimeout.
-func (t *Transport) base(n time.Duration) time.Duration { return n * BaseTimeout(t.cfg.Self.Election) }
+// baseTimeouts returns n times the BaseTimeout.
+func (t *Transport) baseTimeouts(n time.Duration) time.Duration {
+	return n * BaseTimeout(t.cfg.Self.Election)
+}
 
-// allowance is how much longer a handshake takes while this process is starved. Without it such a process could not
-// connect to a new leader.
-func (t *Transport) allowance() time.Duration {
+// slack returns the extra time that a handshake needs while this process is starved of CPU. Without it, a starved
+// process could not connect to a new leader.
+func (t *Transport) slack() time.Duration {
 	if t.cfg.Allowance == nil {
 		return 0
 	}

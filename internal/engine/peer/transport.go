@@ -17,142 +17,139 @@ import (
 )
 
 const (
-	// maxStrangers bounds the connections that have not said who they are, and
-	// maxInbound those of one replica. The oldest makes way.
-	maxStrangers = 64
-	maxInbound   = 16 + 64 // releases up to 0652077 send that many snapshots at once
+	// maxHandshaking bounds the inbound connections that have not finished the handshake, and maxInbound the
+	// established ones per replica. At either limit, the oldest connection is closed.
+	maxHandshaking = 64
+	maxInbound     = 16 + 64 // releases up to 0652077 send that many snapshots at once
 
-	minAcceptPause = 5 * time.Millisecond
-	maxAcceptPause = time.Second
+	minAcceptBackoff = 5 * time.Millisecond
+	maxAcceptBackoff = time.Second
 
 	readBuffer = 64 << 10
 )
 
-// errSilenced is why a connection ends whose messages do not pass.
-var errSilenced = errors.New("peer: the log does not name the replica's storage yet")
+// errUnauthorized is the reason for closing a connection whose messages Config.Authorized does not allow.
+var errUnauthorized = errors.New("peer: the log does not name the replica's storage yet")
 
 // ErrClosed is returned once the Transport or the Conn is closed.
 var ErrClosed = errors.New("peer: closed")
 
-// Config is what a Transport needs.
+// Config configures a Transport.
 type Config struct {
-	Self     Identity // of an empty directory, only Cluster, Address and Election: it needs no Book, and refuses all greetings
-	Book     *Book
+	Self     Identity // with an empty data directory, set only Cluster, Address and ElectionTimeout
+	Book     *Book    // nil with an empty data directory, in which case every hello is rejected
 	Listener net.Listener
 	Network  Network
 
-	// Receive takes a message. It runs once at a time for each connection, and
-	// an error closes that connection. It does not keep payload.
+	// Receive handles a message. Calls are sequential for each connection, and an error closes that connection. It must
+	// not retain payload.
 	Receive func(from uint64, kind Kind, payload []byte) error
-	// Stream, when set, is given the other end of each Stream that another replica makes. The stream
-	// ends when it returns.
+	// Stream, if set, serves each Stream that a peer opens. The stream is closed when it returns.
 	Stream func(from uint64, s *Stream)
-	// Talks, when set, tells whether messages pass between this replica and a storage of
-	// another. It is asked for each message: what does not pass is lost, and ends the
-	// connection if it came from the other.
+	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID. It is
+	// called for every message. An unauthorized message is dropped, and an inbound one also closes its connection.
 	Talks func(replica uint64, storage Storage) bool
-	// Refused is told of each refusal of this replica by another, also of one that the
-	// other need not say: who was bootstrapped in another way than this one refuses it as
-	// this one refuses them. It must not block.
+	// OnRejected is called whenever a peer rejects this replica. That includes implied rejections: a bootstrap mismatch
+	// is symmetric, so it is reported whichever side detects it. It must not block.
 	Refused func(*Refusal)
-	// Ended, when set, is told of each replica with which all talk is ended, whatever of it
-	// is still to be handed on. It must not block.
+	// OnDisconnect, if set, is called when all connections with a replica are closed on purpose. Messages from that
+	// replica may still be awaiting delivery. It must not block.
 	Ended func(replica uint64)
-	// Met, when set, is told of each replica that this one and another have no quarrel
-	// about: what it said of itself. It must not block.
+	// OnHandshake, if set, is called with the identity of each peer whose hello is accepted. It must not block.
 	Met func(Identity)
-	// Standing, when set, answers a Query. It may block for a second or two.
+	// HandleQuery, if set, responds to a Query. It may block for a second or two.
 	Standing func(Query) Standing
-	// Sought, when set, tells an empty directory that a replica of a running cluster expects a member here. It must not block.
+	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
+	// expects a member at its address. It must not block.
 	Sought func()
-	// Show is called before a greeting of this replica leaves, again and again: from
-	// then on others may know of this start. With an error it does not leave.
+	// BeforeHello, if set, is called before every hello is sent, after which peers may know of the current boot. If it
+	// returns an error, the hello is not sent.
 	Show func() error
-	// TLS, when set, has every connection encrypted and both sides proven.
+	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates
-	// Told returns at which addresses this replica was told that another is
-	// dialled, by its configuration and not by the other. Needed with TLS only.
+	// ConfiguredAddresses returns the addresses of a replica according to local configuration, as opposed to those that
+	// the replica advertises. It is required only with TLS.
 	Told func(replica uint64) []string
 
-	// Allowance, when set, returns what a timeout needs in addition if what it bounds waits so many times for a processor.
+	// Slack, if set, returns the time to add to a timeout for an operation that waits for a CPU the given number of
+	// times.
 	Allowance func(waits int) time.Duration
 
 	Logger *slog.Logger
 	Faults FaultInjector // nil in production
 }
 
-// A Transport is one replica's end of all its connections. It answers greetings
-// from the start; messages wait until Open.
+// A Transport manages all of one replica's connections with its peers. It accepts handshakes as soon as it is created,
+// but holds messages back until Open is called.
 type Transport struct {
-	cfg     Config
-	gate    chan struct{} // closed by Open
-	stop    chan struct{} // closed by Close
-	ctx     context.Context
-	cancel  context.CancelFunc
-	workers sync.WaitGroup
-	seats   chan struct{} // one for each stranger; who had to make way keeps it until it has noticed
-	trouble *troubles
+	cfg          Config
+	opened       chan struct{} // closed by Open
+	stop         chan struct{} // closed by Close
+	ctx          context.Context
+	cancel       context.CancelFunc
+	workers      sync.WaitGroup
+	handshakeSem chan struct{} // one permit per inbound handshake; an evicted one holds it until it returns
+	failures     *failureTracker
 
-	mu        sync.Mutex
-	open      bool
-	closed    bool
-	strangers []net.Conn
-	inbound   map[uint64][]net.Conn
-	outbound  map[*Conn]struct{}
-	met       map[uint64]met           // who was greeted, or has greeted
-	welcomed  map[uint64]bool          // by whom: they have this start on record
-	heard     map[uint64]*atomic.Int64 // when a replica was last heard, here or by another
-	start     time.Time                // an hour before New, since others heard them before that
-	levels    map[uint64]byte          // in the last greeting of each replica with an inbound connection
+	mu          sync.Mutex
+	open        bool
+	closed      bool
+	handshaking []net.Conn // inbound connections in the handshake, oldest first
+	inbound     map[uint64][]net.Conn
+	outbound    map[*Conn]struct{}
+	peers       map[uint64]peerInfo      // peers whose hello was accepted, in either direction
+	welcomed    map[uint64]bool          // peers that accepted a dial, and so have recorded this boot
+	lastContact map[uint64]*atomic.Int64 // last direct or gossiped contact, in nanoseconds since timeOrigin
+	timeOrigin  time.Time                // an hour before New, since gossiped contacts may predate this process
+	levels      map[uint64]byte          // feature level of each replica with an inbound connection
 
-	endpoints map[string]*endpoint // by address
-	silence   map[uint64]*raft.Timeout
-	latencies map[uint64]latency
-	restarts  map[uint64]restartSignal
+	endpoints       map[string]*endpoint // by address
+	silenceTimeouts map[uint64]*raft.Timeout
+	latencies       map[uint64]latency
+	restarts        map[uint64]restartSignal
 }
 
-// New starts to answer at the listener, which it owns from now on.
+// New returns a Transport that accepts connections on cfg.Listener. It takes ownership of the listener.
 func New(cfg Config) *Transport {
 	t := &Transport{
-		cfg:      cfg,
-		gate:     make(chan struct{}),
-		stop:     make(chan struct{}),
-		seats:    make(chan struct{}, 2*maxStrangers),
-		inbound:  make(map[uint64][]net.Conn),
-		outbound: make(map[*Conn]struct{}),
-		met:      make(map[uint64]met),
-		welcomed: make(map[uint64]bool),
-		heard:    make(map[uint64]*atomic.Int64),
-		start:    time.Now().Add(-time.Hour),
-		levels:   make(map[uint64]byte),
-		trouble:  newTroubles(),
+		cfg:          cfg,
+		opened:       make(chan struct{}),
+		stop:         make(chan struct{}),
+		handshakeSem: make(chan struct{}, 2*maxHandshaking),
+		inbound:      make(map[uint64][]net.Conn),
+		outbound:     make(map[*Conn]struct{}),
+		peers:        make(map[uint64]peerInfo),
+		welcomed:     make(map[uint64]bool),
+		lastContact:  make(map[uint64]*atomic.Int64),
+		timeOrigin:   time.Now().Add(-time.Hour),
+		levels:       make(map[uint64]byte),
+		failures:     newFailureTracker(),
 
-		endpoints: make(map[string]*endpoint),
-		silence:   make(map[uint64]*raft.Timeout),
-		latencies: make(map[uint64]latency),
-		restarts:  make(map[uint64]restartSignal),
+		endpoints:       make(map[string]*endpoint),
+		silenceTimeouts: make(map[uint64]*raft.Timeout),
+		latencies:       make(map[uint64]latency),
+		restarts:        make(map[uint64]restartSignal),
 	}
 	t.cfg.Network = cfg.Network.orDefault()
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.workers.Go(t.accept)
+	t.workers.Go(t.acceptLoop)
 	if cfg.TLS != nil {
 		t.workers.Go(func() { cfg.TLS.watch(t.stop, cfg.Logger) })
 	}
 	return t
 }
 
-// Open lets messages pass, in both directions.
+// Open allows messages to be sent and received.
 func (t *Transport) Open() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.open {
 		t.open = true
-		close(t.gate)
+		close(t.opened)
 	}
 }
 
-// Close ends every connection and returns when Receive runs no more. It is
-// idempotent.
+// Close closes every connection and waits for all calls of Config.Receive to return. It is idempotent.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	outbound := slices.Collect(maps.Keys(t.outbound))
@@ -161,7 +158,7 @@ func (t *Transport) Close() error {
 		t.cancel()
 		close(t.stop)
 		_ = t.cfg.Listener.Close()
-		for _, c := range t.strangers {
+		for _, c := range t.handshaking {
 			_ = c.Close()
 		}
 		for _, conns := range t.inbound {
@@ -178,7 +175,7 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// spawn runs f in a goroutine for which Close waits, and reports false if it is too late for that.
+// spawn runs f in a goroutine that Close waits for. If the Transport is closed, it returns false without running f.
 func (t *Transport) spawn(f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,26 +185,26 @@ func (t *Transport) spawn(f func()) bool {
 	return !t.closed
 }
 
-// passing waits for Open and tells whether it came before Close.
-func (t *Transport) passing() bool {
+// waitOpen blocks until Open or Close is called, and returns true for Open.
+func (t *Transport) waitOpen() bool {
 	select {
-	case <-t.gate:
+	case <-t.opened:
 		return true
 	case <-t.stop:
 		return false
 	}
 }
 
-// accept goes on after every error: a process that runs out of descriptors for
-// a moment must not lose its port, let alone its life.
-func (t *Transport) accept() {
-	delays := backoff.Exponential{Min: minAcceptPause, Max: maxAcceptPause}
+// acceptLoop accepts connections until the listener is closed. It retries after any other error, so that a brief
+// shortage of file descriptors does not take down the port or the process.
+func (t *Transport) acceptLoop() {
+	delays := backoff.Exponential{Min: minAcceptBackoff, Max: maxAcceptBackoff}
 	for {
 		conn, err := t.cfg.Listener.Accept()
 		if err == nil {
 			delays.Reset()
-			t.seats <- struct{}{} // soon: half of those at least had to make way
-			t.welcome(conn)
+			t.handshakeSem <- struct{}{} // blocks only briefly: at least half of the holders are already closed
+			t.startServing(conn)
 			continue
 		}
 		delay := delays.Next()
@@ -223,106 +220,107 @@ func (t *Transport) accept() {
 	}
 }
 
-// welcome serves a connection in a goroutine of its own.
-func (t *Transport) welcome(conn net.Conn) {
+// startServing serves conn in a new goroutine. If too many handshakes are pending, it closes the oldest.
+func (t *Transport) startServing(conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		_ = conn.Close()
-		<-t.seats
+		<-t.handshakeSem
 		return
 	}
-	if len(t.strangers) >= maxStrangers {
-		_ = t.strangers[0].Close()
-		t.strangers = t.strangers[1:]
+	if len(t.handshaking) >= maxHandshaking {
+		_ = t.handshaking[0].Close()
+		t.handshaking = t.handshaking[1:]
 	}
-	t.strangers = append(t.strangers, conn)
+	t.handshaking = append(t.handshaking, conn)
 	t.workers.Go(func() { t.serve(conn) })
 }
 
-// serve does the acceptor's half of the handshake and then delivers messages.
+// serve performs the handshake on an inbound connection and then delivers its messages.
 func (t *Transport) serve(raw net.Conn) {
 	defer func() { _ = raw.Close() }()
-	h, conn, err := t.greet(raw)
+	h, conn, err := t.serverHandshake(raw)
 	from := h.Replica
 	if err != nil {
-		t.turnedAway(raw.RemoteAddr(), err)
-		linger(raw)
+		t.logFailedHandshake(raw.RemoteAddr(), err)
+		drainBeforeClose(raw)
 	}
-	t.forget(raw)
-	<-t.seats
+	t.removeHandshaking(raw)
+	<-t.handshakeSem
 	if err != nil {
 		return
 	}
-	if !t.enlist(&h, raw) {
+	if !t.addInbound(&h, raw) {
 		return
 	}
-	defer t.discharge(from, raw)
-	if t.cfg.Book.again(t.cfg.Self.Replica, &h) != nil {
-		return // something was learned since it was greeted; see cutLocked
+	defer t.removeInbound(from, raw)
+	if t.cfg.Book.recheck(t.cfg.Self.Replica, &h) != nil {
+		return // the store changed during the handshake; see disconnectLocked
 	}
 	c := t.newConn(raw, from)
 	defer c.Close()
 	c.conn = conn
-	c.greeted(&h)
-	c.watch()
-	if err := t.deliver(c); err != nil {
+	c.applyHello(&h)
+	c.startWatchdog()
+	if err := t.receiveLoop(c); err != nil {
 		t.cfg.Logger.Debug("connection ended", "replica", from, "err", err)
 	}
 }
 
-// First tells whether a complaint about a peer is to be logged: the same one is once a
-// minute, and of different ones a bounded number.
-func (t *Transport) First(complaint string) bool { return t.trouble.first(complaint) }
+// ShouldLog rate-limits warnings about peers. It allows each message once a minute, and a bounded number of distinct
+// messages.
+func (t *Transport) First(message string) bool { return t.failures.shouldLog(message) }
 
-// turnedAway says so, aloud if an operator has to do something about it.
-func (t *Transport) turnedAway(remote net.Addr, err error) {
-	host := hostOf(remote.String()) // each try comes from another port
-	if (reproach(err) || foreign(err)) && t.trouble.first(host+err.Error()) {
+// logFailedHandshake logs a failed inbound handshake: as a warning if an operator must act, and otherwise at debug
+// level.
+func (t *Transport) logFailedHandshake(remote net.Addr, err error) {
+	host := hostOf(remote.String()) // each attempt uses a different port
+	if (isAuthFailure(err) || isClusterMismatch(err)) && t.failures.shouldLog(host+err.Error()) {
 		t.cfg.Logger.Warn("connection refused", "remote", remote.String(), "err", err)
 		return
 	}
 	t.cfg.Logger.Debug("connection refused", "remote", remote.String(), "err", err)
 }
 
-// hearLocked notes that a replica was heard at a time, and returns where to note
-// what else is heard of it: nanoseconds since t.start. t.mu is held.
-func (t *Transport) hearLocked(replica uint64, when time.Time) *atomic.Int64 {
-	last := t.heard[replica]
+// recordContactLocked records a contact with replica at the given time. It returns the replica's entry in
+// t.lastContact, which the caller may update without the lock. The caller must hold t.mu.
+func (t *Transport) recordContactLocked(replica uint64, when time.Time) *atomic.Int64 {
+	last := t.lastContact[replica]
 	if last == nil {
 		last = new(atomic.Int64)
-		t.heard[replica] = last
+		t.lastContact[replica] = last
 	}
-	if at := int64(when.Sub(t.start)); at > last.Load() {
+	if at := int64(when.Sub(t.timeOrigin)); at > last.Load() {
 		last.Store(at)
 	}
 	return last
 }
 
-// Heard returns how long ago replica was last heard, by this one or by another that
-// this one has dialled; negative for never.
+// SinceContact returns the time since the last contact with replica, either direct or reported by a peer that this
+// replica dialed. It is negative if there has been none.
 func (t *Transport) Heard(replica uint64) time.Duration {
-	at, ok := t.heardAt(replica)
+	at, ok := t.lastContactTime(replica)
 	if !ok {
 		return -1
 	}
 	return time.Since(at)
 }
 
-func (t *Transport) heardAt(replica uint64) (at time.Time, ok bool) {
+func (t *Transport) lastContactTime(replica uint64) (at time.Time, ok bool) {
 	t.mu.Lock()
-	last := t.heard[replica]
+	last := t.lastContact[replica]
 	t.mu.Unlock()
 	if last == nil {
 		return at, false
 	}
-	return t.start.Add(time.Duration(last.Load())), true
+	return t.timeOrigin.Add(time.Duration(last.Load())), true
 }
 
-// deliver hands over what arrives, until the connection ends.
-func (t *Transport) deliver(c *Conn) error {
+// receiveLoop passes incoming messages to Config.Receive until the connection ends.
+func (t *Transport) receiveLoop(c *Conn) error {
 	t.mu.Lock()
-	heard := t.hearLocked(c.replica, time.Now())
+	lastContact := t.recordContactLocked(c.replica, time.Now())
 	t.mu.Unlock()
 	in := bufio.NewReaderSize(c.reader(), readBuffer)
 	var buf []byte
@@ -331,18 +329,18 @@ func (t *Transport) deliver(c *Conn) error {
 		if err != nil {
 			return err
 		}
-		heard.Store(int64(time.Since(t.start))) // not for keepalives, which a replica with a stuck engine sends too
+		lastContact.Store(int64(time.Since(t.timeOrigin))) // keepalives do not count: a replica with a stuck Raft engine sends them too
 		if kind < KindUser && (kind != kindStream || t.cfg.Stream == nil) {
-			return errForeign
+			return errBadProtocol
 		}
-		if !t.passing() {
+		if !t.waitOpen() {
 			return ErrClosed
 		}
-		if !t.talks(c.replica, c.storage) {
-			return errSilenced // it greets again, and may have something new to say
+		if !t.authorized(c.replica, c.diskID) {
+			return errUnauthorized // the peer redials, and its next hello may bring new bindings
 		}
 		if kind == kindStream {
-			return t.follow(c, in)
+			return t.serveStream(c, in)
 		}
 		if err := t.cfg.Receive(c.replica, kind, payload); err != nil {
 			return err
@@ -350,15 +348,15 @@ func (t *Transport) deliver(c *Conn) error {
 	}
 }
 
-// forget takes conn off the strangers.
-func (t *Transport) forget(conn net.Conn) {
+// removeHandshaking removes conn from the pending handshakes.
+func (t *Transport) removeHandshaking(conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.strangers = slices.DeleteFunc(t.strangers, func(c net.Conn) bool { return c == conn })
+	t.handshaking = slices.DeleteFunc(t.handshaking, func(c net.Conn) bool { return c == conn })
 }
 
-// enlist makes conn one of the greeter's, if there is still something to serve it.
-func (t *Transport) enlist(h *hello, conn net.Conn) bool {
+// addInbound registers conn as an inbound connection from the sender of h. It returns false if the Transport is closed.
+func (t *Transport) addInbound(h *hello, conn net.Conn) bool {
 	from := h.Replica
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -375,7 +373,7 @@ func (t *Transport) enlist(h *hello, conn net.Conn) bool {
 	return true
 }
 
-func (t *Transport) discharge(from uint64, conn net.Conn) {
+func (t *Transport) removeInbound(from uint64, conn net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.inbound[from] = slices.DeleteFunc(t.inbound[from], func(c net.Conn) bool { return c == conn })

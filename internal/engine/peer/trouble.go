@@ -13,158 +13,160 @@ import (
 )
 
 const (
-	// troubleTime is how long a failure to reach a replica is remembered: whoever
-	// needs the replica tries again much sooner.
-	troubleTime = time.Minute
+	// failureTTL is how long a failed dial is remembered. Any caller that needs the replica retries much sooner.
+	failureTTL = time.Minute
 
-	// sayPause is how often the same complaint is logged, and maxSaid how many
-	// different ones are in that time.
-	sayPause = time.Minute
-	maxSaid  = 64
+	// logInterval is the minimum time between identical warnings, and maxLogged the maximum number of distinct warnings
+	// in that time.
+	logInterval = time.Minute
+	maxLogged   = 64
 
-	// maxForeign bounds how many processes of other clusters are named at once.
+	// maxForeign bounds the number of processes of other clusters that are tracked.
 	maxForeign = 8
 )
 
-// trouble is why a replica could not be reached.
-type trouble struct {
-	err       error
-	since, at time.Time // the first and the last of the dials that have failed in a row
-	greeted   bool      // the replica has greeted this one since the last
+// A dialFailure describes a series of consecutive failed dials to one replica.
+type dialFailure struct {
+	err             error
+	firstAt, lastAt time.Time // times of the first and the last failure
+	helloReceived   bool      // the replica has sent a valid hello since the last failure
 }
 
-// A foreigner is a process of another cluster.
-type foreigner struct{ address, description string }
+// A foreignPeer is a process of another cluster.
+type foreignPeer struct{ address, description string }
 
-// troubles are kept for those who look for the cause when a replica is missing.
-type troubles struct {
-	mu      sync.Mutex
-	with    map[uint64]trouble
-	cleared map[uint64]time.Time // when each replica was last reached
-	said    map[string]time.Time
-	foreign map[foreigner]time.Time // when each process of another cluster was last refused
+// A failureTracker records recent connection failures, to help operators find out why a replica is missing. It also
+// rate-limits warnings.
+type failureTracker struct {
+	mu          sync.Mutex
+	byReplica   map[uint64]dialFailure
+	lastReached map[uint64]time.Time      // when each replica was last reached
+	logged      map[string]time.Time      // when each warning was last logged
+	foreign     map[foreignPeer]time.Time // when each process of another cluster was last rejected
 }
 
-func newTroubles() *troubles {
-	return &troubles{with: make(map[uint64]trouble), cleared: make(map[uint64]time.Time),
-		said: make(map[string]time.Time), foreign: make(map[foreigner]time.Time)}
+func newFailureTracker() *failureTracker {
+	return &failureTracker{byReplica: make(map[uint64]dialFailure), lastReached: make(map[uint64]time.Time),
+		logged: make(map[string]time.Time), foreign: make(map[foreignPeer]time.Time)}
 }
 
-// dialled records how a dial of a replica ended. One that waited for a dead record may fail after a later one has succeeded.
-func (t *troubles) dialled(replica uint64, begun time.Time, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch last, now := t.with[replica], time.Now(); {
+// recordDial records the result of a dial. It ignores a network error of a dial that started before the last success,
+// since a dial to a dead DNS record can fail that late.
+func (ft *failureTracker) recordDial(replica uint64, started time.Time, err error) {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	switch last, now := ft.byReplica[replica], time.Now(); {
 	case err == nil:
-		delete(t.with, replica)
-		maps.DeleteFunc(t.cleared, func(_ uint64, at time.Time) bool { return now.Sub(at) >= troubleTime }) // ids are not reused
-		t.cleared[replica] = now
-	case errors.Is(err, context.Canceled), begun.Before(t.cleared[replica]) && !Rejected(err):
-	case now.Sub(last.at) < troubleTime:
-		t.with[replica] = trouble{err: err, since: last.since, at: now}
+		delete(ft.byReplica, replica)
+		maps.DeleteFunc(ft.lastReached, func(_ uint64, at time.Time) bool { return now.Sub(at) >= failureTTL }) // ids are not reused
+		ft.lastReached[replica] = now
+	case errors.Is(err, context.Canceled), started.Before(ft.lastReached[replica]) && !Rejected(err):
+	case now.Sub(last.lastAt) < failureTTL:
+		ft.byReplica[replica] = dialFailure{err: err, firstAt: last.firstAt, lastAt: now}
 	default:
-		t.with[replica] = trouble{err: err, since: now, at: now}
+		ft.byReplica[replica] = dialFailure{err: err, firstAt: now, lastAt: now}
 	}
 }
 
-// greeted records that a replica has greeted this one, which does not prove that the other direction works.
-func (t *troubles) greeted(replica uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if last, ok := t.with[replica]; ok {
-		last.greeted = true
-		t.with[replica] = last
+// recordHello records a hello from replica. This does not prove that dials to it work.
+func (ft *failureTracker) recordHello(replica uint64) {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	if last, ok := ft.byReplica[replica]; ok {
+		last.helloReceived = true
+		ft.byReplica[replica] = last
 	}
 }
 
-// recent returns the dials that have failed of late.
-func (t *troubles) recent() map[uint64]trouble {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.with, func(_ uint64, last trouble) bool { return time.Since(last.at) >= troubleTime })
-	return maps.Clone(t.with)
+// recent returns the failures within the last failureTTL.
+func (ft *failureTracker) recent() map[uint64]dialFailure {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	maps.DeleteFunc(ft.byReplica, func(_ uint64, last dialFailure) bool { return time.Since(last.lastAt) >= failureTTL })
+	return maps.Clone(ft.byReplica)
 }
 
-// last returns the entry of one replica in recent.
-func (t *troubles) last(replica uint64) (trouble, bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last, ok := t.with[replica]
-	return last, ok && time.Since(last.at) < troubleTime
+// last returns the failure of replica, if it has one within the last failureTTL.
+func (ft *failureTracker) last(replica uint64) (dialFailure, bool) {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	last, ok := ft.byReplica[replica]
+	return last, ok && time.Since(last.lastAt) < failureTTL
 }
 
-// noteForeign records that a process of another cluster was refused.
-func (t *troubles) noteForeign(f foreigner) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.expireForeignLocked()
-	if _, ok := t.foreign[f]; ok || len(t.foreign) < maxForeign {
-		t.foreign[f] = time.Now()
+// recordForeign records that a process of another cluster was rejected.
+func (ft *failureTracker) recordForeign(f foreignPeer) {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	ft.expireForeignLocked()
+	if _, ok := ft.foreign[f]; ok || len(ft.foreign) < maxForeign {
+		ft.foreign[f] = time.Now()
 	}
 }
 
-// forgetForeign records that a replica of this cluster has the address now.
-func (t *troubles) forgetForeign(address string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.foreign, func(f foreigner, _ time.Time) bool { return hostport.Same(f.address, address) })
+// forgetForeign drops the entries for address, which now belongs to a replica of this cluster.
+func (ft *failureTracker) forgetForeign(address string) {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	maps.DeleteFunc(ft.foreign, func(f foreignPeer, _ time.Time) bool { return hostport.Same(f.address, address) })
 }
 
-func (t *troubles) expireForeignLocked() {
-	maps.DeleteFunc(t.foreign, func(_ foreigner, at time.Time) bool { return time.Since(at) >= troubleTime })
+func (ft *failureTracker) expireForeignLocked() {
+	maps.DeleteFunc(ft.foreign, func(_ foreignPeer, at time.Time) bool { return time.Since(at) >= failureTTL })
 }
 
-// first tells whether a complaint is to be logged. Strangers can cause them, so
-// that there may be any number.
-func (t *troubles) first(complaint string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.said, func(_ string, at time.Time) bool { return time.Since(at) >= sayPause })
-	if _, ok := t.said[complaint]; ok || len(t.said) >= maxSaid {
+// shouldLog reports whether message should be logged now. Unauthenticated clients can cause any number of distinct
+// messages, so their count is limited too.
+func (ft *failureTracker) shouldLog(message string) bool {
+	ft.mu.Lock()
+	defer ft.mu.Unlock()
+	maps.DeleteFunc(ft.logged, func(_ string, at time.Time) bool { return time.Since(at) >= logInterval })
+	if _, ok := ft.logged[message]; ok || len(ft.logged) >= maxLogged {
 		return false
 	}
-	t.said[complaint] = time.Now()
+	ft.logged[message] = time.Now()
 	return true
 }
 
-// Foreign describes the processes of other clusters that were refused of late.
+// ForeignPeers describes the processes of other clusters that were rejected recently.
 func (t *Transport) Foreign() []string {
-	t.trouble.mu.Lock()
-	defer t.trouble.mu.Unlock()
-	t.trouble.expireForeignLocked()
+	t.failures.mu.Lock()
+	defer t.failures.mu.Unlock()
+	t.failures.expireForeignLocked()
 	var all []string
-	for f, at := range t.trouble.foreign {
+	for f, at := range t.failures.foreign {
 		all = append(all, fmt.Sprintf("%s (last refused %v ago)", f.description, time.Since(at).Round(time.Second)))
 	}
 	slices.Sort(all)
 	return all
 }
 
-// Unreachable returns why replicas could not be reached of late: those to whom a
-// connection failed and who have not recovered since, and those of whom two storages
-// are known.
+// Unreachable returns an error for each replica that recently failed a dial and has not recovered, and for each replica
+// ID that was seen with two different disks.
 func (t *Transport) Unreachable() map[uint64]error {
 	all := make(map[uint64]error)
-	for replica, trouble := range t.trouble.recent() {
-		if !trouble.greeted && !t.recovered(replica, trouble) {
-			all[replica] = trouble.err
+	for replica, failure := range t.failures.recent() {
+		if !failure.helloReceived && !t.recovered(replica, failure) {
+			all[replica] = failure.err
 		}
 	}
-	maps.Copy(all, t.cfg.Book.Disputes())
+	maps.Copy(all, t.cfg.Book.Conflicts())
 	return all
 }
 
-// Undialable returns for how long every dial of a replica has failed, and why, while no connection to it is open. Such a
-// replica may be heard all the same, since the network can work one way only. The error is nil if nobody keeps dialling it.
+// Undialable returns how long all dials to replica have been failing, and the last error, provided that no outbound
+// connection to it is open. Messages from the replica may still arrive, since a network can fail in one direction. The
+// error is nil if the replica is no longer being dialed.
 func (t *Transport) Undialable(replica uint64) (time.Duration, error) {
-	failed, ok := t.trouble.last(replica)
-	if !ok || time.Since(failed.at) > t.base(maxHandshake+refusedPause) || t.connected(replica) {
+	failed, ok := t.failures.last(replica)
+	if !ok || time.Since(failed.lastAt) > t.baseTimeouts(maxHandshake+rejectedBackoff) || t.connected(replica) {
 		return 0, nil
 	}
-	return failed.at.Sub(failed.since), failed.err
+	return failed.lastAt.Sub(failed.firstAt), failed.err
 }
 
-// OutboundOnly reports whether a connection to a replica is open, and none from it. Its messages come only on the latter.
+// OutboundOnly reports whether there is an outbound connection to replica but no inbound one. Its messages arrive only
+// on inbound connections.
 func (t *Transport) OutboundOnly(replica uint64) bool {
 	t.mu.Lock()
 	inbound := len(t.inbound[replica])
@@ -172,14 +174,15 @@ func (t *Transport) OutboundOnly(replica uint64) bool {
 	return inbound == 0 && t.connected(replica)
 }
 
-// recovered reports whether replica was heard after a dial timed out, and a connection to it is established. To be heard is not
-// enough, since the network may work one way only. Other failures, such as an expired certificate, spare old connections and persist.
-func (t *Transport) recovered(replica uint64, failed trouble) bool {
-	heard, ok := t.heardAt(replica)
-	return isTimeout(failed.err) && ok && heard.After(failed.at) && t.connected(replica)
+// recovered reports whether there was contact with replica after a dial timed out, and an outbound connection to it is
+// established. Contact alone is not enough, since a network can fail in one direction. Other failures, such as an
+// expired certificate, leave existing connections intact, so they never count as recovered.
+func (t *Transport) recovered(replica uint64, failed dialFailure) bool {
+	heard, ok := t.lastContactTime(replica)
+	return isTimeout(failed.err) && ok && heard.After(failed.lastAt) && t.connected(replica)
 }
 
-// connected reports whether a connection that this replica has dialled to another is open.
+// connected reports whether an outbound connection to replica is established.
 func (t *Transport) connected(replica uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

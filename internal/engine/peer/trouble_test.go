@@ -33,7 +33,7 @@ func TestMessageClearsADialThatTimedOut(t *testing.T) {
 				require.NoError(t, err)
 			} else {
 				raw, _ := net.Pipe()
-				require.True(t, a.adopt(a.newConn(raw, 2)))
+				require.True(t, a.trackOutbound(a.newConn(raw, 2)))
 			}
 
 			expired, cancel := context.WithDeadline(t.Context(), time.Unix(1, 0))
@@ -54,12 +54,12 @@ func TestMessageClearsADialThatTimedOut(t *testing.T) {
 
 func TestOvertakenDialIsNoTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all, begun := newTroubles(), time.Now()
+		all, started := newFailureTracker(), time.Now()
 		time.Sleep(time.Second)
-		all.dialled(2, time.Now(), nil)
-		all.dialled(2, begun, io.EOF)
+		all.recordDial(2, time.Now(), nil)
+		all.recordDial(2, started, io.EOF)
 		require.Empty(t, all.recent())
-		all.dialled(2, time.Now(), io.EOF)
+		all.recordDial(2, time.Now(), io.EOF)
 		require.ErrorIs(t, all.recent()[2].err, io.EOF)
 	})
 }

@@ -12,8 +12,8 @@ var tcpKeepAlive = net.KeepAliveConfig{
 	Count:    3,
 }
 
-// tune sets the socket options of a new connection. It ignores errors: the connection works without them.
-func tune(conn net.Conn) {
+// setSocketOptions sets the socket options of a new connection. It ignores errors: the connection works without them.
+func setSocketOptions(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetNoDelay(true)
 		_ = tcp.SetKeepAliveConfig(tcpKeepAlive)

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUnackedTimeout bounds how long sent bytes may stay unacknowledged. Without it a connection over a path that was
-// cut for a while goes on with the backoff of its retransmissions, long after the path is back.
+// setUnackedTimeout bounds how long sent bytes may stay unacknowledged. Without it, TCP's retransmission backoff stalls
+// a connection long after a network partition has healed.
 func setUnackedTimeout(conn net.Conn, timeout time.Duration) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// setUnackedTimeout needs Linux.
+// setUnackedTimeout does nothing, because TCP_USER_TIMEOUT is specific to Linux.
 func setUnackedTimeout(net.Conn, time.Duration) {}
