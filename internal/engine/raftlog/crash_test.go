@@ -32,9 +32,9 @@ type group struct {
 
 func (m model) clone() model {
 	c := make(model)
-	for shard, g := range m {
-		copied := *g
-		copied.log = slices.Clone(g.log)
+	for shard, seg := range m {
+		copied := *seg
+		copied.log = slices.Clone(seg.log)
 		c[shard] = &copied
 	}
 	return c
@@ -47,20 +47,20 @@ func (m model) group(shard uint64) *group {
 	return m[shard]
 }
 
-func (g *group) save(u raftpb.Update) {
+func (seg *group) save(u raftpb.Update) {
 	written := false
-	if u.Snapshot.Index > g.snapshot {
-		g.snapshot, g.last, g.log, written = u.Snapshot.Index, u.Snapshot.Index, nil, true
+	if u.Snapshot.Index > seg.snapshot {
+		seg.snapshot, seg.last, seg.log, written = u.Snapshot.Index, u.Snapshot.Index, nil, true
 	}
 	if e := u.EntriesToSave; len(e) > 0 {
-		g.log = slices.DeleteFunc(g.log, func(old raftpb.Entry) bool { return old.Index >= e[0].Index })
-		g.log, g.last, written = append(g.log, e...), e[len(e)-1].Index, true
+		seg.log = slices.DeleteFunc(seg.log, func(old raftpb.Entry) bool { return old.Index >= e[0].Index })
+		seg.log, seg.last, written = append(seg.log, e...), e[len(e)-1].Index, true
 	}
 	if !raftpb.IsEmptyState(u.State) {
-		g.state = u.State
+		seg.state = u.State
 	}
-	if written || g.state.Term != g.saved.Term || g.state.Vote != g.saved.Vote {
-		g.saved = g.state
+	if written || seg.state.Term != seg.saved.Term || seg.state.Vote != seg.saved.Vote {
+		seg.saved = seg.state
 	}
 }
 
@@ -68,10 +68,10 @@ func (g *group) save(u raftpb.Update) {
 // brings alone may have come onto the disk, with a checkpoint.
 func (m model) upTo(next model) model {
 	c := m.clone()
-	for shard, g := range c {
+	for shard, seg := range c {
 		n := next[shard]
-		if n != nil && n.saved == g.saved && n.snapshot == g.snapshot && slices.EqualFunc(n.log, g.log, same) {
-			g.state = n.state
+		if n != nil && n.saved == seg.saved && n.snapshot == seg.snapshot && slices.EqualFunc(n.log, seg.log, same) {
+			seg.state = n.state
 		}
 	}
 	return c
@@ -93,21 +93,21 @@ func walk(r *rand.Rand, m model, size int) step {
 			return s.SaveBootstrapInfo(shard, 1, raftpb.Bootstrap{Addresses: map[uint64]string{1: "a"}})
 		}, func(m model) { m.group(shard).bootstrap = true }}
 	case 1:
-		if g := m[shard]; g != nil && g.state.Commit > g.snapshot {
-			index := g.state.Commit - r.Uint64N(min(g.state.Commit-g.snapshot, 3))
+		if seg := m[shard]; seg != nil && seg.state.Commit > seg.snapshot {
+			index := seg.state.Commit - r.Uint64N(min(seg.state.Commit-seg.snapshot, 3))
 			return step{"snapshot", func(s *Store) error {
 				return s.SaveSnapshots([]raftpb.Update{{ShardID: shard, ReplicaID: 1, Snapshot: snapshotAt(index, 1)}})
 			}, func(m model) {
-				g := m.group(shard)
-				g.snapshot, g.saved = index, g.state
+				seg := m.group(shard)
+				seg.snapshot, seg.saved = index, seg.state
 			}}
 		}
 	case 2, 3:
-		if g := m[shard]; g != nil && g.snapshot > 0 {
-			index := g.snapshot - r.Uint64N(min(g.snapshot, 4))
+		if seg := m[shard]; seg != nil && seg.snapshot > 0 {
+			index := seg.snapshot - r.Uint64N(min(seg.snapshot, 4))
 			return step{"remove entries", func(s *Store) error { return s.RemoveEntriesTo(shard, 1, index) }, func(m model) {
-				g := m.group(shard)
-				g.log = slices.DeleteFunc(g.log, func(e raftpb.Entry) bool { return e.Index <= index })
+				seg := m.group(shard)
+				seg.log = slices.DeleteFunc(seg.log, func(e raftpb.Entry) bool { return e.Index <= index })
 			}}
 		}
 	case 4:
@@ -141,15 +141,15 @@ func walk(r *rand.Rand, m model, size int) step {
 	}}
 }
 
-func drawUpdate(r *rand.Rand, shard uint64, g *group, size int) raftpb.Update {
+func drawUpdate(r *rand.Rand, shard uint64, seg *group, size int) raftpb.Update {
 	u := raftpb.Update{ShardID: shard, ReplicaID: 1}
-	st := g.state
+	st := seg.state
 	if st.Term == 0 || r.IntN(8) == 0 {
 		st.Term, st.Vote = st.Term+1+r.Uint64N(2), r.Uint64N(4)
 	} else if st.Vote == 0 && r.IntN(3) == 0 {
 		st.Vote = 1 + r.Uint64N(3)
 	}
-	last := g.last
+	last := seg.last
 	switch k := r.IntN(10); {
 	case k == 0 && last > 0:
 		u.Snapshot = snapshotAt(max(last, st.Commit)+1+r.Uint64N(9), st.Term)
@@ -166,7 +166,7 @@ func drawUpdate(r *rand.Rand, shard uint64, g *group, size int) raftpb.Update {
 	if r.IntN(2) == 0 {
 		st.Commit += r.Uint64N(last - st.Commit + 1)
 	}
-	if st != g.state {
+	if st != seg.state {
 		u.State = st
 	}
 	return u
@@ -180,28 +180,28 @@ func (m model) differs(s *Store, crashed bool) error {
 		return err
 	}
 	for shard := uint64(1); shard <= 3; shard++ {
-		g := m[shard]
-		if g == nil {
-			g = &group{}
+		seg := m[shard]
+		if seg == nil {
+			seg = &group{}
 		}
-		if err := g.differs(s, shard, infos, crashed); err != nil {
+		if err := seg.differs(s, shard, infos, crashed); err != nil {
 			return fmt.Errorf("shard %d: %w", shard, err)
 		}
 	}
 	return nil
 }
 
-func (g *group) differs(s *Store, shard uint64, infos []raftio.NodeInfo, crashed bool) error {
+func (seg *group) differs(s *Store, shard uint64, infos []raftio.NodeInfo, crashed bool) error {
 	_, err := s.GetBootstrapInfo(shard, 1)
-	if listed := slices.Contains(infos, raftio.NodeInfo{ShardID: shard, ReplicaID: 1}); g.bootstrap != listed || g.bootstrap != (err == nil) {
+	if listed := slices.Contains(infos, raftio.NodeInfo{ShardID: shard, ReplicaID: 1}); seg.bootstrap != listed || seg.bootstrap != (err == nil) {
 		return fmt.Errorf("bootstrap: %v, %v", infos, err)
 	}
 	ss, err := s.GetSnapshot(shard, 1)
-	if err != nil || ss.Index != g.snapshot {
-		return fmt.Errorf("snapshot %d and not %d: %w", ss.Index, g.snapshot, err)
+	if err != nil || ss.Index != seg.snapshot {
+		return fmt.Errorf("snapshot %d and not %d: %w", ss.Index, seg.snapshot, err)
 	}
-	got, err := s.ReadRaftState(shard, 1, g.snapshot)
-	if g.state.Term == 0 {
+	got, err := s.ReadRaftState(shard, 1, seg.snapshot)
+	if seg.state.Term == 0 {
 		if !errors.Is(err, raftio.ErrNoSavedLog) {
 			return fmt.Errorf("a state: %v, %w", got, err)
 		}
@@ -209,32 +209,32 @@ func (g *group) differs(s *Store, shard uint64, infos []raftio.NodeInfo, crashed
 		return err
 	}
 	st := got.State
-	least := g.state.Commit
+	least := seg.state.Commit
 	if crashed {
-		least = g.saved.Commit
+		least = seg.saved.Commit
 	}
-	if st.Term != g.state.Term || st.Vote != g.state.Vote || st.Commit < least || st.Commit > g.state.Commit {
-		return fmt.Errorf("state %v, not %v, saved %v", st, g.state, g.saved)
+	if st.Term != seg.state.Term || st.Vote != seg.state.Vote || st.Commit < least || st.Commit > seg.state.Commit {
+		return fmt.Errorf("state %v, not %v, saved %v", st, seg.state, seg.saved)
 	}
-	if g.state.Term != 0 && (st.Commit < g.snapshot || st.Commit > max(g.last, g.snapshot)) {
-		return fmt.Errorf("commit %d, snapshot %d, last %d: the engine would not start", st.Commit, g.snapshot, g.last)
+	if seg.state.Term != 0 && (st.Commit < seg.snapshot || st.Commit > max(seg.last, seg.snapshot)) {
+		return fmt.Errorf("commit %d, snapshot %d, last %d: the engine would not start", st.Commit, seg.snapshot, seg.last)
 	}
 	var want []raftpb.Entry
-	for _, e := range g.log {
-		if e.Index >= g.snapshot {
+	for _, e := range seg.log {
+		if e.Index >= seg.snapshot {
 			want = append(want, e)
 		}
 	}
-	if g.state.Term != 0 && g.last > g.snapshot && (got.EntryCount != uint64(len(want)) || len(want) > 0 && got.FirstIndex != want[0].Index) {
+	if seg.state.Term != 0 && seg.last > seg.snapshot && (got.EntryCount != uint64(len(want)) || len(want) > 0 && got.FirstIndex != want[0].Index) {
 		return fmt.Errorf("%d entries from %d, not %d", got.EntryCount, got.FirstIndex, len(want))
 	}
 	low := uint64(1)
-	if len(g.log) > 0 {
-		low = g.log[0].Index
+	if len(seg.log) > 0 {
+		low = seg.log[0].Index
 	}
 	found, _, err := s.IterateEntries(nil, 0, shard, 1, low, math.MaxUint64, math.MaxUint64)
-	if err != nil || !slices.EqualFunc(found, g.log, same) {
-		return fmt.Errorf("%d entries from %d on, not %d: %w", len(found), low, len(g.log), err)
+	if err != nil || !slices.EqualFunc(found, seg.log, same) {
+		return fmt.Errorf("%d entries from %d on, not %d: %w", len(found), low, len(seg.log), err)
 	}
 	if before, _, err := s.IterateEntries(nil, 0, shard, 1, low-1, math.MaxUint64, math.MaxUint64); err != nil || len(before) > 0 {
 		return fmt.Errorf("there is more before %d: %w", low, err)
@@ -251,9 +251,9 @@ func same(a, b raftpb.Entry) bool {
 func bounded(t *testing.T, s *Store, record int64, peak *int64) {
 	t.Helper()
 	var needed, kept int64
-	for _, g := range s.segments {
-		needed += g.bytes
-		kept += g.size
+	for _, seg := range s.segments {
+		needed += seg.bytes
+		kept += seg.size
 	}
 	*peak = max(*peak, needed)
 	require.LessOrEqual(t, kept, 2**peak+6*(s.segSize+record), "in %d segments", len(s.segments))
@@ -285,7 +285,7 @@ func TestModel(t *testing.T) {
 			if r.IntN(25) == 0 {
 				clean := r.IntN(3) == 0
 				if !clean && r.IntN(2) == 0 {
-					require.NoError(t, s.release())
+					require.NoError(t, s.closeFiles())
 					fs.ResetToSyncedState()
 					s = open(t, fs, Factory{SegmentSize: s.segSize})
 				} else {
@@ -302,9 +302,9 @@ func TestModel(t *testing.T) {
 
 // forget sets the commit indexes that are known after a crash.
 func (m model) forget(s *Store) {
-	for shard, g := range m {
+	for shard, seg := range m {
 		if st, err := s.ReadRaftState(shard, 1, 0); err == nil {
-			g.state, g.saved = st.State, st.State
+			seg.state, seg.saved = st.State, st.State
 		}
 	}
 }
@@ -460,8 +460,8 @@ func crashWalk(t *testing.T, fs *failingFS, r *rand.Rand, f Factory, what string
 		}
 		if err == nil && i%20 == 19 {
 			if err = s.Close(); err == nil {
-				for _, g := range m { // Close writes the commit indexes
-					g.saved = g.state
+				for _, seg := range m { // Close writes the commit indexes
+					seg.saved = seg.state
 				}
 				s, err = Open(fs, "/d/log", f)
 			}
@@ -480,7 +480,7 @@ func crashWalk(t *testing.T, fs *failingFS, r *rand.Rand, f Factory, what string
 	if s, err := Open(again, "/d/log", f); err != nil {
 		require.ErrorIs(t, err, errPower, what)
 	} else {
-		_ = s.release()
+		_ = s.closeFiles()
 	}
 	s, err = Open(powerCycle(t, again), "/d/log", f)
 	require.NoError(t, err, what)

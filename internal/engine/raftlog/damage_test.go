@@ -57,13 +57,13 @@ func (files image) without(part string) image {
 func (files image) unmarked() image { return files.without("reached") }
 
 func (files image) segments() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return numberOf(name) == 0 })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return parseSegmentNumber(name) == 0 })
 }
 
-func openStepped(fs vfs.FS, toRead bool) (*Store, error) {
-	s := newStore(fs, "/d/log", Factory{SegmentSize: steppedSize}, toRead)
-	s.growth = steppedGrowth
-	return s.opened()
+func openStepped(fs vfs.FS, readOnly bool) (*Store, error) {
+	s := newStore(fs, "/d/log", Factory{SegmentSize: steppedSize}, readOnly)
+	s.growthStep = steppedGrowth
+	return s.openOrRelease()
 }
 
 // A history is a log after each of its writes, and what it held then.
@@ -83,12 +83,12 @@ func record(t *testing.T, last, compacted uint64) (h history) {
 	for i := uint64(1); i <= last; i++ {
 		u := update(1, state(i, 1, i), entry(i, i, 60))
 		save(t, s, u)
-		g := m.group(1)
-		g.save(u)
+		seg := m.group(1)
+		seg.save(u)
 		if compacted > 0 && i == compacted+2 {
 			require.NoError(t, s.SaveSnapshots([]raftpb.Update{{ShardID: 1, ReplicaID: 1, Snapshot: snapshotAt(compacted, 1)}}))
 			require.NoError(t, s.RemoveEntriesTo(1, 1, compacted))
-			g.snapshot, g.log = compacted, g.log[compacted:]
+			seg.snapshot, seg.log = compacted, seg.log[compacted:]
 		}
 		h.images, h.models = append(h.images, imageOf(t, fs)), append(h.models, m.clone())
 	}
@@ -103,11 +103,11 @@ func (files image) refused(t *testing.T, want model, name, what string) bool {
 	t.Helper()
 	fs := files.disk(t)
 	var faults [2]error
-	for i, toRead := range []bool{true, false} {
-		s, err := openStepped(fs, toRead)
+	for i, readOnly := range []bool{true, false} {
+		s, err := openStepped(fs, readOnly)
 		if faults[i] = err; err == nil {
 			require.NoError(t, want.differs(s, true), "%s %s", name, what)
-			require.NoError(t, s.release())
+			require.NoError(t, s.closeFiles())
 		}
 	}
 	require.Equal(t, faults[0], faults[1], "%s %s: a look and a start disagree", name, what)
@@ -137,11 +137,11 @@ func TestEachFileDamaged(t *testing.T) {
 	require.Less(t, len(h.closed.without(spareName)), len(h.closed), "a spare file")
 	for stop, files := range map[string]image{"after a clean stop": h.closed, "after a crash": crashed} {
 		// A start removes these two, unless it refuses.
-		files = files.with(newName, []byte("half a segment")).with(nameOf(1), h.images[0][nameOf(1)])
+		files = files.with(tempName, []byte("half a segment")).with(segmentFileName(1), h.images[0][segmentFileName(1)])
 		require.False(t, files.refused(t, want, "", stop))
 		require.True(t, files.without(".log").refused(t, want, ".log", "all missing "+stop))
 		for name, whole := range files {
-			needed := numberOf(name) > 1
+			needed := parseSegmentNumber(name) > 1
 			require.Equal(t, needed, files.without(name).refused(t, want, name, "missing "+stop), name)
 			require.Equal(t, needed, files.with(name, nil).refused(t, want, name, "empty "+stop), name)
 			for _, n := range lengths(len(whole)) {
@@ -235,11 +235,11 @@ func TestReusedFileOfOddSizeIsNotRefused(t *testing.T) {
 // The checkpoint fills a spare file that was cut, and the power goes off before the mark moves.
 func TestShortSpareFileIsNotRefused(t *testing.T) {
 	h := record(t, 3, 0)
-	for size := segmentHeader; size < steppedGrowth; size += frameAlign {
+	for size := segmentHeaderLen; size < steppedGrowth; size += frameAlign {
 		fs := h.closed.with("spare0000000009", make([]byte, size)).disk(t)
 		s, err := openStepped(fs, false)
 		require.NoError(t, err)
-		require.NoError(t, s.release())
+		require.NoError(t, s.closeFiles())
 		require.False(t, imageOf(t, fs).unmarked().refused(t, h.models[2], "", fmt.Sprint("a spare file of ", size)))
 	}
 }
@@ -250,7 +250,7 @@ func TestStaleMarkIsNotRefused(t *testing.T) {
 	for _, before := range h.images {
 		files := h.closed.unmarked()
 		for name := range before {
-			if _, ok := markOf(name); ok {
+			if _, ok := parseWatermark(name); ok {
 				files[name] = nil
 			}
 		}
@@ -262,8 +262,8 @@ func TestStaleMarkIsNotRefused(t *testing.T) {
 func TestMarkRemovedWhileTheLogIsOpen(t *testing.T) {
 	fs := newFS(t)
 	s := open(t, fs, small)
-	require.NoError(t, fs.Remove(s.path(s.mark.name())))
+	require.NoError(t, fs.Remove(s.path(s.watermark.name())))
 	save(t, s, update(1, state(1, 1, 1), entry(1, 1, 50)))
 	require.NoError(t, s.Close())
-	require.Equal(t, []string{nameOf(1), "reached-0000000001-2-4096"}, names(t, s), "the name is part of the durable format")
+	require.Equal(t, []string{segmentFileName(1), "reached-0000000001-2-4096"}, names(t, s), "the name is part of the durable format")
 }

@@ -1,75 +1,65 @@
-// Package raftlog keeps the Raft logs of a process on disk: the terms, votes, entries and
-// snapshot records of all its groups, in one append-only log.
+// Package raftlog is the write-ahead log of a process. It stores the terms, votes, entries and snapshot metadata of all
+// its Raft groups in one append-only log, and implements dragonboat's raftio.ILogDB.
 //
 // # Layout
 //
-// The log is a directory of segment files, numbered without a gap. A segment is a header
-// and a sequence of frames; a frame is one record behind a length, a sequence number and a
-// CRC-32C. One call that changes something durable is one record: written with one write(2)
-// and followed by one fdatasync, in the goroutine of the caller. Memory holds what is
-// asked for all the time, terms, votes and the like, and of each entry only where it is; the
-// entries themselves are read back from the files. What memory holds is made of the
-// records, by the same code when they are written and when they are read at the next start
-// (node.apply).
+// The log is a directory of consecutively numbered segment files. A segment is a header followed by frames. A frame is
+// one record, prefixed with a length, a CRC-32C and a sequence number. Each call that changes durable state writes one
+// record, with one write(2) and one fdatasync, on the caller's goroutine. Frequently read state, such as terms and
+// votes, is kept in memory, along with the location of each entry. The entries themselves are read from the files. The
+// same code (node.apply) builds the in-memory state from records when they are written and when they are replayed at
+// startup.
 //
-// Each segment begins with a checkpoint, a record of all that is known but for the bytes of
-// the entries. So only entries hold an old segment, and one without any is used again. If
-// few entries hold much space, those of the oldest segment are carried over to the newest.
+// Each segment starts with a checkpoint: a record of the complete state except for the contents of the entries. So only
+// live entries pin an old segment, and a segment without any is recycled. If a few entries pin a lot of space, the
+// entries of the oldest segments are copied to the newest.
 //
 // # What must never be lost
 //
-// A term, a vote and an entry are promises to other replicas. Each is on the disk before
-// the call that brought it returns, and the engine sends no acknowledgement before that. A
-// record is found again whole or not at all.
+// Other replicas depend on this replica's terms, votes and entries. Each is durable before the call that saves it
+// returns, and the Raft engine sends no acknowledgment before then. A record is recovered completely or not at all.
 //
 // # What may be lost
 //
-// The commit index is no promise. It says what a majority is known to have stored; a
-// replica that has forgotten it learns it again from the leader, or finds it out as the
-// leader (Ongaro's thesis keeps it among the volatile state: figure 3.1 and section 3.8).
-// So an update of nothing but the commit index is not written. It is kept in memory, and
-// every record carries the newest commit index of the replicas it is about. Therefore
+// The commit index need not be durable. It says what a quorum is known to have stored, and a replica that forgets it
+// learns it again from the leader, or recomputes it as the leader. (Ongaro's thesis lists it as volatile state: figure
+// 3.1 and section 3.8.) So an update of the commit index alone is kept in memory and not written, and every record
+// includes the latest commit index of the replicas that it covers. The consequences are:
 //
-//   - with each promise on the disk is the commit index that was known when it was made. A
-//     replica restarts as if the messages that came after its last promise, and only moved
-//     its commit index, had not reached it. Raft must bear that anyway.
-//   - it matters for members, which the engine changes when a change is applied and not when
-//     it is appended. Of two changes, the second is proposed only after the first was
-//     applied, so the message that brings the second brings the commit of the first, and
-//     both get onto the disk in one record: a replica that has an entry of one configuration
-//     always restarts knowing that all earlier changes of members are committed.
-//   - the state machine is in memory and is rebuilt from a snapshot and the entries behind
-//     it. (A state machine with a disk of its own could be ahead of the commit index after a
-//     restart; the engine allows for it, but nobody here has tried.)
-//   - a snapshot covers only what is committed, and the engine refuses to start with a commit
-//     index before its snapshot. So the record that brings a snapshot also raises the commit
-//     index to it.
+//   - Each durable term, vote or entry is stored with the commit index known at that time. A replica restarts as if it
+//     had never received the later messages that only advanced its commit index. Raft tolerates lost messages anyway.
+//   - The engine changes membership when it applies a change, not when it appends it. A second change is proposed only
+//     after the first was applied, so the message with the second change also commits the first, and both are written
+//     in one record. A replica that has a configuration entry therefore always restarts knowing that all earlier
+//     membership changes are committed.
+//   - The state machine is in memory, and is rebuilt from a snapshot and the entries after it. (An on-disk state
+//     machine could be ahead of the commit index after a restart. The engine allows that, but it is untested with this
+//     log.)
+//   - A snapshot covers only committed entries, and the engine refuses to start with a commit index below its snapshot.
+//     So the record that saves a snapshot also raises the commit index to the snapshot's index.
 //
-// # A torn tail and a corrupted middle
+// # Torn writes and corruption
 //
-// There is one write under way at a time, and after a failed one there is never another:
-// the store has failed for good, since nobody can tell what of a failed write or fsync is on
-// the disk, and a second fsync may succeed without having written what the first did not. So
-// all frames but the last one were acknowledged as durable by the system. The last may be
-// torn; then it was never acknowledged to anyone, and is cut off. Any other frame that does
-// not verify was acknowledged, and has rotted: opening fails, since a vote or an entry may be
-// in it. Which of the two it is shows in what follows: a torn frame has no successor. Close
-// leaves a record of commit indexes behind, so that after a clean end no promise is
-// in the last.
+// Only one write is in flight at a time, and a failed write or fsync fails the store permanently: the state of the disk
+// is then unknown, and a second fsync may succeed without writing the data that the first one lost. So the operating
+// system has reported every frame but the last as durable. The last frame may be torn, in which case it was never
+// acknowledged and is discarded. Any other invalid frame was acknowledged and has since been corrupted. Open then
+// fails, because the frame may hold a vote or an entry. The two cases differ in that a torn frame has no successor.
+// Close appends a record of commit indexes, so after a clean shutdown the last frame holds nothing that was
+// acknowledged.
 //
-// A log that has lost its end has no successor to show it either. So the name of an empty
-// file, the mark, says which segment, record and file size were durable. It moves when a
-// segment begins or grows, and in Close. A log that falls short of it is refused; see
-// checkEnd, and docs/design/storage.md for what still looks like a torn write.
+// A log whose end was lost has no successor frame either. To detect that case, the name of an empty file, the
+// watermark, records a segment, a sequence number and a file size that were durable. The watermark advances when a
+// segment is created or grows, and in Close. Open rejects a log that ends before it. See checkEnd, and
+// docs/design/storage.md for the damage that still looks like a torn write.
 //
-// Frames of an earlier use of a file are never taken for new ones: they have lower sequence
-// numbers, which are covered by the checksum, as is a random number of this log, so that
-// not even a record that holds the snapshot of a frame can pass for one.
+// Stale frames in a recycled file are never mistaken for new ones, because they have lower sequence numbers. The
+// checksum covers the sequence number and a random per-log salt, so even a record that contains the image of a frame
+// cannot pass for one.
 //
-// After a start nothing is appended to an old segment. The last frame that was found could be
-// in the page cache only, its fsync having failed or never been called: what it says
-// is written again into a new segment, which takes its place under its sequence number. A
-// segment ends where the next one begins, whatever lies behind, so a torn frame can never
-// be joined with later ones. A new segment gets its name only when its beginning is on the
-// disk.
+// After a restart, nothing is appended to an existing segment. The last recovered frame may exist only in the page
+// cache, if its fsync failed or never ran. Its contents are therefore rewritten to a new segment, under the same
+// sequence number. A segment logically ends where the next one starts, regardless of any further bytes in its file, so
+// a torn frame can never be combined with later ones. A new segment gets its final name only after its header and
+// checkpoint are durable.
 package raftlog

@@ -57,28 +57,28 @@ func TestGolden(t *testing.T) {
 	record := appendRecord(nil, kindCheckpoint, everyPart())
 	require.GreaterOrEqual(t, recordSize(everyPart()), len(record))
 	b := header{salt: 0x0123456789abcdef, number: 7, first: 99, oldest: 3}.append(nil)
-	b = append(b, seal(0x0123456789abcdef).close(append(make([]byte, frameHeader), record...), 99)...)
+	b = append(b, frameSalt(0x0123456789abcdef).encodeFrame(append(make([]byte, frameHeaderLen), record...), 99)...)
 	golden(t, "segment.v1.hex", b)
 
 	h, err := decodeHeader(b)
 	require.NoError(t, err)
 	require.Equal(t, header{salt: 0x0123456789abcdef, number: 7, first: 99, oldest: 3}, h)
-	payload, size, ok := h.salt.open(b[segmentHeader:], 99)
+	payload, size, ok := h.salt.decodeFrame(b[segmentHeaderLen:], 99)
 	require.True(t, ok)
-	require.Equal(t, len(b)-segmentHeader, size)
+	require.Equal(t, len(b)-segmentHeaderLen, size)
 	kind, changes, err := decodeRecord(payload)
 	require.NoError(t, err)
 	require.EqualValues(t, kindCheckpoint, kind)
 	want := everyPart()
 	require.Equal(t, want[1], changes[1])
-	for _, s := range changes[0].runs[0].found {
+	for _, s := range changes[0].runs[0].spans {
 		var e raftpb.Entry
-		index := 9 + uint64((s.at-changes[0].runs[0].found[0].at)/(s.length+entryHeader))
-		require.NoError(t, location{length: s.length, sum: s.sum}.decode(payload[s.at:s.at+s.length], index, &e))
+		index := 9 + uint64((s.offset-changes[0].runs[0].spans[0].offset)/(s.length+entryHeaderLen))
+		require.NoError(t, location{length: s.length, sum: s.sum}.decode(payload[s.offset:s.offset+s.length], index, &e))
 		require.Equal(t, entry(index, 5, 4), e)
 	}
-	raw := changes[0].runs[1].found[0]
-	require.Equal(t, "raw entry", string(payload[raw.at:raw.at+raw.length]))
+	raw := changes[0].runs[1].spans[0]
+	require.Equal(t, "raw entry", string(payload[raw.offset:raw.offset+raw.length]))
 	changes[0].runs, want[0].runs = nil, nil
 	require.Equal(t, want[0], changes[0])
 }
@@ -120,31 +120,31 @@ func FuzzDecodeRecord(f *testing.F) {
 		}
 		for i := range changes {
 			for _, r := range changes[i].runs {
-				for _, s := range r.found {
-					_ = b[s.at : s.at+s.length]
+				for _, s := range r.spans {
+					_ = b[s.offset : s.offset+s.length]
 				}
 			}
 			if e := changes[i].extent; e.length() > 1<<10 {
 				return // it is allowed, but takes memory
 			}
 		}
-		x := index{}
+		x := nodeIndex{}
 		x.apply(kind, changes, 1, 0, &Store{})
 		x.apply(kind, changes, 1, 0, &Store{})
 		for _, n := range x {
-			n.between(0, math.MaxUint64)
-			n.missing()
+			n.locationsIn(0, math.MaxUint64)
+			n.firstMissing()
 		}
 	})
 }
 
 func FuzzOpenFrame(f *testing.F) {
-	f.Add(seal(1).close(append(make([]byte, frameHeader), "payload"...), 5), uint64(5))
+	f.Add(frameSalt(1).encodeFrame(append(make([]byte, frameHeaderLen), "payload"...), 5), uint64(5))
 	f.Fuzz(func(t *testing.T, b []byte, sequence uint64) {
-		if payload, size, ok := seal(1).open(b, sequence); ok {
-			require.LessOrEqual(t, len(payload)+frameHeader, size)
+		if payload, size, ok := frameSalt(1).decodeFrame(b, sequence); ok {
+			require.LessOrEqual(t, len(payload)+frameHeaderLen, size)
 		}
-		seal(1).later(b, sequence)
+		frameSalt(1).findLaterFrame(b, sequence)
 		_, _ = decodeHeader(b)
 	})
 }
@@ -175,7 +175,7 @@ func smallLog(t *testing.T, clean bool) (files map[string][]byte, states []model
 	if clean {
 		require.NoError(t, s.Close())
 	} else {
-		require.NoError(t, s.release())
+		require.NoError(t, s.closeFiles())
 	}
 	files = make(map[string][]byte)
 	names, err := fs.List("/d/log")
@@ -237,10 +237,10 @@ func frames(t *testing.T, b []byte) (at []int) {
 	t.Helper()
 	h, err := decodeHeader(b)
 	require.NoError(t, err)
-	end := segmentHeader
+	end := segmentHeaderLen
 	for sequence := h.first; ; sequence++ {
 		at = append(at, end)
-		_, size, ok := h.salt.open(b[end:], sequence)
+		_, size, ok := h.salt.decodeFrame(b[end:], sequence)
 		if !ok {
 			return at
 		}
@@ -306,11 +306,11 @@ func TestFlippedBits(t *testing.T) {
 
 // matters tells whether byte i is one of those that only fill up.
 func matters(b []byte, at []int, i int) bool {
-	if i >= 44 && i < segmentHeader {
+	if i >= 44 && i < segmentHeaderLen {
 		return true
 	}
 	for k := range len(at) - 1 {
-		size := frameHeader + int(uint32(b[at[k]])|uint32(b[at[k]+1])<<8)
+		size := frameHeaderLen + int(uint32(b[at[k]])|uint32(b[at[k]+1])<<8)
 		if i >= at[k]+size && i < at[k+1] {
 			return true
 		}
@@ -332,10 +332,10 @@ func TestMissingSegments(t *testing.T) {
 	require.NoError(t, err)
 	h.oldest = h.number
 	delete(files, older)
-	files[newest] = append(h.append(nil), files[newest][segmentHeader:]...)
+	files[newest] = append(h.append(nil), files[newest][segmentHeaderLen:]...)
 	_, err = openFiles(t, files)
 	require.ErrorContains(t, err, "entry 1 of shard 1, replica 1 is missing")
-	for _, b := range [][]byte{{}, []byte("x"), files[newest][:segmentHeader], bytes.Repeat([]byte{0}, 600)} {
+	for _, b := range [][]byte{{}, []byte("x"), files[newest][:segmentHeaderLen], bytes.Repeat([]byte{0}, 600)} {
 		files, _ = smallLog(t, true)
 		require.Equal(t, -1, damaged(t, files, newest, b, states))
 		require.Equal(t, -1, damaged(t, files, older, b, states))

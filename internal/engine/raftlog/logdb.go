@@ -10,11 +10,11 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// SaveRaftState implements raftio.ILogDB. All updates become durable together; of those that
-// only move a commit index nothing is written.
+// SaveRaftState implements raftio.ILogDB. It persists all updates atomically. Updates that only advance a commit index
+// are not written.
 func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if s.failed != nil {
 		return s.failed
 	}
@@ -22,10 +22,10 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 	for i := range updates {
 		u := &updates[i]
 		c := change{id: raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID}}
-		if s.changing(c.id) != nil {
+		if s.pendingChange(c.id) != nil {
 			return fmt.Errorf("raftlog: two updates of shard %d, replica %d at once", u.ShardID, u.ReplicaID)
 		}
-		if err := s.prepare(&c, u); err != nil {
+		if err := s.buildChange(&c, u); err != nil {
 			return fmt.Errorf("raftlog: shard %d, replica %d: %w", u.ShardID, u.ReplicaID, err)
 		}
 		if c.parts != 0 {
@@ -36,11 +36,11 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 		return nil
 	}
 	err := s.append(s.changes)
-	clear(s.changes) // they hold entries
+	clear(s.changes) // release the references to the entries
 	return err
 }
 
-// node returns what is known of a replica, be it nothing.
+// node returns the state of a replica, or an empty state if the replica is unknown.
 func (s *Store) node(id raftio.NodeInfo) *node {
 	if n := s.nodes[id]; n != nil {
 		return n
@@ -48,15 +48,16 @@ func (s *Store) node(id raftio.NodeInfo) *node {
 	return &node{}
 }
 
-func (s *Store) changing(id raftio.NodeInfo) *change {
+func (s *Store) pendingChange(id raftio.NodeInfo) *change {
 	if i := slices.IndexFunc(s.changes, func(c change) bool { return c.id == id }); i >= 0 {
 		return &s.changes[i]
 	}
 	return nil
 }
 
-// prepare puts into c what u brings.
-func (s *Store) prepare(c *change, u *raftpb.Update) error {
+// buildChange fills c with the parts of u that must be written. If there are none, it updates the in-memory state
+// directly.
+func (s *Store) buildChange(c *change, u *raftpb.Update) error {
 	n := s.node(c.id)
 	n.applied.Store(u.LastApplied)
 	last, length := n.log.last, n.log.length()
@@ -64,7 +65,7 @@ func (s *Store) prepare(c *change, u *raftpb.Update) error {
 		if err := c.putSnapshot(&u.Snapshot); err != nil {
 			return err
 		}
-		// A snapshot that comes from the leader stands in place of the whole log.
+		// A snapshot from the leader replaces the whole log.
 		c.extent = extent{u.Snapshot.Index + 1, u.Snapshot.Index}
 		c.parts |= partExtent
 		last, length = u.Snapshot.Index, 0
@@ -81,15 +82,15 @@ func (s *Store) prepare(c *change, u *raftpb.Update) error {
 	}
 	s.putState(c, n, u.State)
 	if c.parts == 0 {
-		s.reading.Lock()
+		s.mu.Lock()
 		n.state = c.state
-		s.reading.Unlock()
+		s.mu.Unlock()
 	}
 	return nil
 }
 
-// putState decides whether the state must be written. See the package's comment for why
-// a commit index alone need not, and why it must not fall behind the snapshot.
+// putState sets the hard state of c, and marks it for writing if necessary. The package comment explains why a commit
+// index alone need not be written, and why it must not fall behind the snapshot.
 func (s *Store) putState(c *change, n *node, state raftpb.State) {
 	c.state = state
 	if raftpb.IsEmptyState(state) {
@@ -99,8 +100,8 @@ func (s *Store) putState(c *change, n *node, state raftpb.State) {
 		return
 	}
 	c.state.Commit = max(c.state.Commit, n.snapshot.index, c.snapshot.index)
-	promised := c.state.Term == n.saved.Term && c.state.Vote == n.saved.Vote && !raftpb.IsEmptyState(n.saved)
-	if c.parts == 0 && promised {
+	termAndVoteSaved := c.state.Term == n.saved.Term && c.state.Vote == n.saved.Vote && !raftpb.IsEmptyState(n.saved)
+	if c.parts == 0 && termAndVoteSaved {
 		return
 	}
 	if c.state != n.saved {
@@ -118,7 +119,8 @@ func (c *change) putSnapshot(ss *raftpb.Snapshot) error {
 	return nil
 }
 
-// checkEntries refuses entries that would leave a gap in a log with this last index.
+// checkEntries returns an error if appending e to a log with the given last index and length would leave a gap or
+// exceed maxEntries.
 func checkEntries(e []raftpb.Entry, last uint64, length int) error {
 	for i := range e {
 		if e[i].Index != e[0].Index+uint64(i) {
@@ -136,15 +138,15 @@ func checkEntries(e []raftpb.Entry, last uint64, length int) error {
 	return nil
 }
 
-// SaveSnapshots implements raftio.ILogDB. One that is older than what is known is ignored.
+// SaveSnapshots implements raftio.ILogDB. It ignores a snapshot that is not newer than the stored one.
 func (s *Store) SaveSnapshots(updates []raftpb.Update) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	s.changes = s.changes[:0]
 	for i := range updates {
 		u := &updates[i]
 		id := raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID}
-		n, c := s.node(id), s.changing(id)
+		n, c := s.node(id), s.pendingChange(id)
 		if u.Snapshot.Index <= n.snapshot.index || c != nil && u.Snapshot.Index <= c.snapshot.index {
 			continue
 		}
@@ -165,8 +167,8 @@ func (s *Store) SaveSnapshots(updates []raftpb.Update) error {
 
 // GetSnapshot implements raftio.ILogDB.
 func (s *Store) GetSnapshot(shard, replica uint64) (ss raftpb.Snapshot, err error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}); s.failed == nil && n.snapshot.index != 0 {
 		err = ss.Unmarshal(n.snapshot.raw)
 		return ss, err
@@ -184,15 +186,15 @@ func (s *Store) SaveBootstrapInfo(shard, replica uint64, info raftpb.Bootstrap) 
 }
 
 func (s *Store) save(c change) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	return s.append([]change{c})
 }
 
 // GetBootstrapInfo implements raftio.ILogDB.
 func (s *Store) GetBootstrapInfo(shard, replica uint64) (info raftpb.Bootstrap, err error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.failed != nil {
 		return info, s.failed
 	}
@@ -204,25 +206,24 @@ func (s *Store) GetBootstrapInfo(shard, replica uint64) (info raftpb.Bootstrap, 
 	return info, err
 }
 
-// ListNodeInfo implements raftio.ILogDB: who has a bootstrap record.
+// ListNodeInfo implements raftio.ILogDB. It lists the replicas that have a bootstrap record.
 func (s *Store) ListNodeInfo() ([]raftio.NodeInfo, error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	all := make([]raftio.NodeInfo, 0, len(s.nodes))
 	for id, n := range s.nodes {
 		if n.bootstrap != nil {
 			all = append(all, id)
 		}
 	}
-	slices.SortFunc(all, compare)
+	slices.SortFunc(all, compareNodeInfo)
 	return all, s.failed
 }
 
-// ReadRaftState implements raftio.ILogDB. The range is that of the entries from the
-// snapshot's on.
+// ReadRaftState implements raftio.ILogDB. The returned range covers the entries from snapshotIndex on.
 func (s *Store) ReadRaftState(shard, replica, snapshotIndex uint64) (raftio.RaftState, error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
 	switch {
 	case s.failed != nil:
@@ -238,27 +239,26 @@ func (s *Store) ReadRaftState(shard, replica, snapshotIndex uint64) (raftio.Raft
 	return state, nil
 }
 
-// Last returns up to which entry a replica has its log, in entries or in a snapshot, and the
-// term that it is in. The engine acknowledges an entry after SaveRaftState has returned, so
-// what was acknowledged is in it.
+// Last returns a replica's last log index, counting its snapshot, and its current term. The Raft engine acknowledges an
+// entry only after SaveRaftState returns, so the index covers every acknowledged entry.
 func (s *Store) Last(shard, replica uint64) (index, term uint64) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
 	return max(n.log.last, n.snapshot.index), n.state.Term
 }
 
 // Committed returns a replica's commit index. After a restart it may be lower than before.
 func (s *Store) Committed(shard, replica uint64) uint64 {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	return s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}).state.Commit
 }
 
-// RemoveEntriesTo implements raftio.ILogDB. The index is that of the last one to go.
+// RemoveEntriesTo implements raftio.ILogDB. It removes the entries up to and including last.
 func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	id := raftio.NodeInfo{ShardID: shard, ReplicaID: replica}
 	e := s.node(id).log
 	if e.length() == 0 || last < e.first {
@@ -268,8 +268,8 @@ func (s *Store) RemoveEntriesTo(shard, replica, last uint64) error {
 	return s.append([]change{{id: id, parts: partExtent, extent: e}})
 }
 
-// CompactEntriesTo implements raftio.ILogDB. Space is given back a segment at a time,
-// when the next one begins, which is now if there is much: there is nothing to wait for.
+// CompactEntriesTo implements raftio.ILogDB. Space is freed in whole segments when a new segment starts, and this call
+// starts one if that frees enough. It works synchronously, so the returned channel is already closed.
 func (s *Store) CompactEntriesTo(uint64, uint64, uint64) (<-chan struct{}, error) {
 	done := make(chan struct{})
 	close(done)
@@ -281,8 +281,8 @@ func (s *Store) RemoveNodeData(shard, replica uint64) error {
 	return s.save(change{id: raftio.NodeInfo{ShardID: shard, ReplicaID: replica}, parts: partRemoved})
 }
 
-// ImportSnapshot implements raftio.ILogDB: the replica starts from this snapshot, as one that
-// has joined, and from nothing else.
+// ImportSnapshot implements raftio.ILogDB. It replaces all state of the replica with the snapshot, and marks the
+// replica as having joined.
 func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	if ss.Type == raftpb.UnknownStateMachine {
 		return fmt.Errorf("raftlog: a snapshot of no known type of state machine")
@@ -305,64 +305,63 @@ func (s *Store) ImportSnapshot(ss raftpb.Snapshot, replica uint64) error {
 	return s.save(c)
 }
 
-// MaxRead is how many bytes of entries one call reads, one entry apart. The engine reads in
-// its only loop, where commits and heartbeats wait meanwhile, and asks for up to 64 MB.
+// MaxRead bounds the bytes of entries that one call reads, give or take one entry. The engine asks for up to 64 MB, and
+// reads in its only event loop, where a long read delays commits and heartbeats.
 const MaxRead = 256 << 10
 
-// In a replay the engine queues up to 64 reads for each group, and applies as many again. So the
-// groups share replayRead. Each read costs the engine a slice for all entries that it has yet to
-// apply, so shares below minReplayRead would slow a restart down.
+// During replay, the engine queues up to 64 reads per group while it applies as many more, so all groups share a budget
+// of replayRead bytes per read. For each read the engine allocates a slice for all unapplied entries, so a share below
+// minReplayRead would slow down a restart.
 const (
 	replayRead    = 128 << 10
 	minReplayRead = 32 << 10
 )
 
-// IterateEntries implements raftio.ILogDB: it appends entries from low on to ents, until
-// there is none, or high is reached, or their size has passed maxSize. If it stops earlier, at
-// MaxRead, it returns a size above maxSize: the engine takes fewer entries than it asked
-// for only from a log that says that no more fit, and drops the last one, as that is one
-// too many. A maxSize of math.MaxUint64, with which it never asks, has no such bound.
+// IterateEntries implements raftio.ILogDB. It appends the entries in [low, high) to ents, and stops at the end of the
+// log or once their size exceeds maxSize. If it stops early because of MaxRead, it still returns a size above maxSize,
+// because the engine accepts a short result only if the size limit was exceeded. The engine then drops the last entry.
+// A maxSize of math.MaxUint64, which the engine never passes, disables the MaxRead limit.
 func (s *Store) IterateEntries(ents []raftpb.Entry, size, shard, replica, low, high, maxSize uint64) ([]raftpb.Entry, uint64, error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.failed != nil {
 		return nil, 0, s.failed
 	}
-	if maxSize > 0 && s.passes.Take(shard, low) { // the engine asks for a term with 0
+	if maxSize > 0 && s.readSkips.Take(shard, low) { // the engine passes 0 to look up a term
 		return ents, maxSize + 1, nil
 	}
-	of := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	limit, room := maxSize, int64(math.MaxInt64)
+	nd := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
+	limit, budget := maxSize, int64(math.MaxInt64)
 	if maxSize < math.MaxUint64 {
-		limit, room = min(maxSize, size+MaxRead), s.readLimit(of, low)
+		limit, budget = min(maxSize, size+MaxRead), s.readLimit(nd, low)
 	}
-	where := of.between(low, high)
-	for len(where) > 0 {
-		n, length := together(where, min(MaxRead, limit, uint64(room)))
+	locs := nd.locationsIn(low, high)
+	for len(locs) > 0 {
+		n, length := coalesceReads(locs, min(MaxRead, limit, uint64(budget)))
 		b := make([]byte, length)
-		if err := s.read(b, where[0].segment, where[0].at); err != nil {
+		if err := s.read(b, locs[0].segment, locs[0].offset); err != nil {
 			return nil, 0, err
 		}
-		for _, at := range where[:n] {
+		for _, loc := range locs[:n] {
 			var e raftpb.Entry
-			if err := at.decode(b[at.at-where[0].at:][:at.length], low, &e); err != nil {
-				return nil, 0, s.locate(at, err)
+			if err := loc.decode(b[loc.offset-locs[0].offset:][:loc.length], low, &e); err != nil {
+				return nil, 0, s.wrapEntryError(loc, err)
 			}
 			ents = append(ents, e)
 			low++
-			room -= at.size()
-			if size += uint64(e.SizeUpperLimit()); size > limit || room < 0 {
-				// ents has room for all that was asked for, up to 4 MB, and the engine queues what it gets.
+			budget -= loc.size()
+			if size += uint64(e.SizeUpperLimit()); size > limit || budget < 0 {
+				// ents has capacity for the whole request, up to 4 MB, and the engine would retain that in its queue.
 				return slices.Clone(ents), max(size, maxSize+1), nil
 			}
 		}
-		where = where[n:]
+		locs = locs[n:]
 	}
 	return ents, size, nil
 }
 
-// readLimit returns how many stored bytes of n's entries from low on one call reads. Entries that
-// are not applied yet are read for a replay.
+// readLimit returns the number of stored bytes that one call may read from n, starting at index low. A read of
+// unapplied entries is part of a replay.
 func (s *Store) readLimit(n *node, low uint64) int64 {
 	if low <= n.applied.Load() {
 		return MaxRead
@@ -370,41 +369,41 @@ func (s *Store) readLimit(n *node, low uint64) int64 {
 	return int64(max(replayRead/max(len(s.nodes), 1), minReplayRead))
 }
 
-// together returns how many of these entries, the first at least, lie close to each
-// other, and what they span.
-func together(where []location, limit uint64) (n int, length uint32) {
-	first := where[0]
+// coalesceReads returns how many leading entries, at least one, are close enough to fetch with a single read, and the
+// length of that read.
+func coalesceReads(locs []location, limit uint64) (n int, length uint32) {
+	first := locs[0]
 	length = first.length
-	for n = 1; n < len(where); n++ {
-		at := where[n]
-		end := uint64(first.at) + uint64(length)
-		if at.segment != first.segment || uint64(at.at) < end || uint64(at.at) > end+4096 ||
-			uint64(at.at)+uint64(at.length) > uint64(first.at)+limit {
+	for n = 1; n < len(locs); n++ {
+		loc := locs[n]
+		end := uint64(first.offset) + uint64(length)
+		if loc.segment != first.segment || uint64(loc.offset) < end || uint64(loc.offset) > end+4096 ||
+			uint64(loc.offset)+uint64(loc.length) > uint64(first.offset)+limit {
 			break
 		}
-		length = at.at + at.length - first.at
+		length = loc.offset + loc.length - first.offset
 	}
 	return n, length
 }
 
-func (s *Store) read(b []byte, number, at uint32) error {
-	g := s.segment(number)
-	if err := readAt(g.file, b, int64(at)); err != nil {
-		return fmt.Errorf("raftlog: read %s: %w", s.path(nameOf(number)), err)
+func (s *Store) read(b []byte, number, offset uint32) error {
+	seg := s.segment(number)
+	if err := readAt(seg.file, b, int64(offset)); err != nil {
+		return fmt.Errorf("raftlog: read %s: %w", s.path(segmentFileName(number)), err)
 	}
 	return nil
 }
 
-// check tells whether raw is what was written there.
-func (at location) check(raw []byte) error {
-	if crc32.Checksum(raw, castagnoli) != at.sum {
+// check verifies raw against the entry's checksum.
+func (l location) check(raw []byte) error {
+	if crc32.Checksum(raw, castagnoli) != l.sum {
 		return errDamaged
 	}
 	return nil
 }
 
-func (at location) decode(raw []byte, index uint64, e *raftpb.Entry) error {
-	if err := at.check(raw); err != nil {
+func (l location) decode(raw []byte, index uint64, e *raftpb.Entry) error {
+	if err := l.check(raw); err != nil {
 		return err
 	}
 	if err := e.Unmarshal(raw); err != nil {
@@ -416,6 +415,6 @@ func (at location) decode(raw []byte, index uint64, e *raftpb.Entry) error {
 	return nil
 }
 
-func (s *Store) locate(at location, err error) error {
-	return fmt.Errorf("raftlog: %s: entry at %d: %w", s.path(nameOf(at.segment)), at.at, err)
+func (s *Store) wrapEntryError(loc location, err error) error {
+	return fmt.Errorf("raftlog: %s: entry at %d: %w", s.path(segmentFileName(loc.segment)), loc.offset, err)
 }

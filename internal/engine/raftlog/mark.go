@@ -7,71 +7,71 @@ import (
 	"io/fs"
 )
 
-// A mark says how far the log was durable at some time. It is the name of an empty file, so it
-// cannot be torn or cut, and releases that do not know it leave it alone. It is a lower bound:
-// one that is stale or lost never refuses a whole log.
-type mark struct {
-	segment  uint32 // the newest one; 0 for no mark
-	sequence uint64 // of a record in it, or before it
-	size     int64  // of its file
+// A watermark records a position up to which the log is known to have been durable, so that Open can detect a lost
+// tail. It is stored as the name of an empty file, so it cannot be torn or truncated, and older releases ignore it. It
+// is a lower bound: a stale or missing watermark never causes an intact log to be rejected.
+type watermark struct {
+	segment  uint32 // number of the newest segment; 0 if there is no watermark
+	sequence uint64 // sequence number of a record in or before that segment
+	size     int64  // file size of that segment
 }
 
-const markFormat = "reached-%010d-%d-%d"
+const watermarkFormat = "reached-%010d-%d-%d"
 
-func (m mark) name() string { return fmt.Sprintf(markFormat, m.segment, m.sequence, m.size) }
+func (w watermark) name() string { return fmt.Sprintf(watermarkFormat, w.segment, w.sequence, w.size) }
 
-// markOf returns the mark with this name, if it is one.
-func markOf(name string) (m mark, ok bool) {
-	_, err := fmt.Sscanf(name, markFormat, &m.segment, &m.sequence, &m.size)
-	return m, err == nil && m.segment != 0 && m.name() == name
+// parseWatermark parses the file name of a watermark.
+func parseWatermark(name string) (w watermark, ok bool) {
+	_, err := fmt.Sscanf(name, watermarkFormat, &w.segment, &w.sequence, &w.size)
+	return w, err == nil && w.segment != 0 && w.name() == name
 }
 
-func (m mark) compare(other mark) int {
-	return cmp.Or(cmp.Compare(m.segment, other.segment), cmp.Compare(m.sequence, other.sequence), cmp.Compare(m.size, other.size))
+func (w watermark) compare(other watermark) int {
+	return cmp.Or(cmp.Compare(w.segment, other.segment), cmp.Compare(w.sequence, other.sequence), cmp.Compare(w.size, other.size))
 }
 
-// advance marks the newest segment and a record. Both must be durable already, since the new
-// name may reach the disk at any time.
-func (s *Store) advance(sequence uint64) error {
-	g := s.last()
-	next := mark{segment: g.number, sequence: sequence, size: g.size}
-	if next == s.mark {
+// advanceWatermark moves the watermark to the active segment and the given record. Both must already be durable, since
+// the rename may reach the disk at any time.
+func (s *Store) advanceWatermark(sequence uint64) error {
+	seg := s.activeSegment()
+	next := watermark{segment: seg.number, sequence: sequence, size: seg.size}
+	if next == s.watermark {
 		return nil
 	}
 	err := fs.ErrNotExist
-	if s.mark.segment != 0 {
-		err = s.fs.Rename(s.path(s.mark.name()), s.path(next.name()))
+	if s.watermark.segment != 0 {
+		err = s.fs.Rename(s.path(s.watermark.name()), s.path(next.name()))
 	}
-	if errors.Is(err, fs.ErrNotExist) { // also after a cleanup of empty files, which must not stop the replica
+	if errors.Is(err, fs.ErrNotExist) { // also if a cleanup job deleted the empty file, which must not stop the replica
 		err = s.create(next.name())
 	}
 	switch {
 	case err == nil:
-		s.mark = next
-	case !noFiles(err):
-		return fmt.Errorf("mark %s: %w", nameOf(g.number), err)
+		s.watermark = next
+	case !isOutOfDescriptors(err):
+		return fmt.Errorf("mark %s: %w", segmentFileName(seg.number), err)
 	}
 	return nil
 }
 
-// checkEnd refuses a newest segment g that ends where no crash can have left it. b is its file,
-// in which the last whole record has this sequence number and begins at last.
-func (s *Store) checkEnd(g *segment, b []byte, sequence uint64, last int64) error {
+// checkEnd returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its file. The
+// last intact record has the given sequence number and starts at offset last.
+func (s *Store) checkEnd(seg *segment, b []byte, sequence uint64, last int64) error {
 	// A file grows in whole steps, and a record is written only when the step in which it begins is durable.
-	least := s.growth
+	minSize := s.growthStep
 	switch {
-	case s.mark.segment == g.number:
-		least = s.mark.size
-	case g.oldest == 1:
-		// No file was reused yet. Earlier releases reuse one at whatever size a crash has left it.
-		least = roundUp(last, s.growth)
+	case s.watermark.segment == seg.number:
+		minSize = s.watermark.size
+	case seg.oldest == 1:
+		// No file has been recycled yet. Older releases recycle a file at whatever size a crash left it.
+		minSize = roundUp(last, s.growthStep)
 	}
-	if g.size < least && cutOff(b[g.end:], sequence+1) {
-		return fmt.Errorf("%w: it was cut short to %d bytes, from at least %d", errDamaged, g.size, least)
+	if seg.size < minSize && isTruncatedFrame(b[seg.end:], sequence+1) {
+		return fmt.Errorf("%w: it was cut short to %d bytes, from at least %d", errDamaged, seg.size, minSize)
 	}
-	if s.mark.segment == g.number && sequence < s.mark.sequence {
+	if s.watermark.segment == seg.number && sequence < s.watermark.sequence {
 		return fmt.Errorf("%w, or older than the rest: it ends with record %d, but the log had reached record %d",
-			errDamaged, sequence, s.mark.sequence)
+			errDamaged, sequence, s.watermark.sequence)
 	}
 	return nil
 }

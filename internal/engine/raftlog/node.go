@@ -8,35 +8,34 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A location is where the bytes of an entry are. That of an entry which no record was seen
-// of yet, while the log is read, has segment 0.
-type location struct{ segment, at, length, sum uint32 }
+// A location is the position and checksum of an entry in a segment file. During replay, segment is 0 for an entry whose
+// record has not been seen yet.
+type location struct{ segment, offset, length, sum uint32 }
 
-// size is what the entry takes in its segment.
-func (at location) size() int64 { return int64(at.length) + entryHeader }
+// size returns the space that the entry occupies in its segment.
+func (l location) size() int64 { return int64(l.length) + entryHeaderLen }
 
-// A node is what is known of one replica of one group.
+// A node is the in-memory state of one replica of one Raft group.
 type node struct {
 	bootstrap []byte
-	state     raftpb.State // the newest
-	saved     raftpb.State // as on the disk: the newest but for its commit index
+	state     raftpb.State // latest term, vote and commit index
+	saved     raftpb.State // state as last written; only its commit index may be behind
 	snapshot  snapshot
-	applied   atomic.Uint64 // as the engine said last; never on the disk
+	applied   atomic.Uint64 // last applied index that the Raft engine reported; not persisted
 
-	// log says which entries there are; the one with index i is at where[i-log.first]. The
-	// log of a replica that never had one is the zero extent.
-	log   extent
-	where []location
+	// log is the range of stored entries, or zero if the replica never had any. Entry i is at locations[i-log.first].
+	log       extent
+	locations []location
 }
 
-// An index is what is known of all replicas.
-type index map[raftio.NodeInfo]*node
+// A nodeIndex holds the in-memory state of all replicas.
+type nodeIndex map[raftio.NodeInfo]*node
 
-// usage counts what the entries of each segment take.
-type usage interface{ count(at location, n int) }
+// A usageTracker accounts for the live entries in each segment. n is 1 for an added entry and -1 for a removed one.
+type usageTracker interface{ addUsage(at location, n int) }
 
-// apply does what a record says. Its payload is at base in this segment.
-func (x index) apply(kind byte, changes []change, segment uint32, base uint32, u usage) {
+// apply applies the changes of one record, whose payload starts at offset base of the given segment.
+func (x nodeIndex) apply(kind byte, changes []change, segment uint32, base uint32, u usageTracker) {
 	for i := range changes {
 		c := &changes[i]
 		n := x[c.id]
@@ -54,12 +53,12 @@ func (x index) apply(kind byte, changes []change, segment uint32, base uint32, u
 		}
 	}
 	if kind == kindCheckpoint && len(x) > len(changes) {
-		x.keep(changes, u)
+		x.retainOnly(changes, u)
 	}
 }
 
-// keep forgets all that changes are not about.
-func (x index) keep(changes []change, u usage) {
+// retainOnly removes all replicas that changes does not mention.
+func (x nodeIndex) retainOnly(changes []change, u usageTracker) {
 	named := make(map[raftio.NodeInfo]bool, len(changes))
 	for i := range changes {
 		named[changes[i].id] = true
@@ -72,7 +71,7 @@ func (x index) keep(changes []change, u usage) {
 	}
 }
 
-func (n *node) apply(kind byte, c *change, segment uint32, base uint32, u usage) {
+func (n *node) apply(kind byte, c *change, segment uint32, base uint32, u usageTracker) {
 	if kind == kindCheckpoint {
 		n.bootstrap, n.state, n.saved, n.snapshot = nil, raftpb.State{}, raftpb.State{}, snapshot{}
 	}
@@ -91,45 +90,45 @@ func (n *node) apply(kind byte, c *change, segment uint32, base uint32, u usage)
 	for i := range c.runs {
 		r := &c.runs[i]
 		if kind == kindUpdate {
-			n.extend(r.first, len(r.found), u)
+			n.extend(r.first, len(r.spans), u)
 		}
-		for j, s := range r.found {
-			n.put(r.first+uint64(j), location{segment, base + s.at, s.length, s.sum}, u)
+		for j, s := range r.spans {
+			n.setLocation(r.first+uint64(j), location{segment, base + s.offset, s.length, s.sum}, u)
 		}
 	}
 }
 
-// extend makes room for count entries from first on, in place of those that were there.
-func (n *node) extend(first uint64, count int, u usage) {
+// extend reserves count entries starting at index first, and truncates any existing entries from that index on.
+func (n *node) extend(first uint64, count int, u usageTracker) {
 	keep := extent{n.log.first, first - 1}
 	if n.log == (extent{}) || first <= n.log.first || first > n.log.last+1 {
 		keep.first = first
 	}
 	n.resize(keep, u)
 	n.log.last += uint64(count)
-	n.where = append(n.where, make([]location, count)...)
+	n.locations = append(n.locations, make([]location, count)...)
 }
 
-// resize keeps what is in e. What was not in the log before is at no known place.
-func (n *node) resize(e extent, u usage) {
+// resize sets the range of the log to e. Entries outside e are dropped, and new indexes get a zero location.
+func (n *node) resize(e extent, u usageTracker) {
 	if e == n.log {
 		return
 	}
-	for i, at := range n.where {
+	for i, loc := range n.locations {
 		if k := n.log.first + uint64(i); k < e.first || k > e.last {
-			u.count(at, -1)
+			u.addUsage(loc, -1)
 		}
 	}
 	if e.first == n.log.first && e.last < n.log.last {
-		n.where = n.where[:e.length()] // the tail is replaced: it will grow again
+		n.locations = n.locations[:e.length()] // keep the capacity, since the truncated tail is about to be rewritten
 		n.log = e
 		return
 	}
-	where := make([]location, e.length())
-	for k := max(e.first, n.log.first); k <= min(e.last, n.log.last) && len(n.where) > 0; k++ {
-		where[k-e.first] = n.where[k-n.log.first]
+	locs := make([]location, e.length())
+	for k := max(e.first, n.log.first); k <= min(e.last, n.log.last) && len(n.locations) > 0; k++ {
+		locs[k-e.first] = n.locations[k-n.log.first]
 	}
-	n.log, n.where = e, where
+	n.log, n.locations = e, locs
 }
 
 func (e extent) length() int {
@@ -139,30 +138,30 @@ func (e extent) length() int {
 	return int(e.last + 1 - e.first)
 }
 
-func (n *node) put(k uint64, at location, u usage) {
+func (n *node) setLocation(k uint64, loc location, u usageTracker) {
 	if k < n.log.first || k > n.log.last {
 		return
 	}
-	old := &n.where[k-n.log.first]
-	u.count(*old, -1)
-	u.count(at, 1)
-	*old = at
+	old := &n.locations[k-n.log.first]
+	u.addUsage(*old, -1)
+	u.addUsage(loc, 1)
+	*old = loc
 }
 
-// between returns where the entries of [low, high) are, as far as there are any from low on.
-func (n *node) between(low, high uint64) []location {
-	if len(n.where) == 0 || low < n.log.first || low > n.log.last {
+// locationsIn returns the locations of the stored entries in [low, high), or nil if entry low is not stored.
+func (n *node) locationsIn(low, high uint64) []location {
+	if len(n.locations) == 0 || low < n.log.first || low > n.log.last {
 		return nil
 	}
 	high = min(high, n.log.last+1)
 	if high <= low {
 		return nil
 	}
-	return n.where[low-n.log.first : high-n.log.first]
+	return n.locations[low-n.log.first : high-n.log.first]
 }
 
-// missing returns an entry of which no record was found, if there is any.
-func (n *node) missing() (uint64, bool) {
-	i := slices.IndexFunc(n.where, func(at location) bool { return at.segment == 0 })
+// firstMissing returns the index of the first entry for which replay found no record, if there is one.
+func (n *node) firstMissing() (uint64, bool) {
+	i := slices.IndexFunc(n.locations, func(loc location) bool { return loc.segment == 0 })
 	return n.log.first + uint64(i), i >= 0
 }

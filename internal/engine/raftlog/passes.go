@@ -5,41 +5,41 @@ import (
 	"sync/atomic"
 )
 
-// Passes are questions for entries that the log answers with none. The engine takes such an
-// answer for what fits into its message, sends that without entries, and asks again at the
-// next occasion. A leader that hears from a follower asks at once for what comes next; a
-// pass lets the follower's feeder choose a later moment.
+// ReadSkips is a set of pending reads for which the log returns no entries, as a means of flow control. A Raft leader
+// reads the next entries as soon as a follower responds. If the read is skipped, the engine assumes that no entry fits,
+// sends an empty message, and reads again at the next opportunity. This lets the caller choose when a follower receives
+// its next batch.
 type Passes struct {
-	any  atomic.Bool // spares those who read the lock
-	mu   sync.Mutex
-	from map[follower]uint64
+	nonEmpty atomic.Bool // whether from has entries; lets readers avoid the lock
+	mu       sync.Mutex
+	from     map[follower]uint64 // first index of the read to skip
 }
 
 type follower struct{ shard, replica uint64 }
 
-// Set has the next question for the entries of shard from index on pass, on behalf of that
-// replica. There is one pass for each replica at a time.
-func (p *Passes) Set(shard, replica, index uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.from == nil {
-		p.from = make(map[follower]uint64)
+// Set skips the next read of shard's entries that starts at index, on behalf of the follower replica. It replaces any
+// pending skip for that follower.
+func (rs *Passes) Set(shard, replica, index uint64) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.from == nil {
+		rs.from = make(map[follower]uint64)
 	}
-	p.from[follower{shard, replica}] = index
-	p.any.Store(true)
+	rs.from[follower{shard, replica}] = index
+	rs.nonEmpty.Store(true)
 }
 
-// Take tells whether a question for the entries of shard from index on passes.
-func (p *Passes) Take(shard, index uint64) bool {
-	if p == nil || !p.any.Load() {
+// Take reports whether a read of shard's entries that starts at index must be skipped, and consumes the skip.
+func (rs *Passes) Take(shard, index uint64) bool {
+	if rs == nil || !rs.nonEmpty.Load() {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for f, from := range p.from {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for f, from := range rs.from {
 		if f.shard == shard && from == index {
-			delete(p.from, f)
-			p.any.Store(len(p.from) > 0)
+			delete(rs.from, f)
+			rs.nonEmpty.Store(len(rs.from) > 0)
 			return true
 		}
 	}

@@ -12,43 +12,43 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A record is
+// A record is encoded as:
 //
 //	version   byte
-//	kind      byte      update or checkpoint
-//	changes   uvarint   how many follow, each of another replica
+//	kind      byte       update or checkpoint
+//	changes   uvarint    number of changes that follow, one per replica
 //
-// and a change is
+// A change is encoded as:
 //
 //	shard     uvarint
 //	replica   uvarint
-//	parts     uvarint   the bits of what follows, in this order
-//	bootstrap text      raftpb.Bootstrap
-//	state     3 uvarint term, vote, commit
-//	snapshot  uvarint, text    index, raftpb.Snapshot
-//	extent    2 uvarint first and last index of the log from now on
-//	runs      uvarint   how many runs of entries follow
+//	parts     uvarint          bit set of the fields that follow, in this order
+//	bootstrap bytes            raftpb.Bootstrap
+//	state     3 uvarint        term, vote, commit
+//	snapshot  uvarint, bytes   index, raftpb.Snapshot
+//	extent    2 uvarint        new first and last index of the log
+//	runs      uvarint          number of entry runs that follow
 //
-// where a text is a uvarint length and so many bytes, and a run is
+// A bytes field is prefixed with its length as a uvarint. A run is encoded as:
 //
 //	first     uvarint   index of the first entry
 //	count     uvarint
 //	entries             each: length uint32, CRC-32C uint32, raftpb.Entry
 //
-// The entries of an update are appended, and replace what the log has from their first index
-// on. Those of a checkpoint are in the log already, and have moved here.
+// The entries of an update are appended to the log, and replace any entries from their first index on. The entries of a
+// checkpoint are already in the log, and were relocated from an older segment.
 //
-// A new part takes the next bit and stands at the end; a new version is for what old ones
-// would misread.
+// A new part takes the next bit and is encoded last. Increase the version only for a change that older releases would
+// misread.
 const recordVersion = 1
 
 const (
 	kindUpdate     = 1
-	kindCheckpoint = 2 // of all replicas: one that is not in it is gone
+	kindCheckpoint = 2 // covers all replicas; a replica that it omits is deleted
 )
 
 const (
-	partRemoved = 1 << iota // what was known of the replica before is gone
+	partRemoved = 1 << iota // discard the replica's previous state
 	partBootstrap
 	partState
 	partSnapshot
@@ -57,18 +57,17 @@ const (
 	allParts = 1<<iota - 1
 )
 
-// maxEntries is how many entries a log can have, so that no number on the disk makes
-// memory grow without bound.
+// maxEntries bounds the length of a log, so that a corrupt number on disk cannot cause an unbounded allocation.
 const maxEntries = 1 << 24
 
-const entryHeader = 8
+const entryHeaderLen = 8
 
 var (
 	errMalformed = errors.New("malformed record")
 	errNewer     = errors.New("written by a newer version")
 )
 
-// A change is what a record says about one replica.
+// A change is the part of a record that concerns one replica.
 type change struct {
 	id        raftio.NodeInfo
 	parts     uint64
@@ -79,27 +78,26 @@ type change struct {
 	runs      []run
 }
 
-// A snapshot is the record of one, and not its data. It is kept encoded, as the engine
-// writes into what it is given.
+// A snapshot holds the metadata of a Raft snapshot, not its data. It is kept encoded because the Raft engine modifies
+// the values that it is given.
 type snapshot struct {
 	index uint64
 	raw   []byte
 }
 
-// An extent is the range of a log; that of an empty one ends before it begins.
+// An extent is the inclusive index range of a log. For an empty log, last is first-1.
 type extent struct{ first, last uint64 }
 
-// A run is entries that follow one another: as the engine has them or as they were read
-// from a segment when it is to be written, as where they are when it was read.
+// A run is a sequence of consecutive entries. Only one of entries, raw and spans is set.
 type run struct {
 	first   uint64
-	entries []raftpb.Entry
-	raw     [][]byte
-	found   []span
+	entries []raftpb.Entry // for encoding: new entries from the Raft engine
+	raw     [][]byte       // for encoding: entries relocated from an older segment
+	spans   []span         // after decoding: positions of the entries
 }
 
-// A span is where the bytes of an entry are in a payload.
-type span struct{ at, length, sum uint32 }
+// A span is the position and checksum of an entry within a record's payload.
+type span struct{ offset, length, sum uint32 }
 
 func appendRecord(b []byte, kind byte, changes []change) []byte {
 	b = append(b, recordVersion, kind)
@@ -110,8 +108,8 @@ func appendRecord(b []byte, kind byte, changes []change) []byte {
 	return b
 }
 
-// recordSize is no less than what a record of these changes takes, so that the bytes of large
-// entries are copied once.
+// recordSize returns an upper bound on the encoded size of changes, so that the buffer need not grow and large entries
+// are copied only once.
 func recordSize(changes []change) int {
 	size := 2 + binary.MaxVarintLen64
 	for i := range changes {
@@ -120,10 +118,10 @@ func recordSize(changes []change) int {
 		for _, r := range c.runs {
 			size += 2 * binary.MaxVarintLen64
 			for k := range r.entries {
-				size += entryHeader + r.entries[k].Size()
+				size += entryHeaderLen + r.entries[k].Size()
 			}
 			for _, raw := range r.raw {
-				size += entryHeader + len(raw)
+				size += entryHeaderLen + len(raw)
 			}
 		}
 	}
@@ -133,13 +131,13 @@ func recordSize(changes []change) int {
 func (c *change) append(b []byte) []byte {
 	b = appendUvarints(b, c.id.ShardID, c.id.ReplicaID, c.parts)
 	if c.parts&partBootstrap != 0 {
-		b = appendText(b, c.bootstrap)
+		b = appendBytes(b, c.bootstrap)
 	}
 	if c.parts&partState != 0 {
 		b = appendUvarints(b, c.state.Term, c.state.Vote, c.state.Commit)
 	}
 	if c.parts&partSnapshot != 0 {
-		b = appendText(appendUvarints(b, c.snapshot.index), c.snapshot.raw)
+		b = appendBytes(appendUvarints(b, c.snapshot.index), c.snapshot.raw)
 	}
 	if c.parts&partExtent != 0 {
 		b = appendUvarints(b, c.extent.first, c.extent.last)
@@ -157,15 +155,15 @@ func (r *run) append(b []byte) []byte {
 	b = appendUvarints(b, r.first, uint64(len(r.entries)+len(r.raw)))
 	for i := range r.entries {
 		size := r.entries[i].Size()
-		at := len(b) + entryHeader
-		b = slices.Grow(b, entryHeader+size)[:at+size]
-		n, _ := r.entries[i].MarshalTo(b[at:]) // it has no errors
+		at := len(b) + entryHeaderLen
+		b = slices.Grow(b, entryHeaderLen+size)[:at+size]
+		n, _ := r.entries[i].MarshalTo(b[at:]) // never fails
 		b = b[:at+n]
-		putEntryHeader(b[at-entryHeader:], b[at:])
+		putEntryHeader(b[at-entryHeaderLen:], b[at:])
 	}
 	for _, raw := range r.raw {
 		at := len(b)
-		b = append(slices.Grow(b, entryHeader+len(raw))[:at+entryHeader], raw...)
+		b = append(slices.Grow(b, entryHeaderLen+len(raw))[:at+entryHeaderLen], raw...)
 		putEntryHeader(b[at:], raw)
 	}
 	return b
@@ -183,11 +181,11 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-func appendText(b, text []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
+func appendBytes(b, data []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
 }
 
-// decodeRecord reads a payload. What it returns shares no memory with b.
+// decodeRecord decodes a frame's payload. The result shares no memory with b.
 func decodeRecord(b []byte) (kind byte, changes []change, err error) {
 	if len(b) > 0 && b[0] > recordVersion {
 		return 0, nil, fmt.Errorf("%w: version %d", errNewer, b[0])
@@ -195,22 +193,22 @@ func decodeRecord(b []byte) (kind byte, changes []change, err error) {
 	if len(b) < 2 || b[0] != recordVersion || b[1] != kindUpdate && b[1] != kindCheckpoint {
 		return 0, nil, errMalformed
 	}
-	r := reader{b: b, at: 2}
-	n := r.count(3) // a change has three bytes at least
+	r := reader{b: b, offset: 2}
+	n := r.count(3) // a change takes at least three bytes
 	changes = make([]change, n)
 	for i := range changes {
 		r.change(&changes[i])
 	}
-	if r.failed || r.at != len(b) {
+	if r.failed || r.offset != len(b) {
 		return 0, nil, errMalformed
 	}
 	return b[1], changes, nil
 }
 
-// A reader reads a payload. After its first failure it gives zeroes.
+// A reader decodes a payload. After the first failure it returns zero values.
 type reader struct {
 	b      []byte
-	at     int
+	offset int
 	failed bool
 }
 
@@ -218,30 +216,30 @@ func (r *reader) uvarint() uint64 {
 	if r.failed {
 		return 0
 	}
-	v, n := binary.Uvarint(r.b[r.at:])
+	v, n := binary.Uvarint(r.b[r.offset:])
 	if n <= 0 {
 		r.failed = true
 		return 0
 	}
-	r.at += n
+	r.offset += n
 	return v
 }
 
-// count reads how many things follow, each of which has so many bytes at least: nothing is
-// made for more than there can be.
+// count reads the length of a list whose elements take at least size bytes each. It fails if they cannot fit in the
+// remaining input, which bounds allocations.
 func (r *reader) count(size int) int {
 	n := r.uvarint()
-	if n > uint64((len(r.b)-r.at)/size) {
+	if n > uint64((len(r.b)-r.offset)/size) {
 		r.failed = true
 		return 0
 	}
 	return int(n)
 }
 
-func (r *reader) text() []byte {
+func (r *reader) bytes() []byte {
 	n := r.count(1)
-	r.at += n
-	return slices.Clone(r.b[r.at-n : r.at])
+	r.offset += n
+	return slices.Clone(r.b[r.offset-n : r.offset])
 }
 
 func (r *reader) change(c *change) {
@@ -251,13 +249,13 @@ func (r *reader) change(c *change) {
 		r.failed = true
 	}
 	if c.parts&partBootstrap != 0 {
-		c.bootstrap = r.text()
+		c.bootstrap = r.bytes()
 	}
 	if c.parts&partState != 0 {
 		c.state = raftpb.State{Term: r.uvarint(), Vote: r.uvarint(), Commit: r.uvarint()}
 	}
 	if c.parts&partSnapshot != 0 {
-		c.snapshot = snapshot{index: r.uvarint(), raw: r.text()}
+		c.snapshot = snapshot{index: r.uvarint(), raw: r.bytes()}
 	}
 	if c.parts&partExtent != 0 {
 		c.extent = extent{first: r.uvarint(), last: r.uvarint()}
@@ -275,24 +273,24 @@ func (r *reader) change(c *change) {
 
 func (r *reader) run(run *run) {
 	run.first = r.uvarint()
-	n := r.count(entryHeader)
+	n := r.count(entryHeaderLen)
 	if run.first == 0 || run.first > math.MaxUint64-uint64(n) || n > maxEntries {
 		r.failed = true
 		return
 	}
-	run.found = make([]span, n)
-	for i := range run.found {
-		if r.failed || len(r.b)-r.at < entryHeader {
+	run.spans = make([]span, n)
+	for i := range run.spans {
+		if r.failed || len(r.b)-r.offset < entryHeaderLen {
 			r.failed = true
 			return
 		}
-		length, sum := binary.LittleEndian.Uint32(r.b[r.at:]), binary.LittleEndian.Uint32(r.b[r.at+4:])
-		r.at += entryHeader
-		if uint64(length) > uint64(len(r.b)-r.at) {
+		length, sum := binary.LittleEndian.Uint32(r.b[r.offset:]), binary.LittleEndian.Uint32(r.b[r.offset+4:])
+		r.offset += entryHeaderLen
+		if uint64(length) > uint64(len(r.b)-r.offset) {
 			r.failed = true
 			return
 		}
-		run.found[i] = span{at: uint32(r.at), length: length, sum: sum}
-		r.at += int(length)
+		run.spans[i] = span{offset: uint32(r.offset), length: length, sum: sum}
+		r.offset += int(length)
 	}
 }

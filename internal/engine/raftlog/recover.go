@@ -11,40 +11,39 @@ import (
 	"github.com/lni/vfs"
 )
 
-// Open reads the log in dir, or begins one. An error says what is wrong with which file:
-// nothing that was ever acknowledged is left out in silence. A log that is refused is not changed.
+// Open recovers the log in dir, or creates one. It never silently drops acknowledged data: if the log is damaged, it
+// returns an error that names the file, and leaves the log unchanged.
 func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
-	return newStore(fs, dir, f, false).opened()
+	return newStore(fs, dir, f, false).openOrRelease()
 }
 
-// OpenToRead reads the log in dir and changes nothing there: it is for looking at what a
-// stopped process has left, with segments of the default size. A Store that is open to read
-// takes no writes.
+// OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
+// default segment size. All writes to the returned Store fail.
 func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
-	return newStore(fs, dir, Factory{}, true).opened()
+	return newStore(fs, dir, Factory{}, true).openOrRelease()
 }
 
-func newStore(fs vfs.FS, dir string, f Factory, toRead bool) *Store {
-	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, passes: f.Passes, synced: f.Synced, toRead: toRead,
-		writing: newTimedMutex(), nodes: make(index), sequence: 1}
+func newStore(fs vfs.FS, dir string, f Factory, readOnly bool) *Store {
+	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, readSkips: f.Passes, onSync: f.Synced, readOnly: readOnly,
+		writeMu: newTimedMutex(), nodes: make(nodeIndex), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}
-	s.growth = min(s.segSize, maxGrowth)
+	s.growthStep = min(s.segSize, maxGrowth)
 	return s
 }
 
-// opened opens s, and adds the directory to an error.
-func (s *Store) opened() (*Store, error) {
+// openOrRelease opens s. On failure it closes all files and adds the directory to the error.
+func (s *Store) openOrRelease() (*Store, error) {
 	if err := s.open(); err != nil {
-		_ = s.release()
+		_ = s.closeFiles()
 		return nil, fmt.Errorf("raftlog: %s: %w", s.dir, err)
 	}
 	return s, nil
 }
 
 func (s *Store) open() error {
-	numbers, leftovers, err := s.list()
+	numbers, leftovers, err := s.scanDir()
 	if err != nil {
 		return err
 	}
@@ -54,8 +53,8 @@ func (s *Store) open() error {
 	if len(numbers) == 0 {
 		var salt [8]byte
 		_, _ = rand.Read(salt[:]) // never fails
-		s.salt = seal(binary.LittleEndian.Uint64(salt[:]))
-		if err := s.tidy(leftovers); err != nil {
+		s.salt = frameSalt(binary.LittleEndian.Uint64(salt[:]))
+		if err := s.removeLeftovers(leftovers); err != nil {
 			return err
 		}
 		return s.roll(nil)
@@ -64,28 +63,28 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	doubtful, err := s.replay()
+	maybeUnsynced, err := s.replay()
 	if err != nil {
 		return err
 	}
 	for id, n := range s.nodes {
-		if k, missing := n.missing(); missing {
+		if k, missing := n.firstMissing(); missing {
 			return fmt.Errorf("%w: entry %d of shard %d, replica %d is missing", errDamaged, k, id.ShardID, id.ReplicaID)
 		}
 	}
-	if s.toRead {
+	if s.readOnly {
 		return nil
 	}
-	if err := s.tidy(append(leftovers, unneeded...)); err != nil {
+	if err := s.removeLeftovers(append(leftovers, unneeded...)); err != nil {
 		return err
 	}
-	// What the last frame says is written again, in its place.
-	return s.roll(doubtful.or(s.crowding()))
+	// The last frame may never have been synced, so rewrite its contents in a new segment that supersedes it.
+	return s.roll(maybeUnsynced.or(s.selectForCompaction()))
 }
 
-// list finds the spare files and the mark. It returns the numbers of the segments, and the
-// names of the files that are of no more use.
-func (s *Store) list() (numbers []uint32, leftovers []string, err error) {
+// scanDir lists the directory and sets s.spares and s.watermark. It returns the sorted segment numbers and the names of
+// obsolete files.
+func (s *Store) scanDir() (numbers []uint32, leftovers []string, err error) {
 	if err := s.makeDir(); err != nil {
 		return nil, nil, err
 	}
@@ -93,48 +92,48 @@ func (s *Store) list() (numbers []uint32, leftovers []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var marks []mark
+	var watermarks []watermark
 	for _, name := range names {
-		number := numberOf(name)
-		m, isMark := markOf(name)
+		number := parseSegmentNumber(name)
+		w, isWatermark := parseWatermark(name)
 		switch {
 		case number != 0:
 			numbers = append(numbers, number)
-		case isMark:
-			marks = append(marks, m)
-		case name == newName || sparePrefix.MatchString(name) && len(s.spares) >= maxSpares:
+		case isWatermark:
+			watermarks = append(watermarks, w)
+		case name == tempName || sparePattern.MatchString(name) && len(s.spares) >= maxSpares:
 			leftovers = append(leftovers, name)
-		case sparePrefix.MatchString(name):
+		case sparePattern.MatchString(name):
 			s.spares = append(s.spares, name)
 		}
 	}
-	// One copy of the directory over another leaves two marks, and both were true.
-	for _, m := range marks {
-		if s.mark = slices.MaxFunc(marks, mark.compare); m != s.mark {
-			leftovers = append(leftovers, m.name())
+	// Copying one version of the directory over another leaves two watermarks. Both were valid, so use the higher.
+	for _, w := range watermarks {
+		if s.watermark = slices.MaxFunc(watermarks, watermark.compare); w != s.watermark {
+			leftovers = append(leftovers, w.name())
 		}
 	}
 	slices.Sort(numbers)
 	return numbers, leftovers, nil
 }
 
-// checkNewest refuses a directory that shows signs of a later segment than it has.
+// checkNewest returns an error if the watermark or a spare file shows that the newest segment is missing.
 func (s *Store) checkNewest(numbers []uint32) error {
 	switch {
-	case len(numbers) > 0 && numbers[len(numbers)-1] >= s.mark.segment:
+	case len(numbers) > 0 && numbers[len(numbers)-1] >= s.watermark.segment:
 		return nil
-	case s.mark.segment != 0:
-		return fmt.Errorf("%w: %s is missing", errDamaged, nameOf(s.mark.segment))
-	case len(s.spares) > 0 || s.toRead:
+	case s.watermark.segment != 0:
+		return fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(s.watermark.segment))
+	case len(s.spares) > 0 || s.readOnly:
 		return fmt.Errorf("%w: there is no log: all segments (*.log) are missing", errDamaged)
 	}
 	return nil
 }
 
-// tidy removes files that the last life ended too early to remove.
-func (s *Store) tidy(names []string) error {
-	// The name of the segment that makes them superfluous may not be durable yet.
-	if err := s.names.Sync(); err != nil {
+// removeLeftovers removes obsolete files that the previous process did not get to remove.
+func (s *Store) removeLeftovers(names []string) error {
+	// The directory entry of the segment that made them obsolete may not be durable yet.
+	if err := s.dirFile.Sync(); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -145,15 +144,15 @@ func (s *Store) tidy(names []string) error {
 	return nil
 }
 
-// makeDir makes the directory, and its name durable.
+// makeDir creates and opens the log directory, and syncs its parent.
 func (s *Store) makeDir() (err error) {
-	if s.toRead {
+	if s.readOnly {
 		return nil
 	}
 	if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	if s.names, err = s.fs.OpenDir(s.dir); err != nil {
+	if s.dirFile, err = s.fs.OpenDir(s.dir); err != nil {
 		return err
 	}
 	return s.syncParent()
@@ -167,7 +166,8 @@ func (s *Store) syncParent() error {
 	return errors.Join(parent.Sync(), parent.Close())
 }
 
-// openSegments opens those that the newest one says are needed, and returns the names of the others.
+// openSegments opens the segments that the newest segment's header lists as needed, and returns the names of the
+// others.
 func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	newest, err := s.openSegment(numbers[len(numbers)-1])
 	if err != nil {
@@ -176,120 +176,120 @@ func (s *Store) openSegments(numbers []uint32) (unneeded []string, err error) {
 	s.salt = newest.salt
 	for _, number := range numbers[:len(numbers)-1] {
 		if number < newest.oldest {
-			unneeded = append(unneeded, nameOf(number))
+			unneeded = append(unneeded, segmentFileName(number))
 			continue
 		}
-		g, err := s.openSegment(number)
+		seg, err := s.openSegment(number)
 		if err != nil {
 			return nil, errors.Join(err, newest.file.Close())
 		}
-		s.segments = append(s.segments, g)
+		s.segments = append(s.segments, seg)
 	}
 	s.segments = append(s.segments, newest)
-	for i, g := range s.segments {
+	for i, seg := range s.segments {
 		switch {
-		case g.number != newest.oldest+uint32(i):
-			return nil, fmt.Errorf("%w: %s is missing", errDamaged, nameOf(newest.oldest+uint32(i)))
-		case g.salt != newest.salt:
-			return nil, fmt.Errorf("%w: %s is of another log than %s", errDamaged, nameOf(g.number), nameOf(newest.number))
-		case i > 0 && g.first < s.segments[i-1].first:
-			return nil, fmt.Errorf("%s: %w header", nameOf(g.number), errDamaged)
+		case seg.number != newest.oldest+uint32(i):
+			return nil, fmt.Errorf("%w: %s is missing", errDamaged, segmentFileName(newest.oldest+uint32(i)))
+		case seg.salt != newest.salt:
+			return nil, fmt.Errorf("%w: %s is of another log than %s", errDamaged, segmentFileName(seg.number), segmentFileName(newest.number))
+		case i > 0 && seg.first < s.segments[i-1].first:
+			return nil, fmt.Errorf("%s: %w header", segmentFileName(seg.number), errDamaged)
 		}
 	}
 	return unneeded, nil
 }
 
 func (s *Store) openSegment(number uint32) (*segment, error) {
-	name := nameOf(number)
+	name := segmentFileName(number)
 	f, err := s.fs.Open(s.path(name))
 	if err != nil {
 		return nil, err
 	}
-	g := &segment{file: f}
+	seg := &segment{file: f}
 	info, err := f.Stat()
 	if err == nil {
-		g.size = info.Size()
-		b := make([]byte, min(segmentHeader, g.size))
+		seg.size = info.Size()
+		b := make([]byte, min(segmentHeaderLen, seg.size))
 		if err = readAt(f, b, 0); err == nil {
-			g.header, err = decodeHeader(b)
+			seg.header, err = decodeHeader(b)
 		}
 	}
-	if err == nil && g.number != number {
-		err = fmt.Errorf("%w header: its number is %d", errDamaged, g.number)
+	if err == nil && seg.number != number {
+		err = fmt.Errorf("%w header: its number is %d", errDamaged, seg.number)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.Close())
 	}
-	return g, nil
+	return seg, nil
 }
 
-// replay applies all records, and chooses the entries of the last one.
-func (s *Store) replay() (doubtful choice, err error) {
-	var buffer []byte // one for all segments: a long log must not cost more memory than a short one
-	for i, g := range s.segments {
-		buffer = slices.Grow(buffer[:0], int(g.size))[:g.size]
+// replay applies all records. It returns a filter that matches the entries of the last record.
+func (s *Store) replay() (maybeUnsynced entryFilter, err error) {
+	var buffer []byte // shared by all segments, so that memory use does not grow with the log
+	for i, seg := range s.segments {
+		buffer = slices.Grow(buffer[:0], int(seg.size))[:seg.size]
 		until := uint64(math.MaxUint64)
 		if i+1 < len(s.segments) {
-			until = s.segments[i+1].first // whatever lies behind was taken back
+			until = s.segments[i+1].first // the next segment supersedes any records from this number on
 		}
-		last, err := s.replaySegment(g, buffer, until)
+		last, err := s.replaySegment(seg, buffer, until)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", nameOf(g.number), err)
+			return nil, fmt.Errorf("%s: %w", segmentFileName(seg.number), err)
 		}
-		doubtful = func(at location) bool { return at.segment == g.number && int64(at.at) >= last }
+		maybeUnsynced = func(loc location) bool { return loc.segment == seg.number && int64(loc.offset) >= last }
 	}
-	return doubtful, nil
+	return maybeUnsynced, nil
 }
 
-// replaySegment applies the records of g before the one with sequence number until, and
-// returns where the last one begins. It reads g into b, which has its size.
-func (s *Store) replaySegment(g *segment, b []byte, until uint64) (last int64, err error) {
-	if err := readAt(g.file, b, 0); err != nil {
+// replaySegment applies the records of seg with sequence numbers below until, and returns the offset of the last one.
+// It reads the file into b, which must have the file's size.
+func (s *Store) replaySegment(seg *segment, b []byte, until uint64) (last int64, err error) {
+	if err := readAt(seg.file, b, 0); err != nil {
 		return 0, err
 	}
-	g.end = segmentHeader
-	sequence := g.first
+	seg.end = segmentHeaderLen
+	sequence := seg.first
 	for ; sequence < until; sequence++ {
-		payload, size, ok := s.salt.open(b[g.end:], sequence)
+		payload, size, ok := s.salt.decodeFrame(b[seg.end:], sequence)
 		if !ok {
-			if err := s.tail(g, b, sequence, until); err != nil {
+			if err := s.checkTornTail(seg, b, sequence, until); err != nil {
 				return 0, err
 			}
-			if err := s.checkEnd(g, b, sequence-1, last); err != nil {
+			if err := s.checkEnd(seg, b, sequence-1, last); err != nil {
 				return 0, err
 			}
 			break
 		}
 		kind, changes, err := decodeRecord(payload)
-		if err == nil && (sequence == g.first) != (kind == kindCheckpoint) {
+		if err == nil && (sequence == seg.first) != (kind == kindCheckpoint) {
 			err = errMalformed
 		}
 		if err != nil {
-			return 0, fmt.Errorf("record %d at %d: %w", sequence, g.end, err)
+			return 0, fmt.Errorf("record %d at %d: %w", sequence, seg.end, err)
 		}
-		s.nodes.apply(kind, changes, g.number, uint32(g.end)+frameHeader, s)
-		last = g.end
-		g.end += int64(size)
+		s.nodes.apply(kind, changes, seg.number, uint32(seg.end)+frameHeaderLen, s)
+		last = seg.end
+		seg.end += int64(size)
 	}
-	if sequence > g.first {
-		s.sequence = sequence - 1 // of the last one, which will be written again
+	if sequence > seg.first {
+		s.sequence = sequence - 1 // reuse the number of the last record, which will be rewritten
 	}
 	return last, nil
 }
 
-// tail is called where the frame with this sequence number should begin and does not. It
-// returns nil if that can be the end of the log.
-func (s *Store) tail(g *segment, b []byte, sequence, until uint64) error {
+// checkTornTail is called when the frame with the given sequence number is missing or invalid. It returns nil if that
+// can be the end of the log, and an error if it must be corruption.
+func (s *Store) checkTornTail(seg *segment, b []byte, sequence, until uint64) error {
 	switch {
 	case until != math.MaxUint64:
 		return fmt.Errorf("%w at %d: the record with number %d is not there, but the next segment begins with %d",
-			errDamaged, g.end, sequence, until)
-	case sequence == g.first:
-		return fmt.Errorf("%w at %d: it does not begin with its record %d", errDamaged, g.end, sequence)
+			errDamaged, seg.end, sequence, until)
+	case sequence == seg.first:
+		return fmt.Errorf("%w at %d: it does not begin with its record %d", errDamaged, seg.end, sequence)
 	}
-	if at, found := s.salt.later(b[g.end:], sequence); found {
+	if at, found := s.salt.findLaterFrame(b[seg.end:], sequence); found {
 		return fmt.Errorf("%w at %d: the record with number %d is not there, but there is a later one at %d",
-			errDamaged, g.end, sequence, g.end+int64(at))
+			errDamaged, seg.end, sequence, seg.end+int64(at))
 	}
 	return nil
 }

@@ -12,124 +12,123 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A choice says which entries are to be carried over into a new segment; nil chooses none.
-type choice func(location) bool
+// An entryFilter selects the entries to relocate to a new segment. A nil filter selects none.
+type entryFilter func(location) bool
 
-func (c choice) takes(at location) bool { return c != nil && c(at) }
+func (f entryFilter) matches(loc location) bool { return f != nil && f(loc) }
 
-func (c choice) or(other choice) choice {
-	return func(at location) bool { return c.takes(at) || other.takes(at) }
+func (f entryFilter) or(other entryFilter) entryFilter {
+	return func(loc location) bool { return f.matches(loc) || other.matches(loc) }
 }
 
-// crowding chooses the entries of the oldest segments when what is kept takes more than
-// twice the space of what is needed: a few entries that nobody removes, of a group that is
-// idle, must not hold all segments behind theirs. A short segment, as each start leaves one,
-// counts for more than it takes, since it is an open file. On average less than half of what the
-// segments hold is needed then, so that in the long run more is gained than is written
-// again; and at one time no more is than a segment holds.
-func (s *Store) crowding() choice {
-	var needed, kept int64
-	for _, g := range s.segments {
-		needed += g.bytes
-		kept += max(g.size, s.segSize/4)
+// selectForCompaction selects the entries of the oldest segments if the log takes more than twice the space of its live
+// entries, plus four segments. Otherwise a few entries of an idle group would pin all later segments. A short segment,
+// such as each restart leaves, counts as a quarter of a full one, since it costs an open file. Above the threshold,
+// segments are on average less than half live, so compaction frees more than it rewrites in the long run. One call
+// selects at most a segment's worth of entries.
+func (s *Store) selectForCompaction() entryFilter {
+	var live, allocated int64
+	for _, seg := range s.segments {
+		live += seg.bytes
+		allocated += max(seg.size, s.segSize/4)
 	}
-	excess := kept - 2*needed - 4*s.segSize
+	excess := allocated - 2*live - 4*s.segSize
 	var moved int64
 	var last uint32
-	for _, g := range s.segments[:len(s.segments)-1] {
-		if excess <= 0 || last > 0 && moved+g.bytes > s.segSize {
+	for _, seg := range s.segments[:len(s.segments)-1] {
+		if excess <= 0 || last > 0 && moved+seg.bytes > s.segSize {
 			break
 		}
-		excess -= max(g.size, s.segSize/4)
-		moved += g.bytes
-		last = g.number
+		excess -= max(seg.size, s.segSize/4)
+		moved += seg.bytes
+		last = seg.number
 	}
 	if last == 0 {
 		return nil
 	}
-	return func(at location) bool { return at.segment <= last }
+	return func(loc location) bool { return loc.segment <= last }
 }
 
-// roll begins a new segment, with a checkpoint and the entries that move there. Its number
-// is the next one; the sequence goes on.
-func (s *Store) roll(moves choice) error {
+// roll starts a new segment with a checkpoint and the entries that relocate selects, and then releases the segments
+// that are no longer needed. Sequence numbers continue across segments. The caller must hold s.writeMu, except during
+// Open.
+func (s *Store) roll(relocate entryFilter) error {
 	file, err := s.newFile()
 	if err != nil {
 		return fmt.Errorf("begin a segment: %w", err)
 	}
-	g := &segment{file: file, header: header{salt: s.salt, number: 1, first: s.sequence}}
+	seg := &segment{file: file, header: header{salt: s.salt, number: 1, first: s.sequence}}
 	if len(s.segments) > 0 {
-		g.number = s.last().number + 1
+		seg.number = s.activeSegment().number + 1
 	}
-	changes, err := s.checkpoint(moves)
+	changes, err := s.checkpoint(relocate)
 	if err == nil {
-		err = s.begin(g, changes, moves)
+		err = s.initSegment(seg, changes, relocate)
 	}
 	if err != nil {
 		_ = file.Close()
 		return err
 	}
-	if err := s.advance(g.first); err != nil {
+	if err := s.advanceWatermark(seg.first); err != nil {
 		return err
 	}
-	return s.free(g.oldest)
+	return s.releaseSegmentsBefore(seg.oldest)
 }
 
-// begin writes the start of g and makes g the newest segment.
-func (s *Store) begin(g *segment, changes []change, moves choice) error {
-	g.oldest = s.oldest(g.number, moves)
-	payload := appendRecord(make([]byte, frameHeader, frameHeader+recordSize(changes)+frameAlign), kindCheckpoint, changes)
-	kind, decoded, err := decodeRecord(payload[frameHeader:])
+// initSegment writes the header and checkpoint of seg, gives the file its final name, and makes seg the active segment.
+func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter) error {
+	seg.oldest = s.oldestNeeded(seg.number, relocate)
+	payload := appendRecord(make([]byte, frameHeaderLen, frameHeaderLen+recordSize(changes)+frameAlign), kindCheckpoint, changes)
+	kind, decoded, err := decodeRecord(payload[frameHeaderLen:])
 	if err == nil && len(payload) > maxPayload {
 		err = fmt.Errorf("a checkpoint of %d bytes", len(payload))
 	}
 	if err != nil {
 		return err
 	}
-	info, err := g.file.Stat()
+	info, err := seg.file.Stat()
 	if err != nil {
 		return err
 	}
-	g.size = info.Size() / s.growth * s.growth // a spare file may end within a step, which checkEnd would take for a cut
-	if err := g.write(append(g.append(nil), s.salt.close(payload, g.first)...), s.growth); err != nil {
+	seg.size = info.Size() / s.growthStep * s.growthStep // a spare file may end within a step, which checkEnd would take for truncation
+	if err := seg.write(append(seg.append(nil), s.salt.encodeFrame(payload, seg.first)...), s.growthStep); err != nil {
 		return err
 	}
-	g.start = g.end
-	if err := s.fs.Rename(s.path(newName), s.path(nameOf(g.number))); err != nil {
+	seg.start = seg.end
+	if err := s.fs.Rename(s.path(tempName), s.path(segmentFileName(seg.number))); err != nil {
 		return err
 	}
-	if err := s.names.Sync(); err != nil {
+	if err := s.dirFile.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", s.dir, err)
 	}
-	s.sequence = g.first + 1
-	s.reading.Lock()
-	defer s.reading.Unlock()
-	s.segments = append(s.segments, g)
-	s.nodes.apply(kind, decoded, g.number, segmentHeader+frameHeader, s)
+	s.sequence = seg.first + 1
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.segments = append(s.segments, seg)
+	s.nodes.apply(kind, decoded, seg.number, segmentHeaderLen+frameHeaderLen, s)
 	return nil
 }
 
-// noFiles tells whether it was only a descriptor that was lacking, so that nothing has
-// happened.
-func noFiles(err error) bool {
+// isOutOfDescriptors reports whether err is a lack of file descriptors, in which case the operation had no effect.
+func isOutOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// newFile returns a file under newName, one whose blocks were written already if there is
-// any.
+// newFile opens a file named tempName for the next segment. It prefers a spare file, whose blocks are already
+// allocated.
 func (s *Store) newFile() (vfs.File, error) {
 	if n := len(s.spares); n > 0 {
-		if err := s.fs.Rename(s.path(s.spares[n-1]), s.path(newName)); err != nil {
+		if err := s.fs.Rename(s.path(s.spares[n-1]), s.path(tempName)); err != nil {
 			return nil, err
 		}
 		s.spares = s.spares[:n-1]
-	} else if err := s.create(newName); err != nil {
+	} else if err := s.create(tempName); err != nil {
 		return nil, err
 	}
-	return s.fs.ReuseForWrite(s.path(newName), s.path(newName)) // to read and to write
+	return s.fs.ReuseForWrite(s.path(tempName), s.path(tempName)) // opens for reading and writing
 }
 
-// create makes an empty file.
+// create creates an empty file.
 func (s *Store) create(name string) error {
 	f, err := s.fs.Create(s.path(name))
 	if err != nil {
@@ -138,22 +137,22 @@ func (s *Store) create(name string) error {
 	return f.Close()
 }
 
-// checkpoint says all that is known.
-func (s *Store) checkpoint(moves choice) ([]change, error) {
+// checkpoint returns changes that describe the complete state of all replicas, with the entries that relocate selects.
+func (s *Store) checkpoint(relocate entryFilter) ([]change, error) {
 	changes := make([]change, 0, len(s.nodes))
 	for id, n := range s.nodes {
-		runs, err := s.moving(n, moves)
+		runs, err := s.readRelocated(n, relocate)
 		if err != nil {
 			return nil, err
 		}
-		changes = append(changes, n.all(id, runs))
+		changes = append(changes, n.checkpointChange(id, runs))
 	}
-	slices.SortFunc(changes, func(a, b change) int { return compare(a.id, b.id) })
+	slices.SortFunc(changes, func(a, b change) int { return compareNodeInfo(a.id, b.id) })
 	return changes, nil
 }
 
-// all says what is known of n.
-func (n *node) all(id raftio.NodeInfo, runs []run) change {
+// checkpointChange returns a change that describes the complete state of n.
+func (n *node) checkpointChange(id raftio.NodeInfo, runs []run) change {
 	c := change{id: id, bootstrap: n.bootstrap, state: n.state, snapshot: n.snapshot, extent: n.log, runs: runs}
 	if n.bootstrap != nil {
 		c.parts |= partBootstrap
@@ -173,27 +172,27 @@ func (n *node) all(id raftio.NodeInfo, runs []run) change {
 	return c
 }
 
-func compare(a, b raftio.NodeInfo) int {
+func compareNodeInfo(a, b raftio.NodeInfo) int {
 	return cmp.Or(cmp.Compare(a.ShardID, b.ShardID), cmp.Compare(a.ReplicaID, b.ReplicaID))
 }
 
-// moving reads the entries of n that move.
-func (s *Store) moving(n *node, moves choice) (runs []run, err error) {
+// readRelocated reads and verifies the entries of n that relocate selects.
+func (s *Store) readRelocated(n *node, relocate entryFilter) (runs []run, err error) {
 	next := uint64(0)
-	for i, at := range n.where {
-		if !moves.takes(at) {
+	for i, loc := range n.locations {
+		if !relocate.matches(loc) {
 			continue
 		}
 		k := n.log.first + uint64(i)
 		if k != next {
 			runs = append(runs, run{first: k})
 		}
-		raw := make([]byte, at.length)
-		if err := s.read(raw, at.segment, at.at); err != nil {
+		raw := make([]byte, loc.length)
+		if err := s.read(raw, loc.segment, loc.offset); err != nil {
 			return nil, err
 		}
-		if err := at.check(raw); err != nil {
-			return nil, s.locate(at, err)
+		if err := loc.check(raw); err != nil {
+			return nil, s.wrapEntryError(loc, err)
 		}
 		r := &runs[len(runs)-1]
 		r.raw = append(r.raw, raw)
@@ -202,59 +201,58 @@ func (s *Store) moving(n *node, moves choice) (runs []run, err error) {
 	return runs, nil
 }
 
-// oldest returns the number of the first segment that is needed once those entries have
-// moved to a new one.
-func (s *Store) oldest(number uint32, moves choice) uint32 {
+// oldestNeeded returns the number of the oldest segment that still has live entries after relocation, or number if
+// there is none.
+func (s *Store) oldestNeeded(number uint32, relocate entryFilter) uint32 {
 	leaving := make(map[uint32]int)
 	for _, n := range s.nodes {
-		for _, at := range n.where {
-			if moves.takes(at) {
-				leaving[at.segment]++
+		for _, loc := range n.locations {
+			if relocate.matches(loc) {
+				leaving[loc.segment]++
 			}
 		}
 	}
-	for _, g := range s.segments {
-		if g.entries > leaving[g.number] {
-			return g.number
+	for _, seg := range s.segments {
+		if seg.entries > leaving[seg.number] {
+			return seg.number
 		}
 	}
 	return number
 }
 
-// free gives up the segments before the one with this number, which the newest one says
-// are not needed.
-func (s *Store) free(oldest uint32) error {
+// releaseSegmentsBefore closes and recycles the segments numbered below oldest, which the active segment's header marks
+// as unneeded.
+func (s *Store) releaseSegmentsBefore(oldest uint32) error {
 	if s.segments[0].number >= oldest {
 		return nil
 	}
-	s.reading.Lock()
+	s.mu.Lock()
 	n := int(oldest - s.segments[0].number)
 	old := s.segments[:n]
 	s.segments = slices.Clone(s.segments[n:])
-	s.reading.Unlock()
+	s.mu.Unlock()
 	var closed error
-	for _, g := range old {
-		closed = errors.Join(closed, g.file.Close())
+	for _, seg := range old {
+		closed = errors.Join(closed, seg.file.Close())
 	}
 	if closed != nil {
 		return closed
 	}
-	for _, g := range old {
-		if err := s.discard(nameOf(g.number), g.size); err != nil {
+	for _, seg := range old {
+		if err := s.recycleOrRemove(segmentFileName(seg.number), seg.size); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// discard keeps a file for later, or removes it. After a power loss it may come back under its
-// old name, with whatever was written into it since; nobody looks, as its number is below
-// what the newest segment needs.
-func (s *Store) discard(name string, size int64) error {
+// recycleOrRemove keeps a segment file as a spare, or removes it. After a power loss, a spare may reappear under its
+// old name with newer contents. That is harmless, since recovery never reads a segment below the oldest needed one.
+func (s *Store) recycleOrRemove(name string, size int64) error {
 	if len(s.spares) >= maxSpares || size > 2*s.segSize {
 		return s.fs.Remove(s.path(name))
 	}
-	spare := fmt.Sprintf("%s%010d", spareName, numberOf(name))
+	spare := fmt.Sprintf("%s%010d", spareName, parseSegmentNumber(name))
 	if err := s.fs.Rename(s.path(name), s.path(spare)); err != nil {
 		return err
 	}

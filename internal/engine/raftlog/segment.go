@@ -13,51 +13,51 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A segment begins with a header:
+// A segment starts with a header:
 //
 //	magic   8 bytes
-//	salt    uint64   of the log: see seal
-//	number  uint64   of the segment
+//	salt    uint64   checksum salt of the log; see frameSalt
+//	number  uint64   number of this segment
 //	first   uint64   sequence number of its first frame, which is a checkpoint
-//	oldest  uint64   number of the oldest segment that is needed beside this one
-//	sum     uint32   CRC-32C of the above
-//	free    uint32
+//	oldest  uint64   number of the oldest segment that is still needed
+//	sum     uint32   CRC-32C of the fields above
+//	unused  uint32
 const (
-	segmentHeader = 48
-	segmentMagic  = "qlraftl\x01"
+	segmentHeaderLen = 48
+	segmentMagic     = "qlraftl\x01"
 )
 
-// The names in the directory of a log.
+// File names in the log directory.
 const (
-	newName   = "new"   // a segment whose beginning is not yet on the disk
-	spareName = "spare" // before the number of a segment that is used no more
+	tempName  = "new"   // a new segment, until its header and checkpoint are durable
+	spareName = "spare" // prefix of a retired segment file that is kept for reuse
 )
 
 var (
-	segmentName = regexp.MustCompile(`^(\d{10})\.log$`)
-	sparePrefix = regexp.MustCompile(`^` + spareName + `\d{10}$`)
+	segmentPattern = regexp.MustCompile(`^(\d{10})\.log$`)
+	sparePattern   = regexp.MustCompile(`^` + spareName + `\d{10}$`)
 )
 
-func nameOf(number uint32) string { return fmt.Sprintf("%010d.log", number) }
+func segmentFileName(number uint32) string { return fmt.Sprintf("%010d.log", number) }
 
-// numberOf returns the number of the segment with this name, or 0.
-func numberOf(name string) uint32 {
-	m := segmentName.FindStringSubmatch(name)
+// parseSegmentNumber returns the number in a segment's file name, or 0 for any other name.
+func parseSegmentNumber(name string) uint32 {
+	m := segmentPattern.FindStringSubmatch(name)
 	if m == nil {
 		return 0
 	}
-	number, _ := strconv.ParseUint(m[1], 10, 32) // 0 is no number of a segment
+	number, _ := strconv.ParseUint(m[1], 10, 32) // segment numbers start at 1
 	return uint32(number)
 }
 
-// maxEnd is how far a segment can grow: a location holds so much.
-const maxEnd = math.MaxUint32
+// maxSegmentEnd bounds the size of a segment, because a location has a 32-bit offset.
+const maxSegmentEnd = math.MaxUint32
 
 var errDamaged = errors.New("damaged")
 
-// A header is that of a segment.
+// A header is the decoded header of a segment.
 type header struct {
-	salt   seal
+	salt   frameSalt
 	number uint32
 	first  uint64
 	oldest uint32
@@ -75,14 +75,14 @@ func (h header) append(b []byte) []byte {
 }
 
 func decodeHeader(b []byte) (header, error) {
-	if len(b) < segmentHeader || binary.LittleEndian.Uint32(b[40:]) != crc32.Checksum(b[:40], castagnoli) {
+	if len(b) < segmentHeaderLen || binary.LittleEndian.Uint32(b[40:]) != crc32.Checksum(b[:40], castagnoli) {
 		return header{}, fmt.Errorf("%w header", errDamaged)
 	}
 	if string(b[:8]) != segmentMagic {
 		return header{}, fmt.Errorf("%w: its header is %q", errNewer, b[:8])
 	}
 	h := header{
-		salt:   seal(binary.LittleEndian.Uint64(b[8:])),
+		salt:   frameSalt(binary.LittleEndian.Uint64(b[8:])),
 		number: uint32(binary.LittleEndian.Uint64(b[16:])),
 		first:  binary.LittleEndian.Uint64(b[24:]),
 		oldest: uint32(binary.LittleEndian.Uint64(b[32:])),
@@ -97,42 +97,42 @@ func decodeHeader(b []byte) (header, error) {
 type segment struct {
 	header
 	file  vfs.File
-	start int64 // where the frame behind the checkpoint goes
-	end   int64 // where the next frame goes
-	size  int64 // of the file: what lies behind end was written before
+	start int64 // offset of the first frame after the checkpoint
+	end   int64 // offset of the next frame
+	size  int64 // file size; the bytes after end are zeros or stale data
 
-	entries int   // how many of the log are here
-	bytes   int64 // and what they take
+	entries int   // number of live entries
+	bytes   int64 // total size of the live entries
 }
 
-// maxGrowth is by how much a file grows at a time. To write where something was written
-// before, be it zeroes, spares the file system most of its own work in an fdatasync.
+// maxGrowth is the largest step in which a segment file is extended with zeros. Overwriting allocated blocks spares
+// fdatasync most of the file system's metadata work.
 const maxGrowth = 512 << 10
 
 func roundUp(n, step int64) int64 { return (n + step - 1) / step * step }
 
-// write puts a frame at the end and makes it durable.
-func (g *segment) write(frame []byte, growth int64) error {
-	end := g.end + int64(len(frame))
-	if end > g.size {
+// write appends a frame and syncs the file. If needed, it extends the file to a multiple of growth.
+func (seg *segment) write(frame []byte, growth int64) error {
+	end := seg.end + int64(len(frame))
+	if end > seg.size {
 		frame = append(frame, make([]byte, roundUp(end, growth)-end)...)
 	}
-	if _, err := g.file.WriteAt(frame, g.end); err != nil {
-		return fmt.Errorf("write %s: %w", nameOf(g.number), err)
+	if _, err := seg.file.WriteAt(frame, seg.end); err != nil {
+		return fmt.Errorf("write %s: %w", segmentFileName(seg.number), err)
 	}
-	if err := syncData(g.file); err != nil {
-		return fmt.Errorf("sync %s: %w", nameOf(g.number), err)
+	if err := syncData(seg.file); err != nil {
+		return fmt.Errorf("sync %s: %w", segmentFileName(seg.number), err)
 	}
-	g.size = max(g.size, g.end+int64(len(frame)))
-	g.end = end
+	seg.size = max(seg.size, seg.end+int64(len(frame)))
+	seg.end = end
 	return nil
 }
 
-// readAt fills b.
-func readAt(f vfs.File, b []byte, at int64) error {
+// readAt reads exactly len(b) bytes at the given offset.
+func readAt(f vfs.File, b []byte, offset int64) error {
 	for len(b) > 0 {
-		n, err := f.ReadAt(b, at)
-		b, at = b[n:], at+int64(n)
+		n, err := f.ReadAt(b, offset)
+		b, offset = b[n:], offset+int64(n)
 		if len(b) > 0 && err != nil {
 			return err
 		}

@@ -36,9 +36,9 @@ func TestSegmentsAreUsedAgain(t *testing.T) {
 		}
 		require.Equal(t, entries(max(i/20*20, 10)-9, i, 1, 500), all(t, s, 1, max(i/20*20, 10)-9))
 	}
-	require.Greater(t, s.last().number, uint32(50))
-	for _, g := range s.segments {
-		require.GreaterOrEqual(t, g.size, s.segSize/2)
+	require.Greater(t, s.activeSegment().number, uint32(50))
+	for _, seg := range s.segments {
+		require.GreaterOrEqual(t, seg.size, s.segSize/2)
 	}
 	require.NoError(t, s.Close())
 }
@@ -89,10 +89,10 @@ func TestStaleFramesAreNotTaken(t *testing.T) {
 	for i := uint64(1); i <= 200; i++ {
 		save(t, s, update(1, state(1, 1, i-1), entry(i, 1, 2+2*int(i%40))))
 		require.NoError(t, s.RemoveEntriesTo(1, 1, i-1))
-		g := s.last()
-		b := getFile(t, fs, nameOf(g.number))
+		seg := s.activeSegment()
+		b := getFile(t, fs, segmentFileName(seg.number))
 		for back := uint64(1); back < 200 && back < s.sequence; back++ {
-			if _, _, ok := s.salt.open(b[g.end:], s.sequence-back); ok {
+			if _, _, ok := s.salt.decodeFrame(b[seg.end:], s.sequence-back); ok {
 				stale++
 			}
 		}
@@ -108,14 +108,14 @@ func TestStaleFramesAreNotTaken(t *testing.T) {
 
 	// The snapshot is that of the next frame, and stands where it would stand; only the salt is
 	// not known to who made it.
-	for salt, taken := range map[seal]bool{0: false, s.salt: true} {
-		frame := salt.close(append(make([]byte, frameHeader), appendRecord(nil, kindUpdate, nil)...), s.sequence+1)
-		behind := append(s.salt.close(append(make([]byte, frameHeader), appendRecord(nil, kindUpdate, nil)...), s.sequence), frame...)
-		_, size, ok := s.salt.open(behind, s.sequence)
+	for salt, taken := range map[frameSalt]bool{0: false, s.salt: true} {
+		frame := salt.encodeFrame(append(make([]byte, frameHeaderLen), appendRecord(nil, kindUpdate, nil)...), s.sequence+1)
+		behind := append(s.salt.encodeFrame(append(make([]byte, frameHeaderLen), appendRecord(nil, kindUpdate, nil)...), s.sequence), frame...)
+		_, size, ok := s.salt.decodeFrame(behind, s.sequence)
 		require.True(t, ok)
-		_, _, ok = s.salt.open(behind[size:], s.sequence+1)
+		_, _, ok = s.salt.decodeFrame(behind[size:], s.sequence+1)
 		require.Equal(t, taken, ok)
-		_, found := s.salt.later(append(make([]byte, 64), frame...), s.sequence)
+		_, found := s.salt.findLaterFrame(append(make([]byte, 64), frame...), s.sequence)
 		require.Equal(t, taken, found)
 	}
 	require.NoError(t, s.Close())
@@ -131,11 +131,11 @@ func TestWhatWasFoundIsDurable(t *testing.T) {
 		save(t, s, update(1, state(1, 0, 0), entries(1, 2, 1, 50)...))
 		off.left = left
 		require.ErrorIs(t, s.SaveRaftState([]raftpb.Update{update(1, state(2, 3, 0), entry(3, 2, 50))}, 1), errPower)
-		_ = s.release()
+		_ = s.closeFiles()
 		s = open(t, fs, small)
 		found, log := readState(t, s, 1, 0), all(t, s, 1, 1)
 		require.Equal(t, state(2, 3, 0), found.State, "the vote is in the page cache")
-		require.NoError(t, s.release())
+		require.NoError(t, s.closeFiles())
 		fs.ResetToSyncedState()
 		s = open(t, fs, small)
 		require.Equal(t, found, readState(t, s, 1, 0))
@@ -179,16 +179,16 @@ func TestRotIsFoundWhenAnEntryIsRead(t *testing.T) {
 	fs := newFS(t)
 	s := open(t, fs, small)
 	save(t, s, update(1, state(1, 1, 1), entries(1, 5, 1, 50)...))
-	at := s.nodes[raftio.NodeInfo{ShardID: 1, ReplicaID: 1}].where[2]
+	at := s.nodes[raftio.NodeInfo{ShardID: 1, ReplicaID: 1}].locations[2]
 	raw := make([]byte, 1)
-	g := s.last()
-	require.NoError(t, readAt(g.file, raw, int64(at.at)+10))
+	seg := s.activeSegment()
+	require.NoError(t, readAt(seg.file, raw, int64(at.offset)+10))
 	raw[0] ^= 4
-	_, err := g.file.WriteAt(raw, int64(at.at)+10)
+	_, err := seg.file.WriteAt(raw, int64(at.offset)+10)
 	require.NoError(t, err)
 	_, _, err = s.IterateEntries(nil, 0, 1, 1, 1, 6, math.MaxUint64)
 	require.ErrorIs(t, err, errDamaged)
-	require.ErrorContains(t, err, nameOf(g.number))
+	require.ErrorContains(t, err, segmentFileName(seg.number))
 	e, _, err := s.IterateEntries(nil, 0, 1, 1, 1, 3, math.MaxUint64)
 	require.NoError(t, err)
 	require.Len(t, e, 2)

@@ -13,30 +13,31 @@ import (
 )
 
 const (
-	// Name is what the engine notes of a directory: it opens none of another store.
+	// Name identifies this log implementation. The Raft engine records it, and refuses a directory written by another
+	// one.
 	Name = "quorumlock-raftlog"
-	// Directory is the name of the directory that the log is in.
+	// Directory is the name of the subdirectory that holds the log.
 	Directory = "raftlog"
-	// BinaryFormat is the version of the format, as the engine notes it.
+	// BinaryFormat is the format version that the Raft engine records.
 	BinaryFormat = 0x514c_0001
 
-	// DefaultSegmentSize is that of a Factory without one.
+	// DefaultSegmentSize is used if Factory.SegmentSize is not set.
 	DefaultSegmentSize = 16 << 20
 
-	// maxSpares is how many files are kept to be used again.
+	// maxSpares bounds the number of retired segment files that are kept for reuse.
 	maxSpares = 4
-	// maxBuffer is how much memory is kept from one record to the next.
+	// maxBuffer is the size of the largest encoding buffer that is kept between records.
 	maxBuffer = 4 << 20
 )
 
-// A Factory makes the engine use this store.
+// A Factory creates the Store for the Raft engine (dragonboat).
 type Factory struct {
-	SegmentSize int64   // how long a segment may be; 0 for DefaultSegmentSize
-	FS          vfs.FS  // where the log is kept; nil for where the engine keeps the rest
-	Passes      *Passes // questions that are not to be answered; nil for none
+	SegmentSize int64   // size at which a new segment starts; 0 for DefaultSegmentSize
+	FS          vfs.FS  // file system of the log; nil for that of the engine
+	Passes      *Passes // reads that must return no entries; optional
 
-	Synced func(took time.Duration) // is told of each write, with its sync; nil for nobody
-	Opened func(*Store)             // is told of each store that was made; nil for nobody
+	Synced func(took time.Duration) // called with the duration of each write and its sync; optional
+	Opened func(*Store)             // called with each Store that Create opens; optional
 }
 
 var _ config.LogDBFactory = Factory{}
@@ -44,8 +45,7 @@ var _ config.LogDBFactory = Factory{}
 // Name implements config.LogDBFactory.
 func (Factory) Name() string { return Name }
 
-// Create implements config.LogDBFactory. The store is never busy in the sense of the
-// callback: a call returns when it is done.
+// Create implements config.LogDBFactory. It ignores the busy callback, because all writes are synchronous.
 func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs, fast []string) (raftio.ILogDB, error) {
 	if len(fast) > 0 {
 		dirs = fast
@@ -70,40 +70,40 @@ func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs
 	return s, nil
 }
 
-// A Store is a log. Its methods are those of raftio.ILogDB and may be called by any number
-// of goroutines. Once one has failed to write, all fail with that error.
+// A Store is a write-ahead log that implements raftio.ILogDB. It is safe for concurrent use. After a write fails, all
+// later calls that can fail return that error.
 type Store struct {
-	fs      vfs.FS
-	dir     string
-	names   vfs.File // dir itself, to make names durable
-	segSize int64
-	growth  int64
-	toRead  bool // nothing is written
-	passes  *Passes
-	synced  func(time.Duration)
+	fs         vfs.FS
+	dir        string
+	dirFile    vfs.File // handle of dir, for syncing its entries
+	segSize    int64
+	growthStep int64 // segment files grow in multiples of this size
+	readOnly   bool  // set by OpenReadOnly
+	readSkips  *Passes
+	onSync     func(time.Duration)
 
-	// writing is held while a record is made and written; its holder alone changes what
-	// is below, and needs no other lock to look at it.
-	writing  *timedMutex
-	buffer   []byte
-	changes  []change
-	salt     seal
-	sequence uint64 // of the next frame
-	spares   []string
-	mark     mark
+	// writeMu is held while a record is built and written. Only its holder modifies the fields below, and it may read
+	// all of them without mu.
+	writeMu   *timedMutex
+	buffer    []byte
+	changes   []change
+	salt      frameSalt
+	sequence  uint64   // sequence number of the next frame
+	spares    []string // names of retired segment files that can be reused
+	watermark watermark
 
-	// reading guards what readers look at. It is not held during a write.
-	reading  sync.RWMutex
-	nodes    index
-	segments []*segment // by number, the newest last
+	// mu guards the fields below for readers. It is not held during a write.
+	mu       sync.RWMutex
+	nodes    nodeIndex
+	segments []*segment // ordered by number; the last is the active segment
 	failed   error
 }
 
 var _ raftio.ILogDB = (*Store)(nil)
 
 var (
-	errClosed = errors.New("raftlog: closed")
-	errToRead = errors.New("raftlog: open to read only")
+	errClosed   = errors.New("raftlog: closed")
+	errReadOnly = errors.New("raftlog: open to read only")
 )
 
 // Name implements raftio.ILogDB.
@@ -112,20 +112,19 @@ func (s *Store) Name() string { return Name }
 // BinaryFormat implements raftio.ILogDB.
 func (s *Store) BinaryFormat() uint32 { return BinaryFormat }
 
-// Close lets go of the files. The log is durable without it; but it writes the commit
-// indexes, so that the next start knows them, and marks where the log ends, so that the next
-// start takes no loss for a torn write.
+// Close closes the files. The log is durable without it, but Close also writes the commit indexes for the next start,
+// and advances the watermark so that a lost tail is not mistaken for a torn write.
 func (s *Store) Close() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if errors.Is(s.failed, errClosed) {
 		return nil
 	}
-	if s.toRead {
-		s.reading.Lock()
-		defer s.reading.Unlock()
+	if s.readOnly {
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.failed = errClosed
-		return s.release()
+		return s.closeFiles()
 	}
 	var changes []change
 	for id, n := range s.nodes {
@@ -133,110 +132,111 @@ func (s *Store) Close() error {
 			changes = append(changes, change{id: id, parts: partState, state: n.state})
 		}
 	}
-	promised := s.sequence - 1 // the closing record holds no promise
+	lastAcked := s.sequence - 1 // the closing record holds nothing that was acknowledged
 	err := s.append(changes)
 	if err == nil {
-		err = s.advance(promised)
+		err = s.advanceWatermark(lastAcked)
 	}
 	if err == nil {
-		err = s.names.Sync()
+		err = s.dirFile.Sync()
 	}
-	s.reading.Lock()
-	defer s.reading.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.failed = errClosed
-	return errors.Join(err, s.release())
+	return errors.Join(err, s.closeFiles())
 }
 
-func (s *Store) release() error {
-	var faults []error
-	for _, g := range s.segments {
-		faults = append(faults, g.file.Close())
+func (s *Store) closeFiles() error {
+	var errs []error
+	for _, seg := range s.segments {
+		errs = append(errs, seg.file.Close())
 	}
-	if s.names != nil {
-		faults = append(faults, s.names.Close())
+	if s.dirFile != nil {
+		errs = append(errs, s.dirFile.Close())
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// fail makes err the answer to all calls from now on. What a failed write or fsync has left
-// on the disk is unknown, and no later fsync could tell.
+// fail makes all later calls return err. The state of the disk after a failed write or fsync is unknown, and a later
+// fsync cannot establish it.
 func (s *Store) fail(err error) error {
-	s.reading.Lock()
-	defer s.reading.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.failed = fmt.Errorf("raftlog: %s cannot be trusted any more: %w", s.dir, err)
 	return s.failed
 }
 
-// append makes what changes say durable, and then known.
+// append writes changes as one durable record, and then applies them to the in-memory state. The caller must hold
+// s.writeMu.
 func (s *Store) append(changes []change) error {
 	if s.failed != nil {
 		return s.failed
 	}
-	if s.toRead {
-		return errToRead
+	if s.readOnly {
+		return errReadOnly
 	}
-	if need := frameHeader + recordSize(changes) + frameAlign + int(s.growth); cap(s.buffer) < need {
+	if need := frameHeaderLen + recordSize(changes) + frameAlign + int(s.growthStep); cap(s.buffer) < need {
 		s.buffer = make([]byte, 0, need)
 	}
-	b := appendRecord(append(s.buffer[:0], make([]byte, frameHeader)...), kindUpdate, changes)
+	b := appendRecord(append(s.buffer[:0], make([]byte, frameHeaderLen)...), kindUpdate, changes)
 	if s.buffer = b; cap(b) > maxBuffer {
 		s.buffer = nil
 	}
-	kind, decoded, err := decodeRecord(b[frameHeader:])
+	kind, decoded, err := decodeRecord(b[frameHeaderLen:])
 	if err == nil && len(b) > maxPayload {
 		err = fmt.Errorf("%d bytes in one record", len(b))
 	}
 	if err != nil {
 		return fmt.Errorf("raftlog: nothing was written: %w", err)
 	}
-	g := s.last()
-	if g.end > g.start && g.end+int64(len(b)) > s.segSize {
-		// Without a descriptor for the next segment, the present one grows on.
-		if err := s.roll(s.crowding()); err != nil && !noFiles(err) {
+	seg := s.activeSegment()
+	if seg.end > seg.start && seg.end+int64(len(b)) > s.segSize {
+		// If there is no file descriptor for a new segment, keep appending to the current one.
+		if err := s.roll(s.selectForCompaction()); err != nil && !isOutOfDescriptors(err) {
 			return s.fail(err)
 		}
-		g = s.last()
+		seg = s.activeSegment()
 	}
-	if g.end+int64(len(b))+frameAlign > maxEnd {
-		return s.fail(fmt.Errorf("%s is full", nameOf(g.number)))
+	if seg.end+int64(len(b))+frameAlign > maxSegmentEnd {
+		return s.fail(fmt.Errorf("%s is full", segmentFileName(seg.number)))
 	}
-	base := uint32(g.end) + frameHeader
-	begun := time.Now()
-	if err := g.write(s.salt.close(b, s.sequence), s.growth); err != nil {
+	base := uint32(seg.end) + frameHeaderLen
+	started := time.Now()
+	if err := seg.write(s.salt.encodeFrame(b, s.sequence), s.growthStep); err != nil {
 		return s.fail(err)
 	}
-	if s.synced != nil {
-		s.synced(time.Since(begun))
+	if s.onSync != nil {
+		s.onSync(time.Since(started))
 	}
-	if g.size > s.mark.size {
-		if err := s.advance(s.sequence); err != nil {
+	if seg.size > s.watermark.size {
+		if err := s.advanceWatermark(s.sequence); err != nil {
 			return s.fail(err)
 		}
 	}
 	s.sequence++
-	s.reading.Lock()
-	defer s.reading.Unlock()
-	s.nodes.apply(kind, decoded, g.number, base, s)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodes.apply(kind, decoded, seg.number, base, s)
 	return nil
 }
 
-func (s *Store) last() *segment { return s.segments[len(s.segments)-1] }
+func (s *Store) activeSegment() *segment { return s.segments[len(s.segments)-1] }
 
-// segment returns the one with this number, or nil.
+// segment returns the segment with the given number, or nil.
 func (s *Store) segment(number uint32) *segment {
-	if len(s.segments) == 0 || number < s.segments[0].number || number > s.last().number {
+	if len(s.segments) == 0 || number < s.segments[0].number || number > s.activeSegment().number {
 		return nil
 	}
 	return s.segments[number-s.segments[0].number]
 }
 
-// count implements usage.
-func (s *Store) count(at location, n int) {
-	if g := s.segment(at.segment); g != nil {
-		g.entries += n
-		g.bytes += int64(n) * at.size()
+// addUsage implements usageTracker.
+func (s *Store) addUsage(loc location, n int) {
+	if seg := s.segment(loc.segment); seg != nil {
+		seg.entries += n
+		seg.bytes += int64(n) * loc.size()
 	}
 }
 
-// path returns that of a file of the log.
+// path returns the path of a file in the log directory.
 func (s *Store) path(name string) string { return s.fs.PathJoin(s.dir, path.Base(name)) }

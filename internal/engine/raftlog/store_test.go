@@ -42,7 +42,7 @@ func reopen(t testing.TB, s *Store, clean bool) *Store {
 	if clean {
 		require.NoError(t, s.Close())
 	} else {
-		require.NoError(t, s.release())
+		require.NoError(t, s.closeFiles())
 	}
 	names := func() []string {
 		names, err := s.fs.List(s.dir)
@@ -50,9 +50,9 @@ func reopen(t testing.TB, s *Store, clean bool) *Store {
 		return names
 	}
 	before := names()
-	look, err := newStore(s.fs, s.dir, Factory{SegmentSize: s.segSize}, true).opened()
+	look, err := newStore(s.fs, s.dir, Factory{SegmentSize: s.segSize}, true).openOrRelease()
 	require.NoError(t, err)
-	require.ErrorIs(t, look.SaveRaftState([]raftpb.Update{update(1, state(99, 1, 0))}, 1), errToRead)
+	require.ErrorIs(t, look.SaveRaftState([]raftpb.Update{update(1, state(99, 1, 0))}, 1), errReadOnly)
 	require.ElementsMatch(t, before, names(), "a look has changed something")
 	require.NoError(t, look.Close())
 	again := open(t, s.fs, Factory{SegmentSize: s.segSize})
@@ -478,7 +478,7 @@ func TestOnlyTheCommitIndexIsVolatile(t *testing.T) {
 	fs := newFS(t)
 	s := open(t, fs, small)
 	crash := func() raftpb.State {
-		require.NoError(t, s.release())
+		require.NoError(t, s.closeFiles())
 		fs.ResetToSyncedState()
 		s = open(t, fs, small)
 		return readState(t, s, 1, 0).State

@@ -7,15 +7,15 @@ import (
 	"github.com/lni/vfs"
 )
 
-// syncData makes what was written to f durable, and its length, but not the time of the
-// write: that would be one more write for the file system at each record.
+// syncData makes the data and size of f durable with fdatasync. Unlike fsync, it skips the modification time, which
+// would cost an extra disk write per record.
 func syncData(f vfs.File) error {
 	file, ok := f.(interface{ Fd() uintptr })
 	if !ok {
-		return f.Sync() // of a test
+		return f.Sync() // an in-memory file in tests
 	}
 	for {
-		// Interrupted is not failed: os.File.Sync goes on likewise.
+		// Retry on EINTR, as os.File.Sync does.
 		if err := syscall.Fdatasync(int(file.Fd())); !errors.Is(err, syscall.EINTR) {
 			return err
 		}
