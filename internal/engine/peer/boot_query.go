@@ -10,7 +10,7 @@ import (
 )
 
 // errBootQueryAnswered is the reason for closing a connection after its boot query was answered.
-var errBootQueryAnswered = errors.New("peer: it asked which start runs here")
+var errBootQueryAnswered = errors.New("peer: boot query answered")
 
 // checkNoDuplicate detects two processes that run on copies of one data directory. When a hello shows a new boot
 // (process start) of a peer, it queries the peer's recorded address, and rejects the hello if a different boot responds
@@ -83,7 +83,7 @@ func (t *Transport) queryBoot(replica uint64, diskID Storage, addr string) (Iden
 			defer func() { _ = raw.Close() }()
 			running, err := t.queryBootOn(ctx, raw, replica)
 			if err == nil && running.Storage != diskID {
-				err = fmt.Errorf("peer: storage %s runs there", running.Storage)
+				err = fmt.Errorf("peer: the process at that address has disk ID %s", running.Storage)
 			}
 			return running, err
 		},

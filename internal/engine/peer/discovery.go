@@ -145,7 +145,7 @@ func sendQuery(conn net.Conn, q Query) ([]byte, error) {
 }
 
 // errQueryAnswered is the reason for closing a connection after its Query was answered.
-var errQueryAnswered = errors.New("peer: it asked what runs here")
+var errQueryAnswered = errors.New("peer: discovery query answered")
 
 // handleQuery responds to a Query received on conn.
 func (t *Transport) handleQuery(conn net.Conn, request []byte) error {

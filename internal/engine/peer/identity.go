@@ -169,7 +169,7 @@ func (r *Refusal) Error() string {
 	return fmt.Sprintf("replica %d refuses: %s", r.By, Printable(r.Text))
 }
 
-var errMalformedHello = errors.New("peer: malformed greeting")
+var errMalformedHello = errors.New("peer: malformed handshake")
 
 func (h *hello) encode() []byte {
 	b := binary.BigEndian.AppendUint16(nil, protocolVersion)

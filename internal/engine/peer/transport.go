@@ -29,7 +29,7 @@ const (
 )
 
 // errUnauthorized is the reason for closing a connection whose messages Config.Authorized does not allow.
-var errUnauthorized = errors.New("peer: the log does not name the replica's storage yet")
+var errUnauthorized = errors.New("peer: the replica ID is not bound to this disk yet")
 
 // ErrClosed is returned once the Transport or the Conn is closed.
 var ErrClosed = errors.New("peer: closed")
