@@ -1,0 +1,127 @@
+package replica
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// The checksums of these files cover the names and the order of their fields, so other releases reject any change.
+const (
+	goldenMarker = `{
+  "format": 1,
+  "state": "bootstrapped",
+  "cluster": "c",
+  "replica": 2,
+  "hostname": "h",
+  "home": "first",
+  "path": "/d",
+  "storage": "01000000000000000000000000000000",
+  "epoch": 3,
+  "life": 4,
+  "joined": true,
+  "removed": true,
+  "founders": {
+    "1": "a:1"
+  },
+  "backup": "b",
+  "groups": 5,
+  "executors": 6,
+  "log_shards": 7,
+  "sum": "20edabe4"
+}
+`
+	goldenBootHistory = `{"format":1,"starts":[{"epoch":2,"life":3}],"shown":true,"from":4,"former":true,"sum":"8dc385d0"}
+`
+	goldenDiscovery = `{
+  "format": 1,
+  "cluster": "c",
+  "address": "a:1",
+  "storage": "01000000000000000000000000000000",
+  "heard": true,
+  "founding": "f",
+  "founders": [
+    {
+      "address": "b:1",
+      "storage": "02000000000000000000000000000000"
+    }
+  ],
+  "kept": [
+    "03000000000000000000000000000000"
+  ],
+  "replica": 4,
+  "replaces": [
+    5
+  ],
+  "used": true,
+  "sum": "7843ddf3"
+}
+`
+)
+
+func requireFile(t *testing.T, name, want string) {
+	t.Helper()
+	got, err := os.ReadFile(name)
+	require.NoError(t, err)
+	require.Equal(t, want, string(got))
+}
+
+func TestMarkerGolden(t *testing.T) {
+	d := &directory{path: t.TempDir(), marker: marker{
+		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", Home: "first", Path: "/d",
+		Storage: peer.Storage{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
+		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, Executors: 6, LogShards: 7,
+	}}
+	require.NoError(t, d.save())
+	requireFile(t, d.file("quorumlock.json"), goldenMarker)
+
+	got, err := decodeMarker([]byte(goldenMarker))
+	require.NoError(t, err)
+	require.Equal(t, d.marker, got)
+}
+
+func TestBootHistoryGolden(t *testing.T) {
+	boots := []peer.Start{{Epoch: 2, Incarnation: 3}}
+	d := &directory{path: t.TempDir(), lineage: peer.Lineage{Starts: boots, From: 4, Former: true}}
+	require.NoError(t, d.writeStarts(true))
+	requireFile(t, d.file("lives.json"), goldenBootHistory)
+
+	got, err := decodeStarts([]byte(goldenBootHistory))
+	require.NoError(t, err)
+	require.Equal(t, startsFile{Format: 1, Starts: boots, Shown: true, From: 4, Former: true}, got)
+}
+
+func TestDiscoveryGolden(t *testing.T) {
+	want := discovery{
+		Format: 1, Cluster: "c", Address: "a:1", Storage: peer.Storage{1}, Heard: true, Founding: "f",
+		Founders: []founder{{Address: "b:1", Storage: peer.Storage{2}}}, Kept: []peer.Storage{{3}},
+		Replica: 4, Replaces: []uint64{5}, Used: true,
+	}
+	d := &directory{path: t.TempDir()}
+	require.NoError(t, d.writeDiscovery(want))
+	requireFile(t, d.file("discovery.json"), goldenDiscovery)
+
+	got, err := decodeDiscovery([]byte(goldenDiscovery))
+	require.NoError(t, err)
+	got.Sum = ""
+	require.Equal(t, want, got)
+}
+
+func TestFramesGolden(t *testing.T) {
+	delays := raft.Delays{Scheduling: 1, Sync: 2, Stall: 3, ReadStall: 4, Resting: true, RelievedOf: raft.DutySlots}
+	const fields = `"scheduling":1,"sync":2,"stall":3,"read_stall":4,"resting":true,"relieved":2`
+	raw, err := json.Marshal(delays)
+	require.NoError(t, err)
+	require.Equal(t, "{"+fields+"}", string(raw))
+
+	raw, err = json.Marshal(map[uint64]contact{
+		9: {Ago: 5, Err: "e", CatchingUp: "c", RoundTrip: 6, Delays: &raft.DelayReport{Delays: delays, Age: 7}},
+	})
+	require.NoError(t, err)
+	require.Equal(t, `{"9":{"ago":5,"err":"e","catching_up":"c","round_trip":6,"delays":{`+fields+`,"age":7}}}`, string(raw))
+}
