@@ -2,7 +2,6 @@ package replica
 
 import (
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -64,37 +63,25 @@ func (d *directory) readDiscovery() error {
 	return nil
 }
 
+func (f *discovery) header() (format int, sum *string) { return f.Format, &f.Sum }
+
+var errDiscoveryDamaged = errors.New("damaged: its checksum is wrong, or it names no storage")
+
 func decodeDiscovery(raw []byte) (discovery, error) {
 	var f discovery
-	if err := json.Unmarshal(raw, &f); err != nil {
-		return discovery{}, fmt.Errorf("damaged: %w", err)
+	if err := decodeChecksummed(raw, &f, discoveryFormat, errDiscoveryDamaged); err != nil {
+		return discovery{}, err
 	}
-	if f.Format != discoveryFormat {
-		return discovery{}, fmt.Errorf("format %d, this version knows %d", f.Format, discoveryFormat)
-	}
-	if sum, err := f.checksum(); err != nil || sum != f.Sum || f.Storage == (peer.Storage{}) {
-		return discovery{}, errors.New("damaged: its checksum is wrong, or it names no storage")
+	if f.Storage == (peer.Storage{}) {
+		return discovery{}, errDiscoveryDamaged
 	}
 	return f, nil
 }
 
-func (f discovery) checksum() (string, error) {
-	f.Sum = ""
-	plain, err := json.Marshal(f)
-	return sumOf(plain), err
-}
-
 // writeDiscovery replaces d.discovery once f is durable.
-func (d *directory) writeDiscovery(f discovery) (err error) {
-	var raw []byte
-	if f.Sum, err = f.checksum(); err == nil {
-		raw, err = json.MarshalIndent(f, "", "  ")
-	}
-	if err == nil {
-		err = peer.ReplaceFile(d.file(discoveryName), append(raw, '\n'))
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+func (d *directory) writeDiscovery(f discovery) error {
+	if err := writeChecksummed(d.file(discoveryName), &f, indentedJSON); err != nil {
+		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
+func encodeMarker(m marker) ([]byte, error) { return encodeChecksummed(&m, indentedJSON) }
+
 // A marker is refused, or it is read the same after it was written again. Each input is also tried with a correct checksum.
 func FuzzMarker(f *testing.F) {
 	for _, digits := range []int{32, 0, 31, 34} {
@@ -51,7 +53,7 @@ func FuzzStarts(f *testing.F) {
 		file.Sum = ""
 		plain, err := json.Marshal(file)
 		require.NoError(t, err)
-		file.Sum = sumOf(plain)
+		file.Sum = checksum(plain)
 		sealed, err := json.Marshal(file)
 		require.NoError(t, err)
 		if file, err = decodeStarts(sealed); err != nil {

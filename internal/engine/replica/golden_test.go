@@ -108,7 +108,6 @@ func TestDiscoveryGolden(t *testing.T) {
 
 	got, err := decodeDiscovery([]byte(goldenDiscovery))
 	require.NoError(t, err)
-	got.Sum = ""
 	require.Equal(t, want, got)
 }
 

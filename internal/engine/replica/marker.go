@@ -5,10 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"maps"
 	"os"
@@ -264,17 +262,9 @@ func (d *directory) checkRestore(cfg Config) error {
 	return nil
 }
 
-func (d *directory) save() error { return d.write(d.marker) }
-
-func (d *directory) write(m marker) error {
-	raw, err := encodeMarker(m)
-	if err == nil {
-		err = peer.ReplaceFile(d.file(markerName), raw)
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+func (d *directory) save() error {
+	m := d.marker // a copy, since encoding writes to the checksum field
+	return writeChecksummed(d.file(markerName), &m, indentedJSON)
 }
 
 // storage is drawn once and never zero.
@@ -289,43 +279,20 @@ func parseStorage(s string) (storage peer.Storage, ok bool) {
 	return storage, err == nil && len(raw) == len(storage) && storage != peer.Storage{}
 }
 
-func encodeMarker(m marker) ([]byte, error) {
-	m.Sum = ""
-	raw, err := json.Marshal(m)
-	if err != nil {
-		return nil, err
-	}
-	m.Sum = sumOf(raw)
-	raw, err = json.MarshalIndent(m, "", "  ")
-	return append(raw, '\n'), err
-}
+func (m *marker) header() (format int, sum *string) { return m.Format, &m.Sum }
+
+var errMarkerChecksum = errors.New("damaged: its checksum is wrong")
 
 func decodeMarker(raw []byte) (marker, error) {
 	var m marker
-	if err := json.Unmarshal(raw, &m); err != nil {
-		return marker{}, fmt.Errorf("damaged: %w", err)
-	}
-	if m.Format != markerFormat {
-		return marker{}, fmt.Errorf("format %d, this version knows %d", m.Format, markerFormat)
-	}
-	sum := m.Sum
-	m.Sum = ""
-	plain, err := json.Marshal(m)
-	if err != nil {
+	if err := decodeChecksummed(raw, &m, markerFormat, errMarkerChecksum); err != nil {
 		return marker{}, err
-	}
-	if sum != sumOf(plain) {
-		return marker{}, errors.New("damaged: its checksum is wrong")
 	}
 	_, ok := parseStorage(m.Storage)
 	if !ok || m.Replica == 0 || m.State != stateBootstrapping && m.State != stateBootstrapped {
 		return marker{}, errors.New("damaged: fields are missing")
 	}
 	return m, nil
-}
-
-func sumOf(raw []byte) string {
-	return fmt.Sprintf("%08x", crc32.Checksum(raw, crc32.MakeTable(crc32.Castagnoli)))
 }
 
 func ids(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -105,36 +104,20 @@ func (d *directory) show() error {
 
 func (d *directory) writeStarts(shown bool) error {
 	f := startsFile{Format: startsFormat, Starts: d.lineage.Starts, Shown: shown, From: d.lineage.From, Former: d.lineage.Former}
-	raw, err := json.Marshal(f)
-	if err == nil {
-		f.Sum = sumOf(raw)
-		raw, err = json.Marshal(f)
-	}
-	if err == nil {
-		err = peer.ReplaceFile(d.file(startsName), append(raw, '\n'))
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+	return writeChecksummed(d.file(startsName), &f, compactJSON)
 }
+
+func (f *startsFile) header() (format int, sum *string) { return f.Format, &f.Sum }
+
+var errStartsDamaged = errors.New("damaged: its checksum is wrong, or it names no start")
 
 func decodeStarts(raw []byte) (startsFile, error) {
 	var f startsFile
-	if err := json.Unmarshal(raw, &f); err != nil {
-		return startsFile{}, fmt.Errorf("damaged: %w", err)
-	}
-	if f.Format != startsFormat {
-		return startsFile{}, fmt.Errorf("format %d, this version knows %d", f.Format, startsFormat)
-	}
-	sum := f.Sum
-	f.Sum = ""
-	plain, err := json.Marshal(f)
-	if err != nil {
+	if err := decodeChecksummed(raw, &f, startsFormat, errStartsDamaged); err != nil {
 		return startsFile{}, err
 	}
-	if sum != sumOf(plain) || len(f.Starts) == 0 {
-		return startsFile{}, errors.New("damaged: its checksum is wrong, or it names no start")
+	if len(f.Starts) == 0 {
+		return startsFile{}, errStartsDamaged
 	}
 	return f, nil
 }

@@ -1,0 +1,80 @@
+package replica
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A checksummedFile is a pointer to a struct that is stored as JSON with a format version and a checksum. The checksum
+// is the CRC-32C of the struct's compact JSON with an empty checksum field. It therefore covers the names and the order
+// of the fields, but not the white space in the file. In memory the checksum field is always empty.
+type checksummedFile interface {
+	// header returns the file's format version and the address of its checksum field.
+	header() (format int, sum *string)
+}
+
+// A jsonLayout selects the white space of a stored file.
+type jsonLayout bool
+
+const (
+	compactJSON  jsonLayout = false
+	indentedJSON jsonLayout = true
+)
+
+// encodeChecksummed returns the stored form of f, which ends with a newline.
+func encodeChecksummed(f checksummedFile, layout jsonLayout) ([]byte, error) {
+	_, sum := f.header()
+	*sum = ""
+	raw, err := json.Marshal(f)
+	if err != nil {
+		return nil, err
+	}
+	*sum = checksum(raw)
+	if layout == indentedJSON {
+		raw, err = json.MarshalIndent(f, "", "  ")
+	} else {
+		raw, err = json.Marshal(f)
+	}
+	*sum = ""
+	return append(raw, '\n'), err
+}
+
+// decodeChecksummed decodes raw into f and verifies its format version. It returns errMismatch if the checksum is wrong.
+func decodeChecksummed(raw []byte, f checksummedFile, wantFormat int, errMismatch error) error {
+	if err := json.Unmarshal(raw, f); err != nil {
+		return fmt.Errorf("damaged: %w", err)
+	}
+	format, sum := f.header()
+	if format != wantFormat {
+		return fmt.Errorf("format %d, this version knows %d", format, wantFormat)
+	}
+	stored := *sum
+	*sum = ""
+	plain, err := json.Marshal(f)
+	if err != nil {
+		return err
+	}
+	if stored != checksum(plain) {
+		return errMismatch
+	}
+	return nil
+}
+
+// writeChecksummed atomically and durably replaces the file at path with f.
+func writeChecksummed(path string, f checksummedFile, layout jsonLayout) error {
+	raw, err := encodeChecksummed(f, layout)
+	if err == nil {
+		err = peer.ReplaceFile(path, raw)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	return nil
+}
+
+func checksum(raw []byte) string {
+	return fmt.Sprintf("%08x", crc32.Checksum(raw, crc32.MakeTable(crc32.Castagnoli)))
+}
