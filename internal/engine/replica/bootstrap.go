@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 // A bootstrap is what a replica knows of how others bootstrap the cluster. An initial member
@@ -163,7 +164,9 @@ func (r *Replica) awaitBootstrap() {
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
 		"at_most", r.meetTime, "members", ids(r.dir.marker.InitialMembers))
 	var err error
-	for pause := probeTimeout(r.try); err == nil; {
+	pause := probeTimeout(r.try)
+	retry := backoff.Exponential{Min: 2 * pause, Max: maxBootstrapPause}
+	for err == nil {
 		if r.mayBootstrap() { // the last answers may be seconds old
 			if err = r.probeAgain(); err == nil && r.mayBootstrap() {
 				err = r.takePart()
@@ -175,7 +178,7 @@ func (r *Replica) awaitBootstrap() {
 		case <-heardAll:
 		case <-r.bootstrap.changed:
 		case <-time.After(pause):
-			pause = min(2*pause, maxBootstrapPause)
+			pause = retry.Next()
 			err = r.probeAgain()
 		case <-r.closing:
 			return

@@ -527,10 +527,10 @@ func testEngineLog(t *testing.T) {
 		l.Warningf("dropped %d", 2)
 	}
 	require.Contains(t, out.String(), "repeated=999")
-	require.Equal(t, maxRepeatPause, line.pause, "and more and more")
+	require.Equal(t, maxRepeatPause, time.Until(line.next), "and more and more")
 	line.next = time.Now().Add(-2 * maxRepeatPause)
 	l.Warningf("dropped %d", 3)
-	require.Equal(t, minRepeatPause, line.pause)
+	require.Equal(t, minRepeatPause, time.Until(line.next))
 	require.Equal(t, strings.Count(out.String(), "\n"), strings.Count(out.String(), "level=DEBUG"), "an operator needs none of it")
 }
 

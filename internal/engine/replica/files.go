@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 // engineFS holds the engine's files other than the log. Tests replace it.
@@ -40,13 +42,15 @@ var snapshotsName = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 // with makes a call about name that may need a descriptor. One that is part of Open or Close
 // fails at once.
 func (e *engineFiles) with(name string, call func() error) error {
-	for pause := minDescriptorPause; ; pause = min(2*pause, maxDescriptorPause) {
+	retry := backoff.Exponential{Min: minDescriptorPause, Max: maxDescriptorPause}
+	for {
 		err := call()
 		if err == nil || guardedCaller() {
 			return err
 		}
 		switch {
 		case outOfDescriptors(err):
+			pause := retry.Next()
 			e.logger.Warn("the engine waits for a file descriptor", "err", err, "pause", pause)
 			<-time.After(pause)
 			continue

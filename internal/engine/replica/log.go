@@ -13,6 +13,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/logger"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
@@ -122,9 +123,9 @@ type engineLog struct {
 
 // line is how often a repeated warning was held back.
 type line struct {
-	next  time.Time
-	pause time.Duration // until then
-	held  int
+	next   time.Time
+	pauses backoff.Exponential
+	held   int
 }
 
 // The same warning is logged at growing intervals, until it was not made for the longest of them: a replica without a
@@ -163,7 +164,7 @@ func (l *engineLog) repeated(format string, args []any) {
 	}
 	known := l.lines[format] // formats are constants of the engine: a bounded number
 	if known == nil {
-		known = &line{}
+		known = &line{pauses: backoff.Exponential{Min: minRepeatPause, Max: maxRepeatPause}}
 		l.lines[format] = known
 	}
 	now := time.Now()
@@ -173,11 +174,10 @@ func (l *engineLog) repeated(format string, args []any) {
 		return
 	}
 	if now.After(known.next.Add(maxRepeatPause)) {
-		known.pause = 0
+		known.pauses.Reset()
 	}
 	held := known.held
-	known.pause = min(max(2*known.pause, minRepeatPause), maxRepeatPause)
-	known.next, known.held = now.Add(known.pause), 0
+	known.next, known.held = now.Add(known.pauses.Next()), 0
 	l.mu.Unlock()
 	l.log(held, format, args)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -220,7 +221,8 @@ func (r *Replica) follow() {
 		case <-r.closing:
 			return
 		}
-		for pause := r.tick; ; pause = min(2*pause, r.try) {
+		retry := backoff.Exponential{Min: r.tick, Max: r.try}
+		for {
 			if r.where.leaves() == len(r.shards) {
 				r.expelled(nil)
 				return
@@ -231,7 +233,7 @@ func (r *Replica) follow() {
 				break
 			}
 			select {
-			case <-time.After(pause):
+			case <-time.After(retry.Next()):
 			case <-r.closing:
 				return
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 // pair makes pairs of the log count: they are on disk, and whoever has another storage is
@@ -18,7 +19,9 @@ func (r *Replica) pair(pairs map[uint64][16]byte) error {
 		all[id] = storage
 	}
 	overruled, err := r.where.book.Pair(r.id, all)
-	for pause := minDescriptorPause; outOfDescriptors(err); pause = min(2*pause, maxDescriptorPause) {
+	retry := backoff.Exponential{Min: minDescriptorPause, Max: maxDescriptorPause}
+	for outOfDescriptors(err) {
+		pause := retry.Next()
 		r.logger.Warn("waiting for a file descriptor to record the storages that the log names", "err", err, "pause", pause)
 		select {
 		case <-time.After(pause):
