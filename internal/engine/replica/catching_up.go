@@ -3,8 +3,6 @@ package replica
 import (
 	"sync"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A follower learns of a snapshot only from its first chunk, which can take long to arrive, and is not told when the sender gives
@@ -37,8 +35,7 @@ func (r *Replica) CatchingUp() bool {
 func (r *Replica) announceSnapshots() {
 	for _, id := range r.carrier.snapshots.receivers() {
 		if r.carrier.snapshots.progress(id, r.try) != "" {
-			out := r.forwarder.outlet(id, func() *peer.Link { return r.peers.Link(id, r.where) })
-			out.put(&parcel{kind: kindSnapshotNotice, lost: make(chan struct{})}, r.following.Go)
+			r.sendAsync(id, kindSnapshotNotice, nil)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
@@ -96,8 +95,7 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 	text, _ := json.Marshal(d)
 	for _, id := range receivers {
 		if id != 0 && id != r.id {
-			out := r.forwarder.outlet(id, func() *peer.Link { return r.peers.Link(id, r.where) })
-			out.put(&parcel{kind: kindDelays, payload: text, lost: make(chan struct{})}, r.following.Go)
+			r.sendAsync(id, kindDelays, text)
 		}
 	}
 }

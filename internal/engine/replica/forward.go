@@ -102,13 +102,19 @@ func untag(cmd []byte) (number uint64, entry []byte) {
 	return binary.BigEndian.Uint64(cmd), cmd[tagLen:]
 }
 
-// outlet returns the way to replica, which link makes when there is none.
-func (f *forwarder) outlet(replica uint64, link func() *peer.Link) *outlet {
+// sendAsync queues a frame for a replica. The frame is lost if the queue is full or the replica is unreachable.
+func (r *Replica) sendAsync(to uint64, kind peer.Kind, payload []byte) {
+	r.outletTo(to).put(&parcel{kind: kind, payload: payload, lost: make(chan struct{})}, r.following.Go)
+}
+
+// outletTo returns the queue for a replica, and creates it on first use.
+func (r *Replica) outletTo(replica uint64) *outlet {
+	f := r.forwarder
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	o := f.outlets[replica]
 	if o == nil {
-		o = &outlet{link: link()}
+		o = &outlet{link: r.peers.Link(replica, r.where)}
 		f.outlets[replica] = o
 	}
 	return o
@@ -171,7 +177,7 @@ func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, appli
 	if r.carrier.isolated.Load() {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, errIsolated)
 	}
-	out := r.forwarder.outlet(leader, func() *peer.Link { return r.peers.Link(leader, r.where) })
+	out := r.outletTo(leader)
 	p := s.parcel(tagged)
 	if !out.put(p, r.following.Go) {
 		return fmt.Errorf("%w: %d proposals wait for replica %d, which leads", raft.ErrDropped, maxParcels, leader)

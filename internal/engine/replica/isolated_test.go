@@ -77,7 +77,7 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	partsFrom, partsTo := snapshot(isolated, "2"), snapshot(peer2, "1")
 	r := &Replica{carrier: isolated.carrier, peers: isolated.peers, where: isolated.dir, forwarder: newForwarder(), try: time.Second, closing: make(chan struct{})}
 	r.shards = []*shard{{r: r, id: shardOf(0)}, {r: r, id: shardOf(1)}}
-	connected(t, r.forwarder.outlet(2, func() *peer.Link { return r.peers.Link(2, r.where) }).link)
+	connected(t, r.outletTo(2).link)
 	forward := func(s *shard, text string) error {
 		applied := make(chan struct{})
 		close(applied)

@@ -167,12 +167,9 @@ func (d *directory) redraft(cfg Config) error {
 		return cfg.RestoreErr
 	}
 	d.marker.Joined, d.marker.InitialMembers = cfg.Join, maps.Clone(cfg.Members)
-	d.marker.Groups, d.marker.Backup = 0, ""
+	d.marker.Groups, d.marker.Backup = 0, cfg.Backup
 	if cfg.Groups > 1 {
 		d.marker.Groups = cfg.Groups
-	}
-	if cfg.Backup != "" {
-		d.marker.Backup = cfg.Backup
 	}
 	return nil
 }

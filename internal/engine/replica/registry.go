@@ -73,10 +73,9 @@ func (a *registry) Remove(shard, replica uint64) {
 // RemoveShard is called when this replica's own removal from a shard is applied.
 func (a *registry) RemoveShard(shard uint64) {
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	maps.DeleteFunc(a.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
-	a.left[shard] = true
-	nudge(a.moved)
+	a.mu.Unlock()
+	a.markLeft(shard)
 }
 
 // markLeft records a removal that a peer has reported, and that the engine may never apply.

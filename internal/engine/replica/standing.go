@@ -41,8 +41,8 @@ func (r *Replica) standing(cfg *Config, q peer.Query) peer.Standing {
 		s.Admission = &peer.Admission{Why: err.Error()}
 		return s
 	}
-	granted := peer.Admission(admit(applicant))
-	s.Admission = &granted
+	granted := admit(applicant)
+	s.Admission = &peer.Admission{Replica: granted.Replica, Replaces: granted.Replaces, Spent: granted.Spent, Why: granted.Why}
 	return s
 }
 

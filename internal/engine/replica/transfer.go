@@ -7,8 +7,6 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // This file keeps a leadership transfer from ending at a replica that shuts down. The argument is in docs/design/sessions.md.
@@ -113,8 +111,7 @@ func (s *shard) sendTimeoutNow(to, term uint64) {
 	if err != nil || r.carrier.isolated.Load() {
 		return
 	}
-	out := r.forwarder.outlet(to, func() *peer.Link { return r.peers.Link(to, r.where) })
-	out.put(&parcel{kind: kindBatch, payload: payload, lost: make(chan struct{})}, r.following.Go)
+	r.sendAsync(to, kindBatch, payload)
 }
 
 // pollTransfer pauses briefly, and reports false if ctx has ended or the replica is closing.
