@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A bootstrap is what a replica knows of how others bootstrap the cluster. An initial member
@@ -52,14 +53,14 @@ func (r *Replica) met(other peer.Identity) {
 	if other.MembersHash != 0 && other.MembersHash == r.self.MembersHash {
 		r.bootstrap.agree[other.Replica] = other.Bootstrapped
 	}
-	nudge(r.bootstrap.changed)
+	proc.Signal(r.bootstrap.changed)
 }
 
 // differsLocked notes a refusal. r.mu is held.
 func (r *Replica) differsLocked(refusal *peer.Refusal) {
 	delete(r.bootstrap.agree, refusal.By)
 	r.bootstrap.dissent[refusal.By] = dissent{refusal, time.Now()}
-	nudge(r.bootstrap.changed)
+	proc.Signal(r.bootstrap.changed)
 }
 
 // otherInitial are the other initial members that were not removed.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // The replica requests all snapshots, since the engine would count only entries and would keep none for a follower that is
@@ -62,7 +64,7 @@ func (g *growth) add(index uint64, bytes int) {
 	if g.unchecked += int64(bytes); g.unchecked >= g.share/checksPerShare || index > g.checkedAt+g.entries/checksPerShare {
 		g.unchecked, g.checkedAt = 0, index
 		g.check.Store(true)
-		nudge(g.wake)
+		proc.Signal(g.wake)
 	}
 }
 

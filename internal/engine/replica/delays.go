@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // Followers do not hear each other. So each sends its delays to the leader of the first group, whose account passes on
@@ -50,7 +51,7 @@ func (b *delayBook) note(replica uint64, report raft.DelayReport) {
 	}
 	b.of[replica] = datedDelays{report.Delays, at}
 	if isNews(before.Delays, report.Delays) {
-		nudge(b.news)
+		proc.Signal(b.news)
 	}
 }
 

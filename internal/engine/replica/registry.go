@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A registry says where replicas are dialled. To the engine the address of a
@@ -58,8 +59,8 @@ func (a *registry) Add(shard, replica uint64, _ string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.known[key] = strconv.FormatUint(replica, 10)
-	nudge(a.moved)
-	nudge(a.added)
+	proc.Signal(a.moved)
+	proc.Signal(a.added)
 }
 
 // Remove is called when another's removal from a shard is applied.
@@ -67,7 +68,7 @@ func (a *registry) Remove(shard, replica uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.known, raftio.GetNodeInfo(shard, replica))
-	nudge(a.moved)
+	proc.Signal(a.moved)
 }
 
 // RemoveShard is called when this replica's own removal from a shard is applied.
@@ -83,7 +84,7 @@ func (a *registry) markLeft(shard uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.left[shard] = true
-	nudge(a.moved)
+	proc.Signal(a.moved)
 }
 
 // leaves is how many shards this replica was removed from.
@@ -209,12 +210,4 @@ func (a *registry) shown(replica uint64) string {
 		return addr
 	}
 	return a.Address(replica)
-}
-
-// nudge leaves a token in ch unless there is one already.
-func nudge(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -297,7 +298,7 @@ func (c *replicas) tryOpen(id uint64) (*testReplica, error) {
 			}
 		},
 		Refused:  func(err error) { r.refused <- err },
-		Departed: func() { nudge(r.left) },
+		Departed: func() { proc.Signal(r.left) },
 	})
 	if err != nil {
 		require.Nil(c.t, r.host)

@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A shard is the engine of one group: they differ in little else than the number by
@@ -175,7 +176,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	s.changed = make(chan struct{})
 	tell := r.events.Leader
 	r.mu.Unlock()
-	nudge(r.where.moved) // a snapshot may have told of changes of the members
+	proc.Signal(r.where.moved) // a snapshot may have told of changes of the members
 	if tell != nil {
 		tell(int(s.id-1), info.LeaderID, info.Term)
 	}
