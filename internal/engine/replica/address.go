@@ -10,20 +10,20 @@ import (
 )
 
 // CheckPlaces reports what is wrong with the addresses of some replicas.
-func CheckPlaces(fault func(string, ...any), field string, places map[uint64]string) {
-	seen := make(map[string]uint64, len(places))
-	for _, id := range ids(places) {
-		addr := places[id]
+func CheckPlaces(report func(string, ...any), field string, addresses map[uint64]string) {
+	seen := make(map[string]uint64, len(addresses))
+	for _, id := range sortedIDs(addresses) {
+		addr := addresses[id]
 		if id == 0 {
-			fault("%s has replica id 0: ids must be positive", field)
+			report("%s has replica id 0: ids must be positive", field)
 		}
-		hostport.Check(fault, fmt.Sprintf("%s[%d]", field, id), addr)
+		hostport.Check(report, fmt.Sprintf("%s[%d]", field, id), addr)
 		if other, dup := seen[hostport.Canonical(addr)]; dup {
 			how := fmt.Sprintf("the same address %q", addr)
-			if places[other] != addr {
-				how = fmt.Sprintf("the same address in two spellings, %q and %q", places[other], addr)
+			if addresses[other] != addr {
+				how = fmt.Sprintf("the same address in two spellings, %q and %q", addresses[other], addr)
 			}
-			fault("%s[%d] and %s[%d] have %s: each replica needs its own", field, other, field, id, how)
+			report("%s[%d] and %s[%d] have %s: each replica needs its own", field, other, field, id, how)
 			continue
 		}
 		seen[hostport.Canonical(addr)] = id
@@ -40,11 +40,11 @@ func Loopback(addr string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// listPlaces shows addresses by replica id, quoted.
-func listPlaces(places map[uint64]string) string {
+// formatAddresses shows addresses by replica id, quoted.
+func formatAddresses(addresses map[uint64]string) string {
 	var list []string
-	for _, id := range ids(places) {
-		list = append(list, fmt.Sprintf("%d: %q", id, places[id]))
+	for _, id := range sortedIDs(addresses) {
+		list = append(list, fmt.Sprintf("%d: %q", id, addresses[id]))
 	}
 	return "{" + strings.Join(list, ", ") + "}"
 }

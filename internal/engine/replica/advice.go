@@ -11,12 +11,12 @@ import (
 
 // ReplaceCommand is the command that replaces a dead replica by a new one at an address.
 func ReplaceCommand(dead, id uint64, address string) string {
-	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellWord(address))
+	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellQuote(address))
 }
 
 // BackupCommand is the command that makes a backup of a stopped replica's directory.
 func BackupCommand(dir string) string {
-	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellWord(dir))
+	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellQuote(dir))
 }
 
 // RecoveryAdvice says how to recover from the loss of most disks. backup is a BackupCommand, or "" if no replica is known.
@@ -33,9 +33,9 @@ func RecoveryAdvice(backup string) string {
 }
 
 // recoveryAdvice is RecoveryAdvice for a process without a vote, or "" if enough voters answer it to elect a leader.
-func recoveryAdvice(answers []answer, listed int) string {
-	replicas := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return !a.isReplica() })
-	informed := slices.DeleteFunc(slices.Clone(replicas), func(a answer) bool { return len(a.Voters) == 0 })
+func recoveryAdvice(results []probeResult, listed int) string {
+	replicas := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.isReplica() })
+	informed := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
 	if len(informed) == 0 { // replicas of 0652077 name no voters
 		if 2*len(replicas) > listed {
 			return ""
@@ -44,7 +44,7 @@ func recoveryAdvice(answers []answer, listed int) string {
 	}
 	backup := ""
 	for _, a := range informed {
-		present := slices.DeleteFunc(slices.Clone(replicas), func(other answer) bool { return !slices.Contains(a.Voters, other.Replica) })
+		present := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
 		if a.Quorum || 2*len(present) > len(a.Voters) {
 			return ""
 		}
@@ -53,11 +53,11 @@ func recoveryAdvice(answers []answer, listed int) string {
 	return RecoveryAdvice(peer.Printable(backup))
 }
 
-var plainWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
+var shellSafeWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
 
-// shellWord quotes s for a POSIX shell, if it needs that.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
+// shellQuote quotes s for a POSIX shell, if it needs that.
+func shellQuote(s string) string {
+	if shellSafeWord.MatchString(s) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"

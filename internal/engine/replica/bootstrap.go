@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A bootstrap is what a replica knows of how others bootstrap the cluster. An initial member
+// A bootstrapState is what a replica knows of how others bootstrap the cluster. An initial member
 // takes part, that is, it exchanges its first message, once most initial members are known to
 // have been given the same Members, and more than those that were given others. Until then
 // its directory is as good as empty, and its options may still be corrected.
@@ -19,168 +19,168 @@ import (
 // While some initial members are missing, it also waits until it has listened for peer.MeetTime:
 // a majority of another list may run that this one does not know of, and each replica of it
 // that has this one in its list has greeted it by then.
-type bootstrap struct {
-	since     time.Time          // when this replica began to listen; zero before
-	done      bool               // this replica takes part
-	agree     map[uint64]bool    // initial members with the same Members; whether they take part
-	dissent   map[uint64]dissent // replicas with others
-	ignoredAt time.Time          // the last refusal that was ignored, since it may have come from another cluster
-	told      bool               // that this replica is stopped by them
-	changed   chan struct{}      // has a token when something of this changed
+type bootstrapState struct {
+	listeningSince   time.Time                    // when this replica began to listen; zero before
+	participating    bool                         // this replica takes part
+	agreeing         map[uint64]bool              // initial members with the same Members; whether they take part
+	conflicts        map[uint64]bootstrapConflict // replicas with others
+	ignoredAt        time.Time                    // the last refusal that was ignored, since it may have come from another cluster
+	conflictReported bool                         // that this replica is stopped by them
+	changed          chan struct{}                // has a token when something of this changed
 }
 
-// A dissent is the refusal of a replica that bootstraps in another way.
-type dissent struct {
+// A bootstrapConflict is the refusal of a replica that bootstraps in another way.
+type bootstrapConflict struct {
 	*peer.Refusal
 	at time.Time
 }
 
-const minDissentTime = 30 * time.Second
+const minConflictTTL = 30 * time.Second
 
-// dissentTime is how long a refusal counts that is not repeated. A replica that is still there repeats it within the meet time.
-func (r *Replica) dissentTime() time.Duration { return max(minDissentTime, r.meetTime) }
+// conflictTTL is how long a refusal counts that is not repeated. A replica that is still there repeats it within the meet time.
+func (r *Replica) conflictTTL() time.Duration { return max(minConflictTTL, r.bootstrapWait) }
 
-func newBootstrap() bootstrap {
-	return bootstrap{agree: make(map[uint64]bool), dissent: make(map[uint64]dissent), changed: make(chan struct{}, 1)}
+func newBootstrapState() bootstrapState {
+	return bootstrapState{agreeing: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
 }
 
-// met hears from the transport of each replica that has no quarrel with this one.
-func (r *Replica) met(other peer.Identity) {
-	r.where.greeted(other.Replica)
+// onHandshake hears from the transport of each replica that has no quarrel with this one.
+func (r *Replica) onHandshake(other peer.Identity) {
+	r.registry.clearDiscovered(other.Replica)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.bootstrap.dissent, other.Replica)
+	delete(r.bootstrap.conflicts, other.Replica)
 	if other.MembersHash != 0 && other.MembersHash == r.self.MembersHash {
-		r.bootstrap.agree[other.Replica] = other.Bootstrapped
+		r.bootstrap.agreeing[other.Replica] = other.Bootstrapped
 	}
 	proc.Signal(r.bootstrap.changed)
 }
 
-// differsLocked notes a refusal. r.mu is held.
-func (r *Replica) differsLocked(refusal *peer.Refusal) {
-	delete(r.bootstrap.agree, refusal.By)
-	r.bootstrap.dissent[refusal.By] = dissent{refusal, time.Now()}
+// recordConflictLocked notes a refusal. r.mu is held.
+func (r *Replica) recordConflictLocked(rejection *peer.Refusal) {
+	delete(r.bootstrap.agreeing, rejection.By)
+	r.bootstrap.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
 	proc.Signal(r.bootstrap.changed)
 }
 
-// otherInitial are the other initial members that were not removed.
-func (r *Replica) otherInitial() (others []uint64) {
-	for _, id := range ids(r.dir.marker.InitialMembers) {
-		if id != r.id && !r.where.book.Removed(id) {
+// otherInitialMembers are the other initial members that were not removed.
+func (r *Replica) otherInitialMembers() (others []uint64) {
+	for _, id := range sortedIDs(r.dir.marker.InitialMembers) {
+		if id != r.id && !r.registry.store.Removed(id) {
 			others = append(others, id)
 		}
 	}
 	return others
 }
 
-// differLocked are those that bootstrap in another way, as they said of late. r.mu is held.
-func (r *Replica) differLocked() (refusals []*peer.Refusal) {
-	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.dissent)) {
-		if d := r.bootstrap.dissent[id]; time.Since(d.at) < r.dissentTime() {
-			refusals = append(refusals, d.Refusal)
+// recentConflictsLocked are those that bootstrap in another way, as they said of late. r.mu is held.
+func (r *Replica) recentConflictsLocked() (rejections []*peer.Refusal) {
+	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.conflicts)) {
+		if d := r.bootstrap.conflicts[id]; time.Since(d.at) < r.conflictTTL() {
+			rejections = append(rejections, d.Refusal)
 		}
 	}
-	return refusals
+	return rejections
 }
 
-// outvoted returns why this replica must stop: most other initial members bootstrap in another
+// checkBootstrapConflicts returns why this replica must stop: most other initial members bootstrap in another
 // way, or one of them takes part already while this one does not. A lone one that does not take
 // part stops none, whichever of the two is right. Until this one takes part, replicas in whose
 // Members it stands count too; afterwards any number of replicas could be started with that
 // mistake.
-func (r *Replica) outvoted() error {
-	others := r.otherInitial()
+func (r *Replica) checkBootstrapConflicts() error {
+	others := r.otherInitialMembers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var refusals []*peer.Refusal
-	for _, refusal := range r.differLocked() {
-		count := slices.Contains(others, refusal.By)
-		if !count && !r.bootstrap.done && r.self.MembersHash != 0 && slices.Contains(refusal.Members, r.id) {
-			others, count = append(others, refusal.By), true
+	var rejections []*peer.Refusal
+	for _, rejection := range r.recentConflictsLocked() {
+		counts := slices.Contains(others, rejection.By)
+		if !counts && !r.bootstrap.participating && r.self.MembersHash != 0 && slices.Contains(rejection.Members, r.id) {
+			others, counts = append(others, rejection.By), true
 		}
-		if count {
-			refusals = append(refusals, refusal)
+		if counts {
+			rejections = append(rejections, rejection)
 		}
 	}
-	bootstrapped := slices.IndexFunc(refusals, func(refusal *peer.Refusal) bool { return refusal.Bootstrapped })
+	bootstrapped := slices.IndexFunc(rejections, func(rejection *peer.Refusal) bool { return rejection.Bootstrapped })
 	switch {
-	case bootstrapped >= 0 && !r.bootstrap.done:
-		return r.bootstrapError(refusals[bootstrapped], refusals)
-	case 2*len(refusals) > len(others):
-		return r.bootstrapError(slices.MaxFunc(refusals, func(a, b *peer.Refusal) int {
-			return len(agreeing(a, refusals)) - len(agreeing(b, refusals))
-		}), refusals)
+	case bootstrapped >= 0 && !r.bootstrap.participating:
+		return r.bootstrapError(rejections[bootstrapped], rejections)
+	case 2*len(rejections) > len(others):
+		return r.bootstrapError(slices.MaxFunc(rejections, func(a, b *peer.Refusal) int {
+			return len(rejectersWithSameReason(a, rejections)) - len(rejectersWithSameReason(b, rejections))
+		}), rejections)
 	}
 	return nil
 }
 
-// agreeing are those of some who refuse for the same reason as one of them.
-func agreeing(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
-	for _, refusal := range all {
-		if refusal.Code == with.Code && slices.Equal(refusal.Members, with.Members) {
-			by = append(by, refusal.By)
+// rejectersWithSameReason are those of some who refuse for the same reason as one of them.
+func rejectersWithSameReason(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
+	for _, rejection := range all {
+		if rejection.Code == with.Code && slices.Equal(rejection.Members, with.Members) {
+			by = append(by, rejection.By)
 		}
 	}
 	return by
 }
 
-// ignoredRefusal reports whether a refusal was ignored of late. It may have come from this cluster after all.
-func (r *Replica) ignoredRefusal() bool {
+// recentlyIgnoredRejection reports whether a refusal was ignored of late. It may have come from this cluster after all.
+func (r *Replica) recentlyIgnoredRejection() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.bootstrap.ignoredAt) < r.dissentTime()
+	return time.Since(r.bootstrap.ignoredAt) < r.conflictTTL()
 }
 
 // mayBootstrap tells whether this initial member may take part.
 func (r *Replica) mayBootstrap() bool {
-	others, ignored := r.otherInitial(), r.ignoredRefusal()
+	others, ignored := r.otherInitialMembers(), r.recentlyIgnoredRejection()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	agree := 1
 	for _, id := range others {
-		bootstrapped, ok := r.bootstrap.agree[id]
-		if bootstrapped && !r.bootstrap.told {
+		bootstrapped, ok := r.bootstrap.agreeing[id]
+		if bootstrapped && !r.bootstrap.conflictReported {
 			return true
 		}
 		if ok {
 			agree++
 		}
 	}
-	dissent := r.differLocked()
-	bootstrapped := slices.ContainsFunc(dissent, func(refusal *peer.Refusal) bool { return refusal.Bootstrapped })
+	conflicts := r.recentConflictsLocked()
+	bootstrapped := slices.ContainsFunc(conflicts, func(rejection *peer.Refusal) bool { return rejection.Bootstrapped })
 	complete := agree == 1+len(others)
-	heardAll := !r.bootstrap.since.IsZero() && time.Since(r.bootstrap.since) >= r.meetTime && !ignored
-	return !bootstrapped && !r.bootstrap.told && 2*agree > 1+len(others) && agree > len(dissent) && (complete || heardAll)
+	waitOver := !r.bootstrap.listeningSince.IsZero() && time.Since(r.bootstrap.listeningSince) >= r.bootstrapWait && !ignored
+	return !bootstrapped && !r.bootstrap.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (complete || waitOver)
 }
 
-const maxBootstrapPause = 5 * time.Second
+const maxBootstrapBackoff = 5 * time.Second
 
 // awaitBootstrap has this initial member take part as soon as it may. It asks the others now and
 // then, since two that cannot reach each other may still be reached by a majority.
 func (r *Replica) awaitBootstrap() {
 	r.mu.Lock()
-	r.bootstrap.since = time.Now()
+	r.bootstrap.listeningSince = time.Now()
 	r.mu.Unlock()
-	heardAll := time.After(r.meetTime)
+	waitOver := time.After(r.bootstrapWait)
 	r.logger.Info("waiting to bootstrap the cluster: first for all initial members, then for a majority",
-		"at_most", r.meetTime, "members", ids(r.dir.marker.InitialMembers))
+		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.marker.InitialMembers))
 	var err error
-	pause := probeTimeout(r.try)
-	retry := backoff.Exponential{Min: 2 * pause, Max: maxBootstrapPause}
+	delay := probeTimeout(r.electionTimeout)
+	retry := backoff.Exponential{Min: 2 * delay, Max: maxBootstrapBackoff}
 	for err == nil {
 		if r.mayBootstrap() { // the last answers may be seconds old
-			if err = r.probeAgain(); err == nil && r.mayBootstrap() {
-				err = r.takePart()
+			if err = r.reprobeInitialMembers(); err == nil && r.mayBootstrap() {
+				err = r.startParticipating()
 				break
 			}
 			continue
 		}
 		select {
-		case <-heardAll:
+		case <-waitOver:
 		case <-r.bootstrap.changed:
-		case <-time.After(pause):
-			pause = retry.Next()
-			err = r.probeAgain()
+		case <-time.After(delay):
+			delay = retry.Next()
+			err = r.reprobeInitialMembers()
 		case <-r.closing:
 			return
 		}
@@ -188,38 +188,38 @@ func (r *Replica) awaitBootstrap() {
 	if err != nil {
 		r.logger.Error("this replica has failed", "err", err)
 		r.mu.Lock()
-		tell := r.events.Refused
+		notify := r.events.Refused
 		r.mu.Unlock()
-		if tell != nil {
-			tell(err)
+		if notify != nil {
+			notify(err)
 		}
 	}
 }
 
-// takePart lets messages pass, once it is on disk that they may have.
-func (r *Replica) takePart() error {
-	if err := r.dir.bootstrapped(); err != nil {
+// startParticipating lets messages pass, once it is on disk that they may have.
+func (r *Replica) startParticipating() error {
+	if err := r.dir.markBootstrapped(); err != nil {
 		return err
 	}
-	if err := r.dir.noteUsed(); err != nil {
+	if err := r.dir.markDiscoveryUsed(); err != nil {
 		return err
 	}
 	r.mu.Lock()
-	r.bootstrap.done = true
+	r.bootstrap.participating = true
 	r.mu.Unlock()
 	r.peers.Open()
 	return nil
 }
 
 // bootstrapError is for a replica that bootstraps in another way than those that refuse it.
-func (r *Replica) bootstrapError(refusal *peer.Refusal, all []*peer.Refusal) error {
+func (r *Replica) bootstrapError(rejection *peer.Refusal, all []*peer.Refusal) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
-	if refusal.Code == peer.CodeGroups {
-		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, refusal, remedy)
+	if rejection.Code == peer.CodeGroups {
+		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
 	}
-	own := ids(r.dir.marker.InitialMembers)
+	own := sortedIDs(r.dir.marker.InitialMembers)
 	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Restore, or none) from their first start on: %s%s",
-		ErrMembers, refusal, r.id, own, compareMembers(agreeing(refusal, all), own, refusal.Members), remedy, hintGrown(own, refusal))
+		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
 // compareMembers says in what the list of a replica and that of others differ.
@@ -234,8 +234,8 @@ func compareMembers(by, own, other []uint64) string {
 	if lacks := without(other, own); len(lacks) > 0 {
 		text += fmt.Sprintf("; %v are only in theirs", lacks)
 	}
-	if more := without(own, other); len(more) > 0 {
-		text += fmt.Sprintf("; %v are only in its own", more)
+	if extra := without(own, other); len(extra) > 0 {
+		text += fmt.Sprintf("; %v are only in its own", extra)
 	}
 	return text
 }
@@ -244,9 +244,9 @@ func without(ids, these []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(these, id) })
 }
 
-// hintGrown says how replicas are added, where Members looks as if it had been tried so.
-func hintGrown(own []uint64, refusal *peer.Refusal) string {
-	if len(without(refusal.Members, own)) > 0 && !refusal.Bootstrapped {
+// addReplicaHint says how replicas are added, where Members looks as if it had been tried so.
+func addReplicaHint(own []uint64, rejection *peer.Refusal) string {
+	if len(without(rejection.Members, own)) > 0 && !rejection.Bootstrapped {
 		return ""
 	}
 	return ". Members never grow: to add a replica to a cluster that was bootstrapped, call AddReplica on a member, " +

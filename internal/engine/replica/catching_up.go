@@ -25,16 +25,16 @@ func (n *snapshotNotices) receive(election time.Duration) {
 
 // CatchingUp implements raft.Host. It takes two notices, so that a transfer that is about to end does not count.
 func (r *Replica) CatchingUp() bool {
-	n := &r.carrier.notices
+	n := &r.transport.notices
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Since(n.last) < 2*r.try && n.last.Sub(n.first) >= r.try/2
+	return time.Since(n.last) < 2*r.electionTimeout && n.last.Sub(n.first) >= r.electionTimeout/2
 }
 
 // announceSnapshots sends a notice to each follower whose transfers have lasted for an election timeout.
 func (r *Replica) announceSnapshots() {
-	for _, id := range r.carrier.snapshots.receivers() {
-		if r.carrier.snapshots.progress(id, r.try) != "" {
+	for _, id := range r.transport.snapshots.receivers() {
+		if r.transport.snapshots.progress(id, r.electionTimeout) != "" {
 			r.sendAsync(id, kindSnapshotNotice, nil)
 		}
 	}

@@ -55,11 +55,11 @@ func TestMalformedCompactBatchIsRefused(t *testing.T) {
 	m := plausible[raftpb.Replicate]
 	m.ShardID = 1
 	raw := encodeCompact(t, m)
-	require.NoError(t, testCarrier().receive(2, kindCompactBatch, raw))
+	require.NoError(t, testTransport().receive(2, kindCompactBatch, raw))
 	for n := 1; n < len(raw); n++ {
-		require.Error(t, testCarrier().receive(2, kindCompactBatch, raw[:n]), "the first %d bytes", n)
+		require.Error(t, testTransport().receive(2, kindCompactBatch, raw[:n]), "the first %d bytes", n)
 	}
-	require.ErrorIs(t, testCarrier().receive(2, kindCompactBatch, []byte{17, 0b10000011, 0b100, 1, 2}), errCompactBatch, "an unknown bit")
+	require.ErrorIs(t, testTransport().receive(2, kindCompactBatch, []byte{17, 0b10000011, 0b100, 1, 2}), errCompactBatch, "an unknown bit")
 	m.ShardID = 2
-	require.ErrorIs(t, testCarrier().receive(2, kindCompactBatch, encodeCompact(t, m)), errForged, "the rules of any message apply")
+	require.ErrorIs(t, testTransport().receive(2, kindCompactBatch, encodeCompact(t, m)), errInvalidMessage, "the rules of any message apply")
 }

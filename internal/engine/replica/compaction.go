@@ -20,30 +20,30 @@ const (
 	bytesPerEntry = 640
 	// maxShares is into how many shares at most the groups divide these bytes.
 	maxShares = 16
-	// expansion is how many times the size of the last snapshot the log grows before the next is due.
-	expansion = 4
+	// logToSnapshotRatio is how many times the size of the last snapshot the log grows before the next is due.
+	logToSnapshotRatio = 4
 	// checksPerShare is how often the log is measured while it grows by a group's share.
 	checksPerShare = 64
-	// laggardPatience is for how many election timeouts a silent follower keeps entries in the log.
-	laggardPatience = 10
+	// silentFollowerTimeouts is for how many election timeouts a silent follower keeps entries in the log.
+	silentFollowerTimeouts = 10
 
 	snapshotTimeout = time.Minute // of the request; the snapshot goes on
 )
 
-// A growth follows what a group applies, and wakes Replica.compact now and then.
-type growth struct {
-	share   int64  // bytes between two snapshots of a small state
-	entries uint64 // between two snapshots, at most
-	wake    chan struct{}
+// A logGrowth follows what a group applies, and wakes Replica.compactLoop now and then.
+type logGrowth struct {
+	snapshotBytes   int64  // bytes between two snapshots of a small state
+	snapshotEntries uint64 // between two snapshots, at most
+	wake            chan struct{}
 
-	unchecked int64  // bytes; guarded by fsm.mu
-	checkedAt uint64 // index; guarded by fsm.mu
-	applied   atomic.Uint64
-	check     atomic.Bool
+	uncheckedBytes int64  // bytes; guarded by fsm.mu
+	checkedIndex   uint64 // index; guarded by fsm.mu
+	applied        atomic.Uint64
+	needsCheck     atomic.Bool
 }
 
-// logShare returns the bytes between two snapshots of one group.
-func logShare(cfg Config, shard uint64) int64 {
+// snapshotBytes returns the bytes between two snapshots of one group.
+func snapshotBytes(cfg Config, shard uint64) int64 {
 	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxShares))
 	return int64(staggered(bytes, cfg.ReplicaID, shard))
 }
@@ -59,25 +59,25 @@ func staggered(interval, replica, shard uint64) uint64 {
 }
 
 // add notes that the entries up to index were applied.
-func (g *growth) add(index uint64, bytes int) {
+func (g *logGrowth) add(index uint64, bytes int) {
 	g.applied.Store(index)
-	if g.unchecked += int64(bytes); g.unchecked >= g.share/checksPerShare || index > g.checkedAt+g.entries/checksPerShare {
-		g.unchecked, g.checkedAt = 0, index
-		g.check.Store(true)
+	if g.uncheckedBytes += int64(bytes); g.uncheckedBytes >= g.snapshotBytes/checksPerShare || index > g.checkedIndex+g.snapshotEntries/checksPerShare {
+		g.uncheckedBytes, g.checkedIndex = 0, index
+		g.needsCheck.Store(true)
 		proc.Signal(g.wake)
 	}
 }
 
-// compact requests the snapshots that are due, one at a time.
-func (r *Replica) compact() {
+// compactLoop requests the snapshots that are due, one at a time.
+func (r *Replica) compactLoop() {
 	for {
 		select {
-		case <-r.grown:
+		case <-r.logGrew:
 		case <-r.closing:
 			return
 		}
 		for _, s := range r.shards {
-			if s.fsm.growth.check.Swap(false) {
+			if s.fsm.growth.needsCheck.Swap(false) {
 				s.snapshotIfDue()
 			}
 		}
@@ -87,21 +87,21 @@ func (r *Replica) compact() {
 // snapshotIfDue ignores errors. A request that the engine declines, as it does during another
 // snapshot, is repeated when the log has grown further; a failing disk stops the engine itself.
 func (s *shard) snapshotIfDue() {
-	r, log := s.r, s.r.carrier.log
+	r, log := s.r, s.r.transport.log
 	newest, _ := log.GetSnapshot(s.id, r.id)
 	applied := s.fsm.growth.applied.Load()
-	limit := max(s.fsm.growth.share, expansion*int64(newest.FileSize))
-	recent := applied - min(applied, s.fsm.growth.entries/5)
-	followers := r.carrier.echo.restoring(s.id, recent)
+	limit := max(s.fsm.growth.snapshotBytes, logToSnapshotRatio*int64(newest.FileSize))
+	recent := applied - min(applied, s.fsm.growth.snapshotEntries/5)
+	followers := r.transport.progress.restoring(s.id, recent)
 	switch {
 	case log.Size(s.id, r.id, newest.Index, applied) >= limit:
-		followers, recent = r.carrier.echo.positions(s.id), 0
-	case applied <= newest.Index+s.fsm.growth.entries:
+		followers, recent = r.transport.progress.positions(s.id), 0
+	case applied <= newest.Index+s.fsm.growth.snapshotEntries:
 		return
 	}
 	tail := max(log.Tail(s.id, r.id, applied, limit/4), recent)
 	if state, err := r.host.RequestSnapshot(s.id, s.retention(applied, tail, limit, followers), snapshotTimeout); err == nil {
-		_ = r.outcome(context.Background(), state)
+		_ = r.awaitResult(context.Background(), state)
 	}
 }
 
@@ -109,13 +109,13 @@ func (s *shard) snapshotIfDue() {
 // leader keeps up to three times limit for followers at these positions, which would otherwise need
 // the next snapshot as soon as they have received this one.
 func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
-	r, log := s.r, s.r.carrier.log
+	r, log := s.r, s.r.transport.log
 	needed := tail
 	if leader, _ := s.Leader(); leader == r.id {
 		oldest := log.Tail(s.id, r.id, applied, 3*limit)
-		for follower, has := range followers {
-			if ago := r.peers.Heard(follower); has >= oldest && ago >= 0 && ago < laggardPatience*r.try {
-				needed = min(needed, has)
+		for follower, index := range followers {
+			if ago := r.peers.Heard(follower); index >= oldest && ago >= 0 && ago < silentFollowerTimeouts*r.electionTimeout {
+				needed = min(needed, index)
 			}
 		}
 	}
@@ -126,10 +126,10 @@ func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint6
 	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - tail}
 }
 
-// dropTail removes the entries that the snapshot of the last life covers. The engine never reads
+// dropCompactedEntries removes the entries that the snapshot of the last life covers. The engine never reads
 // them after a start, and an earlier release may have kept hundreds of megabytes of them.
-func (s *shard) dropTail(snapshot uint64) error {
-	log := s.r.carrier.log
+func (s *shard) dropCompactedEntries(snapshot uint64) error {
+	log := s.r.transport.log
 	if err := log.RemoveEntriesTo(s.id, s.r.id, snapshot); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (c *replicas) write(id uint64, group, count int) {
 
 // logBytes returns the size of the entries that a replica keeps of a group.
 func (c *replicas) logBytes(id uint64, group int) int64 {
-	log := c.running[id].host.(*Replica).carrier.log
+	log := c.running[id].host.(*Replica).transport.log
 	last, _ := log.Last(shardOf(group), id)
 	return log.Size(shardOf(group), id, 0, last)
 }
@@ -196,7 +196,7 @@ func newLaggingReplicas(t *testing.T, onChunk func()) *replicas {
 
 // leaveBehind compacts the log past away, which takes that it has been silent for long.
 func (c *replicas) leaveBehind() {
-	time.Sleep(laggardPatience * electionTimeout)
+	time.Sleep(silentFollowerTimeouts * electionTimeout)
 	c.write(1, 0, 30)
 	require.Less(c.t, c.logBytes(1, 0), int64(byteLimit), "a replica that is down keeps the log")
 }

@@ -19,18 +19,18 @@ import (
 // leader can: behind its heartbeats it sends an account of all voters, once in an election timeout. An older
 // version sends none, and ignores it.
 
-// An account is what the leader of the first group says of the voters.
-type account struct {
-	by leadership
-	at time.Time // when it came
-	of map[uint64]contact
-	// since is when accounts began to say that this replica is not heard. One may have waited to be read while this process was stopped,
+// An livenessReport is what the leader of the first group says of the voters.
+type livenessReport struct {
+	leader     leadership
+	receivedAt time.Time // when it came
+	voters     map[uint64]voterContact
+	// unheardSince is when accounts began to say that this replica is not heard. One may have waited to be read while this process was stopped,
 	// so it takes two of different moments.
-	since time.Time
+	unheardSince time.Time
 }
 
-// A contact is a raft.Contact in an account.
-type contact struct {
+// A voterContact is a raft.Contact in an account.
+type voterContact struct {
 	Ago time.Duration `json:"ago"`
 	Err string        `json:"err,omitempty"`
 
@@ -40,64 +40,64 @@ type contact struct {
 	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if it has reported none
 }
 
-// maxAccount bounds an account, in bytes: there are few voters, and few words are said of each.
-const maxAccount = 64 << 10
+// maxLivenessReportSize bounds an account, in bytes: there are few voters, and few words are said of each.
+const maxLivenessReportSize = 64 << 10
 
-// keepAccount makes the account of the voters anew while this replica leads. batchLink sends it.
-func (r *Replica) keepAccount() {
-	again := time.NewTicker(r.try)
-	defer again.Stop()
+// livenessReportLoop makes the account of the voters anew while this replica leads. messageConn sends it.
+func (r *Replica) livenessReportLoop() {
+	ticker := time.NewTicker(r.electionTimeout)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-again.C:
+		case <-ticker.C:
 			r.announceSnapshots()
-		case <-r.delays.news:
+		case <-r.delays.changed:
 		case <-r.closing:
 			return
 		}
 		s := r.shards[0]
 		if leader, _ := s.Leader(); leader != r.id {
-			r.carrier.account.Store(nil)
-			r.carrier.echo.forget()
+			r.transport.livenessReport.Store(nil)
+			r.transport.progress.stopTiming()
 			continue
 		}
-		r.carrier.echo.expect(ids(s.Members()))
-		all, reports := make(map[uint64]contact), r.Delays()
-		for id, c := range r.LastContacts(ids(s.Members())) {
-			told := contact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
+		r.transport.progress.startTiming(sortedIDs(s.Members()))
+		all, reports := make(map[uint64]voterContact), r.Delays()
+		for id, c := range r.LastContacts(sortedIDs(s.Members())) {
+			entry := voterContact{Ago: c.Ago, CatchingUp: c.CatchingUp, RoundTrip: c.RoundTrip}
 			if c.Err != nil {
-				told.Err = c.Err.Error()
+				entry.Err = c.Err.Error()
 			}
 			if report, ok := reports[id]; ok {
-				told.Delays = &report
+				entry.Delays = &report
 			}
-			all[id] = told
+			all[id] = entry
 		}
 		if text, err := json.Marshal(all); err == nil {
-			r.carrier.account.Store(&text)
+			r.transport.livenessReport.Store(&text)
 		}
 	}
 }
 
-// accounts takes the account of another replica, if that one leads.
-func (r *Replica) accounts(from uint64, text []byte) error {
+// handleLivenessReport takes the account of another replica, if that one leads.
+func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	leader, term := r.shards[0].Leader()
-	a := &account{by: leadership{leader, term}, at: time.Now()}
-	if len(text) > maxAccount || json.Unmarshal(text, &a.of) != nil {
-		return errForged
+	a := &livenessReport{leader: leadership{leader, term}, receivedAt: time.Now()}
+	if len(text) > maxLivenessReportSize || json.Unmarshal(text, &a.voters) != nil {
+		return errInvalidMessage
 	}
-	if a.of[r.id].Ago >= r.try {
-		a.since = a.at
-		if before := r.told.Load(); before != nil && before.by == a.by && !before.since.IsZero() {
-			a.since = before.since
+	if a.voters[r.id].Ago >= r.electionTimeout {
+		a.unheardSince = a.receivedAt
+		if before := r.leaderReport.Load(); before != nil && before.leader == a.leader && !before.unheardSince.IsZero() {
+			a.unheardSince = before.unheardSince
 		}
 	}
 	if leader == from {
-		r.told.Store(a)
+		r.leaderReport.Store(a)
 	}
-	for id, c := range a.of {
-		if c.Delays != nil && id != r.id && from == r.shards[0].addressee() {
-			r.delays.note(id, *c.Delays)
+	for id, c := range a.voters {
+		if c.Delays != nil && id != r.id && from == r.shards[0].proposalTarget() {
+			r.delays.record(id, *c.Delays)
 		}
 	}
 	return nil
@@ -107,58 +107,58 @@ func (r *Replica) accounts(from uint64, text []byte) error {
 // last leader had.
 func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	leader, term := r.shards[0].Leader()
-	follows := leader != 0 && leader != r.id && r.hears(leader)
-	trouble, departed := r.peers.Unreachable(), r.Departed()
-	told := r.told.Load()
-	current := told != nil && told.by == leadership{leader, term}
+	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
+	unreachable, left := r.peers.Unreachable(), r.Departed()
+	report := r.leaderReport.Load()
+	current := report != nil && report.leader == leadership{leader, term}
 	// After an outage of this replica the leader is heard before its next account, and the last one would blame the others.
-	outdated := current && time.Since(told.at) >= 3*r.try
-	if follows && told != nil && (!current || outdated) {
-		told, current = told.losses(r.try), false
+	outdated := current && time.Since(report.receivedAt) >= 3*r.electionTimeout
+	if follows && report != nil && (!current || outdated) {
+		report, current = report.onlySilentVoters(r.electionTimeout), false
 	}
 	all := make(map[uint64]raft.Contact, len(replicas))
 	for _, id := range replicas {
-		said := told.contact(id)
-		own := raft.Contact{Ago: r.peers.Heard(id), Err: reason(trouble[id])}
-		if departed[id] && !peer.Rejected(trouble[id]) { // a goodbye follows a greeting, which clears earlier refusals
-			own.Err = errDeparted
+		reported := report.contact(id)
+		own := raft.Contact{Ago: r.peers.Heard(id), Err: unreachableReason(unreachable[id])}
+		if left[id] && !peer.Rejected(unreachable[id]) { // a goodbye follows a greeting, which clears earlier refusals
+			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still count a voter that the leader has removed.
-		removed := current && !told.lists(id) && (own.Err != nil || !told.lists(r.id))
+		removed := current && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
 		switch {
-		case id == r.id && !(follows && r.missed(leader)):
+		case id == r.id && !(follows && r.unheardByLeader(leader)):
 			all[id] = raft.Contact{}
 		case follows && id != leader && !removed && (current || own.Err == nil || outdated && errors.Is(own.Err, errNoAnswer)):
-			all[id] = said
+			all[id] = reported
 		default:
-			if said.Ago >= 0 && (own.Ago < 0 || said.Ago < own.Ago) {
-				own.Ago = said.Ago
+			if reported.Ago >= 0 && (own.Ago < 0 || reported.Ago < own.Ago) {
+				own.Ago = reported.Ago
 			}
 			if leader == r.id && own.Ago >= 0 {
-				own.Ago = max(own.Ago, r.carrier.echo.silent(id))
+				own.Ago = max(own.Ago, r.transport.progress.silence(id))
 			}
-			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.try) { // it is heard, but cannot be answered
-				own.Ago, own.Err = failing, cmp.Or(own.Err, reason(err))
+			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.electionTimeout) { // it is heard, but cannot be answered
+				own.Ago, own.Err = failing, cmp.Or(own.Err, unreachableReason(err))
 			}
-			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.try) && r.peers.OutboundOnly(id) {
+			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.electionTimeout) && r.peers.OutboundOnly(id) {
 				own.Err = errOutboundOnly
 			}
 			all[id] = own
 		}
 		c := all[id]
-		if c.CatchingUp = r.carrier.snapshots.progress(id, r.try); c.CatchingUp == "" && follows && current {
-			c.CatchingUp = said.CatchingUp
+		if c.CatchingUp = r.transport.snapshots.progress(id, r.electionTimeout); c.CatchingUp == "" && follows && current {
+			c.CatchingUp = reported.CatchingUp
 		}
 		if c.CatchingUp == "" && id == r.id && r.CatchingUp() { // from the leader of another group
 			c.CatchingUp = "receiving a snapshot"
 		}
 		switch {
 		case follows && id == r.id:
-			c.RoundTrip = r.longRoundTrip(leader, r.try)
+			c.RoundTrip = r.longRoundTrip(leader, r.electionTimeout)
 		case leader == r.id && id != r.id:
-			c.RoundTrip = r.longRoundTrip(id, r.try)
+			c.RoundTrip = r.longRoundTrip(id, r.electionTimeout)
 		case !follows && id != r.id: // an election takes two round trips
-			c.RoundTrip = r.longRoundTrip(id, r.try/2)
+			c.RoundTrip = r.longRoundTrip(id, r.electionTimeout/2)
 		}
 		all[id] = c
 	}
@@ -169,84 +169,84 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 // processor at both ends, which is not the fault of the path.
 func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.LongRoundTrip(id)
-	if took == 0 || took < limit+r.allowance(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
+	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
 		return 0
 	}
 	return took
 }
 
-// losses is what counts of an outdated account, or a former leader's, until the next one comes: whom nobody heard then. Others may have
+// onlySilentVoters is what counts of an outdated account, or a former leader's, until the next one comes: whom nobody heard then. Others may have
 // been heard since.
-func (a *account) losses(try time.Duration) *account {
-	lost := &account{at: a.at, of: make(map[uint64]contact)}
-	for id, c := range a.of {
-		if c.Ago >= try && time.Since(a.at) < 10*try { // a leader of an older version sends none
-			lost.of[id] = c
+func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
+	lost := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
+	for id, c := range l.voters {
+		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // a leader of an older version sends none
+			lost.voters[id] = c
 		}
 	}
 	return lost
 }
 
-func (a *account) lists(id uint64) bool {
-	_, ok := a.of[id]
+func (l *livenessReport) includes(id uint64) bool {
+	_, ok := l.voters[id]
 	return ok
 }
 
 // contact returns what the account says of a replica, as of now.
-func (a *account) contact(id uint64) raft.Contact {
-	if a == nil {
+func (l *livenessReport) contact(id uint64) raft.Contact {
+	if l == nil {
 		return raft.Contact{Ago: -1}
 	}
-	said, ok := a.of[id]
+	reported, ok := l.voters[id]
 	if !ok {
 		return raft.Contact{Ago: -1}
 	}
-	c := raft.Contact{Ago: said.Ago, CatchingUp: peer.Printable(said.CatchingUp), RoundTrip: said.RoundTrip}
+	c := raft.Contact{Ago: reported.Ago, CatchingUp: peer.Printable(reported.CatchingUp), RoundTrip: reported.RoundTrip}
 	if c.Ago >= 0 {
-		c.Ago += time.Since(a.at)
+		c.Ago += time.Since(l.receivedAt)
 	}
-	if said.Err != "" {
-		c.Err = errors.New(peer.Printable(said.Err))
+	if reported.Err != "" {
+		c.Err = errors.New(peer.Printable(reported.Err))
 	}
 	return c
 }
 
-// missed reports whether a leader has not heard this replica for an election timeout, although this one hears the leader:
+// unheardByLeader reports whether a leader has not heard this replica for an election timeout, although this one hears the leader:
 // the link between them works one way only, and nothing that this replica proposes arrives.
-func (r *Replica) missed(by uint64) bool {
+func (r *Replica) unheardByLeader(by uint64) bool {
 	leader, term := r.shards[0].Leader()
-	told := r.told.Load()
-	return leader == by && told != nil && told.by == leadership{leader, term} && !told.since.IsZero() && told.at.Sub(told.since) >= r.try/2
+	report := r.leaderReport.Load()
+	return leader == by && report != nil && report.leader == leadership{leader, term} && !report.unheardSince.IsZero() && report.receivedAt.Sub(report.unheardSince) >= r.electionTimeout/2
 }
 
-// hears reports whether a replica was heard within an election timeout. In a starved process, messages wait to be read.
-func (r *Replica) hears(replica uint64) bool {
+// inContactWith reports whether a replica was heard within an election timeout. In a starved process, messages wait to be read.
+func (r *Replica) inContactWith(replica uint64) bool {
 	ago := r.peers.Heard(replica)
-	return replica == r.id || ago >= 0 && ago < r.try+r.allowance(2)
+	return replica == r.id || ago >= 0 && ago < r.electionTimeout+r.schedulingSlack(2)
 }
 
 var (
-	errDeparted     = errors.New("it was shut down")
-	errNoAnswer     = errors.New("no answer")
-	errHungUp       = errors.New("it closed the connection")
-	errOutboundOnly = errors.New("it can be dialled, but its own connections do not arrive")
+	errLeftGracefully = errors.New("it was shut down")
+	errNoAnswer       = errors.New("no answer")
+	errHungUp         = errors.New("it closed the connection")
+	errOutboundOnly   = errors.New("it can be dialled, but its own connections do not arrive")
 )
 
-// reason is the part of an error that says why a replica cannot be reached: which one it is and where stands
+// unreachableReason is the part of an error that says why a replica cannot be reached: which one it is and where stands
 // beside it.
-func reason(err error) error {
+func unreachableReason(err error) error {
 	var (
-		number  syscall.Errno
-		name    *net.DNSError
-		refusal *peer.Refusal
-		timeout net.Error
-		dial    *peer.DialError
+		number    syscall.Errno
+		name      *net.DNSError
+		rejection *peer.Refusal
+		timeout   net.Error
+		dial      *peer.DialError
 	)
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &refusal):
-		return refusal
+	case errors.As(err, &rejection):
+		return rejection
 	case errors.As(err, &number):
 		return number
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():

@@ -28,40 +28,40 @@ func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
 	leader := c.leader()
 	follower, other := leader%3+1, (leader+1)%3+1
 	r := c.running[follower].host.(*Replica)
-	require.NoError(t, r.accounts(other, []byte(fmt.Sprintf(`{"%d":{"ago":%d}}`, other, time.Hour))))
-	require.ErrorIs(t, r.accounts(leader, []byte("{")), errForged)
+	require.NoError(t, r.handleLivenessReport(other, []byte(fmt.Sprintf(`{"%d":{"ago":%d}}`, other, time.Hour))))
+	require.ErrorIs(t, r.handleLivenessReport(leader, []byte("{")), errInvalidMessage)
 	testenv.Eventually(t, "the other one is heard again and again", func() bool {
-		told := r.told.Load()
-		return told != nil && time.Since(told.at) < r.try/2 && r.LastContacts([]uint64{other})[other].Ago < r.try
+		told := r.leaderReport.Load()
+		return told != nil && time.Since(told.receivedAt) < r.electionTimeout/2 && r.LastContacts([]uint64{other})[other].Ago < r.electionTimeout
 	})
 	c.close(other)
 	testenv.Eventually(t, "it is missed, and the reason is known", func() bool {
 		contact := r.LastContacts([]uint64{other})[other]
-		return contact.Ago > 2*r.try && contact.Err != nil && strings.HasSuffix(contact.Err.Error(), "nobody listens at "+c.options[other].Address)
+		return contact.Ago > 2*r.electionTimeout && contact.Err != nil && strings.HasSuffix(contact.Err.Error(), "nobody listens at "+c.options[other].Address)
 	})
 	require.Zero(t, r.LastContacts([]uint64{follower})[follower])
 
-	told := *r.told.Load()
-	told.by.term--
-	told.at = time.Now()
-	told.of = map[uint64]contact{other: {Ago: time.Hour}}
-	require.Greater(t, told.losses(r.try).contact(other).Ago, r.try, "a new leader that has not said anything yet makes nobody well")
-	told.of[other] = contact{}
-	require.Negative(t, told.losses(r.try).contact(other).Ago, "who was well may still be")
+	told := *r.leaderReport.Load()
+	told.leader.term--
+	told.receivedAt = time.Now()
+	told.voters = map[uint64]voterContact{other: {Ago: time.Hour}}
+	require.Greater(t, told.onlySilentVoters(r.electionTimeout).contact(other).Ago, r.electionTimeout, "a new leader that has not said anything yet makes nobody well")
+	told.voters[other] = voterContact{}
+	require.Negative(t, told.onlySilentVoters(r.electionTimeout).contact(other).Ago, "who was well may still be")
 }
 
 func TestReasons(t *testing.T) {
-	refusal := &peer.Refusal{By: 2, Text: "this is cluster a"}
+	rejection := &peer.Refusal{By: 2, Text: "this is cluster a"}
 	for want, err := range map[string]error{
 		"connection refused":                   &net.OpError{Op: "dial", Err: fmt.Errorf("connect: %w", syscall.ECONNREFUSED)},
 		"no such host":                         &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host", Name: "app-9"}},
 		"no answer":                            fmt.Errorf("x: %w", &net.OpError{Op: "dial", Err: &timeoutError{}}),
-		"replica 2 refuses: this is cluster a": fmt.Errorf("x: %w", refusal),
+		"replica 2 refuses: this is cluster a": fmt.Errorf("x: %w", rejection),
 		"else":                                 errors.New("else"),
 	} {
-		require.EqualError(t, reason(err), want)
+		require.EqualError(t, unreachableReason(err), want)
 	}
-	require.NoError(t, reason(nil))
+	require.NoError(t, unreachableReason(nil))
 }
 
 type timeoutError struct{}

@@ -18,15 +18,15 @@ func TestEachFileDamaged(t *testing.T) { synctest.Test(t, testEachFileDamaged) }
 func testEachFileDamaged(t *testing.T) {
 	type refused struct{ missing, cut, older bool }
 	files := map[string]refused{
-		markerName:  {missing: true, cut: true, older: true},
-		startsName:  {cut: true},
-		bookName:    {missing: true, cut: true},
-		stampName:   {cut: true, older: true},
-		hostIDName:  {},
-		flagName:    {},
-		lockName:    {},
-		".gbsnap":   {missing: true, cut: true},
-		".metadata": {},
+		markerName:      {missing: true, cut: true, older: true},
+		bootHistoryName: {cut: true},
+		peerStoreName:   {missing: true, cut: true},
+		stampName:       {cut: true, older: true},
+		hostIDName:      {},
+		hostFlagName:    {},
+		lockName:        {},
+		".gbsnap":       {missing: true, cut: true},
+		".metadata":     {},
 	}
 	h := newHistory(t)
 	try := func(what, file string, damaged image, refuses bool) {

@@ -277,13 +277,13 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 // started by another part of the program has a copy of what locked it.
 func TestDirectoryIsFreeWhileAProcessStarts(t *testing.T) {
 	o := used(t)
-	d, err := claimDirectory(o)
+	d, err := openDirectory(o)
 	require.NoError(t, err)
 	inherited, err := unix.Dup(int(d.lock.Fd()))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, unix.Close(inherited)) }()
 	d.release()
-	d, err = claimDirectory(o)
+	d, err = openDirectory(o)
 	require.NoError(t, err)
 	d.release()
 }

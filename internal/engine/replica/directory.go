@@ -16,12 +16,12 @@ import (
 
 // What lies in Options.Dir.
 const (
-	markerName = "quorumlock.json" // whose directory this is
-	lockName   = "LOCK"            // held while a process uses it
-	bookName   = "peers.json"      // what is known of the other replicas
-	engineName = "engine"          // the log and the snapshots
+	markerName    = "quorumlock.json" // whose directory this is
+	lockName      = "LOCK"            // held while a process uses it
+	peerStoreName = "peers.json"      // what is known of the other replicas
+	engineName    = "engine"          // the log and the snapshots
 
-	refusedName = "REFUSED.txt" // why peers will not have it any more
+	rejectionName = "REFUSED.txt" // why peers will not have it any more
 )
 
 // hostname is replaced in tests.
@@ -33,18 +33,18 @@ type directory struct {
 	lock   *os.File
 	marker marker
 
-	discovery discovery // zero if there is none; mu guards it
-	heals     bool      // the replica has a list of addresses
+	discovery   discoveryState // zero if there is none; mu guards it
+	selfHealing bool           // the replica has a list of addresses
 
-	mu      sync.Mutex   // what of the marker changes while the replica runs: State and Removed
-	lineage peer.Lineage // up to this start
-	showing sync.Mutex   // guards shown
-	shown   bool         // this start is on disk as one that peers may know of
+	mu          sync.Mutex   // what of the marker changes while the replica runs: State and Removed
+	bootHistory peer.Lineage // up to this start
+	exposeMu    sync.Mutex   // guards shown
+	exposed     bool         // this start is on disk as one that peers may know of
 }
 
-// claimed are the directories in use by this process: its own locks do not
+// openDirs are the directories in use by this process: its own locks do not
 // keep a process out.
-var claimed = struct {
+var openDirs = struct {
 	sync.Mutex
 	by map[string]uint64
 }{by: make(map[string]uint64)}
@@ -52,34 +52,34 @@ var claimed = struct {
 // syncDir is replaced by tests.
 var syncDir = peer.SyncDir
 
-// claimDirectory takes cfg.Dir for this process and checks that it is of that replica. It
+// openDirectory takes cfg.Dir for this process and checks that it is of that replica. It
 // changes nothing there but for the lock.
-func claimDirectory(cfg Config) (*directory, error) {
-	if err := checkBlank(cfg); err != nil {
+func openDirectory(cfg Config) (*directory, error) {
+	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
 	}
-	return claim(cfg, (*directory).check)
+	return acquireDirectory(cfg, (*directory).loadMarker)
 }
 
-// claim takes cfg.Dir for this process, if check accepts what is there.
-func claim(cfg Config, check func(*directory, Config) error) (*directory, error) {
+// acquireDirectory takes cfg.Dir for this process, if check accepts what is there.
+func acquireDirectory(cfg Config, check func(*directory, Config) error) (*directory, error) {
 	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	path, err := resolve(cfg.Dir)
+	path, err := resolvePath(cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	claimed.Lock()
-	defer claimed.Unlock()
-	if id, used := claimed.by[path]; used {
+	openDirs.Lock()
+	defer openDirs.Unlock()
+	if id, used := openDirs.by[path]; used {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d: close that Node first", ErrDirectory, path, id)
 	}
 	lock, err := lockDirectory(path, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock, heals: len(cfg.Peers) > 0}
+	d := &directory{path: path, lock: lock, selfHealing: len(cfg.Peers) > 0}
 	if err = d.readDiscovery(); err == nil {
 		err = check(d, cfg)
 	}
@@ -87,26 +87,26 @@ func claim(cfg Config, check func(*directory, Config) error) (*directory, error)
 		d.unlock()
 		return nil, err
 	}
-	claimed.by[path] = cfg.ReplicaID
+	openDirs.by[path] = cfg.ReplicaID
 	return d, nil
 }
 
-// checkBlank refuses, before anything is created, a start that could not go
+// checkFirstStartOptions refuses, before anything is created, a start that could not go
 // anywhere.
-func checkBlank(cfg Config) error {
+func checkFirstStartOptions(cfg Config) error {
 	if len(cfg.Members) > 0 || cfg.Join {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Join(cfg.Dir, markerName)); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(foreign(entries)) > 0 {
+	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(unexpectedNames(entries)) > 0 {
 		return nil // a clearer error follows
 	}
 	return fmt.Errorf("%w: %s holds no replica yet: its first start needs Members, or Join", ErrOptions, cfg.Dir)
 }
 
-func resolve(dir string) (string, error) {
+func resolvePath(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
@@ -130,7 +130,7 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("%w: %s is in use by another process (pid %s)", ErrDirectory, path, strings.TrimSpace(string(pid)))
 	}
-	if !isAt(f, name) { // its last holder has removed it: see unlock
+	if !isFileAt(f, name) { // its last holder has removed it: see unlock
 		unlockFile(f)
 		return lockDirectory(path, flag)
 	}
@@ -142,10 +142,10 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 
 // release gives the directory back. It is idempotent.
 func (d *directory) release() {
-	claimed.Lock()
-	defer claimed.Unlock()
+	openDirs.Lock()
+	defer openDirs.Unlock()
 	if d.lock != nil {
-		delete(claimed.by, d.path)
+		delete(openDirs.by, d.path)
 		d.unlock()
 	}
 }
@@ -153,15 +153,15 @@ func (d *directory) release() {
 // unlock removes the lock file too if it is all that a start has left.
 func (d *directory) unlock() {
 	entries, err := os.ReadDir(d.path)
-	if err == nil && len(foreign(entries)) == 0 && d.discovery.Format == 0 {
+	if err == nil && len(unexpectedNames(entries)) == 0 && d.discovery.Format == 0 {
 		_ = os.Remove(d.file(lockName)) // Windows refuses, and the file does no harm
 	}
 	unlockFile(d.lock)
 	d.lock = nil
 }
 
-// isAt reports whether an open file still has its name.
-func isAt(f *os.File, name string) bool {
+// isFileAt reports whether an open file still has its name.
+func isFileAt(f *os.File, name string) bool {
 	opened, err := f.Stat()
 	if err != nil {
 		return true
@@ -173,8 +173,8 @@ func isAt(f *os.File, name string) bool {
 	return os.SameFile(opened, named)
 }
 
-// foreign returns the names that a directory may not hold before its first use.
-func foreign(entries []fs.DirEntry) []string {
+// unexpectedNames returns the names that a directory may not hold before its first use.
+func unexpectedNames(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
 		switch name := e.Name(); {
@@ -187,9 +187,9 @@ func foreign(entries []fs.DirEntry) []string {
 	return names
 }
 
-// begin writes that the directory is used once more. From then on the epoch and
+// recordBoot writes that the directory is used once more. From then on the epoch and
 // the storage are those of this process.
-func (d *directory) begin() (*peer.Book, error) {
+func (d *directory) recordBoot() (*peer.Book, error) {
 	if err := d.checkNoSnapshot(); err != nil {
 		return nil, err
 	}
@@ -197,12 +197,12 @@ func (d *directory) begin() (*peer.Book, error) {
 		return nil, err
 	}
 	open := peer.OpenBook
-	if _, err := os.Stat(d.file(bookName)); d.marker.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(d.file(peerStoreName)); d.marker.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
 		open = peer.CreateBook
 	}
-	book, err := open(d.file(bookName))
+	store, err := open(d.file(peerStoreName))
 	if errors.Is(err, peer.ErrBook) {
-		return nil, d.refusal(err)
+		return nil, d.damageError(err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -217,7 +217,7 @@ func (d *directory) begin() (*peer.Book, error) {
 			return nil, err
 		}
 	}
-	return book, nil
+	return store, nil
 }
 
 // checkNoSnapshot refuses a marker of an unfinished first start beside a snapshot, which begin would delete with the log.
@@ -230,14 +230,14 @@ func (d *directory) checkNoSnapshot() error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if snapshot != "" {
-		return d.refusal(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(markerName), snapshot))
+		return d.damageError(fmt.Errorf("%s is of an unfinished first start, but there is %s: an older file was put back", d.file(markerName), snapshot))
 	}
 	return nil
 }
 
-// bootstrapped writes that the engine is in place. From then on the replica may
+// markBootstrapped writes that the engine is in place. From then on the replica may
 // talk, and the engine's data may never be thrown away again.
-func (d *directory) bootstrapped() error {
+func (d *directory) markBootstrapped() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.marker.State == stateBootstrapped {
@@ -247,8 +247,8 @@ func (d *directory) bootstrapped() error {
 	return d.save()
 }
 
-// noteRemoved writes that the replica was removed from its cluster.
-func (d *directory) noteRemoved() error {
+// markRemoved writes that the replica was removed from its cluster.
+func (d *directory) markRemoved() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.marker.Removed = true
@@ -256,7 +256,7 @@ func (d *directory) noteRemoved() error {
 }
 
 func (d *directory) removedError() error {
-	if d.heals {
+	if d.selfHealing {
 		return fmt.Errorf("%w: replica %d was removed from cluster %q. To take part again under a new id, empty %s and restart",
 			raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
 	}
@@ -265,13 +265,13 @@ func (d *directory) removedError() error {
 		raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
 }
 
-// refusal adds the repair to what is wrong with a file. An older copy is no repair: it lacks what the replica has promised since.
-func (d *directory) refusal(damage error) error {
+// damageError adds the repair to what is wrong with a file. An older copy is no repair: it lacks what the replica has promised since.
+func (d *directory) damageError(damage error) error {
 	if errors.Is(damage, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
 	instead := "replace it by a replica with a new id (ReplaceReplica)"
-	if _, err := os.Stat(d.file(discoveryName)); d.heals || err == nil { // an inspection has no options to go by
+	if _, err := os.Stat(d.file(discoveryName)); d.selfHealing || err == nil { // an inspection has no options to go by
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
 	return fmt.Errorf("%w: %w. Put back the files as this replica left them, or give it up: %s. Without a majority of others, restore a backup",

@@ -7,20 +7,20 @@ import (
 	"os"
 )
 
-// leavesNothing reports whether this is a directory's first start, was refused, and has met no peer. Then no message has
+// shouldDiscardDirectory reports whether this is a directory's first start, was refused, and has met no peer. Then no message has
 // passed, and the directory is emptied again, so that it can be used under another id.
-func (r *Replica) leavesNothing() bool {
+func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
-	refused := r.unwelcome || r.wiped || r.removed || r.bootstrap.told
+	rejected := r.startRejected || r.wiped || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
 	m := &r.dir.marker
-	return refused && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.Met()) == 0
+	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.Met()) == 0
 }
 
-// discardRefused empties the directory of a refused first start. That it has heard of a cluster stays on record.
-func (d *directory) discardRefused() error {
-	if f := d.discovered(); f.Replica != 0 {
-		if err := d.writeDiscovery(newDiscovery(f.Cluster, f.Address, true)); err != nil {
+// discardRejected empties the directory of a refused first start. That it has heard of a cluster stays on record.
+func (d *directory) discardRejected() error {
+	if f := d.matchingDiscovery(); f.Replica != 0 {
+		if err := d.writeDiscovery(newDiscoveryState(f.Cluster, f.Address, true)); err != nil {
 			return err
 		}
 	}
@@ -33,7 +33,7 @@ func (d *directory) discard() error {
 	if err := d.save(); err != nil {
 		return err
 	}
-	for _, name := range []string{engineName, bookName, startsName, refusedName, markerName} {
+	for _, name := range []string{engineName, peerStoreName, bootHistoryName, rejectionName, markerName} {
 		if err := errors.Join(os.RemoveAll(d.file(name)), syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrDirectory, err)
 		}

@@ -84,7 +84,7 @@ func childRemoved(args []string) error {
 		return err
 	}
 	fmt.Println("> goes on")
-	for begun := time.Now(); time.Since(begun) < enough; { // until a snapshot is due and has failed
+	for start := time.Now(); time.Since(start) < enough; { // until a snapshot is due and has failed
 		if err := childPropose(e, "x"); err != nil {
 			return err
 		}
@@ -153,10 +153,10 @@ func TestReplicaDamagedSnapshot(t *testing.T) {
 	require.GreaterOrEqual(t, c.running[1].saves(), 2)
 	c.close(1)
 	for name, damage := range map[string]func(raw []byte) []byte{
-		"a flipped byte":  func(raw []byte) []byte { raw[(snapshotHeader+len(raw))/2] ^= 1; return raw },
+		"a flipped byte":  func(raw []byte) []byte { raw[(snapshotHeaderSize+len(raw))/2] ^= 1; return raw },
 		"in the header":   func(raw []byte) []byte { raw[12] ^= 1; return raw },
 		"of the header":   func(raw []byte) []byte { raw[2] ^= 1; return raw },
-		"in the tail":     func(raw []byte) []byte { raw[len(raw)-snapshotTail] ^= 1; return raw },
+		"in the tail":     func(raw []byte) []byte { raw[len(raw)-snapshotTailSize] ^= 1; return raw },
 		"truncated":       func(raw []byte) []byte { return raw[:len(raw)-30] },
 		"truncated a lot": func(raw []byte) []byte { return raw[:100] },
 		"empty":           func([]byte) []byte { return nil },
@@ -513,7 +513,7 @@ func TestEngineLog(t *testing.T) { synctest.Test(t, testEngineLog) }
 
 func testEngineLog(t *testing.T) {
 	out := withLogger(t, nil)
-	l := &engineLog{area: "raft"}
+	l := &engineLogger{area: "raft"}
 	l.Infof("index %d", 7)
 	for range 1000 {
 		l.Warningf("dropped %d", 1)
@@ -521,43 +521,43 @@ func testEngineLog(t *testing.T) {
 	l.Errorf("failed")
 	require.Contains(t, out.String(), "index 7")
 	require.Equal(t, 1, strings.Count(out.String(), "dropped"), "a repeated warning is held back")
-	line := l.lines["dropped %d"]
+	line := l.limits["dropped %d"]
 	for range 10 {
 		line.next = time.Now().Add(-1)
 		l.Warningf("dropped %d", 2)
 	}
 	require.Contains(t, out.String(), "repeated=999")
-	require.Equal(t, maxRepeatPause, time.Until(line.next), "and more and more")
-	line.next = time.Now().Add(-2 * maxRepeatPause)
+	require.Equal(t, maxRepeatInterval, time.Until(line.next), "and more and more")
+	line.next = time.Now().Add(-2 * maxRepeatInterval)
 	l.Warningf("dropped %d", 3)
-	require.Equal(t, minRepeatPause, time.Until(line.next))
+	require.Equal(t, minRepeatInterval, time.Until(line.next))
 	require.Equal(t, strings.Count(out.String(), "\n"), strings.Count(out.String(), "level=DEBUG"), "an operator needs none of it")
 }
 
 func TestEngineLogPanics(t *testing.T) {
 	var said error
 	withLogger(t, func(err error) { said = err })
-	var l logger.ILogger = &engineLog{area: "raft"}
+	var l logger.ILogger = &engineLogger{area: "raft"}
 	cause := errors.New("disk gone")
-	err := guarded("open", func() error { l.Panicf("cannot go on: %v", cause); return nil })
+	err := catchPanic("open", func() error { l.Panicf("cannot go on: %v", cause); return nil })
 	require.ErrorContains(t, err, "disk gone")
 	require.NoError(t, said, "who gets an error needs no last word")
 
 	require.Panics(t, func() { l.Panicf("cannot go on: %v", cause) })
 	require.ErrorContains(t, said, "disk gone")
-	require.ErrorContains(t, guarded("x", func() error { panic("a string") }), "a string")
-	require.ErrorIs(t, guarded("x", func() error { panic(cause) }), cause)
+	require.ErrorContains(t, catchPanic("x", func() error { panic("a string") }), "a string")
+	require.ErrorIs(t, catchPanic("x", func() error { panic(cause) }), cause)
 }
 
 func TestLastWordsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
 		defer close(stuck)
-		begun := time.Now()
-		lastWords(errors.New("x"),
+		start := time.Now()
+		reportFatal(errors.New("x"),
 			&reporter{logger: testenv.Logger(t), onFatal: func(error) { <-stuck }},
 			&reporter{logger: testenv.Logger(t), onFatal: func(error) { panic("no") }},
 			&reporter{logger: testenv.Logger(t)})
-		require.Equal(t, lastWordTime, time.Since(begun))
+		require.Equal(t, fatalTimeout, time.Since(start))
 	})
 }

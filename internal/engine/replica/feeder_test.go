@@ -162,17 +162,17 @@ func testReplicaReturnsByPortions(t *testing.T) {
 	require.Greater(t, len(way.portions), count*size/raftlog.MaxRead)
 	require.Less(t, sent, 2*len(want)*(size+100), "portions were sent again and again")
 	fed := func(r *testReplica) bool {
-		f := &r.host.(*Replica).carrier.feeder
+		f := &r.host.(*Replica).transport.flow
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return !f.next.IsZero()
+		return !f.nextDelivery.IsZero()
 	}
 	require.True(t, fed(c.running[leader]), "the engine was left to its own ways")
 }
 
 // engineSide is a feeder and what it tells the engine.
 type engineSide struct {
-	feeder
+	flowControl
 	began  time.Time
 	noting sync.Mutex
 	heard  []hearing
@@ -194,11 +194,11 @@ func newEngineSide() *engineSide {
 }
 
 func (e *engineSide) sends(m ...raftpb.Message) int {
-	return len(e.sending(raftpb.MessageBatch{Requests: m}).Requests)
+	return len(e.filterOutgoing(raftpb.MessageBatch{Requests: m}).Requests)
 }
 
 func (e *engineSide) hears(m ...raftpb.Message) []raftpb.Message {
-	return e.received(raftpb.MessageBatch{Requests: m}).Requests
+	return e.filterIncoming(raftpb.MessageBatch{Requests: m}).Requests
 }
 
 // replicates is a message of leader 1 in term 5 to a follower, with entries behind an index up to last.
@@ -218,7 +218,7 @@ func beats(shard, from, hint uint64) raftpb.Message {
 	return raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: shard, From: from, To: 1, Term: 5, Hint: hint}
 }
 
-func TestFeeder(t *testing.T) {
+func TestFlowControl(t *testing.T) {
 	alone := func(name string, f func(t *testing.T, e *engineSide)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { f(t, newEngineSide()) })
@@ -226,8 +226,8 @@ func TestFeeder(t *testing.T) {
 	}
 	alone("leaves alone what is no portion", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 3, e.sends(replicates(1, 2, 10, 12, 11), replicates(1, 2, 12, 12, 12), beats(1, 2, 0)))
-		answers := []raftpb.Message{confirms(1, 2, 12), beats(1, 2, 0)}
-		require.Equal(t, answers, e.hears(slices.Clone(answers)...))
+		results := []raftpb.Message{confirms(1, 2, 12), beats(1, 2, 0)}
+		require.Equal(t, results, e.hears(slices.Clone(results)...))
 	})
 	alone("one portion at a time", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 1, e.sends(replicates(1, 2, 10, 20, 99)))
@@ -254,7 +254,7 @@ func TestFeeder(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, e.heard, 6)
 		for i, h := range e.heard {
-			require.Equal(t, time.Duration(i)*portionPause, h.after)
+			require.Equal(t, time.Duration(i)*catchUpInterval, h.after)
 		}
 	})
 	alone("an answer of one with which all talk has ended is not handed on", func(t *testing.T, e *engineSide) {
@@ -262,7 +262,7 @@ func TestFeeder(t *testing.T) {
 			e.sends(replicates(1, replica, 10, 20, 99))
 			require.Empty(t, e.hears(confirms(1, replica, 20)))
 		}
-		e.drop(3)
+		e.removeReplica(3)
 		time.Sleep(time.Second)
 		synctest.Wait()
 		require.Len(t, e.heard, 2)
@@ -290,7 +290,7 @@ func TestFeeder(t *testing.T) {
 		require.Empty(t, e.hears(confirms(1, 3, 20)), "whose turn is now")
 		require.Empty(t, e.hears(confirms(1, 2, 25)), "whose turn is later")
 		require.Equal(t, []raftpb.Message{confirms(1, 2, 0)}, e.hears(confirms(1, 2, 20)), "late, and less than is confirmed")
-		time.Sleep(portionPause)
+		time.Sleep(catchUpInterval)
 		synctest.Wait()
 		require.Len(t, e.heard, 2)
 	})
@@ -315,13 +315,13 @@ func TestFeeder(t *testing.T) {
 			require.Equal(t, []raftpb.Message{beats(1, 2, 0)}, e.hears(beats(1, 2, 0)))
 		}
 		require.Empty(t, e.heard)
-		require.False(t, e.any.Load())
+		require.False(t, e.active.Load())
 	})
 }
 
 func TestSnapshotPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p pace
+		var p rateLimiter
 		began := time.Now()
 		for range 5 {
 			require.NoError(t, p.wait(t.Context(), snapshotRate/4))

@@ -16,7 +16,7 @@ func encodeMarker(m marker) ([]byte, error) { return encodeChecksummed(&m, inden
 func FuzzMarker(f *testing.F) {
 	for _, digits := range []int{32, 0, 31, 34} {
 		raw, err := encodeMarker(marker{Format: markerFormat, State: stateBootstrapped, Cluster: "c", Replica: 1, Epoch: 2, Groups: 3,
-			Storage: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
+			DiskID: strings.Repeat("a", digits), InitialMembers: map[uint64]string{1: "a:1"}})
 		require.NoError(f, err)
 		f.Add(raw)
 	}
@@ -31,7 +31,7 @@ func FuzzMarker(f *testing.F) {
 		if m, err = decodeMarker(sealed); err != nil {
 			return
 		}
-		require.NotZero(t, m.storage())
+		require.NotZero(t, m.diskID())
 		again, err := encodeMarker(m)
 		require.NoError(t, err)
 		require.Equal(t, sealed, again)
@@ -41,12 +41,12 @@ func FuzzMarker(f *testing.F) {
 // A list of starts is refused, or the next start can be added to it. Each input is also tried with a correct checksum.
 func FuzzStarts(f *testing.F) {
 	f.Add([]byte(`{"format":1,"starts":[]}`))
-	seed, err := json.Marshal(startsFile{Format: startsFormat, Starts: []peer.Start{{Epoch: 1, Incarnation: 5}, {Epoch: 2, Incarnation: 6}}, From: 1})
+	seed, err := json.Marshal(bootHistoryFile{Format: bootHistoryFormat, Boots: []peer.Start{{Epoch: 1, Incarnation: 5}, {Epoch: 2, Incarnation: 6}}, CompleteFrom: 1})
 	require.NoError(f, err)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		_, _ = decodeStarts(raw)
-		var file startsFile
+		_, _ = decodeBootHistory(raw)
+		var file bootHistoryFile
 		if json.Unmarshal(raw, &file) != nil {
 			return
 		}
@@ -56,11 +56,11 @@ func FuzzStarts(f *testing.F) {
 		file.Sum = checksum(plain)
 		sealed, err := json.Marshal(file)
 		require.NoError(t, err)
-		if file, err = decodeStarts(sealed); err != nil {
+		if file, err = decodeBootHistory(sealed); err != nil {
 			return
 		}
-		start := peer.Start{Epoch: file.Starts[len(file.Starts)-1].Epoch + 1, Incarnation: 7}
-		next := peer.Lineage{Starts: file.Starts, From: file.From, Former: file.Former}.Next(start)
+		start := peer.Start{Epoch: file.Boots[len(file.Boots)-1].Epoch + 1, Incarnation: 7}
+		next := peer.Lineage{Starts: file.Boots, From: file.CompleteFrom, Former: file.OlderUnrecorded}.Next(start)
 		require.Equal(t, start, next.Starts[len(next.Starts)-1])
 	})
 }

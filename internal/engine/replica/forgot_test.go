@@ -75,10 +75,10 @@ func TestForgot(t *testing.T) {
 		u.ShardID, u.ReplicaID = shardOf(0), 1
 		require.NoError(t, store.SaveRaftState([]raftpb.Update{u}, 1))
 	}
-	w := &carrier{self: 1, shards: 2, log: store}
+	w := &raftTransport{self: 1, shardCount: 2, log: store}
 	refused := func(shard, term, commit uint64, kind raftpb.MessageType) bool {
 		m := raftpb.Message{Type: kind, From: 2, To: 1, ShardID: shard, Term: term, Commit: commit, LogIndex: commit}
-		return w.forgot(raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.NoOP, ShardID: shard, Commit: 1 << 40}, m}}) != nil
+		return w.detectLostEntries(raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.NoOP, ShardID: shard, Commit: 1 << 40}, m}}) != nil
 	}
 	require.False(t, refused(shardOf(0), 1, 0, raftpb.Heartbeat), "its first start")
 	require.True(t, refused(shardOf(0), 1, 1, raftpb.Heartbeat), "it came without its log")

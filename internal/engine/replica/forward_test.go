@@ -26,15 +26,15 @@ func TestTagIsKnownAgain(t *testing.T) {
 	require.Equal(t, number, again)
 	require.Equal(t, "entry", string(entry))
 
-	f.seen([]uint64{number + 1, number - 1})
+	f.notifyApplied([]uint64{number + 1, number - 1})
 	select {
 	case <-applied:
 		t.Fatal("another's number")
 	default:
 	}
-	f.seen([]uint64{number})
+	f.notifyApplied([]uint64{number})
 	<-applied
-	f.seen([]uint64{number}) // applied twice
+	f.notifyApplied([]uint64{number}) // applied twice
 	f.forget(number)
 	require.Empty(t, f.waiting)
 
@@ -49,9 +49,9 @@ func TestTagIsKnownAgain(t *testing.T) {
 func TestReplicaFollowerForwards(t *testing.T) { synctest.Test(t, testReplicaFollowerForwards) }
 
 func testReplicaFollowerForwards(t *testing.T) {
-	faults := lab.NewPeerFaults(1)
+	failures := lab.NewPeerFaults(1)
 	c := newSimulatedReplicas(t, 3)
-	c.faults(faults)
+	c.faults(failures)
 	c.openAll()
 	leader := c.leader()
 	follower := leader%3 + 1
@@ -61,16 +61,16 @@ func testReplicaFollowerForwards(t *testing.T) {
 	}, enough, 5*time.Millisecond)
 	c.propose(follower, "by way of the leader")
 	r := c.running[follower].host.(*Replica)
-	require.NotEmpty(t, r.forwarder.outlets, "it went by the forwarder")
+	require.NotEmpty(t, r.forwarder.queues, "it went by the forwarder")
 	require.Empty(t, r.forwarder.waiting)
 
-	faults.Isolate(follower)
+	failures.Isolate(follower)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := r.shards[0].Propose(ctx, []byte("lost"))
 	require.Error(t, err)
 	require.Empty(t, r.forwarder.waiting, "nobody waits any more")
-	faults.Heal()
+	failures.Heal()
 	c.propose(follower, "found again")
 	list := slices.Compact(c.converge(2)) // what takes long is proposed again
 	require.Equal(t, []string{"by way of the leader", "found again"}, list)
@@ -112,17 +112,17 @@ func testReplicaForwardsPastFrozen(t *testing.T) {
 	long, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	stuck := make(chan error, len(dials))
-	for id, begun := range map[uint64]chan struct{}{3: writing, 4: dialling} {
+	for id, start := range map[uint64]chan struct{}{3: writing, 4: dialling} {
 		from, _ := c.transportOf(r, follower, nil, dials[id])
-		out := &outlet{link: from.Link(id, routeTo(addr))}
+		out := &sendQueue{link: from.Link(id, routeTo(addr))}
 		if id == 3 { // from here on it reads nothing: the next write blocks, as on a full socket
 			connected(t, out.link)
 			<-taken
 		}
-		r.forwarder.outlets[id] = out
+		r.forwarder.queues[id] = out
 		go func() { stuck <- s.forward(long, id, make([]byte, maxEntry), nil) }()
 		select {
-		case <-begun:
+		case <-start:
 		case <-long.Done():
 			t.Fatalf("nothing is sent to %d, as another is frozen", id)
 		}
@@ -131,14 +131,14 @@ func testReplicaForwardsPastFrozen(t *testing.T) {
 	c.propose(follower, "to the new leader")
 	over, turn := context.WithCancel(t.Context())
 	turn() // as the context of a term is when another leads
-	for id, out := range r.forwarder.outlets {
+	for id, out := range r.forwarder.queues {
 		if id == leader {
 			continue
 		}
 		require.ErrorIs(t, s.forward(over, id, []byte("late"), nil), raft.ErrDropped)
-		require.Empty(t, out.queue)
-		for range maxParcels {
-			require.True(t, out.put(&parcel{lost: make(chan struct{})}, nil))
+		require.Empty(t, out.frames)
+		for range maxQueuedFrames {
+			require.True(t, out.enqueue(&queuedFrame{failed: make(chan struct{})}, nil))
 		}
 		require.ErrorIs(t, s.forward(t.Context(), id, []byte("too many"), nil), raft.ErrDropped)
 	}
@@ -166,7 +166,7 @@ func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.
 	if id != self.Replica {
 		self.Replica, self.Storage, self.Epoch = id, peer.Storage{byte(id)}, 1
 	}
-	book, err := peer.CreateBook(filepath.Join(c.t.TempDir(), "peers.json"))
+	store, err := peer.CreateBook(filepath.Join(c.t.TempDir(), "peers.json"))
 	require.NoError(c.t, err)
 	l, err := c.network.Listen(testenv.FreeAddresses(c.t, 1)[0])
 	require.NoError(c.t, err)
@@ -176,7 +176,7 @@ func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.
 	if receive == nil {
 		receive = func(uint64, peer.Kind, []byte) error { return nil }
 	}
-	out := peer.New(peer.Config{Self: self, Book: book, Listener: l, Network: peer.Network{Dial: dial}, Receive: receive, Refused: func(*peer.Refusal) {},
+	out := peer.New(peer.Config{Self: self, Book: store, Listener: l, Network: peer.Network{Dial: dial}, Receive: receive, Refused: func(*peer.Refusal) {},
 		Logger: slog.New(slog.DiscardHandler)})
 	out.Open()
 	c.t.Cleanup(func() { require.NoError(c.t, out.Close()) })

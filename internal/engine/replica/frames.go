@@ -11,14 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// firstPart is how much of a snapshot its first part must contain: the engine's header.
-const firstPart = 1024
+// minFirstChunkSize is how much of a snapshot its first part must contain: the engine's header.
+const minFirstChunkSize = 1024
 
-// implausible returns which rule a message breaks, or "". The engine trusts its peers: it
+// validateMessage returns which rule a message breaks, or "". The engine trusts its peers: it
 // panics, often past OnFatal, over what its own kind would never send. Only what follows
 // from the message alone is decided here; docs/design/engine.md says what remains. It does
 // not allocate, unless the message changes the members.
-func implausible(m *raftpb.Message) (rule string) {
+func validateMessage(m *raftpb.Message) (rule string) {
 	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {
 		return "a snapshot travels in parts"
 	}
@@ -44,7 +44,7 @@ func implausible(m *raftpb.Message) (rule string) {
 	}
 	switch m.Type {
 	case raftpb.Propose:
-		return implausibleEntries(m.Entries)
+		return validateEntries(m.Entries)
 	case raftpb.ReadIndex:
 		if m.Hint == 0 {
 			return "a read has a number"
@@ -58,12 +58,12 @@ func implausible(m *raftpb.Message) (rule string) {
 			return "a candidate's term is above that of its log"
 		}
 	case raftpb.Replicate:
-		return implausibleReplicate(m)
+		return validateReplicate(m)
 	}
 	return ""
 }
 
-func implausibleReplicate(m *raftpb.Message) string {
+func validateReplicate(m *raftpb.Message) string {
 	switch {
 	case (m.LogIndex == 0) != (m.LogTerm == 0):
 		return "an entry has an index and a term"
@@ -84,14 +84,14 @@ func implausibleReplicate(m *raftpb.Message) string {
 	if term > m.Term {
 		return "no entry is of a later term than its sender"
 	}
-	return implausibleEntries(m.Entries)
+	return validateEntries(m.Entries)
 }
 
-const keyed = "a proposal has a client and a key"
+const ruleKeyed = "a proposal has a client and a key"
 
-// implausibleEntries judges what the engine will decode when it applies the entries, where
+// validateEntries judges what the engine will decode when it applies the entries, where
 // it is too late: they would stop every replica, at each start.
-func implausibleEntries(entries []raftpb.Entry) string {
+func validateEntries(entries []raftpb.Entry) string {
 	for i := range entries {
 		e := &entries[i]
 		if e.SeriesID != 0 {
@@ -103,18 +103,18 @@ func implausibleEntries(entries []raftpb.Entry) string {
 				return "a proposal is encoded"
 			}
 			if e.ClientID != 0 && e.Key == 0 {
-				return keyed
+				return ruleKeyed
 			}
 		case raftpb.EncodedEntry:
 			if len(e.Cmd) < 2 || e.Cmd[0] != 0 {
 				return "a proposal is of version 0, and not compressed"
 			}
 			if e.ClientID == 0 || e.Key == 0 {
-				return keyed
+				return ruleKeyed
 			}
 		case raftpb.ConfigChangeEntry:
 			var change raftpb.ConfigChange
-			if decode(func() error { return change.Unmarshal(e.Cmd) }) != nil {
+			if safeDecode(func() error { return change.Unmarshal(e.Cmd) }) != nil {
 				return "a change of the members can be decoded"
 			}
 			switch change.Type {
@@ -132,8 +132,8 @@ func implausibleEntries(entries []raftpb.Entry) string {
 	return ""
 }
 
-// implausibleChunk does the same for a part of a snapshot.
-func implausibleChunk(c *raftpb.Chunk) string {
+// validateChunk does the same for a part of a snapshot.
+func validateChunk(c *raftpb.Chunk) string {
 	switch {
 	case c.Witness, c.HasFileInfo, c.OnDiskIndex != 0:
 		return "a snapshot is one file"
@@ -141,7 +141,7 @@ func implausibleChunk(c *raftpb.Chunk) string {
 		return "a snapshot has an index and a term"
 	case c.ChunkId >= c.ChunkCount, c.FileChunkId != c.ChunkId, c.FileChunkCount != c.ChunkCount:
 		return "parts are numbered from 0"
-	case c.ChunkId == 0 && len(c.Data) < firstPart:
+	case c.ChunkId == 0 && len(c.Data) < minFirstChunkSize:
 		return "the first part has the header"
 	// The sender may run another system, with other separators.
 	case path.Base(strings.ReplaceAll(c.Filepath, `\`, "/")) != fmt.Sprintf("snapshot-%016X.gbsnap", c.Index):
@@ -159,7 +159,7 @@ func implausibleChunk(c *raftpb.Chunk) string {
 	return ""
 }
 
-// forgot returns why this replica has failed, if a message proves that its log lacks what
+// detectLostEntries returns why this replica has failed, if a message proves that its log lacks what
 // it acknowledged: its directory was set back within one start, of which no list of starts
 // can tell.
 //
@@ -168,19 +168,19 @@ func implausibleChunk(c *raftpb.Chunk) string {
 // and was on disk here before the acknowledgement left, and neither truncation nor a
 // snapshot takes such an entry from the log. A leader that knows too little of a
 // follower (a new leader, or the feeder of one that is behind) names a lower one.
-func (w *carrier) forgot(batch raftpb.MessageBatch) *peer.Refusal {
+func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Refusal {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
-		if m.Type != raftpb.Heartbeat || m.Commit == 0 || w.log == nil {
+		if m.Type != raftpb.Heartbeat || m.Commit == 0 || t.log == nil {
 			continue
 		}
-		last, term := w.log.Last(m.ShardID, w.self)
+		last, term := t.log.Last(m.ShardID, t.self)
 		if m.Commit <= last || m.Term < term { // the engine ignores a former leader
 			continue
 		}
 		return &peer.Refusal{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(
 			"replica %d comes with an old copy of its storage: it acknowledged entry %d of group %d to replica %d, which leads term %d, "+
-				"and its log ends at entry %d", w.self, m.Commit, m.ShardID-1, m.From, m.Term, last)}
+				"and its log ends at entry %d", t.self, m.Commit, m.ShardID-1, m.From, m.Term, last)}
 	}
 	return nil
 }

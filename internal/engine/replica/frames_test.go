@@ -27,17 +27,17 @@ func TestFramesRefused(t *testing.T) {
 	for kind := raftpb.MessageType(-1); kind < 100; kind++ {
 		if _, sent := plausible[kind]; !sent {
 			m := raftpb.Message{Type: kind, Term: 1, Hint: 1}
-			require.NotEmpty(t, implausible(&m), "type %d", kind)
+			require.NotEmpty(t, validateMessage(&m), "type %d", kind)
 		}
 	}
 	for kind, good := range plausible {
-		require.Empty(t, implausible(&good), "%s", kind)
+		require.Empty(t, validateMessage(&good), "%s", kind)
 		m := good
 		m.Term = math.MaxUint64
-		require.NotEmpty(t, implausible(&m), "%s of the last term", kind)
+		require.NotEmpty(t, validateMessage(&m), "%s of the last term", kind)
 		m = good
 		m.Snapshot.Index = 1
-		require.NotEmpty(t, implausible(&m), "%s with a snapshot", kind)
+		require.NotEmpty(t, validateMessage(&m), "%s with a snapshot", kind)
 	}
 	for name, c := range map[string]struct {
 		kind   raftpb.MessageType
@@ -73,14 +73,14 @@ func TestFramesRefused(t *testing.T) {
 		m := plausible[c.kind]
 		m.Entries = append([]raftpb.Entry(nil), m.Entries...)
 		c.change(&m)
-		require.NotEmpty(t, implausible(&m), name)
+		require.NotEmpty(t, validateMessage(&m), name)
 	}
 	m := plausible[raftpb.Propose]
 	m.Entries = slices.Clone(m.Entries)
 	changing(raftpb.ConfigChange{ReplicaID: 4})(&m)
-	require.Empty(t, implausible(&m), "a change of the members")
+	require.Empty(t, validateMessage(&m), "a change of the members")
 	m = plausible[raftpb.Replicate]
-	require.Zero(t, testing.AllocsPerRun(100, func() { _ = implausible(&m) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { _ = validateMessage(&m) }))
 }
 
 // changing makes a proposal one to change the members.
@@ -141,10 +141,10 @@ func testReplicaForgedFrames(t *testing.T) {
 	require.Equal(t, 1, strings.Count(log.String(), `rule="no replica sends this type"`), "said once a minute for a peer and a rule")
 }
 
-// testCarrier is replica 1's, with an engine that takes everything.
-func testCarrier() *carrier {
-	return &carrier{self: 1, shards: 1, logger: slog.New(slog.DiscardHandler), first: func(string) bool { return true },
-		message: func(raftpb.MessageBatch) {}, chunk: func(raftpb.Chunk) bool { return true }}
+// testTransport is replica 1's, with an engine that takes everything.
+func testTransport() *raftTransport {
+	return &raftTransport{self: 1, shardCount: 1, logger: slog.New(slog.DiscardHandler), shouldLog: func(string) bool { return true },
+		handleBatch: func(raftpb.MessageBatch) {}, handleChunk: func(raftpb.Chunk) bool { return true }}
 }
 
 func encode(t testing.TB, m raftpb.Message) []byte {
@@ -158,25 +158,25 @@ func encode(t testing.TB, m raftpb.Message) []byte {
 // had its last word.
 func TestFramesPanic(t *testing.T) {
 	var why any
-	w := testCarrier()
-	w.message = func(raftpb.MessageBatch) { panic(why) }
-	w.chunk = func(raftpb.Chunk) bool { panic(why) }
+	w := testTransport()
+	w.handleBatch = func(raftpb.MessageBatch) { panic(why) }
+	w.handleChunk = func(raftpb.Chunk) bool { panic(why) }
 	m := raftpb.Message{Type: raftpb.Heartbeat, Term: 1, From: 2, To: 1, ShardID: 1}
 	part, err := new(goodChunk()).Marshal()
 	require.NoError(t, err)
 	for kind, raw := range map[peer.Kind][]byte{kindBatch: encode(t, m), kindChunk: part} {
 		why = "index out of range"
 		err := w.receive(2, kind, raw)
-		require.ErrorIs(t, err, errForged)
+		require.ErrorIs(t, err, errInvalidMessage)
 		require.ErrorContains(t, err, "index out of range")
-		why = lastWord{errors.New("disk gone")}
+		why = fatalPanic{errors.New("disk gone")}
 		require.PanicsWithValue(t, why, func() { _ = w.receive(2, kind, raw) })
 	}
 }
 
 func goodChunk() raftpb.Chunk {
 	return raftpb.Chunk{From: 2, ReplicaID: 1, ShardID: 1, Index: 5, Term: 1, ChunkCount: 1, FileChunkCount: 1,
-		Data: make([]byte, firstPart), Filepath: filepath.Join("elsewhere", "snapshot-0000000000000005.gbsnap"),
+		Data: make([]byte, minFirstChunkSize), Filepath: filepath.Join("elsewhere", "snapshot-0000000000000005.gbsnap"),
 		Membership: raftpb.Membership{Addresses: map[uint64]string{1: "1", 2: "2"}}}
 }
 
@@ -195,13 +195,13 @@ func FuzzMessage(f *testing.F) {
 		for i := range entries {
 			m.Entries = append(m.Entries, raftpb.Entry{Term: term, Index: index + 1 + uint64(i), Type: raftpb.EntryType(entryType), Cmd: cmd})
 		}
-		w := testCarrier()
+		w := testTransport()
 		given := 0
-		w.message = func(b raftpb.MessageBatch) { given += len(b.Requests) }
+		w.handleBatch = func(b raftpb.MessageBatch) { given += len(b.Requests) }
 		err := w.receive(2, kindBatch, encode(t, m))
 		_, sent := plausible[m.Type]
 		if !sent || from != 2 || shard != 1 || term == math.MaxUint64 {
-			require.ErrorIs(t, err, errForged)
+			require.ErrorIs(t, err, errInvalidMessage)
 		}
 		require.Equal(t, err == nil, given == 1)
 	})
@@ -218,14 +218,14 @@ func FuzzDecode(f *testing.F) {
 	require.NoError(f, err)
 	f.Add(part, uint8(2))
 	f.Fuzz(func(t *testing.T, raw []byte, kind uint8) {
-		w := testCarrier()
-		w.message = func(b raftpb.MessageBatch) {
+		w := testTransport()
+		w.handleBatch = func(b raftpb.MessageBatch) {
 			for _, m := range b.Requests {
 				require.Contains(t, plausible, m.Type)
 				require.Equal(t, []uint64{2, 1, 1}, []uint64{m.From, m.To, m.ShardID})
 			}
 		}
-		w.chunk = func(c raftpb.Chunk) bool {
+		w.handleChunk = func(c raftpb.Chunk) bool {
 			require.Equal(t, []uint64{2, 1, 1}, []uint64{c.From, c.ReplicaID, c.ShardID})
 			require.Less(t, c.ChunkId, c.ChunkCount)
 			return true
@@ -238,8 +238,8 @@ func FuzzDecode(f *testing.F) {
 func TestFramesOfOthers(t *testing.T) {
 	for _, m := range plausible {
 		m.From, m.To, m.ShardID = 2, 1, 1
-		require.NoError(t, testCarrier().receive(2, kindBatch, encode(t, m)), "%s", m.Type)
-		require.ErrorIs(t, testCarrier().receive(3, kindBatch, encode(t, m)), errForged)
+		require.NoError(t, testTransport().receive(2, kindBatch, encode(t, m)), "%s", m.Type)
+		require.ErrorIs(t, testTransport().receive(3, kindBatch, encode(t, m)), errInvalidMessage)
 	}
 	for name, change := range map[string]func(c *raftpb.Chunk){
 		"":                        func(*raftpb.Chunk) {},
@@ -259,10 +259,10 @@ func TestFramesOfOthers(t *testing.T) {
 		change(&part)
 		raw, err := part.Marshal()
 		require.NoError(t, err)
-		if err := testCarrier().receive(2, kindChunk, raw); name == "" {
+		if err := testTransport().receive(2, kindChunk, raw); name == "" {
 			require.NoError(t, err)
 		} else {
-			require.ErrorIs(t, err, errForged, name)
+			require.ErrorIs(t, err, errInvalidMessage, name)
 		}
 	}
 }

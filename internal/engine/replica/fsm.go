@@ -13,26 +13,26 @@ import (
 
 // fsm drives a raft.StateMachine as the engine asks for it.
 type fsm struct {
-	machine   raft.StateMachine
-	reporter  *reporter
-	committed func(numbers []uint64)          // is told what is about to be applied
-	seen      func(numbers []uint64)          // is told what was applied
-	pair      func(map[uint64][16]byte) error // makes pairs count, durably
+	machine     raft.StateMachine
+	reporter    *reporter
+	onCommitted func(numbers []uint64)          // is told what is about to be applied
+	onApplied   func(numbers []uint64)          // is told what was applied
+	bindIDs     func(map[uint64][16]byte) error // makes pairs count, durably
 
-	snapshotted func() uint64 // index of the newest snapshot, of which the engine does not say it
+	snapshotIndex func() uint64 // index of the newest snapshot, of which the engine does not say it
 
-	growth growth
+	growth logGrowth
 
-	mu      sync.Mutex // held while the machine is called, but for saves
-	closed  bool
-	mark    *mark
-	saves   sync.WaitGroup
-	entries []raft.Entry // reused
-	numbers []uint64     // reused
+	mu       sync.Mutex // held while the machine is called, but for saves
+	closed   bool
+	prepared *preparedSnapshot
+	saves    sync.WaitGroup
+	entries  []raft.Entry // reused
+	tags     []uint64     // reused
 }
 
-// mark is a snapshot that was begun.
-type mark struct {
+// preparedSnapshot is a snapshot that was begun.
+type preparedSnapshot struct {
 	write func(w io.Writer, stop <-chan struct{}) error
 }
 
@@ -41,42 +41,42 @@ var _ dragonboat.IConcurrentStateMachine = (*fsm)(nil)
 // Update applies entries. After close it does nothing: the replica is gone, and
 // what it would have applied is in the log.
 func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
-	defer f.lastWord("apply")
+	defer f.reportPanic("apply")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
 		return entries, nil
 	}
-	f.entries, f.numbers = f.entries[:0], f.numbers[:0]
+	f.entries, f.tags = f.entries[:0], f.tags[:0]
 	last, bytes := uint64(0), 0
 	for _, e := range entries {
 		last, bytes = e.Index, bytes+len(e.Cmd)
-		number, cmd := untag(e.Cmd)
+		tag, cmd := untag(e.Cmd)
 		f.entries = append(f.entries, raft.Entry{Index: e.Index, Cmd: cmd})
-		f.numbers = append(f.numbers, number)
+		f.tags = append(f.tags, tag)
 	}
-	f.committed(f.numbers)
+	f.onCommitted(f.tags)
 	f.machine.Apply(f.entries)
-	if err := f.bind(); err != nil {
+	if err := f.applyIDBindings(); err != nil {
 		panic(err) // as a log that cannot be written: what comes next may count the replica
 	}
-	f.seen(f.numbers)
+	f.onApplied(f.tags)
 	f.growth.add(last, bytes)
 	clear(f.entries) // the engine reuses what they point to
 	return entries, nil
 }
 
-// lastWord is deferred around the machine. A machine that panics met something
+// fatalPanic is deferred around the machine. A machine that panics met something
 // it must not guess at, such as a command of a newer version: the replica stops
 // rather than diverge. The last word is said with no lock held.
-func (f *fsm) lastWord(doing string) {
+func (f *fsm) reportPanic(op string) {
 	if p := recover(); p != nil {
-		err := asError(doing, p)
+		err := panicError(op, p)
 		f.mu.Lock()
 		v := f.reporter
 		f.mu.Unlock()
 		if v != nil {
-			lastWords(err, v)
+			reportFatal(err, v)
 		}
 		panic(err)
 	}
@@ -88,46 +88,46 @@ func (f *fsm) Lookup(any) (any, error) { return nil, nil }
 // PrepareSnapshot marks the present state. A mark that was never saved, because
 // the engine failed in between, is given back first.
 func (f *fsm) PrepareSnapshot() (any, error) {
-	defer f.lastWord("snapshot")
+	defer f.reportPanic("snapshot")
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.giveBackLocked()
+	f.releasePreparedLocked()
 	if f.closed {
 		return nil, dragonboat.ErrSnapshotStopped
 	}
-	f.mark = &mark{write: f.machine.Snapshot()}
-	return f.mark, nil
+	f.prepared = &preparedSnapshot{write: f.machine.Snapshot()}
+	return f.prepared, nil
 }
 
-// giveBackLocked wants f.mu held.
-func (f *fsm) giveBackLocked() {
-	if f.mark != nil {
-		_ = f.mark.write(nil, nil)
-		f.mark = nil
+// releasePreparedLocked wants f.mu held.
+func (f *fsm) releasePreparedLocked() {
+	if f.prepared != nil {
+		_ = f.prepared.write(nil, nil)
+		f.prepared = nil
 	}
 }
 
-// take makes the caller the one who must call the mark's function.
-func (f *fsm) take(ctx any) (*mark, bool) {
+// takePrepared makes the caller the one who must call the mark's function.
+func (f *fsm) takePrepared(ctx any) (*preparedSnapshot, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	m, ok := ctx.(*mark)
-	if !ok || m == nil || f.mark != m || f.closed {
+	m, ok := ctx.(*preparedSnapshot)
+	if !ok || m == nil || f.prepared != m || f.closed {
 		return nil, false
 	}
-	f.mark = nil
+	f.prepared = nil
 	f.saves.Add(1)
 	return m, true
 }
 
 // SaveSnapshot writes what PrepareSnapshot marked, beside Update.
 func (f *fsm) SaveSnapshot(ctx any, w io.Writer, _ dragonboat.ISnapshotFileCollection, stop <-chan struct{}) error {
-	m, ok := f.take(ctx)
+	m, ok := f.takePrepared(ctx)
 	if !ok {
 		return dragonboat.ErrSnapshotStopped
 	}
 	defer f.saves.Done()
-	defer f.lastWord("write snapshot")
+	defer f.reportPanic("write snapshot")
 	if err := m.write(w, stop); err != nil {
 		return f.snapshotError("write snapshot", err)
 	}
@@ -138,16 +138,16 @@ func (f *fsm) SaveSnapshot(ctx any, w io.Writer, _ dragonboat.ISnapshotFileColle
 // error but a stop: a snapshot that cannot be read leaves no state to go on
 // with.
 func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop <-chan struct{}) error {
-	defer f.lastWord("restore snapshot")
+	defer f.reportPanic("restore snapshot")
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.giveBackLocked()
+	f.releasePreparedLocked()
 	if f.closed {
 		return dragonboat.ErrSnapshotStopped
 	}
-	err := f.machine.Restore(f.snapshotted(), r, stop)
+	err := f.machine.Restore(f.snapshotIndex(), r, stop)
 	if err == nil {
-		err = f.bind()
+		err = f.applyIDBindings()
 	}
 	if err != nil {
 		return f.snapshotError("restore snapshot", err)
@@ -155,31 +155,31 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 	return nil
 }
 
-// bind has pairs count before the engine applies what follows them, and takes over the members
+// applyIDBindings has pairs count before the engine applies what follows them, and takes over the members
 // that a snapshot has: by then nobody but the storage in the pair can be counted.
-func (f *fsm) bind() error {
-	pairs := f.machine.Pairs()
-	if len(pairs) == 0 {
+func (f *fsm) applyIDBindings() error {
+	bindings := f.machine.Pairs()
+	if len(bindings) == 0 {
 		return nil
 	}
-	return f.pair(pairs)
+	return f.bindIDs(bindings)
 }
 
-func (f *fsm) snapshotError(doing string, err error) error {
+func (f *fsm) snapshotError(op string, err error) error {
 	if errors.Is(err, raft.ErrStopped) {
 		return dragonboat.ErrSnapshotStopped
 	}
-	return fmt.Errorf("%s: %w", doing, err)
+	return fmt.Errorf("%s: %w", op, err)
 }
 
 // Close is the engine's; the replica's own is shut.
 func (f *fsm) Close() error { return nil }
 
-// shut returns when the machine is not called any more, and never will be.
-func (f *fsm) shut() {
+// shutdown returns when the machine is not called any more, and never will be.
+func (f *fsm) shutdown() {
 	f.mu.Lock()
 	f.closed = true
-	f.giveBackLocked()
+	f.releasePreparedLocked()
 	f.mu.Unlock()
 	f.saves.Wait()
 	f.mu.Lock()

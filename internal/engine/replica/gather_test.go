@@ -17,25 +17,25 @@ import (
 
 // rounds notes what a gatherer has the engine do.
 type rounds struct {
-	gatherer
+	proposalBatcher
 	made [][]uint64
 }
 
 func newRounds() *rounds {
 	r := &rounds{}
 	r.propose = func(entries []raftpb.Entry) {
-		var numbers []uint64
+		var tags []uint64
 		for _, e := range entries {
-			numbers = append(numbers, binary.BigEndian.Uint64(e.Cmd[1:]))
+			tags = append(tags, binary.BigEndian.Uint64(e.Cmd[1:]))
 		}
-		r.made = append(r.made, numbers)
+		r.made = append(r.made, tags)
 	}
 	return r
 }
 
-func (r *rounds) ask(numbers ...uint64) {
-	for _, n := range numbers {
-		r.add(raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plain}, n)})
+func (r *rounds) ask(tags ...uint64) {
+	for _, n := range tags {
+		r.add(raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plainEncoding}, n)})
 	}
 }
 
@@ -48,53 +48,53 @@ func (r *rounds) all() [][]uint64 {
 
 func (r *rounds) last() []uint64 { all := r.all(); return all[len(all)-1] }
 
-// TestGather: a proposal that comes alone goes at once. Those that come during a round go together
-// when it is committed, in order, and no later than gatherTime if it never is.
-func TestGather(t *testing.T) {
+// TestProposalBatcher: a proposal that comes alone goes at once. Those that come during a round go together
+// when it is committed, in order, and no later than maxRoundWait if it never is.
+func TestProposalBatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, begun := newRounds(), time.Now()
+		r, start := newRounds(), time.Now()
 		for n := uint64(1); n < 4; n++ {
 			r.ask(n)
 			require.Len(t, r.all(), int(n), "nothing is under way: it does not wait")
-			r.committed([]uint64{n})
+			r.onCommitted([]uint64{n})
 		}
 		r.ask(4, 5, 6, 7)
-		r.committed([]uint64{3, 5}) // others' numbers may be anything
+		r.onCommitted([]uint64{3, 5}) // others' numbers may be anything
 		require.Equal(t, [][]uint64{{1}, {2}, {3}, {4}}, r.all())
-		r.committed([]uint64{4})
+		r.onCommitted([]uint64{4})
 		r.ask(8)
-		r.committed([]uint64{5, 6})
+		r.onCommitted([]uint64{5, 6})
 		require.Equal(t, []uint64{5, 6, 7}, r.last(), "a round is over with its last proposal")
-		r.committed([]uint64{7})
+		r.onCommitted([]uint64{7})
 		require.Equal(t, []uint64{8}, r.last())
-		require.Zero(t, time.Since(begun))
+		require.Zero(t, time.Since(start))
 
 		for n := uint64(9); n < 12; n++ { // 8 is lost, and so is each that follows it
 			asked := time.Now()
 			r.ask(n)
-			time.Sleep(gatherTime - 1)
+			time.Sleep(maxRoundWait - 1)
 			synctest.Wait()
 			require.NotEqual(t, []uint64{n}, r.last())
 			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			require.Equal(t, []uint64{n}, r.last())
-			require.Equal(t, gatherTime, time.Since(asked))
+			require.Equal(t, maxRoundWait, time.Since(asked))
 		}
-		r.committed([]uint64{8}) // late
+		r.onCommitted([]uint64{8}) // late
 		r.ask(12)
-		r.committed([]uint64{11})
+		r.onCommitted([]uint64{11})
 		require.Equal(t, []uint64{12}, r.last())
-		r.committed([]uint64{12})
-		time.Sleep(2 * gatherTime)
+		r.onCommitted([]uint64{12})
+		time.Sleep(2 * maxRoundWait)
 		synctest.Wait()
-		require.Zero(t, r.round)
-		require.Empty(t, r.waiting)
+		require.Zero(t, r.roundTag)
+		require.Empty(t, r.pending)
 	})
 }
 
-// TestGatherWaitsForCompany: after a round of several proposals the next one begins with as many, or
-// after half the time of the last one, companyTime at most. After a round of one, nobody waits.
-func TestGatherWaitsForCompany(t *testing.T) {
+// TestProposalBatcherWaitsForMoreProposals: after a round of several proposals the next one begins with as many, or
+// after half the time of the last one, maxBatchDelay at most. After a round of one, nobody waits.
+func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const long = 400 * time.Microsecond
 		r := newRounds()
@@ -104,47 +104,47 @@ func TestGatherWaitsForCompany(t *testing.T) {
 		}
 		r.ask(1)
 		sleep(long)
-		r.committed([]uint64{1})
+		r.onCommitted([]uint64{1})
 		r.ask(2)
 		require.Equal(t, []uint64{2}, r.last(), "alone")
 		r.ask(3)
 		sleep(long)
-		r.committed([]uint64{2})
+		r.onCommitted([]uint64{2})
 		require.Equal(t, []uint64{2}, r.last(), "who proposed 2 may come again")
 		r.ask(4)
 		require.Equal(t, []uint64{3, 4}, r.last(), "all are there")
 		sleep(long)
-		r.committed([]uint64{3, 4})
+		r.onCommitted([]uint64{3, 4})
 		r.ask(5)
 		sleep(long/2 - 1)
 		require.Equal(t, []uint64{3, 4}, r.last())
 		sleep(1)
 		require.Equal(t, []uint64{5}, r.last(), "the other one stays away")
 		sleep(long)
-		r.committed([]uint64{5})
+		r.onCommitted([]uint64{5})
 		r.ask(6)
 		r.ask(7)
 		require.Equal(t, []uint64{6, 7}, r.last(), "two that took turns go together")
 		sleep(long)
-		r.committed([]uint64{6, 7})
+		r.onCommitted([]uint64{6, 7})
 		sleep(long)
 		r.ask(8)
 		require.Equal(t, []uint64{8}, r.last(), "it comes after the time for company")
 		sleep(long)
-		r.committed([]uint64{8})
+		r.onCommitted([]uint64{8})
 		r.ask(9)
 		sleep(long/2 - 1)
 		require.Equal(t, []uint64{8}, r.last(), "the other one is waited for once more")
 		sleep(1)
 		require.Equal(t, []uint64{9}, r.last())
 		sleep(long)
-		r.committed([]uint64{9})
+		r.onCommitted([]uint64{9})
 		r.ask(10)
 		require.Equal(t, []uint64{10}, r.last(), "alone again")
 		r.ask(11)
-		sleep(gatherTime - 1)
-		r.committed([]uint64{10})
-		sleep(companyTime - time.Microsecond)
+		sleep(maxRoundWait - 1)
+		r.onCommitted([]uint64{10})
+		sleep(maxBatchDelay - time.Microsecond)
 		require.Equal(t, []uint64{10}, r.last())
 		sleep(time.Microsecond)
 		require.Equal(t, []uint64{11}, r.last(), "after a round that was slow")
@@ -156,9 +156,9 @@ func TestGatherWaitsForCompany(t *testing.T) {
 func TestReplicaGathers(t *testing.T) { synctest.Test(t, testReplicaGathers) }
 
 func testReplicaGathers(t *testing.T) {
-	faults := lab.NewPeerFaults(1)
+	failures := lab.NewPeerFaults(1)
 	c := newSimulatedReplicas(t, 3)
-	c.faults(faults)
+	c.faults(failures)
 	c.openAll()
 	leader := c.leader()
 	const each = 20
@@ -171,9 +171,9 @@ func testReplicaGathers(t *testing.T) {
 			all.Go(func() { c.propose(id, text) })
 		}
 	}
-	faults.Cut(leader, leader%3+1)
+	failures.Cut(leader, leader%3+1)
 	c.propose(leader, "with one follower")
-	faults.Heal()
+	failures.Heal()
 	all.Wait()
 	got := c.converge(len(want) + 1)
 	slices.Sort(got)

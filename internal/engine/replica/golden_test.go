@@ -73,8 +73,8 @@ func requireFile(t *testing.T, name, want string) {
 
 func TestMarkerGolden(t *testing.T) {
 	d := &directory{path: t.TempDir(), marker: marker{
-		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", Home: "first", Path: "/d",
-		Storage: peer.Storage{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
+		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "first", Path: "/d",
+		DiskID: peer.Storage{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
 		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, Executors: 6, LogShards: 7,
 	}}
 	require.NoError(t, d.save())
@@ -87,19 +87,19 @@ func TestMarkerGolden(t *testing.T) {
 
 func TestBootHistoryGolden(t *testing.T) {
 	boots := []peer.Start{{Epoch: 2, Incarnation: 3}}
-	d := &directory{path: t.TempDir(), lineage: peer.Lineage{Starts: boots, From: 4, Former: true}}
-	require.NoError(t, d.writeStarts(true))
+	d := &directory{path: t.TempDir(), bootHistory: peer.Lineage{Starts: boots, From: 4, Former: true}}
+	require.NoError(t, d.writeBootHistory(true))
 	requireFile(t, d.file("lives.json"), goldenBootHistory)
 
-	got, err := decodeStarts([]byte(goldenBootHistory))
+	got, err := decodeBootHistory([]byte(goldenBootHistory))
 	require.NoError(t, err)
-	require.Equal(t, startsFile{Format: 1, Starts: boots, Shown: true, From: 4, Former: true}, got)
+	require.Equal(t, bootHistoryFile{Format: 1, Boots: boots, Exposed: true, CompleteFrom: 4, OlderUnrecorded: true}, got)
 }
 
 func TestDiscoveryGolden(t *testing.T) {
-	want := discovery{
-		Format: 1, Cluster: "c", Address: "a:1", Storage: peer.Storage{1}, Heard: true, Founding: "f",
-		Founders: []founder{{Address: "b:1", Storage: peer.Storage{2}}}, Kept: []peer.Storage{{3}},
+	want := discoveryState{
+		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.Storage{1}, ClusterSeen: true, BootstrapID: "f",
+		InitialMembers: []initialMember{{Address: "b:1", DiskID: peer.Storage{2}}}, CommonDiskIDs: []peer.Storage{{3}},
 		Replica: 4, Replaces: []uint64{5}, Used: true,
 	}
 	d := &directory{path: t.TempDir()}
@@ -118,7 +118,7 @@ func TestFramesGolden(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "{"+fields+"}", string(raw))
 
-	raw, err = json.Marshal(map[uint64]contact{
+	raw, err = json.Marshal(map[uint64]voterContact{
 		9: {Ago: 5, Err: "e", CatchingUp: "c", RoundTrip: 6, Delays: &raft.DelayReport{Delays: delays, Age: 7}},
 	})
 	require.NoError(t, err)

@@ -10,38 +10,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// goodbyeTimeout bounds a goodbye to a replica that could be reached before, in multiples of peer.BaseTimeout. A goodbye is sent
+// leaveTimeoutFactor bounds a goodbye to a replica that could be reached before, in multiples of peer.BaseTimeout. A goodbye is sent
 // only once, and a busy machine takes a while to greet.
-const goodbyeTimeout = 3
+const leaveTimeoutFactor = 3
 
 // Goodbye tells all others that this incarnation ends. If a majority is down, a replica that does
 // not hear it cannot tell this one's end from a cut of the network, and waits for the TTL when
 // it shuts down too. So it also goes to a replica that could not be reached of late, but does not wait as
 // long: most likely that one is down.
 func (r *Replica) Goodbye() {
-	if !r.enter() {
+	if !r.beginCall() {
 		return
 	}
-	defer r.leave()
+	defer r.endCall()
 	r.mu.Lock()
-	takesPart := r.bootstrap.done
+	participating := r.bootstrap.participating
 	r.mu.Unlock()
-	if !takesPart {
+	if !participating {
 		return // no message passes before the bootstrap, and nobody counts on this replica
 	}
 	epoch := binary.BigEndian.AppendUint64(nil, r.self.Epoch)
-	trouble := r.peers.Unreachable()
+	unreachable := r.peers.Unreachable()
 	var all sync.WaitGroup
 	for id := range r.peers.Met() {
-		if r.where.book.Removed(id) {
+		if r.registry.store.Removed(id) {
 			continue
 		}
-		timeout := probeTimeout(r.try)
-		if trouble[id] == nil {
-			timeout = goodbyeTimeout * peer.BaseTimeout(r.try)
+		timeout := probeTimeout(r.electionTimeout)
+		if unreachable[id] == nil {
+			timeout = leaveTimeoutFactor * peer.BaseTimeout(r.electionTimeout)
 		}
 		all.Go(func() {
-			if err := r.sendOnce(id, kindGoodbye, epoch, timeout+r.allowance(raft.GreetWaits)); err != nil {
+			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.GreetWaits)); err != nil {
 				r.logger.Debug("goodbye not sent", "to", id, "err", err)
 			}
 		})
@@ -53,7 +53,7 @@ func (r *Replica) Goodbye() {
 func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn, err := r.peers.Dial(ctx, to, r.where.Address(to))
+	conn, err := r.peers.Dial(ctx, to, r.registry.Address(to))
 	if err != nil {
 		return err
 	}
@@ -61,14 +61,14 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 	return conn.Send(kind, payload)
 }
 
-// departs notes that an incarnation of another replica has ended.
-func (r *Replica) departs(from, epoch uint64) {
+// handleLeaveNotice notes that an incarnation of another replica has ended.
+func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
-	r.goodbyes[from] = max(r.goodbyes[from], epoch)
-	tell := r.events.Departed
+	r.leftEpochs[from] = max(r.leftEpochs[from], epoch)
+	notify := r.events.Departed
 	r.mu.Unlock()
-	if tell != nil {
-		tell()
+	if notify != nil {
+		notify()
 	}
 }
 
@@ -77,11 +77,11 @@ func (r *Replica) Departed() map[uint64]bool {
 	met := r.peers.Met()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	gone := make(map[uint64]bool)
-	for id, epoch := range r.goodbyes {
+	left := make(map[uint64]bool)
+	for id, epoch := range r.leftEpochs {
 		if met[id] <= epoch {
-			gone[id] = true
+			left[id] = true
 		}
 	}
-	return gone
+	return left
 }

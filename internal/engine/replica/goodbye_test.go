@@ -59,7 +59,7 @@ func testReplicaGoodbye(t *testing.T) {
 	c.propose(3, "back")
 	conn := c.frames(3, 1)
 	require.Empty(t, c.running[1].host.Departed())
-	require.NoError(t, conn.Send(kindGoodbye, binary.BigEndian.AppendUint64(nil, former)))
+	require.NoError(t, conn.Send(kindLeaveNotice, binary.BigEndian.AppendUint64(nil, former)))
 	c.awaitGoodbye(1)
 	require.Empty(t, c.running[1].host.Departed())
 }
@@ -99,11 +99,11 @@ func TestReplicaIgnoresUnknownFrames(t *testing.T) {
 		require.NoError(t, conn.Send(kind, nil))
 		require.NoError(t, conn.Send(kind, make([]byte, 1000)))
 	}
-	require.NoError(t, conn.Send(kindGoodbye, binary.BigEndian.AppendUint64(nil, c.running[2].Epoch)))
+	require.NoError(t, conn.Send(kindLeaveNotice, binary.BigEndian.AppendUint64(nil, c.running[2].Epoch)))
 	c.awaitGoodbye(1)
 	require.True(t, c.running[1].host.Departed()[2])
 	c.propose(2, "goes on")
 
-	w := &carrier{departs: func(uint64, uint64) { t.Error("taken") }}
-	require.ErrorIs(t, w.receive(2, kindGoodbye, make([]byte, 7)), errForged)
+	w := &raftTransport{onLeaveNotice: func(uint64, uint64) { t.Error("taken") }}
+	require.ErrorIs(t, w.receive(2, kindLeaveNotice, make([]byte, 7)), errInvalidMessage)
 }

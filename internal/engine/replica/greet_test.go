@@ -34,27 +34,27 @@ func slowDials(t *testing.T) (first *Replica, delay func(to uint64, by time.Dura
 	return c.running[1].host.(*Replica), func(to uint64, by time.Duration) { delays[c.options[to].Address].Store(int64(by)) }
 }
 
-func TestGreetTimeoutGrowsUntilAMajorityAnswers(t *testing.T) {
+func TestHandshakeTimeoutGrowsUntilAQuorumResponds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, delay := slowDials(t)
-		delay(2, r.greetBase()*3/2)
-		delay(3, r.greetBase()*3/2)
-		welcome, _ := r.greet(t.Context(), []uint64{1, 2, 3})
-		require.Empty(t, welcome)
-		welcome, _ = r.greet(t.Context(), []uint64{1, 2, 3})
-		require.ElementsMatch(t, []uint64{2, 3}, welcome)
+		delay(2, r.baseHandshakeTimeout()*3/2)
+		delay(3, r.baseHandshakeTimeout()*3/2)
+		accepted, _ := r.handshake(t.Context(), []uint64{1, 2, 3})
+		require.Empty(t, accepted)
+		accepted, _ = r.handshake(t.Context(), []uint64{1, 2, 3})
+		require.ElementsMatch(t, []uint64{2, 3}, accepted)
 	})
 }
 
-func TestDeadHostDoesNotGrowTheGreetTimeout(t *testing.T) {
+func TestDeadHostDoesNotGrowTheHandshakeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, delay := slowDials(t)
 		delay(3, time.Hour)
 		for range 3 {
-			begun := time.Now()
-			welcome, _ := r.greet(t.Context(), []uint64{1, 2, 3})
-			require.Equal(t, []uint64{2}, welcome)
-			require.Equal(t, r.greetBase(), time.Since(begun))
+			start := time.Now()
+			accepted, _ := r.handshake(t.Context(), []uint64{1, 2, 3})
+			require.Equal(t, []uint64{2}, accepted)
+			require.Equal(t, r.baseHandshakeTimeout(), time.Since(start))
 		}
 	})
 }

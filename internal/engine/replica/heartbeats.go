@@ -25,15 +25,15 @@ const (
 type heartbeatRepeater struct {
 	r *Replica
 
-	mu        sync.Mutex // nothing is called with it held
-	last      map[raftio.NodeInfo]heardHeartbeat
-	overdue   *time.Timer
-	scheduled time.Time     // the last repetition that has a timer
-	yielding  time.Time     // since when a probe waits in the run queue; zero if none does
-	yielded   time.Duration // how long the last one did
+	mu             sync.Mutex // nothing is called with it held
+	last           map[raftio.NodeInfo]receivedHeartbeat
+	overdue        *time.Timer
+	scheduledUntil time.Time     // the last repetition that has a timer
+	probeStart     time.Time     // since when a probe waits in the run queue; zero if none does
+	lastProbeWait  time.Duration // how long the last one did
 }
 
-type heardHeartbeat struct {
+type receivedHeartbeat struct {
 	batch   raftpb.MessageBatch // without its messages
 	message raftpb.Message
 	at      time.Time
@@ -41,12 +41,12 @@ type heardHeartbeat struct {
 
 // overdueAfter is the silence after which a replica asks whether it is starved: a tick more than lies between two heartbeats.
 func (h *heartbeatRepeater) overdueAfter() time.Duration {
-	_, heartbeat := ticks(h.r.try)
+	_, heartbeat := ticks(h.r.electionTimeout)
 	return time.Duration(heartbeat+1) * h.r.tick
 }
 
-// heard notes the heartbeats and their answers in a batch.
-func (h *heartbeatRepeater) heard(batch raftpb.MessageBatch) {
+// record notes the heartbeats and their answers in a batch.
+func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 	messages := batch.Requests
 	batch.Requests = nil
 	for i := range messages {
@@ -57,33 +57,33 @@ func (h *heartbeatRepeater) heard(batch raftpb.MessageBatch) {
 		m.Hint, m.HintHigh = 0, 0 // which would confirm a read
 		h.mu.Lock()
 		if h.overdue == nil {
-			h.last, h.overdue = make(map[raftio.NodeInfo]heardHeartbeat), time.AfterFunc(h.overdueAfter(), h.probe)
+			h.last, h.overdue = make(map[raftio.NodeInfo]receivedHeartbeat), time.AfterFunc(h.overdueAfter(), h.probe)
 		} else {
 			h.overdue.Reset(h.overdueAfter())
 		}
-		h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = heardHeartbeat{batch, m, time.Now()}
+		h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = receivedHeartbeat{batch, m, time.Now()}
 		h.mu.Unlock()
 	}
 }
 
-// hears is Replica.hears for the heartbeats of one shard, and the answers to them.
-func (h *heartbeatRepeater) hears(shard, replica uint64) bool {
+// inContactWith is Replica.inContactWith for the heartbeats of one shard, and the answers to them.
+func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	h.mu.Lock()
 	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
 	h.mu.Unlock()
-	return ok && time.Since(last.at) < h.r.try+h.r.allowance(2)
+	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2)
 }
 
 // probe measures the scheduling delay now. The process may have become busy since its last sample.
 func (h *heartbeatRepeater) probe() {
-	if !h.r.enter() {
+	if !h.r.beginCall() {
 		return
 	}
-	defer h.r.leave()
+	defer h.r.endCall()
 	h.mu.Lock()
-	begun, probing := time.Now(), !h.yielding.IsZero()
+	start, probing := time.Now(), !h.probeStart.IsZero()
 	if !probing {
-		h.yielding = begun
+		h.probeStart = start
 	}
 	h.scheduleLocked()
 	h.mu.Unlock()
@@ -93,38 +93,38 @@ func (h *heartbeatRepeater) probe() {
 	runtime.Gosched()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.yielding, h.yielded = time.Time{}, time.Since(begun)
+	h.probeStart, h.lastProbeWait = time.Time{}, time.Since(start)
 }
 
 func (h *heartbeatRepeater) scheduleLocked() {
 	now := time.Now()
-	if h.scheduled.Before(now) {
-		h.scheduled = now
+	if h.scheduledUntil.Before(now) {
+		h.scheduledUntil = now
 	}
-	for h.scheduled.Sub(now) < aheadTicks*h.r.tick {
-		h.scheduled = h.scheduled.Add(h.r.tick)
-		time.AfterFunc(h.scheduled.Sub(now), h.repeat)
+	for h.scheduledUntil.Sub(now) < aheadTicks*h.r.tick {
+		h.scheduledUntil = h.scheduledUntil.Add(h.r.tick)
+		time.AfterFunc(h.scheduledUntil.Sub(now), h.repeat)
 	}
 }
 
 // repeat delivers what is overdue by no more than the scheduling delay explains.
 func (h *heartbeatRepeater) repeat() {
-	for _, last := range h.overdueNow(h.r.allowance(1)) {
+	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1)) {
 		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
 			last.batch.Requests = []raftpb.Message{last.message}
-			if batch := h.r.carrier.feeder.received(last.batch); len(batch.Requests) > 0 {
+			if batch := h.r.transport.flow.filterIncoming(last.batch); len(batch.Requests) > 0 {
 				h.r.deliver(batch)
 			}
 		}
 	}
 }
 
-func (h *heartbeatRepeater) overdueNow(wait time.Duration) (due []heardHeartbeat) {
+func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []receivedHeartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	probed := h.yielded
-	if !h.yielding.IsZero() {
-		probed = max(probed, time.Since(h.yielding))
+	probed := h.lastProbeWait
+	if !h.probeStart.IsZero() {
+		probed = max(probed, time.Since(h.probeStart))
 	}
 	wait = max(wait, min(probed, maxProbeWait))
 	for _, last := range h.last {

@@ -12,23 +12,23 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A homeFS keeps what the engine writes where it was once begun. The engine has the
+// A hostDirFS keeps what the engine writes where it was once begun. The engine has the
 // hostname in the paths of all that it keeps, and no way to be given another one: with
 // Options.Host there may be another hostname at each start, and paths of snapshots in the
 // log have those of before. So the first element below root stands for home, whatever it is.
-type homeFS struct {
+type hostDirFS struct {
 	vfs.FS
-	root, home string
-	hostname   string // of now
+	root, storedHostname string
+	hostname             string // of now
 }
 
-// flagName is where the engine notes, in root, under which hostname it runs.
-const flagName = "dragonboat.ds"
+// hostFlagName is where the engine notes, in root, under which hostname it runs.
+const hostFlagName = "dragonboat.ds"
 
-// settle has the engine start under the hostname of now: what else it notes there the marker
+// removeHostFlag has the engine start under the hostname of now: what else it notes there the marker
 // has, and compares before the engine does.
-func (h *homeFS) settle() error {
-	err := os.Remove(filepath.Join(h.root, flagName))
+func (h *hostDirFS) removeHostFlag() error {
+	err := os.Remove(filepath.Join(h.root, hostFlagName))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -38,8 +38,8 @@ func (h *homeFS) settle() error {
 	return nil
 }
 
-// at returns where name is kept.
-func (h *homeFS) at(name string) string {
+// mapPath returns where name is kept.
+func (h *hostDirFS) mapPath(name string) string {
 	below, ok := strings.CutPrefix(filepath.Clean(name), h.root+string(filepath.Separator))
 	if !ok {
 		return name
@@ -48,53 +48,57 @@ func (h *homeFS) at(name string) string {
 	if !deeper && first != h.hostname { // a file of the engine's own
 		return name
 	}
-	return filepath.Join(h.root, h.home, rest)
+	return filepath.Join(h.root, h.storedHostname, rest)
 }
 
 // Create implements vfs.FS.
-func (h *homeFS) Create(name string) (vfs.File, error) { return h.FS.Create(h.at(name)) }
+func (h *hostDirFS) Create(name string) (vfs.File, error) { return h.FS.Create(h.mapPath(name)) }
 
 // Link implements vfs.FS.
-func (h *homeFS) Link(from, to string) error { return h.FS.Link(h.at(from), h.at(to)) }
+func (h *hostDirFS) Link(from, to string) error { return h.FS.Link(h.mapPath(from), h.mapPath(to)) }
 
 // Open implements vfs.FS.
-func (h *homeFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return h.FS.Open(h.at(name), opts...)
+func (h *hostDirFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return h.FS.Open(h.mapPath(name), opts...)
 }
 
 // OpenDir implements vfs.FS.
-func (h *homeFS) OpenDir(name string) (vfs.File, error) { return h.FS.OpenDir(h.at(name)) }
+func (h *hostDirFS) OpenDir(name string) (vfs.File, error) { return h.FS.OpenDir(h.mapPath(name)) }
 
 // OpenForAppend implements vfs.FS.
-func (h *homeFS) OpenForAppend(name string) (vfs.File, error) { return h.FS.OpenForAppend(h.at(name)) }
+func (h *hostDirFS) OpenForAppend(name string) (vfs.File, error) {
+	return h.FS.OpenForAppend(h.mapPath(name))
+}
 
 // Remove implements vfs.FS.
-func (h *homeFS) Remove(name string) error { return h.FS.Remove(h.at(name)) }
+func (h *hostDirFS) Remove(name string) error { return h.FS.Remove(h.mapPath(name)) }
 
 // RemoveAll implements vfs.FS.
-func (h *homeFS) RemoveAll(name string) error { return h.FS.RemoveAll(h.at(name)) }
+func (h *hostDirFS) RemoveAll(name string) error { return h.FS.RemoveAll(h.mapPath(name)) }
 
 // Rename implements vfs.FS.
-func (h *homeFS) Rename(from, to string) error { return h.FS.Rename(h.at(from), h.at(to)) }
+func (h *hostDirFS) Rename(from, to string) error { return h.FS.Rename(h.mapPath(from), h.mapPath(to)) }
 
 // ReuseForWrite implements vfs.FS.
-func (h *homeFS) ReuseForWrite(from, to string) (vfs.File, error) {
-	return h.FS.ReuseForWrite(h.at(from), h.at(to))
+func (h *hostDirFS) ReuseForWrite(from, to string) (vfs.File, error) {
+	return h.FS.ReuseForWrite(h.mapPath(from), h.mapPath(to))
 }
 
 // MkdirAll implements vfs.FS.
-func (h *homeFS) MkdirAll(dir string, perm os.FileMode) error { return h.FS.MkdirAll(h.at(dir), perm) }
+func (h *hostDirFS) MkdirAll(dir string, perm os.FileMode) error {
+	return h.FS.MkdirAll(h.mapPath(dir), perm)
+}
 
 // Lock implements vfs.FS.
-func (h *homeFS) Lock(name string) (io.Closer, error) { return h.FS.Lock(h.at(name)) }
+func (h *hostDirFS) Lock(name string) (io.Closer, error) { return h.FS.Lock(h.mapPath(name)) }
 
 // List implements vfs.FS.
-func (h *homeFS) List(dir string) ([]string, error) { return h.FS.List(h.at(dir)) }
+func (h *hostDirFS) List(dir string) ([]string, error) { return h.FS.List(h.mapPath(dir)) }
 
 // Stat implements vfs.FS.
-func (h *homeFS) Stat(name string) (os.FileInfo, error) { return h.FS.Stat(h.at(name)) }
+func (h *hostDirFS) Stat(name string) (os.FileInfo, error) { return h.FS.Stat(h.mapPath(name)) }
 
 // GetDiskUsage implements vfs.FS.
-func (h *homeFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
-	return h.FS.GetDiskUsage(h.at(path))
+func (h *hostDirFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	return h.FS.GetDiskUsage(h.mapPath(path))
 }

@@ -52,19 +52,19 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		Path: d.path, Cluster: m.Cluster, Replica: m.Replica, Hostname: m.Hostname, Epoch: m.Epoch, Joined: m.Joined,
 		InitialMembers: maps.Clone(m.InitialMembers), Founders: maps.Clone(m.InitialMembers),
 	}
-	book, err := peer.OpenBook(d.file(bookName))
+	store, err := peer.OpenBook(d.file(peerStoreName))
 	if err == nil {
-		info.Peers = book.Addresses()
+		info.Peers = store.Addresses()
 		info.Groups, err = s.groups()
 	}
 	if err != nil && !errors.Is(err, ErrDirectory) {
-		err = d.refusal(err)
+		err = d.damageError(err)
 	}
 	if err == nil {
 		err = d.readDiscovery()
 	}
 	if err == nil {
-		if _, err = d.readStarts(); errors.Is(err, ErrWiped) {
+		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) {
 			err = fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}

@@ -17,30 +17,30 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// A carrierEnd is a carrier over real connections, and what its engine and its forwarder
+// A transportEnd is a carrier over real connections, and what its engine and its forwarder
 // would have been handed.
-type carrierEnd struct {
-	*carrier
+type transportEnd struct {
+	*raftTransport
 	addr      string
 	messages  chan raftpb.MessageBatch
 	chunks    chan raftpb.Chunk
 	proposals chan string
 }
 
-func newCarrierEnd(t *testing.T, id uint64) *carrierEnd {
+func newTransportEnd(t *testing.T, id uint64) *transportEnd {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	book, err := peer.CreateBook(filepath.Join(t.TempDir(), bookName))
+	store, err := peer.CreateBook(filepath.Join(t.TempDir(), peerStoreName))
 	require.NoError(t, err)
-	e := &carrierEnd{addr: l.Addr().String(), messages: make(chan raftpb.MessageBatch, 10), chunks: make(chan raftpb.Chunk, 10), proposals: make(chan string, 10)}
-	e.carrier = &carrier{self: id, shards: 2, dir: &registry{book: book, configured: make(map[uint64]string), turn: make(map[uint64]int)},
-		logger: slog.New(slog.DiscardHandler), proposed: func(_ uint64, tagged []byte) { e.proposals <- string(tagged) }}
+	e := &transportEnd{addr: l.Addr().String(), messages: make(chan raftpb.MessageBatch, 10), chunks: make(chan raftpb.Chunk, 10), proposals: make(chan string, 10)}
+	e.raftTransport = &raftTransport{self: id, shardCount: 2, registry: &registry{store: store, configured: make(map[uint64]string), addressIndex: make(map[uint64]int)},
+		logger: slog.New(slog.DiscardHandler), onProposal: func(_ uint64, tagged []byte) { e.proposals <- string(tagged) }}
 	e.peers = peer.New(peer.Config{
 		Self: peer.Identity{Cluster: "test", Replica: id, Storage: peer.Storage{byte(id)}, Address: e.addr, Epoch: 1, Groups: 2},
-		Book: book, Listener: l, Receive: e.receive, Refused: func(*peer.Refusal) {}, Logger: slog.New(slog.DiscardHandler),
+		Book: store, Listener: l, Receive: e.receive, Refused: func(*peer.Refusal) {}, Logger: slog.New(slog.DiscardHandler),
 	})
-	e.first = e.peers.First
+	e.shouldLog = e.peers.First
 	t.Cleanup(func() { _ = e.peers.Close() })
 	e.Create(config.NodeHostConfig{}, func(b raftpb.MessageBatch) { e.messages <- b }, func(c raftpb.Chunk) bool { e.chunks <- c; return true })
 	e.peers.Open()
@@ -51,21 +51,21 @@ func newCarrierEnd(t *testing.T, id uint64) *carrierEnd {
 // could count, and hears nothing: neither a message of the engine, nor a part of a snapshot,
 // nor a proposal, over connections that are there or that others make.
 func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
-	isolated, peer2 := newCarrierEnd(t, 1), newCarrierEnd(t, 2)
-	isolated.dir.configured[2], peer2.dir.configured[1] = peer2.addr, isolated.addr
+	isolated, peer2 := newTransportEnd(t, 1), newTransportEnd(t, 2)
+	isolated.registry.configured[2], peer2.registry.configured[1] = peer2.addr, isolated.addr
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
-	link := func(from *carrierEnd, to string) func(term uint64) error {
+	link := func(from *transportEnd, to string) func(term uint64) error {
 		c, err := from.GetConnection(ctx, to)
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
-		connected(t, c.(*batchLink).link)
+		connected(t, c.(*messageConn).link)
 		return func(term uint64) error {
 			m := raftpb.Message{Type: raftpb.HeartbeatResp, From: from.self, To: 3 - from.self, ShardID: shardOf(0), Term: term}
 			return c.SendMessageBatch(raftpb.MessageBatch{Requests: []raftpb.Message{m}})
 		}
 	}
-	snapshot := func(from *carrierEnd, to string) func(id uint64) error {
+	snapshot := func(from *transportEnd, to string) func(id uint64) error {
 		c, err := from.GetSnapshotConnection(ctx, to)
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
@@ -75,9 +75,9 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 	}
 	from, to := link(isolated, "2"), link(peer2, "1")
 	partsFrom, partsTo := snapshot(isolated, "2"), snapshot(peer2, "1")
-	r := &Replica{carrier: isolated.carrier, peers: isolated.peers, where: isolated.dir, forwarder: newForwarder(), try: time.Second, closing: make(chan struct{})}
+	r := &Replica{transport: isolated.raftTransport, peers: isolated.peers, registry: isolated.registry, forwarder: newForwarder(), electionTimeout: time.Second, closing: make(chan struct{})}
 	r.shards = []*shard{{r: r, id: shardOf(0)}, {r: r, id: shardOf(1)}}
-	connected(t, r.outletTo(2).link)
+	connected(t, r.sendQueueFor(2).link)
 	forward := func(s *shard, text string) error {
 		applied := make(chan struct{})
 		close(applied)
@@ -127,8 +127,8 @@ func TestIsolatedReplicaNeitherSendsNorReceives(t *testing.T) {
 }
 
 // proposer returns a way to send proposals to replica 1.
-func proposer(ctx context.Context, t *testing.T, from *carrierEnd) func(text string) {
-	l := from.peers.Link(1, from.dir)
+func proposer(ctx context.Context, t *testing.T, from *transportEnd) func(text string) {
+	l := from.peers.Link(1, from.registry)
 	t.Cleanup(l.Close)
 	connected(t, l)
 	return func(text string) { require.True(t, l.Send(ctx, kindProposal, []byte("12345678"+text))) }

@@ -34,9 +34,9 @@ type marker struct {
 	Cluster        string            `json:"cluster"`
 	Replica        uint64            `json:"replica"`
 	Hostname       string            `json:"hostname"`       // or Options.Host
-	Home           string            `json:"home,omitempty"` // the hostname under which the engine's files lie, once Options.Host was set
+	EngineHostname string            `json:"home,omitempty"` // the hostname under which the engine's files lie, once Options.Host was set
 	Path           string            `json:"path"`           // the engine keeps whole paths of its snapshots
-	Storage        string            `json:"storage"`
+	DiskID         string            `json:"storage"`
 	Epoch          uint64            `json:"epoch"`
 	Incarnation    uint64            `json:"life"` // drawn for each epoch
 	Joined         bool              `json:"joined"`
@@ -64,15 +64,15 @@ func readMarker(dir string) (marker, error) {
 	}
 	m, err := decodeMarker(raw)
 	if err != nil {
-		return marker{}, (&directory{path: dir}).refusal(fmt.Errorf("%s: %w", name, err))
+		return marker{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
 	}
 	return m, nil
 }
 
-// check reads the marker and compares it with o, or drafts one.
-func (d *directory) check(cfg Config) (err error) {
+// loadMarker reads the marker and compares it with o, or drafts one.
+func (d *directory) loadMarker(cfg Config) (err error) {
 	if d.marker, err = readMarker(d.path); errors.Is(err, fs.ErrNotExist) {
-		return d.draft(cfg)
+		return d.initMarker(cfg)
 	}
 	if err != nil {
 		return err
@@ -83,9 +83,9 @@ func (d *directory) check(cfg Config) (err error) {
 	if d.marker.State == stateBootstrapping {
 		// Nobody has heard of this replica yet, so that its initial members, the host
 		// and even how it starts may still be corrected.
-		return d.redraft(cfg)
+		return d.applyFirstStartOptions(cfg)
 	}
-	if err := errors.Join(d.checkRefused(), d.checkPath()); err != nil {
+	if err := errors.Join(d.checkNotRejected(), d.checkPath()); err != nil {
 		return err
 	}
 	if bootstrapped, given := max(d.marker.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
@@ -119,22 +119,22 @@ func (d *directory) checkEmpty() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	if names := foreign(entries); len(names) > 0 {
+	if names := unexpectedNames(entries); len(names) > 0 {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
 			"if not, use an empty directory", ErrDirectory, d.path, markerName, strings.Join(names, ", "))
 	}
 	return nil
 }
 
-// draft makes the marker of a directory that has none.
-func (d *directory) draft(cfg Config) error {
+// initMarker makes the marker of a directory that has none.
+func (d *directory) initMarker(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
-	var storage peer.Storage
-	_, _ = crand.Read(storage[:]) // never fails
-	if d.heals {
-		if storage = d.discovery.Storage; d.discovery.Replica != cfg.ReplicaID {
+	var diskID peer.Storage
+	_, _ = crand.Read(diskID[:]) // never fails
+	if d.selfHealing {
+		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
 	}
@@ -143,21 +143,21 @@ func (d *directory) draft(cfg Config) error {
 		State:     stateBootstrapping,
 		Cluster:   cfg.Cluster,
 		Replica:   cfg.ReplicaID,
-		Storage:   storage.String(),
+		DiskID:    diskID.String(),
 		Executors: execShards,
 		LogShards: logShards,
 	}
-	return d.redraft(cfg)
+	return d.applyFirstStartOptions(cfg)
 }
 
-func (d *directory) redraft(cfg Config) error {
+func (d *directory) applyFirstStartOptions(cfg Config) error {
 	host, err := hostname()
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	d.marker.Home = ""
+	d.marker.EngineHostname = ""
 	if cfg.Host != "" {
-		host, d.marker.Home = cfg.Host, host
+		host, d.marker.EngineHostname = cfg.Host, host
 	}
 	if len(cfg.Members) == 0 && !cfg.Join {
 		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", ErrOptions, d.path)
@@ -191,7 +191,7 @@ func (d *directory) checkOwner(cfg Config) error {
 		return fmt.Errorf("%w: %s belongs to replica %d, not %d: set Options.ReplicaID or Options.Dir right", ErrDirectory, d.path, m.Replica, cfg.ReplicaID)
 	case m.Removed:
 		return d.removedError()
-	case m.State == stateBootstrapped && !d.takeHost(cfg.Host, host):
+	case m.State == stateBootstrapped && !d.adoptHost(cfg.Host, host):
 		if cfg.Host != "" {
 			host = cfg.Host
 		}
@@ -205,16 +205,16 @@ func (d *directory) checkOwner(cfg Config) error {
 	return nil
 }
 
-// takeHost tells whether the directory may be used where this is, given Options.Host and the
+// adoptHost tells whether the directory may be used where this is, given Options.Host and the
 // hostname. Whoever can show its name, by either of them, may give it another by Options.Host.
-func (d *directory) takeHost(given, hostname string) bool {
+func (d *directory) adoptHost(given, hostname string) bool {
 	m := &d.marker
-	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.Home != "") {
+	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.EngineHostname != "") {
 		return false
 	}
 	if given != "" {
-		if m.Home == "" {
-			m.Home = m.Hostname
+		if m.EngineHostname == "" {
+			m.EngineHostname = m.Hostname
 		}
 		m.Hostname = given
 	}
@@ -230,7 +230,7 @@ func (d *directory) checkMembers(cfg Config) error {
 		return fmt.Errorf("%w: replica %d joined the cluster later: leave Members empty, and put current addresses of others in Contacts",
 			ErrMembers, cfg.ReplicaID)
 	}
-	bootstrapped, given := ids(d.marker.InitialMembers), ids(cfg.Members)
+	bootstrapped, given := sortedIDs(d.marker.InitialMembers), sortedIDs(cfg.Members)
 	if !slices.Equal(bootstrapped, given) {
 		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
 			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", ErrMembers, given, d.path, bootstrapped)
@@ -245,7 +245,7 @@ func (d *directory) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.marker.Backup != "":
 		return nil
-	case d.heals && d.marker.Joined: // it has the options of the initial member that it replaced
+	case d.selfHealing && d.marker.Joined: // it has the options of the initial member that it replaced
 		return nil
 	case d.marker.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
@@ -264,16 +264,16 @@ func (d *directory) save() error {
 	return writeChecksummed(d.file(markerName), &m, indentedJSON)
 }
 
-// storage is drawn once and never zero.
-func (m marker) storage() peer.Storage {
-	s, _ := parseStorage(m.Storage) // checked when it was read
+// diskID is drawn once and never zero.
+func (m marker) diskID() peer.Storage {
+	s, _ := parseDiskID(m.DiskID) // checked when it was read
 	return s
 }
 
-func parseStorage(s string) (storage peer.Storage, ok bool) {
+func parseDiskID(s string) (diskID peer.Storage, ok bool) {
 	raw, err := hex.DecodeString(s)
-	copy(storage[:], raw)
-	return storage, err == nil && len(raw) == len(storage) && storage != peer.Storage{}
+	copy(diskID[:], raw)
+	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.Storage{}
 }
 
 func (m *marker) header() (format int, sum *string) { return m.Format, &m.Sum }
@@ -285,14 +285,14 @@ func decodeMarker(raw []byte) (marker, error) {
 	if err := decodeChecksummed(raw, &m, markerFormat, errMarkerChecksum); err != nil {
 		return marker{}, err
 	}
-	_, ok := parseStorage(m.Storage)
+	_, ok := parseDiskID(m.DiskID)
 	if !ok || m.Replica == 0 || m.State != stateBootstrapping && m.State != stateBootstrapped {
 		return marker{}, errors.New("damaged: fields are missing")
 	}
 	return m, nil
 }
 
-func ids(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
+func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
 
 // membersHash tells apart clusters bootstrapped with different replicas, or from different
 // backups. Addresses
@@ -302,7 +302,7 @@ func (m marker) membersHash() uint64 {
 		return 0
 	}
 	h := sha256.New()
-	for _, id := range ids(m.InitialMembers) {
+	for _, id := range sortedIDs(m.InitialMembers) {
 		_ = binary.Write(h, binary.BigEndian, id) // a hash never fails
 	}
 	_, _ = h.Write([]byte(m.Backup))

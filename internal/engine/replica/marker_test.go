@@ -40,11 +40,11 @@ func used(t *testing.T) Config {
 
 func useOnce(t *testing.T, o Config) *directory {
 	t.Helper()
-	d, err := claimDirectory(o)
+	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.begin()
+	_, err = d.recordBoot()
 	require.NoError(t, err)
-	require.NoError(t, d.bootstrapped())
+	require.NoError(t, d.markBootstrapped())
 	d.release()
 	return d
 }
@@ -77,17 +77,17 @@ func TestMarkerRefuses(t *testing.T) {
 		{"a newer marker", func(t *testing.T, o *Config) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"format": 1`, `"format": 2`, 1) })
 		}, ErrDirectory, []string{"format 2"}},
-		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName))) }, ErrDirectory, []string{bookName, "restore that file"}},
+		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
 		{"a lost marker, no members", func(t *testing.T, o *Config) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName)))
 			o.Members = nil
-		}, ErrDirectory, []string{bookName}},
+		}, ErrDirectory, []string{peerStoreName}},
 		{"a marker that cannot be read", func(t *testing.T, o *Config) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, markerName)))
 			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, markerName), 0o700))
 		}, ErrDirectory, nil},
 		{"a file in place of the directory", func(t *testing.T, o *Config) {
-			o.Dir = filepath.Join(o.Dir, bookName)
+			o.Dir = filepath.Join(o.Dir, peerStoreName)
 		}, ErrDirectory, nil},
 	}
 	for _, tt := range tests {
@@ -95,7 +95,7 @@ func TestMarkerRefuses(t *testing.T) {
 			o := used(t)
 			before := listing(t, o.Dir)
 			tt.change(t, &o)
-			d, err := claimDirectory(o)
+			d, err := openDirectory(o)
 			require.ErrorIs(t, err, tt.is)
 			require.Nil(t, d)
 			for _, s := range tt.says {
@@ -143,13 +143,13 @@ func TestMarkerAllows(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			o := used(t)
-			first, err := claimDirectory(o)
+			first, err := openDirectory(o)
 			require.NoError(t, err)
 			first.release()
 			tt.change(t, &o)
 			d := useOnce(t, o)
 			require.EqualValues(t, 2, d.marker.Epoch)
-			require.Equal(t, first.marker.storage(), d.marker.storage())
+			require.Equal(t, first.marker.diskID(), d.marker.diskID())
 			require.Equal(t, first.marker.membersHash(), d.marker.membersHash())
 			if o.Members != nil {
 				require.Equal(t, o.Members, d.marker.InitialMembers)
@@ -162,7 +162,7 @@ func TestMarkerFirstStart(t *testing.T) {
 	t.Run("nothing to go by", func(t *testing.T) {
 		o := markerOptions(filepath.Join(t.TempDir(), "new"))
 		o.Members = nil
-		_, err := claimDirectory(o)
+		_, err := openDirectory(o)
 		require.ErrorIs(t, err, ErrOptions)
 		require.ErrorContains(t, err, "Members, or Join")
 		require.NoDirExists(t, o.Dir)
@@ -170,7 +170,7 @@ func TestMarkerFirstStart(t *testing.T) {
 	t.Run("foreign files", func(t *testing.T) {
 		o := markerOptions(t.TempDir())
 		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, "thesis.txt"), nil, 0o600))
-		_, err := claimDirectory(o)
+		_, err := openDirectory(o)
 		require.ErrorIs(t, err, ErrDirectory)
 		require.ErrorContains(t, err, "thesis.txt")
 	})
@@ -186,7 +186,7 @@ func TestMarkerFirstStart(t *testing.T) {
 		d := useOnce(t, o)
 		require.True(t, d.marker.Joined)
 		require.Zero(t, d.marker.membersHash())
-		_, err := claimDirectory(markerOptions(o.Dir))
+		_, err := openDirectory(markerOptions(o.Dir))
 		require.ErrorIs(t, err, ErrMembers)
 	})
 }
@@ -195,9 +195,9 @@ func TestMarkerFirstStart(t *testing.T) {
 // on record, and throws away what its engine wrote, since nobody heard of it.
 func TestMarkerCutShort(t *testing.T) {
 	o := markerOptions(t.TempDir())
-	d, err := claimDirectory(o)
+	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.begin()
+	_, err = d.recordBoot()
 	require.NoError(t, err)
 	half := filepath.Join(d.file(engineName), "half")
 	require.NoError(t, os.MkdirAll(half, 0o700))
@@ -206,7 +206,7 @@ func TestMarkerCutShort(t *testing.T) {
 	o.Members[4] = "d:1" // what was mistaken may be mended
 	onHost(t, "renamed")
 	again := useOnce(t, o)
-	require.Equal(t, d.marker.storage(), again.marker.storage())
+	require.Equal(t, d.marker.diskID(), again.marker.diskID())
 	require.EqualValues(t, 2, again.marker.Epoch)
 	require.NoDirExists(t, half)
 	require.Len(t, again.marker.InitialMembers, 4)
@@ -218,23 +218,23 @@ func TestMarkerCutShort(t *testing.T) {
 
 func TestMarkerLostRecord(t *testing.T) {
 	o := used(t)
-	require.NoError(t, os.Remove(filepath.Join(o.Dir, bookName)))
-	d, err := claimDirectory(o)
+	require.NoError(t, os.Remove(filepath.Join(o.Dir, peerStoreName)))
+	d, err := openDirectory(o)
 	require.NoError(t, err)
 	defer d.release()
-	_, err = d.begin()
+	_, err = d.recordBoot()
 	require.ErrorIs(t, err, ErrDirectory, "without its record a replica would trust a wiped one")
 }
 
 func TestDirectoryInUse(t *testing.T) {
 	o := used(t)
-	d, err := claimDirectory(o)
+	d, err := openDirectory(o)
 	require.NoError(t, err)
 	link := filepath.Join(t.TempDir(), "link")
 	require.NoError(t, os.Symlink(o.Dir, link))
 	other := o
 	other.Dir = link
-	_, err = claimDirectory(other)
+	_, err = openDirectory(other)
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "in use by this process")
 	d.release()
@@ -242,11 +242,11 @@ func TestDirectoryInUse(t *testing.T) {
 
 	child, stop := childProcess(t, "hold-directory", o.Dir)
 	require.Equal(t, "held", child())
-	_, err = claimDirectory(o)
+	_, err = openDirectory(o)
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "in use by another process (pid ")
 	stop() // killed: the lock is free at once
-	d, err = claimDirectory(o)
+	d, err = openDirectory(o)
 	require.NoError(t, err)
 	d.release()
 }
@@ -303,7 +303,7 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 // childRoles are what TestChildProcess does when it runs as a child.
 var childRoles = map[string]func(args []string) error{
 	"hold-directory": func(args []string) error {
-		if _, err := claimDirectory(markerOptions(args[0])); err != nil {
+		if _, err := openDirectory(markerOptions(args[0])); err != nil {
 			return err
 		}
 		fmt.Println("> held")
@@ -335,18 +335,18 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 	}
 	root := t.TempDir()
 	o := Config{Dir: filepath.Join(root, "a", "b"), ReplicaID: 1, Cluster: "c", Members: map[uint64]string{1: "127.0.0.1:1"}}
-	d, err := claimDirectory(o)
+	d, err := openDirectory(o)
 	require.NoError(t, err)
 	unlockFile(d.lock)
-	claimed.Lock()
-	delete(claimed.by, d.path)
-	claimed.Unlock()
+	openDirs.Lock()
+	delete(openDirs.by, d.path)
+	openDirs.Unlock()
 	require.Equal(t, []string{filepath.Join(root, "a"), root}, synced, "each new name, in its parent")
 
 	broken := errors.New("no sync")
 	syncDir = func(string) error { return broken }
 	o.Dir = filepath.Join(root, "c")
-	_, err = claimDirectory(o)
+	_, err = openDirectory(o)
 	require.ErrorIs(t, err, broken)
 	require.ErrorIs(t, err, ErrDirectory)
 }
@@ -354,8 +354,8 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 // The marker of a directory is read by later versions, and its checksum covers the names and the
 // order of its fields.
 func TestMarkerKeepsItsFormat(t *testing.T) {
-	b, err := json.Marshal(marker{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", Home: "o", Path: "/p",
-		Storage: "s", Epoch: 3, Incarnation: 4, Joined: true, Removed: true, InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5,
+	b, err := json.Marshal(marker{Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "o", Path: "/p",
+		DiskID: "s", Epoch: 3, Incarnation: 4, Joined: true, Removed: true, InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5,
 		Executors: 6, LogShards: 7, Sum: "x"})
 	require.NoError(t, err)
 	require.Equal(t, `{"format":1,"state":"bootstrapped","cluster":"c","replica":2,"hostname":"h","home":"o","path":"/p",`+

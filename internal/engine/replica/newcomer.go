@@ -14,17 +14,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A Newcomer is a directory without a replica id. It asks the listed addresses until it can bootstrap a cluster with them, or
+// A Joiner is a directory without a replica id. It asks the listed addresses until it can bootstrap a cluster with them, or
 // is admitted to theirs. docs/design/healing.md has the argument.
-type Newcomer struct {
-	cfg   Config
-	dir   *directory
-	peers *peer.Transport
-	seen  string // see peer.Standing; dir.mu guards it
+type Joiner struct {
+	cfg             Config
+	dir             *directory
+	peers           *peer.Transport
+	seenBootstrapID string // see peer.Standing; dir.mu guards it
 
-	since  time.Time   // when it began to listen
-	empty  time.Time   // since when every round has found the same empty directories at all addresses; zero if the last did not
-	sought atomic.Bool // by a replica of a running cluster
+	listeningSince  time.Time   // when it began to listen
+	allEmptySince   time.Time   // since when every round has found the same empty directories at all addresses; zero if the last did not
+	dialedByCluster atomic.Bool // by a replica of a running cluster
 }
 
 // A Wait says why a newcomer has no id yet.
@@ -43,11 +43,11 @@ func StoredID(dir string) uint64 {
 }
 
 // NewNewcomer takes cfg.Dir, in which no replica has taken part, and answers at cfg.Listen. Close must follow.
-func NewNewcomer(cfg Config) (*Newcomer, error) {
+func NewNewcomer(cfg Config) (*Joiner, error) {
 	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // one that joins needs no backup
 		return nil, cfg.RestoreErr
 	}
-	dir, err := claim(cfg, (*directory).checkUnused)
+	dir, err := acquireDirectory(cfg, (*directory).checkUnused)
 	if err != nil {
 		return nil, err
 	}
@@ -56,16 +56,16 @@ func NewNewcomer(cfg Config) (*Newcomer, error) {
 		dir.release()
 		return nil, listenError(cfg, err)
 	}
-	if err := dir.beginDiscovery(cfg); err != nil {
+	if err := dir.startDiscovery(cfg); err != nil {
 		_ = listener.Close()
 		dir.release()
 		return nil, err
 	}
-	n := &Newcomer{cfg: cfg, dir: dir, since: time.Now()}
+	n := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
 	n.peers = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, Election: cfg.ElectionTimeout},
 		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
-		Standing: n.standing, Sought: func() { n.sought.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
+		Standing: n.handleDiscovery, Sought: func() { n.dialedByCluster.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
 	})
 	return n, nil
 }
@@ -83,15 +83,15 @@ func (d *directory) checkUnused(Config) (err error) {
 	return nil
 }
 
-// beginDiscovery continues the discovery of an earlier start, or begins one.
-func (d *directory) beginDiscovery(cfg Config) error {
+// startDiscovery continues the discovery of an earlier start, or begins one.
+func (d *directory) startDiscovery(cfg Config) error {
 	f := d.discovery
 	if f.Cluster != cfg.Cluster {
-		f = newDiscovery(cfg.Cluster, cfg.Address, false)
+		f = newDiscoveryState(cfg.Cluster, cfg.Address, false)
 	} else if f.Used || !hostport.Same(f.Address, cfg.Address) { // the rest was lost, or it may be a clone
-		f = newDiscovery(cfg.Cluster, cfg.Address, f.Heard || f.Founding != "")
+		f = newDiscoveryState(cfg.Cluster, cfg.Address, f.ClusterSeen || f.BootstrapID != "")
 	}
-	if d.marker.Replica != 0 && d.marker.storage() != f.Storage {
+	if d.marker.Replica != 0 && d.marker.diskID() != f.DiskID {
 		if err := d.discard(); err != nil {
 			return err
 		}
@@ -100,33 +100,33 @@ func (d *directory) beginDiscovery(cfg Config) error {
 }
 
 // Close gives the port and the directory back. It is idempotent.
-func (n *Newcomer) Close() error {
-	defer n.dir.release()
-	return n.peers.Close()
+func (j *Joiner) Close() error {
+	defer j.dir.release()
+	return j.peers.Close()
 }
 
-func (n *Newcomer) standing(peer.Query) peer.Standing {
-	n.dir.mu.Lock()
-	defer n.dir.mu.Unlock()
-	f := &n.dir.discovery
-	s := n.cfg.standing(f.Storage)
-	s.Backup, s.Seen, s.Join = n.cfg.Backup, n.seen, n.cfg.Join
-	if s.Heard = f.Heard; len(f.Founders) > 0 {
-		s.Confirmed = f.Founding
+func (j *Joiner) handleDiscovery(peer.Query) peer.Standing {
+	j.dir.mu.Lock()
+	defer j.dir.mu.Unlock()
+	f := &j.dir.discovery
+	s := j.cfg.discoveryResponse(f.DiskID)
+	s.Backup, s.Seen, s.Join = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
+	if s.Heard = f.ClusterSeen; len(f.InitialMembers) > 0 {
+		s.Confirmed = f.BootstrapID
 	}
 	return s
 }
 
 // Run returns the configuration for Open once the directory has an id. It tells onWait what it waits for meanwhile.
-func (n *Newcomer) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
-	pause := min(max(n.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
-	var answers []answer
-	for n.dir.discovery.Replica == 0 {
-		answers = survey(ctx, n.peers, &n.cfg)
+func (j *Joiner) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
+	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
+	var results []probeResult
+	for j.dir.discovery.Replica == 0 {
+		results = probePeers(ctx, j.peers, &j.cfg)
 		if err := ctx.Err(); err != nil {
 			return Config{}, err
 		}
-		wait, err := n.advance(ctx, answers)
+		wait, err := j.advance(ctx, results)
 		if err != nil {
 			return Config{}, err
 		}
@@ -135,97 +135,97 @@ func (n *Newcomer) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
 		}
 		onWait(wait)
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-ctx.Done():
 		}
 	}
-	return n.config(answers), nil
+	return j.config(results), nil
 }
 
 // advance takes the step that a round of answers allows, or returns what is missing.
-func (n *Newcomer) advance(ctx context.Context, answers []answer) (Wait, error) {
-	f := n.dir.discovery
+func (j *Joiner) advance(ctx context.Context, results []probeResult) (Wait, error) {
+	f := j.dir.discovery
 	switch {
-	case len(f.Founders) > 0 && slices.ContainsFunc(answers, func(a answer) bool { return a.isReplica() && a.Founding == f.Founding }):
-		return Wait{}, n.found()
-	case f.Heard:
-		return n.apply(ctx, answers)
-	case slices.ContainsFunc(answers, func(a answer) bool { return a.isReplica() || a.err == nil && a.Heard }):
-		f.Heard = true
-		return Wait{}, n.dir.writeDiscovery(f)
+	case len(f.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.Founding == f.BootstrapID }):
+		return Wait{}, j.assignInitialID()
+	case f.ClusterSeen:
+		return j.requestJoin(ctx, results)
+	case slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() || a.err == nil && a.Heard }):
+		f.ClusterSeen = true
+		return Wait{}, j.dir.writeDiscovery(f)
 	}
-	return n.bootstrap(answers)
+	return j.tryBootstrap(results)
 }
 
 // config returns the options of the first start.
-func (n *Newcomer) config(answers []answer) Config {
-	cfg, f := n.cfg, n.dir.discovery
+func (j *Joiner) config(results []probeResult) Config {
+	cfg, f := j.cfg, j.dir.discovery
 	cfg.ReplicaID = f.Replica
-	if len(f.Founders) > 0 {
+	if len(f.InitialMembers) > 0 {
 		cfg.Join, cfg.Members = false, make(map[uint64]string)
-		for i, other := range f.Founders {
+		for i, other := range f.InitialMembers {
 			cfg.Members[uint64(i+1)] = other.Address
 		}
 		return cfg
 	}
 	cfg.Join, cfg.Restore, cfg.Backup, cfg.RestoreErr = true, "", "", nil
-	cfg.Contacts = replicasAmong(answers, f.Founding)
+	cfg.Contacts = replicaAddresses(results, f.BootstrapID)
 	return cfg
 }
 
-// An answer is what runs at one of the listed addresses.
-type answer struct {
+// An probeResult is what runs at one of the listed addresses.
+type probeResult struct {
 	peer.Standing
 	address string // as it is listed
 	err     error  // why the Standing is zero
 }
 
-func (a answer) isReplica() bool { return a.Replica != 0 }
-func (a answer) canAdmit() bool  { return a.Admits && a.Quorum }
+func (p probeResult) isReplica() bool { return p.Replica != 0 }
+func (p probeResult) canAdmit() bool  { return p.Admits && p.Quorum }
 
-// survey asks all listed addresses but the own one at once. The answers are in the order of the list. Once a member can admit,
+// probePeers asks all listed addresses but the own one at once. The answers are in the order of the list. Once a member can admit,
 // a host that hangs is not waited for.
-func survey(ctx context.Context, peers *peer.Transport, cfg *Config) []answer {
+func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probeResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var answers []answer
+	var results []probeResult
 	for _, address := range cfg.Peers {
 		if !hostport.Same(address, cfg.Address) {
-			answers = append(answers, answer{address: address})
+			results = append(results, probeResult{address: address})
 		}
 	}
 	var all sync.WaitGroup
-	for i := range answers {
+	for i := range results {
 		all.Go(func() {
-			if answers[i] = ask(ctx, peers, answers[i].address, peer.Query{}); answers[i].canAdmit() {
+			if results[i] = probeAddress(ctx, peers, results[i].address, peer.Query{}); results[i].canAdmit() {
 				time.AfterFunc(probeTimeout(cfg.ElectionTimeout), cancel)
 			}
 		})
 	}
 	all.Wait()
-	return answers
+	return results
 }
 
-// ask takes no answer from a replica that may never be part of a cluster.
-func ask(ctx context.Context, peers *peer.Transport, address string, q peer.Query) answer {
+// probeAddress takes no answer from a replica that may never be part of a cluster.
+func probeAddress(ctx context.Context, peers *peer.Transport, address string, q peer.Query) probeResult {
 	s, err := peers.Discover(ctx, address, q)
 	switch {
 	case err != nil:
-		err = reason(err)
+		err = unreachableReason(err)
 	case s.Waits:
 		err = errors.New("it waits to bootstrap from Options.Members")
 	default:
-		return answer{Standing: s, address: address}
+		return probeResult{Standing: s, address: address}
 	}
-	return answer{address: address, err: err}
+	return probeResult{address: address, err: err}
 }
 
-// replicasAmong returns the addresses of the replicas that answered, but for those of another founding. One that has met
+// replicaAddresses returns the addresses of the replicas that answered, but for those of another founding. One that has met
 // nobody is left out too: it leads to no cluster, and would take whoever greets it first for its own.
-func replicasAmong(answers []answer, founding string) map[uint64]string {
+func replicaAddresses(results []probeResult, bootstrapID string) map[uint64]string {
 	found := make(map[uint64]string)
-	for _, a := range answers {
-		if a.isReplica() && !a.Unmet && !peer.FoundedApart(a.Founding, founding) {
+	for _, a := range results {
+		if a.isReplica() && !a.Unmet && !peer.FoundedApart(a.Founding, bootstrapID) {
 			found[a.Replica] = a.address
 		}
 	}

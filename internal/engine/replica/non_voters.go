@@ -17,16 +17,16 @@ import (
 // The response that is made up for that has no hint and no index, so it confirms no read and no entry. A non-voter counts for
 // no quorum, and the engine ignores a response from a replica that is no member.
 func (r *Replica) probeNonVoters() {
-	again := time.NewTicker(r.try)
-	defer again.Stop()
+	ticker := time.NewTicker(r.electionTimeout)
+	defer ticker.Stop()
 	for round := 0; ; round++ {
 		select {
-		case <-again.C:
+		case <-ticker.C:
 		case <-r.closing:
 			return
 		}
-		batch := raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
-		if batch = r.carrier.feeder.received(batch); len(batch.Requests) > 0 {
+		batch := raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
+		if batch = r.transport.flow.filterIncoming(batch); len(batch.Requests) > 0 {
 			r.deliver(batch)
 		}
 	}
@@ -47,9 +47,9 @@ func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 			}
 		}
 		switch {
-		case r.lately(id, time.Now()):
+		case r.recentlySeen(id, time.Now()):
 			responses = append(responses, own...)
-		case len(own) > 0 && !r.carrier.snapshots.sendsTo(id):
+		case len(own) > 0 && !r.transport.snapshots.sendsTo(id):
 			responses = append(responses, own[round%len(own)])
 		}
 	}

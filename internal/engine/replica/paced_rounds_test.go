@@ -22,7 +22,7 @@ func TestPacedProposersShareARound(t *testing.T) {
 				}
 				for done := 0; done < len(r.all()) || len(r.last()) > 0 && r.last()[len(r.last())-1] != number; {
 					if done < len(r.all()) {
-						r.committed(r.all()[done])
+						r.onCommitted(r.all()[done])
 						done++
 					} else {
 						<-time.After(100 * time.Microsecond)
@@ -39,16 +39,16 @@ func TestOnlyCongestionDelaysRounds(t *testing.T) {
 	p := pacedRounds{isPaced: func([]byte) bool { return true }}
 	rounds := func(took time.Duration) {
 		for range 50 {
-			p.timeRound(took)
-			p.notePaced(nil)
+			p.recordRound(took)
+			p.recordProposal(nil)
 		}
 	}
 	rounds(40 * time.Millisecond)
 	require.Zero(t, p.roundWait(), "distant replicas")
 	rounds(time.Second)
 	require.InDelta(t, 4*maxCongestion, p.roundWait(), float64(time.Millisecond))
-	for range pacedMemory {
-		p.timeRound(time.Second)
+	for range pacedRoundCount {
+		p.recordRound(time.Second)
 	}
-	require.Zero(t, p.roundWait()+p.pacedCompany(), "the clients have gone")
+	require.Zero(t, p.roundWait()+p.pacedBatchDelay(), "the clients have gone")
 }

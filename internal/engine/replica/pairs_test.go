@@ -21,9 +21,9 @@ import (
 )
 
 // pairOf is the command that has the log name a storage.
-func pairOf(id uint64, storage [16]byte) string { return fmt.Sprintf("pair %d %x", id, storage) }
+func pairOf(id uint64, diskID [16]byte) string { return fmt.Sprintf("pair %d %x", id, diskID) }
 
-func (r *testReplica) book() *peer.Book { return r.host.(*Replica).where.book }
+func (r *testReplica) book() *peer.Book { return r.host.(*Replica).registry.store }
 
 // pairAll has the log name those who run.
 func (c *replicas) pairAll(proposer uint64) {
@@ -35,13 +35,13 @@ func (c *replicas) pairAll(proposer uint64) {
 
 // pairAway has the log give the id of a replica, which proposes it, to another storage. Once it has applied that, it
 // answers no second try.
-func (c *replicas) pairAway(id uint64, storage [16]byte) {
+func (c *replicas) pairAway(id uint64, diskID [16]byte) {
 	c.t.Helper()
 	r := c.running[id]
 	testenv.Eventually(c.t, "its id is another's", func() bool {
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 		defer cancel()
-		return r.Propose(ctx, []byte(pairOf(id, storage))) == nil || len(r.refused) > 0
+		return r.Propose(ctx, []byte(pairOf(id, diskID))) == nil || len(r.refused) > 0
 	})
 }
 
@@ -49,10 +49,10 @@ func (c *replicas) pairAway(id uint64, storage [16]byte) {
 func (c *replicas) newcomer(addr string, without ...uint64) Config {
 	o := c.options[1]
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, c.t.TempDir()
-	faults := lab.NewPeerFaults(1)
-	o.Faults = faults
+	failures := lab.NewPeerFaults(1)
+	o.Faults = failures
 	for _, id := range without {
-		faults.Cut(5, id)
+		failures.Cut(5, id)
 	}
 	return o
 }
@@ -172,9 +172,9 @@ func TestPairsCountBeforeWhatFollows(t *testing.T) {
 	var bound map[uint64][16]byte
 	bind := func(err error) *fsm {
 		bound = make(map[uint64][16]byte)
-		return &fsm{machine: newListMachine(), reporter: &reporter{logger: testenv.Logger(t)}, committed: func([]uint64) {}, seen: func([]uint64) {},
-			pair:        func(pairs map[uint64][16]byte) error { maps.Copy(bound, pairs); return err },
-			snapshotted: func() uint64 { return 4 }}
+		return &fsm{machine: newListMachine(), reporter: &reporter{logger: testenv.Logger(t)}, onCommitted: func([]uint64) {}, onApplied: func([]uint64) {},
+			bindIDs:       func(bindings map[uint64][16]byte) error { maps.Copy(bound, bindings); return err },
+			snapshotIndex: func() uint64 { return 4 }}
 	}
 	entry := func(index uint64, cmd string) statemachine.Entry {
 		return statemachine.Entry{Index: index, Cmd: append(make([]byte, tagLen), cmd...)}

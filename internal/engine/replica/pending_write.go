@@ -7,15 +7,15 @@ import (
 
 // PendingWrite implements raft.Host.
 func (r *Replica) PendingWrite() time.Duration {
-	return max(r.carrier.log.PendingWrite(), r.recordProbe.pending(r.awaitRecords))
+	return max(r.transport.log.PendingWrite(), r.metadataProbe.pending(r.awaitMetadataWrites))
 }
 
-// awaitRecords waits for the writes of peers.json, the marker and the list of starts, each of which holds a lock.
-func (r *Replica) awaitRecords() {
-	r.where.book.Removed(r.id)
-	r.dir.discovered()
-	r.dir.showing.Lock()
-	defer r.dir.showing.Unlock()
+// awaitMetadataWrites waits for the writes of peers.json, the marker and the list of starts, each of which holds a lock.
+func (r *Replica) awaitMetadataWrites() {
+	r.registry.store.Removed(r.id)
+	r.dir.matchingDiscovery()
+	r.dir.exposeMu.Lock()
+	defer r.dir.exposeMu.Unlock()
 }
 
 // A lockProbe measures how long a lock stays held, without blocking its caller.

@@ -22,9 +22,9 @@ type tieBreaker struct {
 
 // A preVote is a pre-vote request of this replica.
 type preVote struct {
-	request   raftpb.Message
-	sent      time.Time
-	outranked time.Time // when a request with a higher priority last arrived; zero if none has
+	request     raftpb.Message
+	sentAt      time.Time
+	outrankedAt time.Time // when a request with a higher priority last arrived; zero if none has
 }
 
 // outranks prefers the more up-to-date log, since the other candidate can vote for it, and then the lower id.
@@ -32,8 +32,8 @@ func outranks(a, b *raftpb.Message) bool {
 	return a.Term == b.Term && cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(b.From, a.From)) > 0
 }
 
-// sending records the pre-vote requests in an outgoing batch.
-func (t *tieBreaker) sending(batch raftpb.MessageBatch) {
+// recordOutgoing records the pre-vote requests in an outgoing batch.
+func (t *tieBreaker) recordOutgoing(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if m := &batch.Requests[i]; m.Type == raftpb.RequestPreVote {
 			t.record(m)
@@ -53,15 +53,15 @@ func (t *tieBreaker) record(request *raftpb.Message) {
 		t.sent[request.ShardID] = sent
 	}
 	maps.DeleteFunc(sent, func(_ uint64, p *preVote) bool { return p.request.Term < request.Term }) // so removed voters do not pile up
-	sent[request.To] = &preVote{request: *request, sent: time.Now()}
+	sent[request.To] = &preVote{request: *request, sentAt: time.Now()}
 }
 
-// received returns an incoming batch without the grants that are delivered later.
-func (t *tieBreaker) received(batch raftpb.MessageBatch) raftpb.MessageBatch {
+// filterIncoming returns an incoming batch without the grants that are delivered later.
+func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
 		switch {
 		case m.Type == raftpb.RequestPreVote:
-			t.compare(m)
+			t.markOutranked(m)
 		case m.Type == raftpb.RequestPreVoteResp && !m.Reject:
 			return t.postpone(batch, m)
 		}
@@ -70,13 +70,13 @@ func (t *tieBreaker) received(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	return batch
 }
 
-// compare marks the requests of this replica that a rival's request outranks.
-func (t *tieBreaker) compare(rival raftpb.Message) {
+// markOutranked marks the requests of this replica that a rival's request outranks.
+func (t *tieBreaker) markOutranked(other raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, own := range t.sent[rival.ShardID] {
-		if outranks(&rival, &own.request) {
-			own.outranked = time.Now()
+	for _, own := range t.sent[other.ShardID] {
+		if outranks(&other, &own.request) {
+			own.outrankedAt = time.Now()
 		}
 	}
 }
@@ -86,12 +86,12 @@ func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) b
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	own := t.sent[grant.ShardID][grant.From]
-	if own == nil || own.outranked.IsZero() {
+	if own == nil || own.outrankedAt.IsZero() {
 		return false
 	}
 	// A rival that wins asks for votes one round trip after it asked for pre-votes. The extra quarter allows for its sync.
-	roundTrip := time.Since(own.sent)
+	roundTrip := time.Since(own.sentAt)
 	batch.Requests = []raftpb.Message{grant}
-	time.AfterFunc(time.Until(own.outranked.Add(roundTrip*5/4)), func() { t.deliver(batch) })
+	time.AfterFunc(time.Until(own.outrankedAt.Add(roundTrip*5/4)), func() { t.deliver(batch) })
 	return true
 }

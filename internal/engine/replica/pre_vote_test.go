@@ -34,10 +34,10 @@ func TestTieBreaker(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				late := make(chan raftpb.MessageBatch, 1)
 				ties := tieBreaker{deliver: func(b raftpb.MessageBatch) { late <- b }}
-				passes := func(m raftpb.Message) bool { return len(ties.received(batch(m)).Requests) == 1 }
+				passes := func(m raftpb.Message) bool { return len(ties.filterIncoming(batch(m)).Requests) == 1 }
 				c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
 
-				ties.sending(batch(request))
+				ties.recordOutgoing(batch(request))
 				time.Sleep(60 * time.Millisecond)
 				assert.True(t, passes(c.rival), "the engine must answer the rival")
 				rivalArrived := time.Now()
@@ -49,7 +49,7 @@ func TestTieBreaker(t *testing.T) {
 					assert.Equal(t, 125*time.Millisecond, time.Since(rivalArrived))
 				}
 
-				ties.sending(batch(request))
+				ties.recordOutgoing(batch(request))
 				assert.True(t, passes(grant), "the next round is not outranked")
 			})
 		})

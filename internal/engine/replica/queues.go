@@ -11,28 +11,28 @@ import (
 // batches and a renewal of each process, and what Raft says of them. Should a queue be
 // full all the same, the proposal or message is lost, and said again.
 
-//go:linkname engineProposals github.com/lni/dragonboat/v4.incomingProposalsMaxLen
-var engineProposals uint64
+//go:linkname proposalQueueLen github.com/lni/dragonboat/v4.incomingProposalsMaxLen
+var proposalQueueLen uint64
 
-//go:linkname engineReceived github.com/lni/dragonboat/v4.receiveQueueLen
-var engineReceived uint64
+//go:linkname receiveQueueLen github.com/lni/dragonboat/v4.receiveQueueLen
+var receiveQueueLen uint64
 
 // Entries that are not applied yet lie in a slice. Nearly each time that it is emptied, the engine
 // makes a new one with room for 512 entries, 46 KB.
 
-//go:linkname engineEntries github.com/lni/dragonboat/v4/internal/raft.entrySliceSize
-var engineEntries uint64
+//go:linkname entrySliceSize github.com/lni/dragonboat/v4/internal/raft.entrySliceSize
+var entrySliceSize uint64
 
-//go:linkname engineFree github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
-var engineFree uint64
+//go:linkname minEntrySliceSize github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
+var minEntrySliceSize uint64
 
 // The engine's workers look for new groups now and then, beside being told of them.
 //
-//go:linkname engineLooks github.com/lni/dragonboat/v4.nodeReloadInterval
-var engineLooks time.Duration
+//go:linkname nodeReloadInterval github.com/lni/dragonboat/v4.nodeReloadInterval
+var nodeReloadInterval time.Duration
 
 func init() {
-	engineLooks = time.Second
-	engineProposals, engineReceived = 256, 256
-	engineEntries, engineFree = 16, 4
+	nodeReloadInterval = time.Second
+	proposalQueueLen, receiveQueueLen = 256, 256
+	entrySliceSize, minEntrySliceSize = 16, 4
 }

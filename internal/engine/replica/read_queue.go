@@ -18,7 +18,7 @@ const maxReadsInFlight = 16
 type readQueue struct {
 	read    func(context.Context) error // makes one request, and has a timeout of its own
 	overdue func() time.Duration        // after how long a request in flight was probably lost
-	slots   chan struct{}               // has a token for each request in flight
+	permits chan struct{}               // has a token for each request in flight
 
 	mu   sync.Mutex
 	next *readBatch // not sent yet; nil if nobody waits for a slot
@@ -33,14 +33,14 @@ type readBatch struct {
 }
 
 func newReadQueue(groups int, read func(context.Context) error, overdue func() time.Duration) *readQueue {
-	return &readQueue{read: read, overdue: overdue, slots: make(chan struct{}, max(1, maxReadsInFlight/groups))}
+	return &readQueue{read: read, overdue: overdue, permits: make(chan struct{}, max(1, maxReadsInFlight/groups))}
 }
 
 // do returns the result of a request that was sent after the call.
 func (q *readQueue) do(ctx context.Context) error {
 	select {
-	case q.slots <- struct{}{}:
-		defer func() { <-q.slots }()
+	case q.permits <- struct{}{}:
+		defer func() { <-q.permits }()
 		return q.read(ctx)
 	default:
 	}
@@ -88,8 +88,8 @@ func (q *readQueue) send(ctx context.Context, b *readBatch) {
 	overdue := time.NewTimer(q.overdue())
 	defer overdue.Stop()
 	select {
-	case q.slots <- struct{}{}:
-		defer func() { <-q.slots }()
+	case q.permits <- struct{}{}:
+		defer func() { <-q.permits }()
 	case <-overdue.C:
 	case <-ctx.Done():
 		return

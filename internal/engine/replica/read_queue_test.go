@@ -115,6 +115,6 @@ func TestLostReadDelaysTheNextUntilItIsOverdue(t *testing.T) {
 		require.Len(t, q.requests, 1)
 		q.answer(nil)
 		require.NoError(t, <-next)
-		require.Len(t, q.slots, 1, "the lost request keeps its slot")
+		require.Len(t, q.permits, 1, "the lost request keeps its slot")
 	})
 }

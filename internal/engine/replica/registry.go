@@ -21,18 +21,18 @@ import (
 type registry struct {
 	configured map[uint64]string // from Options.Members
 	contacts   map[uint64]string // from Options.Contacts
-	book       *peer.Book        // what they said themselves
+	store      *peer.Book        // what they said themselves
 	initial    map[uint64]string // from the first start
 	listed     []string          // Options.Peers
 
-	moved chan struct{} // has a token when the membership may have changed
-	added chan struct{} // has a token when a member was added
+	membershipChanged chan struct{} // has a token when the membership may have changed
+	memberAdded       chan struct{} // has a token when a member was added
 
-	mu    sync.RWMutex
-	left  map[uint64]bool            // shards from which this replica knows that it was removed
-	known map[raftio.NodeInfo]string // a group's replica to the engine's name of its address
-	turn  map[uint64]int             // which of a replica's addresses is tried
-	found map[uint64]string          // at which listed address a replica answered, until it greets
+	mu           sync.RWMutex
+	removedFrom  map[uint64]bool            // shards from which this replica knows that it was removed
+	known        map[raftio.NodeInfo]string // a group's replica to the engine's name of its address
+	addressIndex map[uint64]int             // which of a replica's addresses is tried
+	discovered   map[uint64]string          // at which listed address a replica answered, until it greets
 }
 
 var (
@@ -41,78 +41,78 @@ var (
 )
 
 // Create hands itself to the engine.
-func (a *registry) Create(string, uint64, config.TargetValidator) (raftio.INodeRegistry, error) {
-	return a, nil
+func (r *registry) Create(string, uint64, config.TargetValidator) (raftio.INodeRegistry, error) {
+	return r, nil
 }
 
-func (a *registry) Close() error { return nil }
+func (r *registry) Close() error { return nil }
 
 // Add is called for each member, and for each message that arrives.
-func (a *registry) Add(shard, replica uint64, _ string) {
+func (r *registry) Add(shard, replica uint64, _ string) {
 	key := raftio.GetNodeInfo(shard, replica)
-	a.mu.RLock()
-	_, ok := a.known[key]
-	a.mu.RUnlock()
+	r.mu.RLock()
+	_, ok := r.known[key]
+	r.mu.RUnlock()
 	if ok {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.known[key] = strconv.FormatUint(replica, 10)
-	proc.Signal(a.moved)
-	proc.Signal(a.added)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.known[key] = strconv.FormatUint(replica, 10)
+	proc.Signal(r.membershipChanged)
+	proc.Signal(r.memberAdded)
 }
 
 // Remove is called when another's removal from a shard is applied.
-func (a *registry) Remove(shard, replica uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.known, raftio.GetNodeInfo(shard, replica))
-	proc.Signal(a.moved)
+func (r *registry) Remove(shard, replica uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.known, raftio.GetNodeInfo(shard, replica))
+	proc.Signal(r.membershipChanged)
 }
 
 // RemoveShard is called when this replica's own removal from a shard is applied.
-func (a *registry) RemoveShard(shard uint64) {
-	a.mu.Lock()
-	maps.DeleteFunc(a.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
-	a.mu.Unlock()
-	a.markLeft(shard)
+func (r *registry) RemoveShard(shard uint64) {
+	r.mu.Lock()
+	maps.DeleteFunc(r.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
+	r.mu.Unlock()
+	r.markRemoved(shard)
 }
 
-// markLeft records a removal that a peer has reported, and that the engine may never apply.
-func (a *registry) markLeft(shard uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.left[shard] = true
-	proc.Signal(a.moved)
+// markRemoved records a removal that a peer has reported, and that the engine may never apply.
+func (r *registry) markRemoved(shard uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.removedFrom[shard] = true
+	proc.Signal(r.membershipChanged)
 }
 
-// leaves is how many shards this replica was removed from.
-func (a *registry) leaves() int {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return len(a.left)
+// removedCount is how many shards this replica was removed from.
+func (r *registry) removedCount() int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return len(r.removedFrom)
 }
 
-func (a *registry) hasLeft(shard uint64) bool {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return a.left[shard]
+func (r *registry) isRemovedFrom(shard uint64) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.removedFrom[shard]
 }
 
-// located returns the members of any shard, voters or not, whose address is known, and whether that is all of them.
-func (a *registry) located() (members []uint64, complete bool) {
-	a.mu.RLock()
+// locatedMembers returns the members of any shard, voters or not, whose address is known, and whether that is all of them.
+func (r *registry) locatedMembers() (members []uint64, complete bool) {
+	r.mu.RLock()
 	all := make(map[uint64]bool)
-	for key := range a.known {
+	for key := range r.known {
 		all[key.ReplicaID] = true
 	}
-	a.mu.RUnlock()
+	r.mu.RUnlock()
 	complete = true
 	for id := range all {
 		switch {
-		case a.book.Removed(id): // a snapshot can skip its removal, so that Remove is never called
-		case len(a.candidates(id)) == 0:
+		case r.store.Removed(id): // a snapshot can skip its removal, so that Remove is never called
+		case len(r.candidates(id)) == 0:
 			complete = false
 		default:
 			members = append(members, id)
@@ -122,10 +122,10 @@ func (a *registry) located() (members []uint64, complete bool) {
 }
 
 // Resolve returns the engine's name of the address and of the queue to it.
-func (a *registry) Resolve(shard, replica uint64) (address, queue string, err error) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	name, ok := a.known[raftio.GetNodeInfo(shard, replica)]
+func (r *registry) Resolve(shard, replica uint64) (address, queue string, err error) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	name, ok := r.known[raftio.GetNodeInfo(shard, replica)]
 	if !ok {
 		return "", "", fmt.Errorf("quorumlock: replica %d is unknown", replica)
 	}
@@ -133,65 +133,65 @@ func (a *registry) Resolve(shard, replica uint64) (address, queue string, err er
 }
 
 // Address returns where to dial replica next, or "".
-func (a *registry) Address(replica uint64) string {
-	all := a.candidates(replica)
+func (r *registry) Address(replica uint64) string {
+	all := r.candidates(replica)
 	if len(all) == 0 {
 		return ""
 	}
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return all[a.turn[replica]%len(all)]
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return all[r.addressIndex[replica]%len(all)]
 }
 
 // Failed has the next address of replica tried. Which one holds cannot be known:
 // the replica may have moved since Members was written, or since it was heard.
-func (a *registry) Failed(replica uint64, addr string) {
-	if a.Address(replica) != addr {
+func (r *registry) Failed(replica uint64, addr string) {
+	if r.Address(replica) != addr {
 		return // it is another's turn already
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.turn[replica]++
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.addressIndex[replica]++
 }
 
-func (a *registry) candidates(replica uint64) []string {
-	if len(a.listed) == 0 {
-		return distinct(a.contacts[replica], a.configured[replica], a.book.Address(replica), a.initial[replica])
+func (r *registry) candidates(replica uint64) []string {
+	if len(r.listed) == 0 {
+		return distinct(r.contacts[replica], r.configured[replica], r.store.Address(replica), r.initial[replica])
 	}
 	// A former address is probably another replica's by now, whose refusal would delay the next try.
-	recorded := cmp.Or(a.book.Address(replica), a.configured[replica], a.initial[replica])
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return distinct(a.found[replica], recorded)
+	recorded := cmp.Or(r.store.Address(replica), r.configured[replica], r.initial[replica])
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return distinct(r.discovered[replica], recorded)
 }
 
-// find notes where replicas have answered, and returns those that are not recorded there.
-func (a *registry) find(at map[uint64]string) (moved []uint64) {
+// setDiscovered notes where replicas have answered, and returns those that are not recorded there.
+func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	at = maps.Clone(at)
-	maps.DeleteFunc(at, func(id uint64, address string) bool { return hostport.Same(a.book.Address(id), address) })
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.found = at
+	maps.DeleteFunc(at, func(id uint64, address string) bool { return hostport.Same(r.store.Address(id), address) })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.discovered = at
 	for id := range at {
-		delete(a.turn, id)
+		delete(r.addressIndex, id)
 	}
-	return ids(at)
+	return sortedIDs(at)
 }
 
-// greeted forgets where a replica was found: it has said where it is.
-func (a *registry) greeted(replica uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.found, replica)
+// clearDiscovered forgets where a replica was found: it has said where it is.
+func (r *registry) clearDiscovered(replica uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.discovered, replica)
 }
 
-// told are the addresses of replica by whose hosts its certificate is judged:
+// trustedAddresses are the addresses of replica by whose hosts its certificate is judged:
 // never what it said itself, or whoever has a certificate could be any replica.
-func (a *registry) told(replica uint64) []string {
-	if len(a.listed) > 0 { // any id may come to any of them
-		return a.listed
+func (r *registry) trustedAddresses(replica uint64) []string {
+	if len(r.listed) > 0 { // any id may come to any of them
+		return r.listed
 	}
-	return distinct(a.contacts[replica], a.configured[replica], a.initial[replica])
+	return distinct(r.contacts[replica], r.configured[replica], r.initial[replica])
 }
 
 func distinct(addrs ...string) []string {
@@ -204,10 +204,10 @@ func distinct(addrs ...string) []string {
 	return all
 }
 
-// shown is the address of replica for people: where it said itself that it is.
-func (a *registry) shown(replica uint64) string {
-	if addr := a.book.Address(replica); addr != "" {
+// displayAddress is the address of replica for people: where it said itself that it is.
+func (r *registry) displayAddress(replica uint64) string {
+	if addr := r.store.Address(replica); addr != "" {
 		return addr
 	}
-	return a.Address(replica)
+	return r.Address(replica)
 }

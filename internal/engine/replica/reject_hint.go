@@ -14,14 +14,14 @@ func isConflict(m raftpb.Message) bool {
 
 // lowerRejectHints makes the leader probe next at this replica's commit index, where all logs agree. Otherwise it would step
 // back one entry per round trip, and send its whole tail each time. A hint never affects what the leader counts as replicated.
-func (w *carrier) lowerRejectHints(batch raftpb.MessageBatch) raftpb.MessageBatch {
+func (t *raftTransport) lowerRejectHints(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	if !slices.ContainsFunc(batch.Requests, isConflict) {
 		return batch
 	}
 	batch.Requests = slices.Clone(batch.Requests)
 	for i, m := range batch.Requests {
 		if isConflict(m) {
-			batch.Requests[i].Hint = min(m.Hint, w.log.Committed(m.ShardID, w.self))
+			batch.Requests[i].Hint = min(m.Hint, t.log.Committed(m.ShardID, t.self))
 		}
 	}
 	return batch

@@ -16,8 +16,8 @@ import (
 func TestDivergentLogIsRepairedInOneStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const deposed, divergent = uint64(3), 100
-		c, faults := newSimulatedReplicas(t, 3), lab.NewPeerFaults(1)
-		c.faults(faults)
+		c, failures := newSimulatedReplicas(t, 3), lab.NewPeerFaults(1)
+		c.faults(failures)
 		c.change(deposed, func(o *Config) { o.Listen = testenv.FreeAddresses(t, 1)[0] })
 		tap := newTap(t, c.network, c.options[deposed].Address, c.options[deposed].Listen)
 		c.openAll()
@@ -26,7 +26,7 @@ func TestDivergentLogIsRepairedInOneStep(t *testing.T) {
 		c.propose(deposed, "committed")
 		c.converge(1)
 
-		faults.Isolate(deposed)
+		failures.Isolate(deposed)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*electionTimeout)
 		defer cancel()
 		var proposals sync.WaitGroup
@@ -43,7 +43,7 @@ func TestDivergentLogIsRepairedInOneStep(t *testing.T) {
 		tap.mu.Lock()
 		tap.portions = nil
 		tap.mu.Unlock()
-		faults.Heal()
+		failures.Heal()
 		require.NotContains(t, c.converge(1+divergent), "lost 0")
 		tap.mu.Lock()
 		defer tap.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
 type partialRemovals map[uint64][]uint64
 
-// removals reads from the committed memberships who was removed from all shards, and who from some.
-func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals, err error) {
+// readRemovals reads from the committed memberships who was removed from all shards, and who from some.
+func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemovals, err error) {
 	complete, partial = make(map[uint64]bool), make(partialRemovals)
 	for _, s := range r.shards {
 		m, err := r.tryMembership(s)
@@ -31,12 +31,12 @@ func (r *Replica) removals() (complete map[uint64]bool, partial partialRemovals,
 
 // tryMembership makes one attempt to read the membership of a shard.
 func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
-	try, begun := r.timeouts.removals.Begin(r.try), time.Now()
-	try.Limit += r.allowance(raft.ReadWaits)
-	ctx, cancel := context.WithTimeout(context.Background(), try.Limit)
+	attempt, start := r.timeouts.readRemovals.Begin(r.electionTimeout), time.Now()
+	attempt.Limit += r.schedulingSlack(raft.ReadWaits)
+	ctx, cancel := context.WithTimeout(context.Background(), attempt.Limit)
 	defer cancel()
 	m, err := s.Membership(ctx)
-	try.End(time.Since(begun), err == nil)
+	attempt.End(time.Since(start), err == nil)
 	return m, err
 }
 
@@ -48,27 +48,27 @@ func (r *Replica) announceRemovals(partial partialRemovals) {
 		for _, shard := range shards {
 			payload = binary.BigEndian.AppendUint64(payload, shard)
 		}
-		r.following.Go(func() { // a dead host must not delay the next membership change
-			addr := r.where.Address(id)
-			if err := r.sendOnce(id, kindRemoved, payload, 2*r.try); err != nil {
-				r.where.Failed(id, addr)
+		r.workers.Go(func() { // a dead host must not delay the next membership change
+			addr := r.registry.Address(id)
+			if err := r.sendOnce(id, kindRemoved, payload, 2*r.electionTimeout); err != nil {
+				r.registry.Failed(id, addr)
 				r.logger.Debug("removal not announced", "to", id, "err", err)
 			}
 		})
 	}
 }
 
-// receiveRemovals takes what announceRemovals sent. A malformed frame changes nothing.
-func (w *carrier) receiveRemovals(payload []byte) error {
+// handleRemovals takes what announceRemovals sent. A malformed frame changes nothing.
+func (t *raftTransport) handleRemovals(payload []byte) error {
 	var shards []uint64
 	for ; len(payload) > 0; payload = payload[8:] {
-		if len(payload) < 8 || !w.known(binary.BigEndian.Uint64(payload)) {
-			return errForged
+		if len(payload) < 8 || !t.hasShard(binary.BigEndian.Uint64(payload)) {
+			return errInvalidMessage
 		}
 		shards = append(shards, binary.BigEndian.Uint64(payload))
 	}
 	for _, shard := range shards {
-		w.dir.markLeft(shard)
+		t.registry.markRemoved(shard)
 	}
 	return nil
 }

@@ -52,8 +52,8 @@ func TestMalformedRemovalChangesNothing(t *testing.T) {
 		"shard zero":    binary.BigEndian.AppendUint64(first(), 0),
 		"unknown shard": binary.BigEndian.AppendUint64(first(), 3),
 	} {
-		w := &carrier{shards: 2, dir: &registry{left: make(map[uint64]bool)}}
-		require.ErrorIs(t, w.receive(2, kindRemoved, payload), errForged, name)
-		require.Zero(t, w.dir.leaves(), name)
+		w := &raftTransport{shardCount: 2, registry: &registry{removedFrom: make(map[uint64]bool)}}
+		require.ErrorIs(t, w.receive(2, kindRemoved, payload), errInvalidMessage, name)
+		require.Zero(t, w.registry.removedCount(), name)
 	}
 }

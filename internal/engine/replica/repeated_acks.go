@@ -19,17 +19,17 @@ type sentAck struct {
 	at          time.Time // zero once a repetition was dropped
 }
 
-// sending returns a batch without such answers.
-func (f *ackFilter) sending(batch raftpb.MessageBatch) raftpb.MessageBatch {
+// filterOutgoing returns a batch without such answers.
+func (f *ackFilter) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	if slices.ContainsFunc(batch.Requests, isAck) {
-		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), f.repeated)
+		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), f.isDuplicate)
 	}
 	return batch
 }
 
 func isAck(m raftpb.Message) bool { return m.Type == raftpb.ReplicateResp && !m.Reject }
 
-func (f *ackFilter) repeated(m raftpb.Message) bool {
+func (f *ackFilter) isDuplicate(m raftpb.Message) bool {
 	if !isAck(m) {
 		return false
 	}

@@ -13,7 +13,7 @@ func TestOnlyTheAnswerToACommitNoticeIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f ackFilter
 		passes := func(m raftpb.Message) bool {
-			return len(f.sending(raftpb.MessageBatch{Requests: []raftpb.Message{m}}).Requests) == 1
+			return len(f.filterOutgoing(raftpb.MessageBatch{Requests: []raftpb.Message{m}}).Requests) == 1
 		}
 		ack := func(shard, term, index uint64) raftpb.Message {
 			return raftpb.Message{Type: raftpb.ReplicateResp, ShardID: shard, Term: term, LogIndex: index}

@@ -24,53 +24,53 @@ import (
 // a failed fsync. OnFatal has the last word, as the engine says why through its
 // logger.
 type Replica struct {
-	id       uint64
-	logger   *slog.Logger
-	reporter *reporter
-	try      time.Duration // what a call without a deadline gets
-	tick     time.Duration
-	meetTime time.Duration // how long a bootstrap waits for missing initial members
+	id              uint64
+	logger          *slog.Logger
+	reporter        *reporter
+	electionTimeout time.Duration // what a call without a deadline gets
+	tick            time.Duration
+	bootstrapWait   time.Duration // how long a bootstrap waits for missing initial members
 
-	timeouts struct{ greet, removals raft.Timeout }
+	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder   *forwarder
-	delays      delayBook
-	recordProbe lockProbe
-	repeater    heartbeatRepeater
+	forwarder     *forwarder
+	delays        delayTracker
+	metadataProbe lockProbe
+	repeater      heartbeatRepeater
 
-	schedulingAllowance func(waits int) time.Duration // Config.Allowance
+	slackFunc func(waits int) time.Duration // Config.Allowance
 
-	dir     *directory
-	self    peer.Identity
-	peers   *peer.Transport
-	carrier *carrier
-	where   *registry
+	dir       *directory
+	self      peer.Identity
+	peers     *peer.Transport
+	transport *raftTransport
+	registry  *registry
 
-	electorate electorate
-	told       atomic.Pointer[account] // by the leader; nil if there was none
+	voterCache   voterCache
+	leaderReport atomic.Pointer[livenessReport] // by the leader; nil if there was none
 
-	shards []*shard // by group
-	host   *dragonboat.NodeHost
-	grown  chan struct{} // has a token when the log of a group is to be measured
+	shards  []*shard // by group
+	host    *dragonboat.NodeHost
+	logGrew chan struct{} // has a token when the log of a group is to be measured
 
-	atClose   func()        // see Platform.OnClose
-	closing   chan struct{} // closed when close begins
-	calls     sync.WaitGroup
-	following sync.WaitGroup // the goroutines that follow the membership
+	onClose func()        // see Platform.OnClose
+	closing chan struct{} // closed when close begins
+	calls   sync.WaitGroup
+	workers sync.WaitGroup // the goroutines that follow the membership
 
-	mu        sync.Mutex
-	events    raft.Events
-	closed    bool // no further calls
-	running   bool // refusals are reported
-	gone      chan struct{}
-	closeErr  error
-	goodbyes  map[uint64]uint64 // replicas that said goodbye, and in which epoch
-	bootstrap bootstrap
-	unwelcome bool // a peer has refused its start
-	wiped     bool
-	fate      error // why it is isolated by its log
-	removed   bool
-	heard     map[string]bool // refusals that were logged
+	mu               sync.Mutex
+	events           raft.Events
+	closed           bool // no further calls
+	running          bool // refusals are reported
+	closeDone        chan struct{}
+	closeErr         error
+	leftEpochs       map[uint64]uint64 // replicas that said goodbye, and in which epoch
+	bootstrap        bootstrapState
+	startRejected    bool // a peer has refused its start
+	wiped            bool
+	failure          error // why it is isolated by its log
+	removed          bool
+	loggedRejections map[string]bool // refusals that were logged
 }
 
 var _ raft.Host = (*Replica)(nil)
@@ -79,8 +79,8 @@ var _ raft.Host = (*Replica)(nil)
 // now on. What it opened is closed again when it fails. Errors match ErrOptions, ErrDirectory,
 // ErrMembers, ErrGroups, ErrWiped, ErrRemoved or cfg.RestoreErr, or are the network's.
 func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-	process.prepare()
-	dir, err := claimDirectory(cfg)
+	process.installLoggers()
+	dir, err := openDirectory(cfg)
 	if err != nil {
 		return nil, raft.Identity{}, err
 	}
@@ -90,7 +90,7 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 		return nil, raft.Identity{}, err
 	}
 	id := raft.Identity{Epoch: r.self.Epoch, Storage: r.self.Storage, Backup: dir.marker.Backup,
-		Initial: !dir.marker.Joined, Replaces: dir.discovered().Replaces}
+		Initial: !dir.marker.Joined, Replaces: dir.matchingDiscovery().Replaces}
 	if r.self.Founding != "" {
 		id.MinLevel = min(discoveryLevel, cfg.Level)
 	}
@@ -102,35 +102,35 @@ const discoveryLevel = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
-		id:        cfg.ReplicaID,
-		logger:    cfg.Logger,
-		reporter:  &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
-		events:    ev,
-		try:       cfg.ElectionTimeout,
-		tick:      tickOf(cfg.ElectionTimeout),
-		meetTime:  peer.MeetTime(cfg.ElectionTimeout),
-		dir:       dir,
-		closing:   make(chan struct{}),
-		grown:     make(chan struct{}, 1),
-		gone:      make(chan struct{}),
-		goodbyes:  make(map[uint64]uint64),
-		bootstrap: newBootstrap(),
-		heard:     make(map[string]bool),
+		id:               cfg.ReplicaID,
+		logger:           cfg.Logger,
+		reporter:         &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
+		events:           ev,
+		electionTimeout:  cfg.ElectionTimeout,
+		tick:             tickOf(cfg.ElectionTimeout),
+		bootstrapWait:    peer.MeetTime(cfg.ElectionTimeout),
+		dir:              dir,
+		closing:          make(chan struct{}),
+		logGrew:          make(chan struct{}, 1),
+		closeDone:        make(chan struct{}),
+		leftEpochs:       make(map[uint64]uint64),
+		bootstrap:        newBootstrapState(),
+		loggedRejections: make(map[string]bool),
 	}
-	r.atClose = cfg.OnClose
+	r.onClose = cfg.OnClose
 	if cfg.Faults != nil {
-		r.meetTime = cfg.Faults.Shorten(r.meetTime)
+		r.bootstrapWait = cfg.Faults.Shorten(r.bootstrapWait)
 	}
-	r.forwarder, r.schedulingAllowance = newForwarder(), cfg.Allowance
+	r.forwarder, r.slackFunc = newForwarder(), cfg.Allowance
 	r.repeater.r = r
-	r.delays.of, r.delays.news = make(map[uint64]datedDelays), make(chan struct{}, 1)
+	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
 	for i := range m {
-		s := &shard{r: r, id: shardOf(i), changed: make(chan struct{})}
-		s.leads.Store(&leadership{})
+		s := &shard{r: r, id: shardOf(i), leaderChanged: make(chan struct{})}
+		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
-		s.gatherer.propose, s.gatherer.isPaced = s.give, cfg.Paced
-		s.fsm = &fsm{machine: m[i], reporter: r.reporter, committed: s.gatherer.committed, seen: r.forwarder.seen, pair: r.pair,
-			snapshotted: s.Snapshotted, growth: growth{share: logShare(cfg, s.id), entries: snapshotEntries(cfg, s.id), wake: r.grown}}
+		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.Paced
+		s.fsm = &fsm{machine: m[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindIDs: r.bindIDs,
+			snapshotIndex: s.Snapshotted, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
 	}
 	return r
@@ -142,18 +142,18 @@ func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
 // Book is what this replica knows of the others.
-func (r *Replica) Book() *peer.Book { return r.where.book }
+func (r *Replica) Book() *peer.Book { return r.registry.store }
 
 // Refusals is how many different refusals of peers were heard.
 func (r *Replica) Refusals() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.heard)
+	return len(r.loggedRejections)
 }
 
-// enter lets a call of the engine in, unless the replica is closed. leave must
+// beginCall lets a call of the engine in, unless the replica is closed. leave must
 // follow.
-func (r *Replica) enter() bool {
+func (r *Replica) beginCall() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -163,43 +163,43 @@ func (r *Replica) enter() bool {
 	return true
 }
 
-func (r *Replica) leave() { r.calls.Done() }
+func (r *Replica) endCall() { r.calls.Done() }
 
 // Connect makes a stream to another replica.
 func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, error) {
-	if !r.enter() {
+	if !r.beginCall() {
 		return nil, raft.ErrClosed
 	}
-	defer r.leave()
-	if r.carrier.isolated.Load() {
+	defer r.endCall()
+	if r.transport.isolated.Load() {
 		return nil, errIsolated
 	}
-	addr := r.where.Address(replica)
+	addr := r.registry.Address(replica)
 	s, err := r.peers.Stream(ctx, replica, addr)
 	if err != nil {
-		r.where.Failed(replica, addr)
+		r.registry.Failed(replica, addr)
 		return nil, err
 	}
 	return s, nil
 }
 
-// connected passes on a stream that another replica has made.
-func (r *Replica) connected(from uint64, s *peer.Stream) {
+// handleStream passes on a stream that another replica has made.
+func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	r.mu.Lock()
 	f := r.events.Connected
 	r.mu.Unlock()
-	if f != nil && !r.carrier.isolated.Load() {
+	if f != nil && !r.transport.isolated.Load() {
 		f(from, s)
 	}
 }
 
-// synced passes on how long a write to the log took.
-func (r *Replica) synced(took time.Duration) {
+// onLogSync passes on how long a write to the log took.
+func (r *Replica) onLogSync(took time.Duration) {
 	r.mu.Lock()
-	tell := r.events.Synced
+	notify := r.events.Synced
 	r.mu.Unlock()
-	if tell != nil {
-		tell(took)
+	if notify != nil {
+		notify(took)
 	}
 }
 
@@ -207,7 +207,7 @@ func (r *Replica) Unreachable() map[uint64]error { return r.peers.Unreachable() 
 
 // Warnings implements raft.Host.
 func (r *Replica) Warnings() []string {
-	return append(r.peers.Foreign(), r.carrier.snapshots.describe(r.id, r.try)...)
+	return append(r.peers.Foreign(), r.transport.snapshots.describe(r.id, r.electionTimeout)...)
 }
 
 func (r *Replica) Levels() map[uint64]byte { return r.peers.Levels() }
@@ -219,9 +219,9 @@ func (r *Replica) Close() error {
 	r.mu.Unlock()
 	if first {
 		r.closeErr = r.shutdown()
-		close(r.gone)
+		close(r.closeDone)
 	}
-	<-r.gone
+	<-r.closeDone
 	return r.closeErr
 }
 
@@ -230,27 +230,27 @@ func (r *Replica) Close() error {
 // else may have it.
 func (r *Replica) shutdown() error {
 	close(r.closing)
-	var faults []error
+	var failures []error
 	if r.peers != nil {
-		faults = append(faults, r.peers.Close()) // a call may be sending
+		failures = append(failures, r.peers.Close()) // a call may be sending
 	}
 	r.calls.Wait()
-	r.following.Wait()
+	r.workers.Wait()
 	process.remove(r.reporter)
-	if r.atClose != nil {
-		r.atClose()
+	if r.onClose != nil {
+		r.onClose()
 	}
 	if r.host != nil {
-		faults = append(faults, guarded("close the engine", func() error {
+		failures = append(failures, catchPanic("close the engine", func() error {
 			r.host.Close()
 			return nil
 		}))
 	}
 	for _, s := range r.shards {
-		s.fsm.shut()
+		s.fsm.shutdown()
 	}
-	if r.leavesNothing() {
-		faults = append(faults, r.dir.discardRefused())
+	if r.shouldDiscardDirectory() {
+		failures = append(failures, r.dir.discardRejected())
 	}
 	r.dir.release()
 	// The engine's metrics, which are global, keep the first replica of a
@@ -258,5 +258,5 @@ func (r *Replica) shutdown() error {
 	r.mu.Lock()
 	r.events, r.reporter = raft.Events{}, nil
 	r.mu.Unlock()
-	return errors.Join(faults...)
+	return errors.Join(failures...)
 }

@@ -399,9 +399,9 @@ func TestReplicaFive(t *testing.T) {
 	// The leader goes; the others go on.
 	old := c.leader()
 	c.close(old)
-	begun := time.Now()
+	start := time.Now()
 	now := c.leader()
-	t.Logf("new leader after %v", time.Since(begun))
+	t.Logf("new leader after %v", time.Since(start))
 	require.NotEqual(t, old, now)
 	c.propose(now, "without it")
 	n := len(c.converge(6))
@@ -555,13 +555,13 @@ func TestReplicaMinority(t *testing.T) { synctest.Test(t, testReplicaMinority) }
 
 func testReplicaMinority(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
-	faults := lab.NewPeerFaults(1)
-	c.faults(faults)
+	failures := lab.NewPeerFaults(1)
+	c.faults(failures)
 	c.openAll()
 	leader := c.leader()
 	c.propose(leader, "before")
 	n := len(c.converge(1))
-	faults.Isolate(leader)
+	failures.Isolate(leader)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := c.running[leader].Propose(ctx, []byte("alone"))
@@ -571,7 +571,7 @@ func testReplicaMinority(t *testing.T) {
 	c.propose(other, "majority")
 	c.running[other].awaitLen(t, n+1)
 	require.Len(t, c.running[leader].snapshotOfList(), n)
-	faults.Heal()
+	failures.Heal()
 	c.converge(n + 1)
 }
 

@@ -13,16 +13,16 @@ import (
 type resendFilter struct{ last map[uint64]sentReplicate } // by shard
 
 type sentReplicate struct {
-	term, commit uint64
-	before, end  uint64 // the index before its entries, and that of the last one
-	at           time.Time
+	term, commit         uint64
+	prevIndex, lastIndex uint64 // the index before its entries, and that of the last one
+	at                   time.Time
 }
 
-// sending returns a batch without the resends that come within two round trips.
-func (f *resendFilter) sending(batch raftpb.MessageBatch, roundTrip func() time.Duration) raftpb.MessageBatch {
+// filterOutgoing returns a batch without the resends that come within two round trips.
+func (f *resendFilter) filterOutgoing(batch raftpb.MessageBatch, roundTrip func() time.Duration) raftpb.MessageBatch {
 	if slices.ContainsFunc(batch.Requests, isReplicate) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m raftpb.Message) bool {
-			return isReplicate(m) && f.early(&m, roundTrip)
+			return isReplicate(m) && f.isEarlyResend(&m, roundTrip)
 		})
 	}
 	return batch
@@ -30,9 +30,9 @@ func (f *resendFilter) sending(batch raftpb.MessageBatch, roundTrip func() time.
 
 func isReplicate(m raftpb.Message) bool { return m.Type == raftpb.Replicate }
 
-func (f *resendFilter) early(m *raftpb.Message, roundTrip func() time.Duration) bool {
+func (f *resendFilter) isEarlyResend(m *raftpb.Message, roundTrip func() time.Duration) bool {
 	now := time.Now()
-	next := sentReplicate{term: m.Term, commit: m.Commit, before: m.LogIndex, end: m.LogIndex + uint64(len(m.Entries)), at: now}
+	next := sentReplicate{term: m.Term, commit: m.Commit, prevIndex: m.LogIndex, lastIndex: m.LogIndex + uint64(len(m.Entries)), at: now}
 	if last := f.last[m.ShardID]; next.repeats(last) && now.Sub(last.at) < 2*roundTrip() {
 		return true
 	}
@@ -48,8 +48,8 @@ func (s sentReplicate) repeats(last sentReplicate) bool {
 	if s.term != last.term {
 		return false
 	}
-	if s.before == s.end {
-		return s.end == last.end && s.commit == last.commit
+	if s.prevIndex == s.lastIndex {
+		return s.lastIndex == last.lastIndex && s.commit == last.commit
 	}
-	return s.before == last.before && last.end > last.before
+	return s.prevIndex == last.prevIndex && last.lastIndex > last.prevIndex
 }

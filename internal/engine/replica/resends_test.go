@@ -14,7 +14,7 @@ func TestResendsWaitForTwoRoundTrips(t *testing.T) {
 		var f resendFilter
 		passes := func(m raftpb.Message) bool {
 			batch := raftpb.MessageBatch{Requests: []raftpb.Message{m}}
-			return len(f.sending(batch, func() time.Duration { return time.Second }).Requests) == 1
+			return len(f.filterOutgoing(batch, func() time.Duration { return time.Second }).Requests) == 1
 		}
 		replicate := func(shard, term, before uint64, entries int, commit uint64) raftpb.Message {
 			return raftpb.Message{Type: raftpb.Replicate, ShardID: shard, Term: term, LogIndex: before, Entries: make([]raftpb.Entry, entries), Commit: commit}

@@ -57,7 +57,7 @@ func testReplicaSetBack(t *testing.T) {
 		_, err := c.tryOpen(3)
 		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
 		require.ErrorContains(t, err, "old copy")
-		require.ErrorContains(t, err, refusedName)
+		require.ErrorContains(t, err, rejectionName)
 		require.Equal(t, 1, strings.Count(err.Error(), ErrWiped.Error()), "%v", err)
 	}
 	for range 3 { // as a supervisor does with a process that fails
@@ -202,18 +202,18 @@ func testReplicaLogSetBack(t *testing.T) {
 func TestMarkerLives(t *testing.T) {
 	o := markerOptions(t.TempDir())
 	begin := func(show bool) peer.Lineage {
-		d, err := claimDirectory(o)
+		d, err := openDirectory(o)
 		require.NoError(t, err)
 		defer d.release()
-		_, err = d.begin()
+		_, err = d.recordBoot()
 		require.NoError(t, err)
-		require.NoError(t, d.bootstrapped())
-		require.Equal(t, peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.lineage.Starts[len(d.lineage.Starts)-1])
+		require.NoError(t, d.markBootstrapped())
+		require.Equal(t, peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.bootHistory.Starts[len(d.bootHistory.Starts)-1])
 		if show {
-			require.NoError(t, d.show())
-			require.NoError(t, d.show())
+			require.NoError(t, d.markExposed())
+			require.NoError(t, d.markExposed())
 		}
-		return d.lineage
+		return d.bootHistory
 	}
 	epochs := func(l peer.Lineage) (all []uint64) {
 		for _, s := range l.Starts {
@@ -258,12 +258,12 @@ func TestMarkerLives(t *testing.T) {
 	require.Equal(t, []uint64{12, 13, 14}, epochs(begin(true)))
 
 	for what, content := range map[string]string{"cut short": "{", "another format": `{"format":2}`, "another sum": `{"format":1,"starts":[{"epoch":1,"life":1}],"sum":"00000000"}`} {
-		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, startsName), []byte(content), 0o600))
-		d, err := claimDirectory(o)
+		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, bootHistoryName), []byte(content), 0o600))
+		d, err := openDirectory(o)
 		require.NoError(t, err, what)
-		_, err = d.begin()
+		_, err = d.recordBoot()
 		require.ErrorIs(t, err, ErrDirectory, what)
-		require.ErrorContains(t, err, startsName, what)
+		require.ErrorContains(t, err, bootHistoryName, what)
 		d.release()
 	}
 }

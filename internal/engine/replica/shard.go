@@ -23,15 +23,15 @@ type shard struct {
 	fsm     *fsm
 	session *client.Session
 
-	gatherer  gatherer
+	batcher   proposalBatcher
 	reads     *readQueue
-	transfers transfers
+	transfers leaderTransfers
 
-	leads   atomic.Pointer[leadership]
-	changed chan struct{} // closed and replaced at each change of leads, with r.mu held
+	leader        atomic.Pointer[leadership]
+	leaderChanged chan struct{} // closed and replaced at each change of leads, with r.mu held
 
-	lastLeader atomic.Pointer[leadership] // the last value of leads that had a leader; nil if none had
-	heir       atomic.Uint64              // to whom this replica is handing over leadership, or 0
+	lastLeader     atomic.Pointer[leadership] // the last value of leads that had a leader; nil if none had
+	transferTarget atomic.Uint64              // to whom this replica is handing over leadership, or 0
 }
 
 type leadership struct{ replica, term uint64 }
@@ -44,7 +44,7 @@ func shardOf(group int) uint64 { return uint64(group) + 1 }
 // Snapshotted returns the index of the newest snapshot that the log knows: it has each before
 // the state machine does.
 func (s *shard) Snapshotted() uint64 {
-	newest, _ := s.r.carrier.log.GetSnapshot(s.id, s.r.id) // an error stops the engine by itself
+	newest, _ := s.r.transport.log.GetSnapshot(s.id, s.r.id) // an error stops the engine by itself
 	return newest.Index
 }
 
@@ -64,21 +64,21 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	if len(entry) == 0 || len(entry) > maxEntry {
 		return fmt.Errorf("%w: an entry has from 1 to %d bytes, not %d", raft.ErrDropped, maxEntry, len(entry))
 	}
-	if !r.enter() {
+	if !r.beginCall() {
 		return raft.ErrClosed
 	}
-	defer r.leave()
-	leader := s.addressee()
+	defer r.endCall()
+	leader := s.proposalTarget()
 	if leader == 0 {
 		return fmt.Errorf("%w: nobody leads", raft.ErrDropped)
 	}
-	cmd, number, applied := r.forwarder.tag(entry)
-	defer r.forwarder.forget(number)
+	cmd, tag, applied := r.forwarder.tag(entry)
+	defer r.forwarder.forget(tag)
 	if leader != r.id {
 		return s.forward(ctx, leader, cmd[1:], applied)
 	}
-	s.gatherer.add(s.entry(cmd))
-	return r.await(ctx, applied, nil, func() error { return raft.ErrUnknown })
+	s.batcher.add(s.newEntry(cmd))
+	return r.awaitApplied(ctx, applied, nil, func() error { return raft.ErrUnknown })
 }
 
 // barrierTimeout allows for a follower's round trip to the leader, and the leader's to a quorum. It follows the measured round
@@ -86,17 +86,17 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 // A read waits for a processor at both ends, and the slower one counts.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
-	waits := r.allowance(raft.ReadWaits)
-	if leader := s.addressee(); leader != r.id {
-		waits = max(waits, raft.ReadWaits*min(r.delays.scheduling(leader), r.try))
+	waits := r.schedulingSlack(raft.ReadWaits)
+	if leader := s.proposalTarget(); leader != r.id {
+		waits = max(waits, raft.ReadWaits*min(r.delays.scheduling(leader), r.electionTimeout))
 	}
-	return min(r.try+2*r.peers.LongestRoundTrip(), 8*r.try) + waits
+	return min(r.electionTimeout+2*r.peers.LongestRoundTrip(), 8*r.electionTimeout) + waits
 }
 
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
 
 // readOverdue is how long a ReadIndex request takes at most, unless it was lost.
-func (s *shard) readOverdue() time.Duration { return s.r.try/8 + 2*s.roundTrip() }
+func (s *shard) readOverdue() time.Duration { return s.r.electionTimeout/8 + 2*s.roundTrip() }
 
 // readIndex makes one ReadIndex request, and waits until its index is applied.
 func (s *shard) readIndex(ctx context.Context) error {
@@ -104,32 +104,32 @@ func (s *shard) readIndex(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if !r.enter() {
+	if !r.beginCall() {
 		return raft.ErrClosed
 	}
-	defer r.leave()
+	defer r.endCall()
 	ctx, cancel := context.WithTimeout(ctx, s.barrierTimeout())
 	defer cancel()
-	state, err := r.host.ReadIndex(s.id, r.patience(ctx))
+	state, err := r.host.ReadIndex(s.id, r.requestTimeout(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", raft.ErrDropped, err)
 	}
-	return r.outcome(ctx, state)
+	return r.awaitResult(ctx, state)
 }
 
-// patience is the timeout that the engine counts in ticks. It is never shorter
+// requestTimeout is the timeout that the engine counts in ticks. It is never shorter
 // than ctx's, whose end is seen in outcome; without a deadline it is short, since
 // what a former leader was sent is never heard of again.
-func (r *Replica) patience(ctx context.Context) time.Duration {
-	wait := 2 * r.try
+func (r *Replica) requestTimeout(ctx context.Context) time.Duration {
+	wait := 2 * r.electionTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		wait = max(time.Until(deadline), r.try) + 2*r.tick
+		wait = max(time.Until(deadline), r.electionTimeout) + 2*r.tick
 	}
 	return min(wait, time.Hour)
 }
 
-// outcome waits for what becomes of a request.
-func (r *Replica) outcome(ctx context.Context, state *dragonboat.RequestState) error {
+// awaitResult waits for what becomes of a request.
+func (r *Replica) awaitResult(ctx context.Context, state *dragonboat.RequestState) error {
 	select {
 	case result := <-state.AppliedC():
 		state.Release()
@@ -168,22 +168,22 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 		return
 	}
 	now := &leadership{replica: info.LeaderID, term: info.Term}
-	if s.leads.Store(now); now.replica != 0 {
+	if s.leader.Store(now); now.replica != 0 {
 		s.lastLeader.Store(now)
 	}
 	r.mu.Lock()
-	close(s.changed)
-	s.changed = make(chan struct{})
-	tell := r.events.Leader
+	close(s.leaderChanged)
+	s.leaderChanged = make(chan struct{})
+	notify := r.events.Leader
 	r.mu.Unlock()
-	proc.Signal(r.where.moved) // a snapshot may have told of changes of the members
-	if tell != nil {
-		tell(int(s.id-1), info.LeaderID, info.Term)
+	proc.Signal(r.registry.membershipChanged) // a snapshot may have told of changes of the members
+	if notify != nil {
+		notify(int(s.id-1), info.LeaderID, info.Term)
 	}
 }
 
 func (s *shard) Leader() (replica, term uint64) {
-	now := s.leads.Load()
+	now := s.leader.Load()
 	return now.replica, now.term
 }
 
@@ -191,39 +191,39 @@ func (s *shard) Leader() (replica, term uint64) {
 // or the target lags.
 func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	r := s.r
-	if !r.enter() {
+	if !r.beginCall() {
 		return raft.ErrClosed
 	}
-	defer r.leave()
+	defer r.endCall()
 	// The target declines while it has committed entries to apply, and the engine then refuses another request until
 	// this one times out. Callers have often just committed an entry, so give the target time to apply it.
 	select {
-	case <-time.After(r.try / 200):
+	case <-time.After(r.electionTimeout / 200):
 	case <-ctx.Done():
 	case <-r.closing:
 	}
-	s.heir.Store(to)
-	defer s.heir.CompareAndSwap(to, 0)
+	s.transferTarget.Store(to)
+	defer s.transferTarget.CompareAndSwap(to, 0)
 	s.redirect(ctx, to)
-	again := time.NewTicker(r.try)
-	defer again.Stop()
+	ticker := time.NewTicker(r.electionTimeout)
+	defer ticker.Stop()
 	for {
 		r.mu.Lock()
-		changed := s.changed
+		changed := s.leaderChanged
 		r.mu.Unlock()
 		if now, _ := s.Leader(); now == to {
 			return nil
 		}
 		// Refused while another request is under way, which may be our own.
 		_ = r.host.RequestLeaderTransfer(s.id, to)
-		if err := s.await(ctx, to, changed, again.C); err != nil {
+		if err := s.awaitLeader(ctx, to, changed, ticker.C); err != nil {
 			return err
 		}
 	}
 }
 
-// await waits until to leads or it is time to ask again.
-func (s *shard) await(ctx context.Context, to uint64, changed <-chan struct{}, again <-chan time.Time) error {
+// awaitLeader waits until to leads or it is time to ask again.
+func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struct{}, retry <-chan time.Time) error {
 	r := s.r
 	for {
 		select {
@@ -232,9 +232,9 @@ func (s *shard) await(ctx context.Context, to uint64, changed <-chan struct{}, a
 				return nil
 			}
 			r.mu.Lock()
-			changed = s.changed
+			changed = s.leaderChanged
 			r.mu.Unlock()
-		case <-again:
+		case <-retry:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -249,7 +249,7 @@ func (s *shard) Members() map[uint64]string {
 	r := s.r
 	all := make(map[uint64]string)
 	for id := range r.dir.marker.InitialMembers {
-		all[id] = r.where.shown(id)
+		all[id] = r.registry.displayAddress(id)
 	}
 	for _, shard := range r.shardInfos() {
 		if shard.ShardID != s.id || len(shard.Replicas) == 0 {
@@ -257,7 +257,7 @@ func (s *shard) Members() map[uint64]string {
 		}
 		clear(all)
 		for id := range shard.Replicas {
-			all[id] = r.where.shown(id)
+			all[id] = r.registry.displayAddress(id)
 		}
 	}
 	return all
@@ -266,30 +266,30 @@ func (s *shard) Members() map[uint64]string {
 // Hears reports whether the leader was heard of late, and hears this replica, or by a leader a majority.
 func (s *shard) Hears() bool {
 	r := s.r
-	leader := s.addressee()
-	if known, _ := s.Leader(); known == 0 && !r.repeater.hears(s.id, leader) {
+	leader := s.proposalTarget()
+	if known, _ := s.Leader(); known == 0 && !r.repeater.inContactWith(s.id, leader) {
 		return false // a leader that has stepped down keeps its term, and is still heard when it asks for votes
 	}
 	if leader != r.id {
 		failing, err := r.peers.Undialable(leader) // only the first group's leader reports whom it misses
-		return leader != 0 && r.hears(leader) && !r.missed(leader) && (err == nil || failing <= r.try)
+		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (err == nil || failing <= r.electionTimeout)
 	}
-	voters, there := s.Members(), 0
+	voters, inContact := s.Members(), 0
 	for id := range voters {
-		if r.hears(id) {
-			there++
+		if r.inContactWith(id) {
+			inContact++
 		}
 	}
-	return 2*there > len(voters)
+	return 2*inContact > len(voters)
 }
 
 // roundTrip leaves out followers that are slow or down, since no commit waits for them.
 func (s *shard) roundTrip() time.Duration {
 	r := s.r
-	if leader := s.addressee(); leader != r.id {
+	if leader := s.proposalTarget(); leader != r.id {
 		return r.peers.RoundTrip(leader)
 	}
-	if longest := r.peers.LongestRoundTrip(); longest < r.try/100 {
+	if longest := r.peers.LongestRoundTrip(); longest < r.electionTimeout/100 {
 		return longest // every read asks, and listing the voters would double its cost
 	}
 	voters := s.Members()
@@ -305,11 +305,11 @@ func (s *shard) roundTrip() time.Duration {
 
 // shardInfos returns what the engine knows of each shard, or nil once it has stopped.
 func (r *Replica) shardInfos() (all []dragonboat.ShardInfo) {
-	if !r.enter() {
+	if !r.beginCall() {
 		return nil
 	}
-	defer r.leave()
-	_ = guarded("members", func() error {
+	defer r.endCall()
+	_ = catchPanic("members", func() error {
 		all = r.host.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}).ShardInfoList
 		return nil
 	})

@@ -22,18 +22,18 @@ import (
 // How the engine lays a snapshot file out: a header of fixed size, blocks that
 // each end with their CRC-32, and a tail with the length of all blocks.
 const (
-	snapshotHeader  = 1024
-	snapshotBlock   = 2 << 20
-	snapshotTail    = 16
-	snapshotVersion = 2
+	snapshotHeaderSize = 1024
+	snapshotBlockSize  = 2 << 20
+	snapshotTailSize   = 16
+	snapshotVersion    = 2
 
-	// snapshotPending is in a snapshot's directory until the log knows of it.
-	snapshotPending = "dragonboat.snapshot.message"
+	// snapshotPendingFlag is in a snapshot's directory until the log knows of it.
+	snapshotPendingFlag = "dragonboat.snapshot.message"
 )
 
-var snapshotName = regexp.MustCompile(`^snapshot-[0-9A-F]{16}$`)
+var snapshotDirPattern = regexp.MustCompile(`^snapshot-[0-9A-F]{16}$`)
 
-var errSnapshot = errors.New("the file is damaged")
+var errSnapshotDamaged = errors.New("the file is damaged")
 
 // snapshotFile returns the file in a snapshot's directory that holds the state.
 func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
@@ -44,7 +44,7 @@ func anySnapshot(engine string) (found string, err error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if err != nil || !d.IsDir() || !snapshotName.MatchString(d.Name()) {
+		if err != nil || !d.IsDir() || !snapshotDirPattern.MatchString(d.Name()) {
 			return err
 		}
 		found = path
@@ -64,9 +64,9 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	payload := info.Size() - snapshotHeader - snapshotTail
+	payload := info.Size() - snapshotHeaderSize - snapshotTailSize
 	if payload < 0 {
-		return 0, nil, fmt.Errorf("%w: it has only %d bytes", errSnapshot, info.Size())
+		return 0, nil, fmt.Errorf("%w: it has only %d bytes", errSnapshotDamaged, info.Size())
 	}
 	header, err := readSnapshotHeader(f)
 	if err != nil {
@@ -78,44 +78,44 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	if sum, err = sumBlocks(io.LimitReader(f, payload)); err != nil {
 		return 0, nil, err
 	}
-	tail := make([]byte, snapshotTail)
+	tail := make([]byte, snapshotTailSize)
 	if _, err := io.ReadFull(f, tail); err != nil {
 		return 0, nil, err
 	}
 	if binary.LittleEndian.Uint64(tail) != uint64(payload) || !bytes.Equal(sum, header.PayloadChecksum) {
-		return 0, nil, fmt.Errorf("%w: it is not as long as it was", errSnapshot)
+		return 0, nil, fmt.Errorf("%w: it is not as long as it was", errSnapshotDamaged)
 	}
 	return uint64(info.Size()), sum, nil
 }
 
 func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 	var header raftpb.SnapshotHeader
-	raw := make([]byte, snapshotHeader)
+	raw := make([]byte, snapshotHeaderSize)
 	if _, err := io.ReadFull(r, raw); err != nil {
 		return header, err
 	}
 	size := binary.LittleEndian.Uint64(raw)
-	if size > snapshotHeader-8 {
-		return header, fmt.Errorf("%w: its header is", errSnapshot)
+	if size > snapshotHeaderSize-8 {
+		return header, fmt.Errorf("%w: its header is", errSnapshotDamaged)
 	}
-	if err := decode(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
-		return header, fmt.Errorf("%w: its header: %w", errSnapshot, err)
+	if err := safeDecode(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
+		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
 	}
 	plain := header
 	plain.HeaderChecksum = nil
 	var b []byte
-	if err := decode(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
-		return header, fmt.Errorf("%w: its header: %w", errSnapshot, err)
+	if err := safeDecode(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
+		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
 	}
 	if !bytes.Equal(crc(b), header.HeaderChecksum) {
-		return header, fmt.Errorf("%w: the checksum of its header is wrong", errSnapshot)
+		return header, fmt.Errorf("%w: the checksum of its header is wrong", errSnapshotDamaged)
 	}
 	return header, nil
 }
 
 // sumBlocks checks each block and returns the sum of their sums.
 func sumBlocks(r io.Reader) ([]byte, error) {
-	block := make([]byte, snapshotBlock+4)
+	block := make([]byte, snapshotBlockSize+4)
 	var sums []byte
 	for at := 0; ; at++ {
 		n, err := io.ReadFull(r, block)
@@ -126,7 +126,7 @@ func sumBlocks(r io.Reader) ([]byte, error) {
 			return nil, err
 		}
 		if n <= 4 || !bytes.Equal(crc(block[:n-4]), block[n-4:n]) {
-			return nil, fmt.Errorf("%w: the checksum of block %d is wrong", errSnapshot, at)
+			return nil, fmt.Errorf("%w: the checksum of block %d is wrong", errSnapshotDamaged, at)
 		}
 		sums = append(sums, block[n-4:n]...)
 	}
@@ -147,15 +147,15 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 		return err
 	}
 	if header.Version != snapshotVersion || header.CompressionType != raftpb.NoCompression {
-		return fmt.Errorf("%w: unknown layout %d", errSnapshot, header.Version)
+		return fmt.Errorf("%w: unknown layout %d", errSnapshotDamaged, header.Version)
 	}
-	r := &snapshotBlocks{src: f}
+	r := &snapshotBlockReader{src: f}
 	var sessions [16]byte // the engine's own sessions, which are not used: their room, and how many
 	if _, err := io.ReadFull(r, sessions[:]); err != nil {
 		return err
 	}
 	if n := binary.LittleEndian.Uint64(sessions[8:]); n != 0 {
-		return fmt.Errorf("%w: it has %d sessions of the engine", errSnapshot, n)
+		return fmt.Errorf("%w: it has %d sessions of the engine", errSnapshotDamaged, n)
 	}
 	return m.Restore(index, r, nil)
 }
@@ -165,17 +165,17 @@ func snapshotIndex(dir string) (uint64, error) {
 	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 }
 
-// snapshotBlocks reads what is in the blocks of a snapshot file, whose sums were checked.
-type snapshotBlocks struct {
+// snapshotBlockReader reads what is in the blocks of a snapshot file, whose sums were checked.
+type snapshotBlockReader struct {
 	src  io.Reader
 	rest []byte
 	buf  []byte
 }
 
-func (b *snapshotBlocks) Read(p []byte) (int, error) {
+func (b *snapshotBlockReader) Read(p []byte) (int, error) {
 	for len(b.rest) == 0 {
 		if b.buf == nil {
-			b.buf = make([]byte, snapshotBlock+4)
+			b.buf = make([]byte, snapshotBlockSize+4)
 		}
 		n, err := io.ReadFull(b.src, b.buf)
 		if err != nil && (n <= 4 || !errors.Is(err, io.ErrUnexpectedEOF)) {

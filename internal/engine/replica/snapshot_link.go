@@ -14,98 +14,98 @@ import (
 const snapshotRate = 64 << 20
 
 // GetSnapshotConnection waits until the follower can take another snapshot, and connects to it.
-func (w *carrier) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
+func (t *raftTransport) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
 	id, err := parseTarget(target)
 	if err != nil {
 		return nil, err
 	}
-	transfer, err := w.snapshots.begin(ctx, id)
+	transfer, err := t.snapshots.start(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	addr := w.dir.Address(id)
-	conn, err := w.peers.Dial(ctx, id, addr)
+	addr := t.registry.Address(id)
+	conn, err := t.peers.Dial(ctx, id, addr)
 	if err != nil {
-		transfer.end()
-		w.dir.Failed(id, addr)
+		transfer.finish()
+		t.registry.Failed(id, addr)
 		return nil, err
 	}
-	return &chunkLink{carrier: w, ctx: ctx, conn: conn, transfer: transfer}, nil
+	return &snapshotConn{transport: t, ctx: ctx, conn: conn, transfer: transfer}, nil
 }
 
-// A chunkLink sends one snapshot.
-type chunkLink struct {
-	carrier  *carrier
-	ctx      context.Context
-	conn     *peer.Conn
-	transfer *outgoingSnapshot
-	buf      []byte
-	pace     pace
-	needed   bool     // the follower lacks the snapshot. Otherwise the chunks are dropped
-	unacked  []uint64 // the sizes of the chunks that the follower has yet to confirm
+// A snapshotConn sends one snapshot.
+type snapshotConn struct {
+	transport *raftTransport
+	ctx       context.Context
+	conn      *peer.Conn
+	transfer  *outgoingSnapshot
+	buf       []byte
+	limiter   rateLimiter
+	needed    bool     // the follower lacks the snapshot. Otherwise the chunks are dropped
+	unacked   []uint64 // the sizes of the chunks that the follower has yet to confirm
 }
 
-func (l *chunkLink) Close() {
-	l.conn.Close()
-	l.transfer.end()
+func (c *snapshotConn) Close() {
+	c.conn.Close()
+	c.transfer.finish()
 }
 
 // SendChunk returns from the last chunk only when the follower has them all. The engine sends the snapshot again a few
 // ticks later if the follower still lacks it, and the follower then discards what it has received.
-func (l *chunkLink) SendChunk(chunk raftpb.Chunk) error {
-	if l.carrier.isolated.Load() {
+func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
+	if c.transport.isolated.Load() {
 		return errIsolated
 	}
-	l.carrier.echo.offer(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	if l.transfer.group == nil { // the engine does not name the group when it asks for the connection
+	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
+	if c.transfer.group == nil { // the engine does not name the group when it asks for the connection
 		var err error
-		if l.needed, err = l.transfer.claim(l.ctx, &chunk); err != nil {
+		if c.needed, err = c.transfer.acquireGroup(c.ctx, &chunk); err != nil {
 			return err
 		}
 	}
-	if !l.needed {
+	if !c.needed {
 		return nil
 	}
-	payload, err := marshal(&l.buf, chunk.Size(), chunk.MarshalTo)
+	payload, err := marshal(&c.buf, chunk.Size(), chunk.MarshalTo)
 	if err != nil {
 		return err
 	}
-	if err := l.pace.wait(l.ctx, len(payload)); err != nil {
+	if err := c.limiter.wait(c.ctx, len(payload)); err != nil {
 		return err
 	}
-	if err := l.conn.SendAll(kindChunk, payload); err != nil {
+	if err := c.conn.SendAll(kindChunk, payload); err != nil {
 		return err
 	}
-	if err := l.conn.RequestAck(); err != nil {
+	if err := c.conn.RequestAck(); err != nil {
 		return err
 	}
-	l.unacked = append(l.unacked, chunk.ChunkSize)
-	for len(l.unacked) == peer.MaxUnacked || len(l.unacked) > 0 && chunk.IsLastChunk() {
-		if err := l.conn.AwaitAck(l.ctx); err != nil {
+	c.unacked = append(c.unacked, chunk.ChunkSize)
+	for len(c.unacked) == peer.MaxUnacked || len(c.unacked) > 0 && chunk.IsLastChunk() {
+		if err := c.conn.AwaitAck(c.ctx); err != nil {
 			return err
 		}
-		l.transfer.add(l.unacked[0], 0)
-		l.unacked = l.unacked[1:]
+		c.transfer.addProgress(c.unacked[0], 0)
+		c.unacked = c.unacked[1:]
 	}
 	if chunk.IsLastChunk() {
-		l.transfer.confirm(chunk.Index)
+		c.transfer.confirm(chunk.Index)
 	}
 	return nil
 }
 
-// A pace keeps what is sent of a snapshot to snapshotRate, so that it leaves room on the
+// A rateLimiter keeps what is sent of a snapshot to snapshotRate, so that it leaves room on the
 // network, the disk and the processors for what others wait for.
-type pace struct{ next time.Time }
+type rateLimiter struct{ next time.Time }
 
 // wait returns when n bytes may be sent, or with the error of ctx.
-func (p *pace) wait(ctx context.Context, n int) error {
-	pause := time.NewTimer(time.Until(p.next))
-	defer pause.Stop()
+func (l *rateLimiter) wait(ctx context.Context, n int) error {
+	delay := time.NewTimer(time.Until(l.next))
+	defer delay.Stop()
 	select {
-	case <-pause.C:
+	case <-delay.C:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	p.next = time.Now().Add(time.Duration(n) * time.Second / snapshotRate)
+	l.next = time.Now().Add(time.Duration(n) * time.Second / snapshotRate)
 	return nil
 }

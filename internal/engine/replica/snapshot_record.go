@@ -16,18 +16,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// snapshotParts is over how many directories the engine spreads the groups' snapshots.
-const snapshotParts = 512
+// snapshotPartitions is over how many directories the engine spreads the groups' snapshots.
+const snapshotPartitions = 512
 
 // hostDir is where the engine keeps the log and the snapshots.
 func (d *directory) hostDir() string {
 	m := &d.marker
-	return filepath.Join(d.file(engineName), cmp.Or(m.Home, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
+	return filepath.Join(d.file(engineName), cmp.Or(m.EngineHostname, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
 }
 
 // snapshotsDir holds a directory for each snapshot of a group.
 func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
-	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", node.ShardID%snapshotParts),
+	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", node.ShardID%snapshotPartitions),
 		fmt.Sprintf("snapshot-%d-%d", node.ShardID, node.ReplicaID))
 }
 
@@ -36,11 +36,11 @@ func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
 func (d *directory) checkStored(disk vfs.FS) error {
 	log, err := raftlog.OpenToRead(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
-		return d.refusal(err)
+		return d.damageError(err)
 	}
 	defer func() { _ = log.Close() }() // it has written nothing
 	if _, err := d.shardsOf(log); err != nil {
-		return d.refusal(err)
+		return d.damageError(err)
 	}
 	for group := range max(d.marker.Groups, 1) {
 		node := raftio.NodeInfo{ShardID: shardOf(group), ReplicaID: d.marker.Replica}
@@ -74,16 +74,16 @@ func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (index uint64, file string, err error) {
 	record, err := log.GetSnapshot(node.ShardID, node.ReplicaID)
 	if err != nil {
-		return 0, "", d.refusal(err)
+		return 0, "", d.damageError(err)
 	}
 	dir := d.snapshotsDir(node)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, "", d.refusal(err)
+		return 0, "", d.damageError(err)
 	}
 	for _, e := range entries {
-		if e.IsDir() && snapshotName.MatchString(e.Name()) {
-			if err := d.checkAccounted(filepath.Join(dir, e.Name()), record.Index); err != nil {
+		if e.IsDir() && snapshotDirPattern.MatchString(e.Name()) {
+			if err := d.checkSnapshotDir(filepath.Join(dir, e.Name()), record.Index); err != nil {
 				return 0, "", err
 			}
 		}
@@ -93,22 +93,22 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (
 	}
 	file = snapshotFile(filepath.Join(dir, fmt.Sprintf("snapshot-%016X", record.Index)))
 	if err := checkRecorded(file, &record); err != nil {
-		return 0, "", d.refusal(fmt.Errorf("the log continues snapshot %s: %w", file, err))
+		return 0, "", d.damageError(fmt.Errorf("the log continues snapshot %s: %w", file, err))
 	}
 	return record.Index, file, nil
 }
 
-// checkAccounted refuses the snapshot in dir if no crash can have left it beside a log that records this index.
-func (d *directory) checkAccounted(dir string, recorded uint64) error {
+// checkSnapshotDir refuses the snapshot in dir if no crash can have left it beside a log that records this index.
+func (d *directory) checkSnapshotDir(dir string, recorded uint64) error {
 	index, err := snapshotIndex(dir)
 	if err != nil {
-		return d.refusal(err)
+		return d.damageError(err)
 	}
-	flag := filepath.Join(dir, snapshotPending)
+	flag := filepath.Join(dir, snapshotPendingFlag)
 	switch raw, err := os.ReadFile(flag); {
 	case err == nil:
 		var pending raftpb.Snapshot
-		if content, ok := flagContent(raw); ok && decode(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
+		if content, ok := parseFlagFile(raw); ok && safeDecode(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
 			return nil
 		}
 		if index == recorded {
@@ -116,15 +116,15 @@ func (d *directory) checkAccounted(dir string, recorded uint64) error {
 		}
 		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", ErrDirectory, flag, dir)
 	case !errors.Is(err, fs.ErrNotExist):
-		return d.refusal(err)
+		return d.damageError(err)
 	case index <= recorded:
 		return nil
 	}
 	file := snapshotFile(dir)
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return nil // its removal was interrupted: see engineFiles.RemoveAll
+		return nil // its removal was interrupted: see retryFS.RemoveAll
 	}
-	return d.refusal(fmt.Errorf("the log in %s has no record of snapshot %s, so it is older than that, or has lost its end",
+	return d.damageError(fmt.Errorf("the log in %s has no record of snapshot %s, so it is older than that, or has lost its end",
 		filepath.Join(d.hostDir(), raftlog.Directory), file))
 }
 

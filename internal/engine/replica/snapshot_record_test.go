@@ -101,7 +101,7 @@ func (c *replicas) snapshot(id uint64, group int) {
 	r := c.running[id].host.(*Replica)
 	state, err := r.host.RequestSnapshot(shardOf(group), dragonboat.SnapshotOption{OverrideCompactionOverhead: true}, snapshotTimeout)
 	require.NoError(c.t, err)
-	require.NoError(c.t, r.outcome(c.t.Context(), state))
+	require.NoError(c.t, r.awaitResult(c.t.Context(), state))
 	c.settle()
 }
 
@@ -125,7 +125,7 @@ func newHistory(t *testing.T, change ...func(*Config)) history {
 		if start > 0 {
 			h.snapshot(1, last)
 		}
-		require.NoError(t, h.running[1].host.(*Replica).dir.show())
+		require.NoError(t, h.running[1].host.(*Replica).dir.markExposed())
 		h.close(1)
 		*im = takeImage(t, h.dir)
 	}
@@ -146,7 +146,7 @@ func TestLogAndSnapshotDisagree(t *testing.T) { synctest.Test(t, testLogAndSnaps
 func testLogAndSnapshotDisagree(t *testing.T) {
 	h := newHistory(t, func(o *Config) { o.Groups = 2 })
 	file, former := h.latest.paths(".gbsnap")[0], h.older.paths(".gbsnap")[0]
-	dir, flag := filepath.Dir(file), filepath.Dir(file)+"/"+snapshotPending
+	dir, flag := filepath.Dir(file), filepath.Dir(file)+"/"+snapshotPendingFlag
 	for what, damaged := range map[string]image{
 		"no file":                      h.latest.with(file, nil),
 		"no directory":                 h.latest.with(dir, nil),
@@ -215,7 +215,7 @@ func (c *crashFS) RemoveAll(name string) error {
 
 // OpenDir is called for each sync of a directory, so also between a snapshot's rename and its record.
 func (c *crashFS) OpenDir(name string) (f vfs.File, err error) {
-	if snapshotsName.MatchString(filepath.Base(name)) {
+	if snapshotsDirPattern.MatchString(filepath.Base(name)) {
 		_ = c.step(filepath.Join(name, "snapshot-0"), func() error { return nil })
 	}
 	return c.FS.OpenDir(name)
@@ -241,7 +241,7 @@ func TestCrashDuringASnapshot(t *testing.T) { synctest.Test(t, testCrashDuringAS
 
 func testCrashDuringASnapshot(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
-	dir, err := resolve(c.options[3].Dir)
+	dir, err := resolvePath(c.options[3].Dir)
 	require.NoError(t, err)
 	files := &crashFS{FS: vfs.Default, dir: dir}
 	useEngineFS(t, files)
@@ -280,7 +280,7 @@ func testCrashDuringASnapshot(t *testing.T) {
 		c.close(3)
 	}
 	all := strings.Join(slices.Collect(maps.Keys(seen)), "\n")
-	for _, stage := range []string{`\.generating/`, `\.receiving/`, `[0-9A-F]{16}/` + snapshotPending} {
+	for _, stage := range []string{`\.generating/`, `\.receiving/`, `[0-9A-F]{16}/` + snapshotPendingFlag} {
 		require.Regexp(t, stage, all)
 	}
 }

@@ -24,7 +24,7 @@ type snapshotTransfers struct {
 
 // A snapshotQueue has the transfers to one follower. It exists while there is any.
 type snapshotQueue struct {
-	turns       chan struct{} // has a token for each transfer that runs
+	permits     chan struct{} // has a token for each transfer that runs
 	transfers   int           // that run or wait
 	since       time.Time
 	done, total uint64                     // bytes of the transfers that have begun
@@ -38,7 +38,7 @@ type groupTransfers struct {
 }
 
 type outgoingSnapshot struct {
-	all      *snapshotTransfers
+	tracker  *snapshotTransfers
 	follower uint64
 	queue    *snapshotQueue
 	group    *groupTransfers // nil until its turn in the group
@@ -50,24 +50,24 @@ type incomingSnapshot struct {
 	done, total uint64
 }
 
-// begin waits for a turn to send a snapshot to a follower. If it succeeds, end must follow.
-func (s *snapshotTransfers) begin(ctx context.Context, follower uint64) (*outgoingSnapshot, error) {
+// start waits for a turn to send a snapshot to a follower. If it succeeds, end must follow.
+func (s *snapshotTransfers) start(ctx context.Context, follower uint64) (*outgoingSnapshot, error) {
 	s.mu.Lock()
 	if s.followers == nil {
 		s.followers = make(map[uint64]*snapshotQueue)
 	}
 	if s.followers[follower] == nil {
-		s.followers[follower] = &snapshotQueue{turns: make(chan struct{}, maxSnapshotsAtOnce), since: time.Now(),
+		s.followers[follower] = &snapshotQueue{permits: make(chan struct{}, maxSnapshotsAtOnce), since: time.Now(),
 			groups: make(map[uint64]*groupTransfers)}
 	}
-	o := &outgoingSnapshot{all: s, follower: follower, queue: s.followers[follower]}
+	o := &outgoingSnapshot{tracker: s, follower: follower, queue: s.followers[follower]}
 	o.queue.transfers++
 	s.mu.Unlock()
 	select {
-	case o.queue.turns <- struct{}{}:
+	case o.queue.permits <- struct{}{}:
 		return o, nil
 	case <-ctx.Done():
-		o.leave()
+		o.unregister()
 		return nil, context.Cause(ctx)
 	}
 }
@@ -79,15 +79,15 @@ func (s *snapshotTransfers) sendsTo(follower uint64) bool {
 	return s.followers[follower] != nil
 }
 
-// claim waits for the group's running transfer, and reports whether the snapshot is still needed after it. The engine
+// acquireGroup waits for the group's running transfer, and reports whether the snapshot is still needed after it. The engine
 // starts a second one when the delayed status of an earlier transfer arrives, and the two would discard each other.
-func (o *outgoingSnapshot) claim(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
-	o.all.mu.Lock()
+func (o *outgoingSnapshot) acquireGroup(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
+	o.tracker.mu.Lock()
 	if o.queue.groups[first.ShardID] == nil {
 		o.queue.groups[first.ShardID] = &groupTransfers{running: make(chan struct{}, 1)}
 	}
 	group := o.queue.groups[first.ShardID]
-	o.all.mu.Unlock()
+	o.tracker.mu.Unlock()
 	select {
 	case group.running <- struct{}{}:
 	case <-ctx.Done():
@@ -97,37 +97,37 @@ func (o *outgoingSnapshot) claim(ctx context.Context, first *raftpb.Chunk) (need
 		group.confirmed = 0 // the follower also acknowledges a snapshot that its engine has discarded, so drop only one repetition
 		return false, nil
 	}
-	o.add(0, first.FileSize)
+	o.addProgress(0, first.FileSize)
 	return true, nil
 }
 
 // confirm records that the follower has the whole snapshot.
 func (o *outgoingSnapshot) confirm(index uint64) { o.group.confirmed = index }
 
-func (o *outgoingSnapshot) add(done, total uint64) {
-	o.all.mu.Lock()
-	defer o.all.mu.Unlock()
+func (o *outgoingSnapshot) addProgress(done, total uint64) {
+	o.tracker.mu.Lock()
+	defer o.tracker.mu.Unlock()
 	o.queue.done, o.queue.total = o.queue.done+done, o.queue.total+total
 }
 
-func (o *outgoingSnapshot) end() {
+func (o *outgoingSnapshot) finish() {
 	if o.group != nil {
 		<-o.group.running
 	}
-	<-o.queue.turns
-	o.leave()
+	<-o.queue.permits
+	o.unregister()
 }
 
-func (o *outgoingSnapshot) leave() {
-	o.all.mu.Lock()
-	defer o.all.mu.Unlock()
+func (o *outgoingSnapshot) unregister() {
+	o.tracker.mu.Lock()
+	defer o.tracker.mu.Unlock()
 	if o.queue.transfers--; o.queue.transfers == 0 {
-		delete(o.all.followers, o.follower)
+		delete(o.tracker.followers, o.follower)
 	}
 }
 
-// received records a chunk that the engine has stored.
-func (s *snapshotTransfers) received(c *raftpb.Chunk) {
+// recordChunk records a chunk that the engine has stored.
+func (s *snapshotTransfers) recordChunk(c *raftpb.Chunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.IsLastChunk() {

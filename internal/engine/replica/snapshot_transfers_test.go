@@ -24,11 +24,11 @@ func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var all snapshotTransfers
 				start := func(shard, index uint64) (*outgoingSnapshot, chan bool) {
-					o, err := all.begin(t.Context(), 2)
+					o, err := all.start(t.Context(), 2)
 					require.NoError(t, err)
 					result := make(chan bool, 1)
 					go func() {
-						if needed, err := o.claim(t.Context(), &raftpb.Chunk{ShardID: shard, Index: index}); err == nil {
+						if needed, err := o.acquireGroup(t.Context(), &raftpb.Chunk{ShardID: shard, Index: index}); err == nil {
 							result <- needed
 						}
 					}()
@@ -44,10 +44,10 @@ func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
 				if tt.confirmed {
 					first.confirm(7)
 				}
-				first.end()
+				first.finish()
 				require.Equal(t, tt.needed, <-needed)
-				second.end()
-				other.end()
+				second.finish()
+				other.finish()
 				require.Empty(t, all.followers)
 			})
 		})
@@ -57,26 +57,26 @@ func TestSecondTransferOfAGroupWaitsForTheFirst(t *testing.T) {
 // An acknowledgement does not prove that the follower's engine kept the snapshot.
 func TestAcknowledgedSnapshotIsSentAgainIfTheEngineInsists(t *testing.T) {
 	var all snapshotTransfers
-	other, err := all.begin(t.Context(), 2) // of another group: it keeps the follower's queue alive
+	other, err := all.start(t.Context(), 2) // of another group: it keeps the follower's queue alive
 	require.NoError(t, err)
-	defer other.end()
+	defer other.finish()
 	for attempt, want := range []bool{true, false, true} {
-		o, err := all.begin(t.Context(), 2)
+		o, err := all.start(t.Context(), 2)
 		require.NoError(t, err)
-		needed, err := o.claim(t.Context(), &raftpb.Chunk{ShardID: 1, Index: 7})
+		needed, err := o.acquireGroup(t.Context(), &raftpb.Chunk{ShardID: 1, Index: 7})
 		require.NoError(t, err)
 		require.Equal(t, want, needed, "attempt %d", attempt)
 		if needed {
 			o.confirm(7)
 		}
-		o.end()
+		o.finish()
 	}
 }
 
 func TestDiscardedSnapshotIsAcknowledgedAndLogged(t *testing.T) {
 	log := &testenv.Lines{}
-	w := &carrier{logger: slog.New(slog.NewTextHandler(log, nil)), first: func(string) bool { return true },
-		chunk: func(raftpb.Chunk) bool { return false }}
+	w := &raftTransport{logger: slog.New(slog.NewTextHandler(log, nil)), shouldLog: func(string) bool { return true },
+		handleChunk: func(raftpb.Chunk) bool { return false }}
 	require.Error(t, w.storeChunk(raftpb.Chunk{From: 2, ChunkId: 0, ChunkCount: 2}))
 	require.NoError(t, w.storeChunk(raftpb.Chunk{From: 2, ChunkId: 1, ChunkCount: 2}))
 	require.Equal(t, 1, log.Count("snapshot discarded"), log)

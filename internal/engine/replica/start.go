@@ -43,23 +43,23 @@ func (r *Replica) start(cfg Config) error {
 	if err != nil {
 		return listenError(cfg, err)
 	}
-	book, err := r.dir.begin()
+	store, err := r.dir.recordBoot()
 	if err == nil && r.dir.marker.State == stateBootstrapping {
-		err = r.pairFounders(book)
+		err = r.bindInitialMembers(store)
 	}
 	if err != nil {
 		_ = listener.Close()
 		return err
 	}
-	r.connect(cfg, listener, book)
-	if err := r.pairedWith(); err != nil {
+	r.startTransport(cfg, listener, store)
+	if err := r.checkOwnBinding(); err != nil {
 		return err
 	}
 	bootstrapping := r.dir.marker.State == stateBootstrapping
 	if bootstrapping {
-		if err := r.probe(cfg); err != nil {
+		if err := r.probeBeforeBootstrap(cfg); err != nil {
 			r.mu.Lock()
-			r.unwelcome = true
+			r.startRejected = true
 			r.mu.Unlock()
 			return err
 		}
@@ -74,18 +74,18 @@ func (r *Replica) start(cfg Config) error {
 		}
 	}
 	r.mu.Lock()
-	r.running = r.fate == nil
+	r.running = r.failure == nil
 	r.mu.Unlock()
 	if !r.running {
-		return r.fate
+		return r.failure
 	}
-	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.heals && (r.ignoredRefusal() || !r.mayBootstrap())
+	waits := bootstrapping && !r.dir.marker.Joined && !r.dir.selfHealing && (r.recentlyIgnoredRejection() || !r.mayBootstrap())
 	if !waits {
-		if err := r.takePart(); err != nil {
+		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
-	r.peers.Meet(slices.Concat(ids(r.dir.marker.InitialMembers), ids(cfg.Contacts)), r.where)
+	r.peers.Meet(slices.Concat(sortedIDs(r.dir.marker.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
 	r.startLoops(&cfg, waits)
 	return nil
 }
@@ -95,41 +95,41 @@ func (r *Replica) startLoops(cfg *Config, waits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
-		r.following.Go(r.follow)
-		r.following.Go(r.locateMembers)
-		r.following.Go(r.keepAccount)
-		r.following.Go(r.probeNonVoters)
-		r.following.Go(r.compact)
+		r.workers.Go(r.watchMembership)
+		r.workers.Go(r.locateMembers)
+		r.workers.Go(r.livenessReportLoop)
+		r.workers.Go(r.probeNonVoters)
+		r.workers.Go(r.compactLoop)
 		if waits {
-			r.following.Go(r.awaitBootstrap)
+			r.workers.Go(r.awaitBootstrap)
 		}
-		if r.dir.heals {
-			r.following.Go(func() { r.searchPeers(cfg) })
+		if r.dir.selfHealing {
+			r.workers.Go(func() { r.searchPeers(cfg) })
 		}
 	}
 }
 
-func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
+func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Book) {
 	m := r.dir.marker
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
-	r.where = &registry{configured: configured, contacts: cfg.Contacts, book: book, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), turn: make(map[uint64]int),
-		left: make(map[uint64]bool), moved: make(chan struct{}, 1), added: make(chan struct{}, 1)}
-	if r.dir.heals {
-		r.where.listed, r.where.contacts, r.where.found = cfg.Peers, nil, maps.Clone(cfg.Contacts)
+	r.registry = &registry{configured: configured, contacts: cfg.Contacts, store: store, initial: m.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
+		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
+	if r.dir.selfHealing {
+		r.registry.listed, r.registry.contacts, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
-	r.carrier = &carrier{self: r.id, shards: uint64(len(r.shards)), dir: r.where, logger: r.logger, proposed: r.proposed, departs: r.departs, accounts: r.accounts, refused: r.refused}
-	r.carrier.feeder.deliver, r.carrier.feeder.election = r.deliver, r.try
-	r.carrier.ties.deliver = r.deliver
-	r.carrier.delays, r.carrier.observe = r.receiveDelays, r.observe
+	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
+	r.transport.flow.deliver, r.transport.flow.electionTimeout = r.deliver, r.electionTimeout
+	r.transport.tieBreaker.deliver = r.deliver
+	r.transport.onDelays, r.transport.observe = r.handleDelays, r.observe
 	r.self = peer.Identity{
 		Cluster:      m.Cluster,
 		Replica:      m.Replica,
-		Storage:      m.storage(),
+		Storage:      m.diskID(),
 		MembersHash:  m.membersHash(),
 		Epoch:        m.Epoch,
 		Incarnation:  m.Incarnation,
-		Lineage:      r.dir.lineage,
+		Lineage:      r.dir.bootHistory,
 		Address:      cfg.Address,
 		Zone:         cfg.Zone,
 		NoVote:       cfg.NonVoting,
@@ -137,39 +137,39 @@ func (r *Replica) connect(cfg Config, listener net.Listener, book *peer.Book) {
 		Groups:       m.Groups,
 		Bootstrapped: m.State == stateBootstrapped,
 		Election:     cfg.ElectionTimeout,
-		Founding:     r.dir.discovered().Founding,
+		Founding:     r.dir.matchingDiscovery().BootstrapID,
 	}
 	if !m.Joined {
-		r.self.Members = ids(m.InitialMembers)
+		r.self.Members = sortedIDs(m.InitialMembers)
 	}
 	r.peers = peer.New(peer.Config{
 		Self:     r.self,
-		Book:     book,
+		Book:     store,
 		Listener: listener,
 		Network:  cfg.network(),
 		TLS:      cfg.Certificates,
-		Told:     r.where.told,
-		Receive:  r.carrier.receive,
-		Stream:   r.connected,
-		Talks:    r.talks,
-		Refused:  r.refused,
-		Met:      r.met,
-		Ended:    r.carrier.feeder.drop,
-		Show:     r.dir.show,
+		Told:     r.registry.trustedAddresses,
+		Receive:  r.transport.receive,
+		Stream:   r.handleStream,
+		Talks:    r.mayExchangeMessages,
+		Refused:  r.handleRejection,
+		Met:      r.onHandshake,
+		Ended:    r.transport.flow.removeReplica,
+		Show:     r.dir.markExposed,
 		Logger:   r.logger,
 		Faults:   cfg.Faults,
 
 		Allowance: cfg.Allowance,
-		Standing:  func(q peer.Query) peer.Standing { return r.standing(&cfg, q) },
+		Standing:  func(q peer.Query) peer.Standing { return r.handleDiscovery(&cfg, q) },
 	})
-	r.carrier.peers, r.carrier.first = r.peers, r.peers.First
+	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.First
 }
 
 func (r *Replica) startHost(cfg Config) error {
-	if err := dropDamagedFlags(r.dir.file(engineName), r.logger); err != nil {
+	if err := removeDamagedFlagFiles(r.dir.file(engineName), r.logger); err != nil {
 		return err
 	}
-	files, log, err := r.files(cfg)
+	files, log, err := r.fileSystems(cfg)
 	if err != nil {
 		return err
 	}
@@ -191,15 +191,15 @@ func (r *Replica) startHost(cfg Config) error {
 			},
 			LogDB:               config.LogDBConfig{Shards: logShards},
 			LogDBFactory:        log,
-			TransportFactory:    r.carrier,
-			NodeRegistryFactory: r.where,
-			FS:                  &engineFiles{FS: files, dir: r.dir.file(engineName), logger: r.logger},
+			TransportFactory:    r.transport,
+			NodeRegistryFactory: r.registry,
+			FS:                  &retryFS{FS: files, dir: r.dir.file(engineName), logger: r.logger},
 		},
 	}
 	if err := conf.Validate(); err != nil {
 		return fmt.Errorf("quorumlock: engine: %w", err)
 	}
-	err = guarded("start the engine", func() (err error) {
+	err = catchPanic("start the engine", func() (err error) {
 		r.host, err = dragonboat.NewNodeHost(conf)
 		if err == nil && r.host == nil {
 			err = errNoHost
@@ -213,20 +213,20 @@ func (r *Replica) startHost(cfg Config) error {
 	return nil
 }
 
-// files returns where the engine's files are kept, and its log.
-func (r *Replica) files(cfg Config) (vfs.FS, raftlog.Factory, error) {
+// fileSystems returns where the engine's files are kept, and its log.
+func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
-	if r.dir.marker.Home == "" {
+	if r.dir.marker.EngineHostname == "" {
 		return engineFS, log, nil
 	}
-	now, err := os.Hostname() // as the engine will ask
+	hostname, err := os.Hostname() // as the engine will ask
 	if err != nil {
 		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	home := homeFS{FS: engineFS, root: r.dir.file(engineName), home: r.dir.marker.Home, hostname: now}
-	of := home
-	of.FS, log.FS = log.FS, &of
-	return &home, log, home.settle()
+	mapped := hostDirFS{FS: engineFS, root: r.dir.file(engineName), storedHostname: r.dir.marker.EngineHostname, hostname: hostname}
+	logFiles := mapped
+	logFiles.FS, log.FS = log.FS, &logFiles
+	return &mapped, log, mapped.removeHostFlag()
 }
 
 // logDisk is the file system that holds the log.
@@ -240,8 +240,8 @@ func logDisk(cfg Config) vfs.FS {
 // logStore returns the factory of the log store. The store does without a file descriptor that it cannot get, so its
 // file system must not wait for one.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, Passes: &r.carrier.feeder.passes, Synced: r.synced,
-		Opened: func(s *raftlog.Store) { r.carrier.log = s }}
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, Passes: &r.transport.flow.passes, Synced: r.onLogSync,
+		Opened: func(s *raftlog.Store) { r.transport.log = s }}
 }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
@@ -272,11 +272,11 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return s.fsm }
 	s.session = r.host.GetNoOPSession(s.id)
 	snapshot := s.Snapshotted() // before the engine can make another
-	err := guarded("start the replica", func() error {
+	err := catchPanic("start the replica", func() error {
 		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.marker.Joined, create, conf)
 	})
 	if err == nil {
-		err = s.dropTail(snapshot)
+		err = s.dropCompactedEntries(snapshot)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.file(engineName), err)

@@ -8,27 +8,27 @@ import (
 
 // This file has what the engine needs in a starved process. The argument is in docs/design/starvation.md.
 
-// allowance is what a timeout needs in addition if what it bounds waits so many times for a processor.
-func (r *Replica) allowance(waits int) time.Duration {
-	if r.schedulingAllowance == nil {
+// schedulingSlack is what a timeout needs in addition if what it bounds waits so many times for a processor.
+func (r *Replica) schedulingSlack(waits int) time.Duration {
+	if r.slackFunc == nil {
 		return 0
 	}
-	return r.schedulingAllowance(waits)
+	return r.slackFunc(waits)
 }
 
-// addressee returns to whom proposals go, or 0. That is the leader, but a starved replica knows it late. Its engine gives up a leader
+// proposalTarget returns to whom proposals go, or 0. That is the leader, but a starved replica knows it late. Its engine gives up a leader
 // whose heartbeats wait to be read, and takes no proposals long after its heir has begun to lead.
-func (s *shard) addressee() uint64 {
+func (s *shard) proposalTarget() uint64 {
 	self := s.r.id
 	leader, term := s.Leader()
-	if leader != 0 && leader != self || s.r.allowance(1) == 0 {
+	if leader != 0 && leader != self || s.r.schedulingSlack(1) == 0 {
 		return leader
 	}
 	last := s.lastLeader.Load()
-	switch heir := s.heir.Load(); {
+	switch target := s.transferTarget.Load(); {
 	case last == nil:
-	case last.replica == self && heir != 0:
-		return heir
+	case last.replica == self && target != 0:
+		return target
 	case last.replica != self && last.term == term: // no other one is known to have been elected
 		return last.replica
 	}
@@ -37,7 +37,7 @@ func (s *shard) addressee() uint64 {
 
 // observe sees what the engine is about to hear, and cancels the requests to take over that this replica declines.
 func (r *Replica) observe(batch raftpb.MessageBatch) {
-	r.repeater.heard(batch)
+	r.repeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 
@@ -53,20 +53,20 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 			m.Type = raftpb.NoOP
 			continue
 		}
-		m, envelope, heard := batch.Requests[i], batch, time.Now()
-		for _, after := range []time.Duration{r.try / 200, r.try / 40, r.try / 8} {
-			time.AfterFunc(after, func() { r.deliverTimeoutNow(envelope, m, heard) })
+		m, envelope, receivedAt := batch.Requests[i], batch, time.Now()
+		for _, after := range []time.Duration{r.electionTimeout / 200, r.electionTimeout / 40, r.electionTimeout / 8} {
+			time.AfterFunc(after, func() { r.deliverTimeoutNow(envelope, m, receivedAt) })
 		}
 	}
 }
 
 // timeoutNowWindow is for how long after its arrival a request to take over may be delivered again.
-func (r *Replica) timeoutNowWindow() time.Duration { return r.try / 3 }
+func (r *Replica) timeoutNowWindow() time.Duration { return r.electionTimeout / 3 }
 
 // deliverTimeoutNow delivers m in the envelope of batch, unless the transfer is over. A timer may be late, and a leader that has
 // given the transfer up would be deposed by a replica that lacks its newest entries.
-func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, heard time.Time) {
-	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(heard) < r.timeoutNowWindow() {
+func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, receivedAt time.Time) {
+	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowWindow() {
 		batch.Requests = []raftpb.Message{m}
 		r.deliver(batch)
 	}

@@ -101,10 +101,10 @@ func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
 		var applying sync.WaitGroup
 		applying.Add(1)
 		heir.fsm.mu.Lock()
-		seen := heir.fsm.seen
-		heir.fsm.seen = func(numbers []uint64) {
+		seen := heir.fsm.onApplied
+		heir.fsm.onApplied = func(tags []uint64) {
 			applying.Wait()
-			seen(numbers)
+			seen(tags)
 		}
 		heir.fsm.mu.Unlock()
 		c.propose(c.lead, fmt.Sprint("to apply at ", c.follower))
@@ -146,7 +146,7 @@ func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
 		h := &c.running[c.follower].host.(*Replica).repeater
 		time.Sleep(h.overdueAfter() + h.r.tick)
 		h.mu.Lock()
-		h.yielded = time.Hour
+		h.lastProbeWait = time.Hour
 		h.mu.Unlock()
 		time.Sleep(heartbeatWaits*maxProbeWait + 4*electionTimeout)
 		leader, _ := c.running[c.follower].Leader()
@@ -160,7 +160,7 @@ func TestOldRequestToTakeOverIsNotRepeated(t *testing.T) {
 		r := c.running[c.follower].host.(*Replica)
 		_, term := r.shards[0].Leader()
 		leaderAfter := func(age time.Duration) uint64 {
-			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.carrier.deployment, BinVer: raftio.TransportBinVersion},
+			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion},
 				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
 			time.Sleep(electionTimeout)
 			return c.leader()
@@ -178,14 +178,14 @@ func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
 		c.openAll()
 		c.propose(c.leader(), "first")
 		time.Sleep(election)
-		begun := time.Now()
+		start := time.Now()
 		time.Sleep(3 * election)
 		for _, r := range c.running {
 			h := &r.host.(*Replica).repeater
 			h.mu.Lock()
-			scheduled := h.scheduled
+			scheduled := h.scheduledUntil
 			h.mu.Unlock()
-			require.True(t, scheduled.Before(begun))
+			require.True(t, scheduled.Before(start))
 		}
 	})
 }

@@ -30,7 +30,7 @@ type Stopped struct {
 //
 // It returns an error matching ErrDirectory if dir is no replica's, is in use, or is damaged.
 func OpenStopped(dir string) (*Stopped, error) {
-	d, err := claimStopped(dir)
+	d, err := openStoppedDirectory(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func OpenStopped(dir string) (*Stopped, error) {
 	}
 	if err != nil {
 		_ = s.Close()
-		return nil, d.refusal(err)
+		return nil, d.damageError(err)
 	}
 	return s, nil
 }
@@ -91,9 +91,9 @@ func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term
 	return index, max(term, ss.Term), err
 }
 
-// claimStopped takes the directory of a replica that is not running.
-func claimStopped(dir string) (*directory, error) {
-	path, err := resolve(dir)
+// openStoppedDirectory takes the directory of a replica that is not running.
+func openStoppedDirectory(dir string) (*directory, error) {
+	path, err := resolvePath(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -103,14 +103,14 @@ func claimStopped(dir string) (*directory, error) {
 		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
 	}
 	if d.marker, err = decodeMarker(raw); err != nil {
-		return nil, d.refusal(fmt.Errorf("%s: %w", d.file(markerName), err))
+		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(markerName), err))
 	}
 	if d.marker.State != stateBootstrapped {
 		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.marker.Replica, path)
 	}
-	claimed.Lock()
-	defer claimed.Unlock()
-	if id, used := claimed.by[path]; used {
+	openDirs.Lock()
+	defer openDirs.Unlock()
+	if id, used := openDirs.by[path]; used {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", ErrDirectory, path, id)
 	}
 	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
@@ -120,7 +120,7 @@ func claimStopped(dir string) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	claimed.by[path] = d.marker.Replica
+	openDirs.by[path] = d.marker.Replica
 	return d, nil
 }
 

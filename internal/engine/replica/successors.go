@@ -10,63 +10,63 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// An echo is how much of each group's log followers have confirmed, as this replica heard it while it led.
-type echo struct {
-	mu        sync.Mutex
-	confirmed map[raftio.NodeInfo]uint64 // the last entry, by follower and group
-	offered   map[raftio.NodeInfo]uint64 // the index of the last snapshot that was sent, likewise
-	answered  map[uint64]time.Time       // when followers answered last; nil while this replica does not lead
+// An progressTracker is how much of each group's log followers have confirmed, as this replica heard it while it led.
+type progressTracker struct {
+	mu           sync.Mutex
+	acked        map[raftio.NodeInfo]uint64 // the last entry, by follower and group
+	snapshotSent map[raftio.NodeInfo]uint64 // the index of the last snapshot that was sent, likewise
+	lastResponse map[uint64]time.Time       // when followers answered last; nil while this replica does not lead
 }
 
-// heard takes note of what followers said.
-func (e *echo) heard(batch raftpb.MessageBatch) {
+// recordResponses takes note of what followers said.
+func (p *progressTracker) recordResponses(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != raftpb.ReplicateResp && m.Type != raftpb.HeartbeatResp {
 			continue
 		}
-		e.mu.Lock()
-		if e.answered != nil {
-			e.answered[m.From] = time.Now()
+		p.mu.Lock()
+		if p.lastResponse != nil {
+			p.lastResponse[m.From] = time.Now()
 		}
 		if m.Type != raftpb.ReplicateResp || m.Reject {
-			e.mu.Unlock()
+			p.mu.Unlock()
 			continue
 		}
-		if e.confirmed == nil {
-			e.confirmed = make(map[raftio.NodeInfo]uint64)
+		if p.acked == nil {
+			p.acked = make(map[raftio.NodeInfo]uint64)
 		}
-		e.confirmed[raftio.GetNodeInfo(m.ShardID, m.From)] = m.LogIndex
-		e.mu.Unlock()
+		p.acked[raftio.GetNodeInfo(m.ShardID, m.From)] = m.LogIndex
+		p.mu.Unlock()
 	}
 }
 
-// position returns the last entry of a group's log that a follower has confirmed.
-func (e *echo) position(shard, follower uint64) uint64 {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.confirmed[raftio.GetNodeInfo(shard, follower)]
+// ackedIndex returns the last entry of a group's log that a follower has confirmed.
+func (p *progressTracker) ackedIndex(shard, follower uint64) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.acked[raftio.GetNodeInfo(shard, follower)]
 }
 
-// offer notes that a follower is being sent the snapshot with this index.
-func (e *echo) offer(shard, follower, index uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.offered == nil {
-		e.offered = make(map[raftio.NodeInfo]uint64)
+// recordSnapshot notes that a follower is being sent the snapshot with this index.
+func (p *progressTracker) recordSnapshot(shard, follower, index uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.snapshotSent == nil {
+		p.snapshotSent = make(map[raftio.NodeInfo]uint64)
 	}
-	e.offered[raftio.GetNodeInfo(shard, follower)] = index
+	p.snapshotSent[raftio.GetNodeInfo(shard, follower)] = index
 }
 
 // positions returns, by follower, the entry behind which it will need a group's log.
-func (e *echo) positions(shard uint64) map[uint64]uint64 {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	positions := make(map[uint64]uint64)
-	for _, known := range []map[raftio.NodeInfo]uint64{e.confirmed, e.offered} {
-		for of, index := range known {
-			if of.ShardID == shard {
-				positions[of.ReplicaID] = max(positions[of.ReplicaID], index)
+	for _, known := range []map[raftio.NodeInfo]uint64{p.acked, p.snapshotSent} {
+		for key, index := range known {
+			if key.ShardID == shard {
+				positions[key.ReplicaID] = max(positions[key.ReplicaID], index)
 			}
 		}
 	}
@@ -74,68 +74,68 @@ func (e *echo) positions(shard uint64) map[uint64]uint64 {
 }
 
 // restoring is positions for the followers that were sent a snapshot, until they have confirmed an entry at or after caughtUp.
-func (e *echo) restoring(shard, caughtUp uint64) map[uint64]uint64 {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (p *progressTracker) restoring(shard, caughtUp uint64) map[uint64]uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	positions := make(map[uint64]uint64)
-	for of, snapshot := range e.offered {
+	for key, snapshot := range p.snapshotSent {
 		switch {
-		case of.ShardID != shard:
-		case e.confirmed[of] >= max(snapshot, caughtUp):
-			delete(e.offered, of)
+		case key.ShardID != shard:
+		case p.acked[key] >= max(snapshot, caughtUp):
+			delete(p.snapshotSent, key)
 		default:
-			positions[of.ReplicaID] = max(snapshot, e.confirmed[of])
+			positions[key.ReplicaID] = max(snapshot, p.acked[key])
 		}
 	}
 	return positions
 }
 
-// expect begins to count for how long followers have not answered, and forget ends it.
-func (e *echo) expect(followers []uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.answered == nil {
-		e.answered = make(map[uint64]time.Time)
+// startTiming begins to count for how long followers have not answered, and forget ends it.
+func (p *progressTracker) startTiming(followers []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lastResponse == nil {
+		p.lastResponse = make(map[uint64]time.Time)
 	}
 	for _, id := range followers {
-		if e.answered[id].IsZero() {
-			e.answered[id] = time.Now()
+		if p.lastResponse[id].IsZero() {
+			p.lastResponse[id] = time.Now()
 		}
 	}
 }
 
-func (e *echo) forget() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.answered = nil
+func (p *progressTracker) stopTiming() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lastResponse = nil
 }
 
-// silent is for how long a follower has not answered. It may be heard all the same, and not hear this replica.
-func (e *echo) silent(follower uint64) time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if last := e.answered[follower]; !last.IsZero() {
+// silence is for how long a follower has not answered. It may be heard all the same, and not hear this replica.
+func (p *progressTracker) silence(follower uint64) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if last := p.lastResponse[follower]; !last.IsZero() {
 		return time.Since(last)
 	}
 	return 0
 }
 
-// order puts those who have confirmed most of a group's log first.
-func (e *echo) order(shard uint64, followers []uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+// sortByProgress puts those who have confirmed most of a group's log first.
+func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	slices.SortStableFunc(followers, func(a, b uint64) int {
-		return cmp.Compare(e.confirmed[raftio.GetNodeInfo(shard, b)], e.confirmed[raftio.GetNodeInfo(shard, a)])
+		return cmp.Compare(p.acked[raftio.GetNodeInfo(shard, b)], p.acked[raftio.GetNodeInfo(shard, a)])
 	})
 }
 
 // Successors asks nobody. A leader has just heard of every follower that it can reach.
 func (s *shard) Successors() []uint64 {
 	r := s.r
-	others := slices.DeleteFunc(ids(s.Members()), func(id uint64) bool {
+	others := slices.DeleteFunc(sortedIDs(s.Members()), func(id uint64) bool {
 		ago := r.peers.Heard(id)
-		return id == r.id || ago < 0 || ago > r.try/2
+		return id == r.id || ago < 0 || ago > r.electionTimeout/2
 	})
-	r.carrier.echo.order(s.id, others)
+	r.transport.progress.sortByProgress(s.id, others)
 	return others
 }

@@ -11,31 +11,31 @@ import (
 
 // This file keeps a leadership transfer from ending at a replica that shuts down. The argument is in docs/design/sessions.md.
 
-// transfers are the latest leadership transfers of a shard, from this replica and to it.
-type transfers struct {
-	mu        sync.Mutex // nothing is called with it held
-	requested transfer   // of the engine, while this replica led
-	accepted  transfer   // whose TimeoutNow this replica has passed to its engine
+// leaderTransfers are the latest leadership transfers of a shard, from this replica and to it.
+type leaderTransfers struct {
+	mu        sync.Mutex     // nothing is called with it held
+	requested leaderTransfer // of the engine, while this replica led
+	accepted  leaderTransfer // whose TimeoutNow this replica has passed to its engine
 	declining bool
 }
 
-type transfer struct {
+type leaderTransfer struct {
 	target, term uint64
 	at           time.Time
 }
 
 // accept records a leader's request to take over, and reports false if the engine must not see it.
-func (t *transfers) accept(m *raftpb.Message) bool {
+func (t *leaderTransfers) accept(m *raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.declining && m.Term >= t.accepted.term {
-		t.accepted = transfer{m.To, m.Term, time.Now()}
+		t.accepted = leaderTransfer{m.To, m.Term, time.Now()}
 	}
 	return !t.declining
 }
 
 // decline makes accept refuse from now on, and returns the last transfer that it accepted.
-func (t *transfers) decline() transfer {
+func (t *leaderTransfers) decline() leaderTransfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.declining = true
@@ -43,16 +43,16 @@ func (t *transfers) decline() transfer {
 }
 
 // request records a transfer from this replica, and returns the one before it.
-func (t *transfers) request(target, term uint64) (previous transfer) {
+func (t *leaderTransfers) request(target, term uint64) (previous leaderTransfer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	previous, t.requested = t.requested, transfer{target, term, time.Now()}
+	previous, t.requested = t.requested, leaderTransfer{target, term, time.Now()}
 	return previous
 }
 
 // DeclineLeadership implements raft.Host.
 func (r *Replica) DeclineLeadership(ctx context.Context) {
-	accepted := make([]transfer, len(r.shards))
+	accepted := make([]leaderTransfer, len(r.shards))
 	for i, s := range r.shards {
 		accepted[i] = s.transfers.decline()
 	}
@@ -66,12 +66,12 @@ func (r *Replica) DeclineLeadership(ctx context.Context) {
 }
 
 // takingOver reports whether an accepted transfer may still make this replica the leader.
-func (s *shard) takingOver(t transfer) bool {
+func (s *shard) takingOver(t leaderTransfer) bool {
 	leader, term := s.Leader()
 	if term <= t.term {
 		return time.Since(t.at) < s.r.timeoutNowWindow()
 	}
-	return leader == 0 && time.Since(t.at) < s.r.try
+	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }
 
 // redirect sends TimeoutNow to a target if the engine may still be waiting for another one. The engine ignores a new target for
@@ -86,12 +86,12 @@ func (s *shard) redirect(ctx context.Context, to uint64) {
 	if previous.term != term {
 		return
 	}
-	for time.Since(previous.at) < r.try {
+	for time.Since(previous.at) < r.electionTimeout {
 		if now, nowTerm := s.Leader(); now != r.id || nowTerm != term {
 			return
 		}
 		// A target that lacks entries would depose this replica and then lose the vote.
-		if last, _ := r.carrier.log.Last(s.id, r.id); r.carrier.echo.position(s.id, to) >= last {
+		if last, _ := r.transport.log.Last(s.id, r.id); r.transport.progress.ackedIndex(s.id, to) >= last {
 			s.sendTimeoutNow(to, term)
 			return
 		}
@@ -104,11 +104,11 @@ func (s *shard) redirect(ctx context.Context, to uint64) {
 func (s *shard) sendTimeoutNow(to, term uint64) {
 	r := s.r
 	batch := raftpb.MessageBatch{
-		DeploymentId: r.carrier.deployment, SourceAddress: r.self.Address, BinVer: raftio.TransportBinVersion,
+		DeploymentId: r.transport.deploymentID, SourceAddress: r.self.Address, BinVer: raftio.TransportBinVersion,
 		Requests: []raftpb.Message{{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term}},
 	}
 	payload, err := batch.Marshal()
-	if err != nil || r.carrier.isolated.Load() {
+	if err != nil || r.transport.isolated.Load() {
 		return
 	}
 	r.sendAsync(to, kindBatch, payload)
@@ -117,7 +117,7 @@ func (s *shard) sendTimeoutNow(to, term uint64) {
 // pollTransfer pauses briefly, and reports false if ctx has ended or the replica is closing.
 func (r *Replica) pollTransfer(ctx context.Context) bool {
 	select {
-	case <-time.After(r.try / 200):
+	case <-time.After(r.electionTimeout / 200):
 		return true
 	case <-ctx.Done():
 	case <-r.closing:

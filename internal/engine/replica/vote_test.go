@@ -108,10 +108,10 @@ func testReplicaCopiedTakesNoVote(t *testing.T) {
 	network.Join()
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
-	var refusal *peer.Refusal
-	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &refusal)
-	require.Equal(t, peer.CodeWiped, refusal.Code)
-	require.Equal(t, knows, refusal.By)
+	var rejection *peer.Refusal
+	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &rejection)
+	require.Equal(t, peer.CodeWiped, rejection.Code)
+	require.Equal(t, knows, rejection.By)
 	require.ErrorIs(t, nextOf(t, c.running[5].refused), ErrWiped)
 	require.False(t, c.membershipSoon(leader).Member(5).Voting)
 }
