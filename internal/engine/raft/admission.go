@@ -1,16 +1,17 @@
 package raft
 
-// An Applicant is an empty directory that wants to join, and was reached at a listed address.
+// A JoinRequest asks to add a process with an empty data directory to the cluster. The process has already been reached
+// at Address, which is one of the addresses in Options.Peers.
 type Applicant struct {
 	Address string
 	Storage [16]byte
-	Level   byte // the highest feature level that it speaks
+	Level   byte // highest feature level that the process supports
 }
 
-// An Admission answers an Applicant.
+// A JoinResponse is the decision on a JoinRequest.
 type Admission struct {
-	Replica  uint64   // its id, under which it is a member of every group; 0 if it must ask again
-	Replaces []uint64 // the silent members at its address
-	Spent    bool     // its storage has taken part before, and it needs another
-	Why      string   // it must ask again
+	Replica  uint64   // assigned replica ID, now a member of every group; 0 if the request must be repeated
+	Replaces []uint64 // unresponsive members that had the same address
+	Spent    bool     // the disk ID has been in the cluster before, so the process needs a new one
+	Why      string   // why the request must be repeated
 }

@@ -2,37 +2,37 @@ package raft
 
 import "time"
 
-// Delays are what a replica tells the others of its own speed. They are hints: they decide who is asked to do something,
-// and never what is granted. Their JSON is sent between replicas.
+// Delays are the latencies that a replica measures locally and reports to its peers, as JSON. They are only hints: they
+// influence which replica gets a Duty, and never whether a lock is granted.
 type Delays struct {
 	Scheduling time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
 	Sync       time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
-	Stall      time.Duration `json:"stall,omitempty"`      // how long a write that seems to hang has lasted
-	ReadStall  time.Duration `json:"read_stall,omitempty"` // for how long a starved replica has served no read
-	Resting    bool          `json:"resting,omitempty"`    // it has handed a duty over of late, and wants none back yet
-	RelievedOf Duty          `json:"relieved,omitempty"`   // duties whose hand-over made it fast: they were what slowed it
+	Stall      time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
+	ReadStall  time.Duration `json:"read_stall,omitempty"` // time since a CPU-starved replica last served a read
+	Resting    bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and wants none yet
+	RelievedOf Duty          `json:"relieved,omitempty"`   // duties whose handoff made the replica fast again
 }
 
-// Total is what the replica adds to a round of the log.
+// Total returns the latency that the replica adds to one round of log replication.
 func (d Delays) Total() time.Duration { return d.Scheduling + d.Sync }
 
-// A Duty is a set of things that one replica does for all.
+// A Duty is a bit set of roles that one replica performs for the whole cluster.
 type Duty uint8
 
-// The duties.
+// The duties: leading a Raft group, and owning slots of the fast tier.
 const (
 	DutyLeader Duty = 1 << iota
 	DutySlots
 )
 
-// A DelayReport is what a replica has said of its Delays.
+// A DelayReport is a replica's most recently reported Delays, with the age of the report.
 type DelayReport struct {
 	Delays
 	Age time.Duration `json:"age"`
 }
 
-// ReadWaits is how often a replica waits for a processor during one Barrier, at most.
+// ReadWaits is the maximum number of times that a replica waits for a CPU during one Engine.Barrier.
 const ReadWaits = 6
 
-// GreetWaits is how often a replica waits for a processor while it connects to another and greets it.
+// HandshakeWaits is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.
 const GreetWaits = 8

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// What an engine returns.
+// Errors returned by an Engine or a Host.
 var (
 	ErrClosed  = errors.New("quorumlock: closed")
 	ErrDropped = errors.New("quorumlock: proposal dropped")

@@ -2,26 +2,23 @@ package raft
 
 import "io"
 
-// A StateMachine is what an engine drives. Apply, Snapshot and Restore never
-// run at the same time as each other; the function that Snapshot returned does
-// run at the same time as Apply, in a goroutine of its own.
+// A StateMachine receives the committed entries of one Raft group from an Engine. Apply, Snapshot and Restore never run
+// concurrently with each other. The function returned by Snapshot runs in its own goroutine, concurrently with Apply.
 type StateMachine interface {
-	// Apply applies entries in log order. It does not keep or change what they point to. It
-	// never fails: what is malformed is a refusal that is the same everywhere.
+	// Apply applies entries in log order. It must not retain or modify their data. It never fails: a malformed command
+	// is rejected in the same way on every replica.
 	Apply(entries []Entry)
 
-	// Pairs returns the storages to which the log has bound replica ids since the last
-	// call, and all of them once the state was restored.
+	// TakeIDBindings returns the bindings of replica ID to disk ID that were applied since the last call. After Restore
+	// it returns all bindings. A disk ID is the random identifier of a data directory.
 	Pairs() map[uint64][16]byte
 
-	// Snapshot marks the present state in constant time and returns the
-	// function that writes it, which gives up with ErrStopped once stop closes.
-	// The function is called exactly once; with a nil writer it only gives
-	// back what the mark holds.
+	// Snapshot captures the current state in constant time and returns a function that writes it. That function returns
+	// ErrStopped once stop is closed. It is called exactly once; with a nil writer it only releases the captured state.
 	Snapshot() func(w io.Writer, stop <-chan struct{}) error
 
-	// Restore replaces the whole state by the one read from r, which the entries up
-	// to index have made. On error the state is as it was.
+	// Restore replaces the whole state with the snapshot in r, which covers the entries up to index. On error the state
+	// is unchanged.
 	Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 }
 

@@ -2,25 +2,25 @@ package raft
 
 import "slices"
 
-// A Membership is who is in a group, as its log has it.
+// A Membership is the configuration of a Raft group, according to its log.
 type Membership struct {
-	Members []Member        // in no order
-	Removed map[uint64]bool // who was, and can never be again
-	Heard   map[uint64]bool // who has ever spoken for itself, as far as known here
-	Last    uint64          // which change was the last one
+	Members []Member        // unordered
+	Removed map[uint64]bool // former members, whose IDs can never be reused
+	Heard   map[uint64]bool // members known to have contacted a peer at least once
+	Last    uint64          // identifies the most recent configuration change
 }
 
 // A Member is a replica of a group.
 type Member struct {
 	ID        uint64
-	Address   string // where it is dialled; empty if this replica was never told
-	Zone      string // what it said that it fails together with
-	Voting    bool   // its word counts for a majority
-	NonVoting bool   // it has said that it takes no vote
-	MaxLevel  int    // the highest feature level that it spoke when this replica last met it; 0 if unknown
+	Address   string // dial address; empty if unknown to this replica
+	Zone      string // failure domain that the member advertised
+	Voting    bool   // the member counts toward a quorum
+	NonVoting bool   // the member has asked never to become a voter
+	MaxLevel  int    // highest feature level supported at the last handshake; 0 if unknown
 }
 
-// Member returns the member with this id, or nil.
+// Member returns the member with the given ID, or nil.
 func (m Membership) Member(id uint64) *Member {
 	i := slices.IndexFunc(m.Members, func(x Member) bool { return x.ID == id })
 	if i < 0 {
@@ -29,16 +29,16 @@ func (m Membership) Member(id uint64) *Member {
 	return &m.Members[i]
 }
 
-// Votes reports whether a replica is a member with a vote.
+// IsVoter reports whether a replica is a voting member.
 func (m Membership) Votes(id uint64) bool {
 	member := m.Member(id)
 	return member != nil && member.Voting
 }
 
-// IDs are those of all members, in order.
+// IDs returns the IDs of all members in ascending order.
 func (m Membership) IDs() []uint64 { return m.ids(func(Member) bool { return true }) }
 
-// Voters are the ids of those who vote, in order.
+// Voters returns the IDs of the voting members in ascending order.
 func (m Membership) Voters() []uint64 { return m.ids(func(x Member) bool { return x.Voting }) }
 
 func (m Membership) ids(of func(Member) bool) (ids []uint64) {
@@ -57,12 +57,12 @@ type Change struct {
 	Replica uint64
 }
 
-// A ChangeKind is what a Change does.
+// A ChangeKind is the type of a Change.
 type ChangeKind int
 
 // The kinds of changes.
 const (
-	AddMember     ChangeKind = iota + 1 // without a vote
-	PromoteMember                       // gives a member a vote
+	AddMember     ChangeKind = iota + 1 // adds a non-voting member
+	PromoteMember                       // makes a member a voter
 	RemoveMember
 )

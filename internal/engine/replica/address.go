@@ -9,7 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// CheckPlaces reports what is wrong with the addresses of some replicas.
+// CheckAddresses calls report for each zero replica ID, malformed address and duplicate address in addresses. field is
+// the name of the option, for the messages.
 func CheckPlaces(report func(string, ...any), field string, addresses map[uint64]string) {
 	seen := make(map[string]uint64, len(addresses))
 	for _, id := range sortedIDs(addresses) {
@@ -30,7 +31,7 @@ func CheckPlaces(report func(string, ...any), field string, addresses map[uint64
 	}
 }
 
-// Loopback tells whether addr can be dialled on its own machine only.
+// IsLoopback reports whether addr can be dialed only from its own machine.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(hostport.Canonical(addr))
 	if err != nil {
@@ -40,7 +41,7 @@ func Loopback(addr string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// formatAddresses shows addresses by replica id, quoted.
+// formatAddresses formats the addresses for a message, quoted and sorted by replica ID.
 func formatAddresses(addresses map[uint64]string) string {
 	var list []string
 	for _, id := range sortedIDs(addresses) {

@@ -9,17 +9,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// ReplaceCommand is the command that replaces a dead replica by a new one at an address.
+// ReplaceCommand returns, for use in an error message, the command line that replaces a dead replica with a new one.
 func ReplaceCommand(dead, id uint64, address string) string {
 	return fmt.Sprintf("`quorumlock members replace -reason lost-disk %d %d %s`", dead, id, shellQuote(address))
 }
 
-// BackupCommand is the command that makes a backup of a stopped replica's directory.
+// BackupCommand returns, for use in an error message, the command line that backs up a stopped replica's directory.
 func BackupCommand(dir string) string {
 	return fmt.Sprintf("`quorumlock backup -dir %s quorumlock.backup`", shellQuote(dir))
 }
 
-// RecoveryAdvice says how to recover from the loss of most disks. backup is a BackupCommand, or "" if no replica is known.
+// RecoveryAdvice returns instructions for recovering from the loss of most disks. backup is the result of
+// BackupCommand, or "" if no surviving replica is known.
 func RecoveryAdvice(backup string) string {
 	step := "take your latest backup"
 	if backup != "" {
@@ -32,11 +33,12 @@ func RecoveryAdvice(backup string) string {
 		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }
 
-// recoveryAdvice is RecoveryAdvice for a process without a vote, or "" if enough voters answer it to elect a leader.
+// recoveryAdvice returns RecoveryAdvice for a process that cannot vote, given the results of probing the listed peers.
+// It returns "" if enough voters responded to elect a leader.
 func recoveryAdvice(results []probeResult, listed int) string {
 	replicas := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.isReplica() })
 	informed := slices.DeleteFunc(slices.Clone(replicas), func(a probeResult) bool { return len(a.Voters) == 0 })
-	if len(informed) == 0 { // replicas of 0652077 name no voters
+	if len(informed) == 0 { // replicas of release 0652077 do not report their voters
 		if 2*len(replicas) > listed {
 			return ""
 		}
@@ -55,7 +57,7 @@ func recoveryAdvice(results []probeResult, listed int) string {
 
 var shellSafeWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
 
-// shellQuote quotes s for a POSIX shell, if it needs that.
+// shellQuote quotes s for a POSIX shell if necessary.
 func shellQuote(s string) string {
 	if shellSafeWord.MatchString(s) {
 		return s

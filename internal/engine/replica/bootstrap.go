@@ -11,25 +11,27 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A bootstrapState is what a replica knows of how others bootstrap the cluster. An initial member
-// takes part, that is, it exchanges its first message, once most initial members are known to
-// have been given the same Members, and more than those that were given others. Until then
-// its directory is as good as empty, and its options may still be corrected.
+// bootstrapState tracks whether the peers were configured to bootstrap the same cluster as this replica. It is guarded
+// by Replica.mu.
 //
-// While some initial members are missing, it also waits until it has listened for peer.MeetTime:
-// a majority of another list may run that this one does not know of, and each replica of it
-// that has this one in its list has greeted it by then.
+// An initial member starts participating (exchanging Raft messages) once a quorum of the initial members is known to
+// have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
+// directory counts as empty, and its options can still be corrected.
+//
+// While some initial members are missing, the replica also waits until it has listened for peer.MeetTime. A quorum with
+// a different member list may be running unnoticed, and within that time each of its replicas that lists this one has
+// attempted a handshake.
 type bootstrapState struct {
-	listeningSince   time.Time                    // when this replica began to listen; zero before
-	participating    bool                         // this replica takes part
-	agreeing         map[uint64]bool              // initial members with the same Members; whether they take part
-	conflicts        map[uint64]bootstrapConflict // replicas with others
-	ignoredAt        time.Time                    // the last refusal that was ignored, since it may have come from another cluster
-	conflictReported bool                         // that this replica is stopped by them
-	changed          chan struct{}                // has a token when something of this changed
+	listeningSince   time.Time                    // when this replica started to listen; zero before
+	participating    bool                         // this replica exchanges Raft messages
+	agreeing         map[uint64]bool              // initial members with the same Members; true if participating
+	conflicts        map[uint64]bootstrapConflict // replicas with a different configuration
+	ignoredAt        time.Time                    // time of the last rejection ignored as possibly from another cluster
+	conflictReported bool                         // the conflicts have been reported as this replica's failure
+	changed          chan struct{}                // signaled when agreeing or conflicts changes
 }
 
-// A bootstrapConflict is the refusal of a replica that bootstraps in another way.
+// A bootstrapConflict is a rejection from a peer that has a different bootstrap configuration.
 type bootstrapConflict struct {
 	*peer.Refusal
 	at time.Time
@@ -37,14 +39,14 @@ type bootstrapConflict struct {
 
 const minConflictTTL = 30 * time.Second
 
-// conflictTTL is how long a refusal counts that is not repeated. A replica that is still there repeats it within the meet time.
+// conflictTTL returns how long a rejection counts unless it is repeated. A live peer repeats it within r.bootstrapWait.
 func (r *Replica) conflictTTL() time.Duration { return max(minConflictTTL, r.bootstrapWait) }
 
 func newBootstrapState() bootstrapState {
 	return bootstrapState{agreeing: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
 }
 
-// onHandshake hears from the transport of each replica that has no quarrel with this one.
+// onHandshake is called by the transport after each successful handshake with a peer.
 func (r *Replica) onHandshake(other peer.Identity) {
 	r.registry.clearDiscovered(other.Replica)
 	r.mu.Lock()
@@ -56,14 +58,14 @@ func (r *Replica) onHandshake(other peer.Identity) {
 	proc.Signal(r.bootstrap.changed)
 }
 
-// recordConflictLocked notes a refusal. r.mu is held.
+// recordConflictLocked records that a peer has a different configuration. The caller must hold r.mu.
 func (r *Replica) recordConflictLocked(rejection *peer.Refusal) {
 	delete(r.bootstrap.agreeing, rejection.By)
 	r.bootstrap.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
 	proc.Signal(r.bootstrap.changed)
 }
 
-// otherInitialMembers are the other initial members that were not removed.
+// otherInitialMembers returns the initial members other than this replica, except those that were removed.
 func (r *Replica) otherInitialMembers() (others []uint64) {
 	for _, id := range sortedIDs(r.dir.marker.InitialMembers) {
 		if id != r.id && !r.registry.store.Removed(id) {
@@ -73,7 +75,8 @@ func (r *Replica) otherInitialMembers() (others []uint64) {
 	return others
 }
 
-// recentConflictsLocked are those that bootstrap in another way, as they said of late. r.mu is held.
+// recentConflictsLocked returns the unexpired rejections from peers with a different configuration. The caller must
+// hold r.mu.
 func (r *Replica) recentConflictsLocked() (rejections []*peer.Refusal) {
 	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.conflicts)) {
 		if d := r.bootstrap.conflicts[id]; time.Since(d.at) < r.conflictTTL() {
@@ -83,11 +86,12 @@ func (r *Replica) recentConflictsLocked() (rejections []*peer.Refusal) {
 	return rejections
 }
 
-// checkBootstrapConflicts returns why this replica must stop: most other initial members bootstrap in another
-// way, or one of them takes part already while this one does not. A lone one that does not take
-// part stops none, whichever of the two is right. Until this one takes part, replicas in whose
-// Members it stands count too; afterwards any number of replicas could be started with that
-// mistake.
+// checkBootstrapConflicts returns an error if this replica must stop because of its configuration: most other initial
+// members conflict with it, or a conflicting member already participates while this replica does not. A single
+// conflicting peer that does not participate stops no replica, whichever of the two is right.
+//
+// Until this replica participates, any peer whose Members include it counts too. Afterward such peers are ignored,
+// because any number of them could be started by mistake.
 func (r *Replica) checkBootstrapConflicts() error {
 	others := r.otherInitialMembers()
 	r.mu.Lock()
@@ -114,7 +118,7 @@ func (r *Replica) checkBootstrapConflicts() error {
 	return nil
 }
 
-// rejectersWithSameReason are those of some who refuse for the same reason as one of them.
+// rejectersWithSameReason returns the senders of the rejections in all that have the same code and member list as with.
 func rejectersWithSameReason(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
 	for _, rejection := range all {
 		if rejection.Code == with.Code && slices.Equal(rejection.Members, with.Members) {
@@ -124,14 +128,15 @@ func rejectersWithSameReason(with *peer.Refusal, all []*peer.Refusal) (by []uint
 	return by
 }
 
-// recentlyIgnoredRejection reports whether a refusal was ignored of late. It may have come from this cluster after all.
+// recentlyIgnoredRejection reports whether an unverified rejection was ignored recently. It may have come from this
+// cluster after all.
 func (r *Replica) recentlyIgnoredRejection() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return time.Since(r.bootstrap.ignoredAt) < r.conflictTTL()
 }
 
-// mayBootstrap tells whether this initial member may take part.
+// mayBootstrap reports whether this initial member may start participating. See bootstrapState for the rule.
 func (r *Replica) mayBootstrap() bool {
 	others, ignored := r.otherInitialMembers(), r.recentlyIgnoredRejection()
 	r.mu.Lock()
@@ -155,8 +160,8 @@ func (r *Replica) mayBootstrap() bool {
 
 const maxBootstrapBackoff = 5 * time.Second
 
-// awaitBootstrap has this initial member take part as soon as it may. It asks the others now and
-// then, since two that cannot reach each other may still be reached by a majority.
+// awaitBootstrap makes this initial member participate as soon as mayBootstrap allows it. It probes the other members
+// periodically, because two members that cannot reach each other may both be reachable by a quorum.
 func (r *Replica) awaitBootstrap() {
 	r.mu.Lock()
 	r.bootstrap.listeningSince = time.Now()
@@ -168,7 +173,7 @@ func (r *Replica) awaitBootstrap() {
 	delay := probeTimeout(r.electionTimeout)
 	retry := backoff.Exponential{Min: 2 * delay, Max: maxBootstrapBackoff}
 	for err == nil {
-		if r.mayBootstrap() { // the last answers may be seconds old
+		if r.mayBootstrap() { // the last responses may be seconds old
 			if err = r.reprobeInitialMembers(); err == nil && r.mayBootstrap() {
 				err = r.startParticipating()
 				break
@@ -196,7 +201,7 @@ func (r *Replica) awaitBootstrap() {
 	}
 }
 
-// startParticipating lets messages pass, once it is on disk that they may have.
+// startParticipating durably marks the directory as bootstrapped, and then lets Raft messages pass.
 func (r *Replica) startParticipating() error {
 	if err := r.dir.markBootstrapped(); err != nil {
 		return err
@@ -211,7 +216,7 @@ func (r *Replica) startParticipating() error {
 	return nil
 }
 
-// bootstrapError is for a replica that bootstraps in another way than those that refuse it.
+// bootstrapError returns the error for a replica whose bootstrap configuration conflicts with that of its peers.
 func (r *Replica) bootstrapError(rejection *peer.Refusal, all []*peer.Refusal) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
 	if rejection.Code == peer.CodeGroups {
@@ -222,7 +227,7 @@ func (r *Replica) bootstrapError(rejection *peer.Refusal, all []*peer.Refusal) e
 		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
-// compareMembers says in what the list of a replica and that of others differ.
+// compareMembers describes how this replica's member list, own, differs from the list other of the replicas in by.
 func compareMembers(by, own, other []uint64) string {
 	switch {
 	case len(other) == 0:
@@ -244,7 +249,8 @@ func without(ids, these []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(these, id) })
 }
 
-// addReplicaHint says how replicas are added, where Members looks as if it had been tried so.
+// addReplicaHint explains how to add a replica if the user appears to have tried that by extending Members. Otherwise
+// it returns "".
 func addReplicaHint(own []uint64, rejection *peer.Refusal) string {
 	if len(without(rejection.Members, own)) > 0 && !rejection.Bootstrapped {
 		return ""

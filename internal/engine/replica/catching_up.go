@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// A follower learns of a snapshot only from its first chunk, which can take long to arrive, and is not told when the sender gives
-// up. So the sender of a slow transfer repeats a notice once in an election timeout. An older version sends none, and ignores them.
+// A follower learns of a snapshot only from its first chunk, which can take long to arrive, and is not notified when
+// the sender gives up. The sender of a slow transfer therefore sends a notice once per election timeout. Older releases
+// neither send nor handle these notices.
 
-// snapshotNotices are the times of the first and the last notice in a series without gaps.
+// snapshotNotices holds the arrival times of the first and last notice of the current uninterrupted series.
 type snapshotNotices struct {
-	mu          sync.Mutex // nothing is called with it held
+	mu          sync.Mutex // leaf lock
 	first, last time.Time
 }
 
@@ -23,7 +24,7 @@ func (n *snapshotNotices) receive(election time.Duration) {
 	n.last = time.Now()
 }
 
-// CatchingUp implements raft.Host. It takes two notices, so that a transfer that is about to end does not count.
+// CatchingUp implements raft.Host. It requires two notices, so that a transfer that is about to finish does not count.
 func (r *Replica) CatchingUp() bool {
 	n := &r.transport.notices
 	n.mu.Lock()

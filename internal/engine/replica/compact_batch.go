@@ -9,12 +9,13 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// The engine's encoding spends 50 bytes on a heartbeat and 47 on each batch, mostly for zeros. With many groups that fills a
-// narrow path. The compact encoding leaves out zeros, and what the connection implies: the sender, the receiver and the cluster.
+// This file implements a compact wire encoding for batches of Raft messages. Dragonboat's encoding spends 50 bytes on a
+// heartbeat and 47 on each batch, mostly on zeros, which saturates a slow network when there are many groups. The
+// compact encoding omits zero fields and the fields that the connection implies: sender, receiver and cluster.
 //
-// A batch is a series of messages, and all numbers are uvarints. A message is its type, a bit mask, and the fields of
-// compactFields whose bits are set. If hasEntries is set, the number of entries follows, and then the length of each with the
-// engine's encoding of it.
+// A batch is a sequence of messages, and all numbers are uvarints. A message consists of its type, a bit mask, and the
+// compactFields whose bits are set. If hasEntries is set, the number of entries follows, and then each entry as a
+// length and dragonboat's encoding.
 
 const (
 	compactFieldCount = 7
@@ -30,7 +31,8 @@ func compactFields(m *raftpb.Message) [compactFieldCount]*uint64 {
 	return [...]*uint64{&m.ShardID, &m.Term, &m.LogTerm, &m.LogIndex, &m.Commit, &m.Hint, &m.HintHigh}
 }
 
-// marshalCompact writes messages into b, which has their batch's SizeUpperLimit, and returns the length.
+// marshalCompact encodes messages into b and returns the number of bytes written. b must be at least as long as the
+// SizeUpperLimit of their batch.
 func marshalCompact(b []byte, messages []raftpb.Message) (int, error) {
 	n := 0
 	put := func(v uint64) { n += binary.PutUvarint(b[n:], v) }
@@ -73,7 +75,7 @@ func compactMask(m *raftpb.Message) (mask uint64) {
 	return mask
 }
 
-// unmarshalCompact returns the messages of a compact batch between two replicas. They do not refer to b.
+// unmarshalCompact decodes a compact batch sent between the given replicas. The messages do not alias b.
 func unmarshalCompact(b []byte, from, to uint64) ([]raftpb.Message, error) {
 	var messages []raftpb.Message
 	r := compactReader{b: b}
@@ -84,7 +86,7 @@ func unmarshalCompact(b []byte, from, to uint64) ([]raftpb.Message, error) {
 	return messages, r.err
 }
 
-// A compactReader returns zeros after an error.
+// A compactReader decodes a compact batch. After the first error, all reads return zero.
 type compactReader struct {
 	b   []byte
 	err error

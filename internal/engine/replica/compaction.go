@@ -11,44 +11,45 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// The replica requests all snapshots, since the engine would count only entries and would keep none for a follower that is
-// catching up: see docs/design/storage.md.
+// This file decides when to snapshot and how much of the log to keep. The replica requests every snapshot itself,
+// because dragonboat would count only entries, not bytes, and would keep no entries for a follower that is catching up.
+// See docs/design/storage.md.
 const (
-	// defaultSnapshotEntries lie between two snapshots, unless one is due by bytes earlier.
+	// defaultSnapshotEntries is the number of entries between two snapshots, unless the byte limit is reached first.
 	defaultSnapshotEntries = 100_000
-	// bytesPerEntry turns Config.SnapshotEntries into the bytes between two snapshots: 64 MB by default.
+	// bytesPerEntry converts Config.SnapshotEntries to the byte limit between two snapshots, 64 MB by default.
 	bytesPerEntry = 640
-	// maxShares is into how many shares at most the groups divide these bytes.
+	// maxShares bounds the number of equal shares into which the groups divide the byte limit.
 	maxShares = 16
-	// logToSnapshotRatio is how many times the size of the last snapshot the log grows before the next is due.
+	// logToSnapshotRatio delays a snapshot by bytes until the log is this many times as large as the last snapshot.
 	logToSnapshotRatio = 4
-	// checksPerShare is how often the log is measured while it grows by a group's share.
+	// checksPerShare is the number of times that the log is measured while it grows by a group's share.
 	checksPerShare = 64
-	// silentFollowerTimeouts is for how many election timeouts a silent follower keeps entries in the log.
+	// silentFollowerTimeouts is the number of election timeouts for which entries are kept for a silent follower.
 	silentFollowerTimeouts = 10
 
-	snapshotTimeout = time.Minute // of the request; the snapshot goes on
+	snapshotTimeout = time.Minute // bounds the request only; the snapshot continues afterward
 )
 
-// A logGrowth follows what a group applies, and wakes Replica.compactLoop now and then.
+// A logGrowth counts the entries that a group applies, and periodically wakes Replica.compactLoop to measure the log.
 type logGrowth struct {
-	snapshotBytes   int64  // bytes between two snapshots of a small state
-	snapshotEntries uint64 // between two snapshots, at most
+	snapshotBytes   int64  // bytes between two snapshots, while the state is small
+	snapshotEntries uint64 // maximum number of entries between two snapshots
 	wake            chan struct{}
 
-	uncheckedBytes int64  // bytes; guarded by fsm.mu
-	checkedIndex   uint64 // index; guarded by fsm.mu
+	uncheckedBytes int64  // bytes applied since the last wakeup; guarded by fsm.mu
+	checkedIndex   uint64 // applied index at the last wakeup; guarded by fsm.mu
 	applied        atomic.Uint64
-	needsCheck     atomic.Bool
+	needsCheck     atomic.Bool // compactLoop should measure this group
 }
 
-// snapshotBytes returns the bytes between two snapshots of one group.
+// snapshotBytes returns the number of log bytes between two snapshots of one group.
 func snapshotBytes(cfg Config, shard uint64) int64 {
 	bytes := cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries) * bytesPerEntry / uint64(min(cfg.Groups, maxShares))
 	return int64(staggered(bytes, cfg.ReplicaID, shard))
 }
 
-// snapshotEntries returns the entries between two snapshots of one group.
+// snapshotEntries returns the number of entries between two snapshots of one group.
 func snapshotEntries(cfg Config, shard uint64) uint64 {
 	return staggered(cmp.Or(cfg.SnapshotEntries, defaultSnapshotEntries), cfg.ReplicaID, shard)
 }
@@ -58,7 +59,7 @@ func staggered(interval, replica, shard uint64) uint64 {
 	return interval + (replica+5*(shard-1))%16*(interval/100)
 }
 
-// add notes that the entries up to index were applied.
+// add records that the entries up to index were applied. The caller must hold fsm.mu.
 func (g *logGrowth) add(index uint64, bytes int) {
 	g.applied.Store(index)
 	if g.uncheckedBytes += int64(bytes); g.uncheckedBytes >= g.snapshotBytes/checksPerShare || index > g.checkedIndex+g.snapshotEntries/checksPerShare {
@@ -84,8 +85,9 @@ func (r *Replica) compactLoop() {
 	}
 }
 
-// snapshotIfDue ignores errors. A request that the engine declines, as it does during another
-// snapshot, is repeated when the log has grown further; a failing disk stops the engine itself.
+// snapshotIfDue takes a snapshot and compacts the log if the log has grown enough. It ignores errors: a request that
+// dragonboat declines, as it does during another snapshot, is repeated when the log has grown further, and dragonboat
+// stops by itself on a disk failure.
 func (s *shard) snapshotIfDue() {
 	r, log := s.r, s.r.transport.log
 	newest, _ := log.GetSnapshot(s.id, r.id)
@@ -105,9 +107,9 @@ func (s *shard) snapshotIfDue() {
 	}
 }
 
-// retention says which entries stay behind a snapshot: those after tail, for followers that lag. A
-// leader keeps up to three times limit for followers at these positions, which would otherwise need
-// the next snapshot as soon as they have received this one.
+// retention returns the snapshot option that keeps the entries after index tail for lagging followers. A leader keeps
+// up to 3*limit bytes for followers, which maps each follower to its log position. Otherwise a follower would need the
+// next snapshot as soon as it had received this one.
 func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint64]uint64) dragonboat.SnapshotOption {
 	r, log := s.r, s.r.transport.log
 	needed := tail
@@ -122,12 +124,13 @@ func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint6
 	if needed < tail {
 		return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: max(needed, 1)} // 0 would keep nothing
 	}
-	// A count, since the snapshot also covers what is queued to be applied: in a replay that is much.
+	// Use a count instead of an index, because the snapshot also covers the entries that are queued to be applied, and
+	// during a replay there are many.
 	return dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: applied - tail}
 }
 
-// dropCompactedEntries removes the entries that the snapshot of the last life covers. The engine never reads
-// them after a start, and an earlier release may have kept hundreds of megabytes of them.
+// dropCompactedEntries removes the entries covered by the snapshot that existed at startup. Dragonboat never reads them
+// after a restart, and an earlier release may have kept hundreds of megabytes of them.
 func (s *shard) dropCompactedEntries(snapshot uint64) error {
 	log := s.r.transport.log
 	if err := log.RemoveEntriesTo(s.id, s.r.id, snapshot); err != nil {

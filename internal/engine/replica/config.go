@@ -10,14 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// A Config says which replica to run. It is complete and checked: its fields are those of
-// quorumlock.Options with the same names, and no default is filled in.
+// A Config describes the replica to run. Its fields match those of quorumlock.Options with the same names. The caller
+// must have validated them and filled in the defaults.
 type Config struct {
 	Cluster         string
 	ReplicaID       uint64
 	Address, Listen string
 	Members         map[uint64]string // the initial members; empty for a replica that joins
-	Peers           []string          // in the order of hostport.Compare; ReplicaID is 0 until the directory has one
+	Peers           []string          // sorted by hostport.Compare; if set, ReplicaID is 0 until the directory has an ID
 	Join, NonVoting bool
 	Contacts        map[uint64]string
 	Zone, Host, Dir string
@@ -25,23 +25,25 @@ type Config struct {
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger // must not block
 	OnFatal         func(error)
-	Level           byte   // the highest feature level that this process speaks
-	SnapshotEntries uint64 // between two snapshots, and so their bytes: see bytesPerEntry; 0 for the default
+	Level           byte   // highest feature level that this process supports
+	SnapshotEntries uint64 // entries between two snapshots (see also bytesPerEntry); 0 for the default
 
-	// Allowance returns what a timeout needs in addition if what it bounds waits so many times for a processor. It may be nil.
+	// SchedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
+	// times. It may be nil.
 	Allowance func(waits int) time.Duration
 
-	// OnListen is given each listener, so that it can be closed while its owner waits for the disk. It may be nil.
+	// OnListen is called with each new listener, so that the caller can close it while the replica is blocked on the
+	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// Paced reports whether an entry is of a proposer that pauses between its proposals under load. It may be nil.
+	// IsPaced reports whether an entry comes from a proposer that pauses between proposals under load. It may be nil.
 	Paced func(entry []byte) bool
 
-	// Certificates are nil for connections without TLS.
+	// Certificates is nil if connections do not use TLS.
 	Certificates *peer.Certificates
 
-	// Restore is the path of the backup from which the cluster is bootstrapped, or "". Backup is
-	// its sum, unless RestoreErr says why it could not be read.
+	// Restore is the path of the backup from which the cluster is bootstrapped, or "". Backup is the checksum of that
+	// file. RestoreErr is set instead if the file could not be read.
 	Restore, Backup string
 	RestoreErr      error
 

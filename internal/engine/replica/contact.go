@@ -15,21 +15,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// While there is a leader, followers do not hear each other, so they cannot tell which of them are down. The
-// leader can: behind its heartbeats it sends an account of all voters, once in an election timeout. An older
-// version sends none, and ignores it.
+// While there is a leader, followers exchange no messages, so they cannot tell which of them are down. The leader
+// therefore sends a liveness report on all voters after its heartbeats, once per election timeout. Older releases
+// neither send nor handle it.
 
-// An livenessReport is what the leader of the first group says of the voters.
+// A livenessReport is a received report on the voters from the leader of the first group.
 type livenessReport struct {
-	leader     leadership
-	receivedAt time.Time // when it came
+	leader     leadership // the leader and term when the report arrived
+	receivedAt time.Time
 	voters     map[uint64]voterContact
-	// unheardSince is when accounts began to say that this replica is not heard. One may have waited to be read while this process was stopped,
-	// so it takes two of different moments.
+	// unheardSince is when the reports started to show that the leader receives nothing from this replica. A single
+	// report may be stale, because it may have been queued while this process was suspended, so unheardByLeader
+	// requires two reports from different times.
 	unheardSince time.Time
 }
 
-// A voterContact is a raft.Contact in an account.
+// A voterContact is the wire form of a raft.Contact in a liveness report.
 type voterContact struct {
 	Ago time.Duration `json:"ago"`
 	Err string        `json:"err,omitempty"`
@@ -37,13 +38,13 @@ type voterContact struct {
 	CatchingUp string        `json:"catching_up,omitempty"`
 	RoundTrip  time.Duration `json:"round_trip,omitempty"`
 
-	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if it has reported none
+	Delays *raft.DelayReport `json:"delays,omitempty"` // nil if the voter has reported none
 }
 
-// maxLivenessReportSize bounds an account, in bytes: there are few voters, and few words are said of each.
+// maxLivenessReportSize bounds an encoded report, in bytes. There are few voters, and each entry is short.
 const maxLivenessReportSize = 64 << 10
 
-// livenessReportLoop makes the account of the voters anew while this replica leads. messageConn sends it.
+// livenessReportLoop periodically rebuilds the liveness report while this replica is the leader. messageConn sends it.
 func (r *Replica) livenessReportLoop() {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -79,7 +80,7 @@ func (r *Replica) livenessReportLoop() {
 	}
 }
 
-// handleLivenessReport takes the account of another replica, if that one leads.
+// handleLivenessReport decodes a liveness report, and stores it if the sender is the leader.
 func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	leader, term := r.shards[0].Leader()
 	a := &livenessReport{leader: leadership{leader, term}, receivedAt: time.Now()}
@@ -103,15 +104,16 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	return nil
 }
 
-// LastContacts returns what the leader says, if there is one. Otherwise it is what this replica has heard itself, and what the
-// last leader had.
+// LastContacts implements raft.Host. A follower uses the leader's liveness report. Without a leader, the replica
+// combines its own observations with the last report.
 func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	leader, term := r.shards[0].Leader()
 	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
 	unreachable, left := r.peers.Unreachable(), r.Departed()
 	report := r.leaderReport.Load()
 	current := report != nil && report.leader == leadership{leader, term}
-	// After an outage of this replica the leader is heard before its next account, and the last one would blame the others.
+	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
+	// other voters as silent.
 	outdated := current && time.Since(report.receivedAt) >= 3*r.electionTimeout
 	if follows && report != nil && (!current || outdated) {
 		report, current = report.onlySilentVoters(r.electionTimeout), false
@@ -120,7 +122,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	for _, id := range replicas {
 		reported := report.contact(id)
 		own := raft.Contact{Ago: r.peers.Heard(id), Err: unreachableReason(unreachable[id])}
-		if left[id] && !peer.Rejected(unreachable[id]) { // a goodbye follows a greeting, which clears earlier refusals
+		if left[id] && !peer.Rejected(unreachable[id]) { // a leave notice follows a handshake, which clears rejections
 			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still count a voter that the leader has removed.
@@ -137,7 +139,7 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 			if leader == r.id && own.Ago >= 0 {
 				own.Ago = max(own.Ago, r.transport.progress.silence(id))
 			}
-			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.electionTimeout) { // it is heard, but cannot be answered
+			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.electionTimeout) { // it reaches us, but we cannot dial it
 				own.Ago, own.Err = failing, cmp.Or(own.Err, unreachableReason(err))
 			}
 			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.electionTimeout) && r.peers.OutboundOnly(id) {
@@ -165,8 +167,8 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	return all
 }
 
-// longRoundTrip returns the round trip to a replica if it reaches a limit, and otherwise 0. Keepalives also wait for a
-// processor at both ends, which is not the fault of the path.
+// longRoundTrip returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is raised
+// by the scheduling delays at both ends, which slow the keepalives but are not the network's fault.
 func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	took := r.peers.LongRoundTrip(id)
 	if took == 0 || took < limit+r.schedulingSlack(raft.ReadWaits)+raft.ReadWaits*r.Delays()[id].Scheduling {
@@ -175,16 +177,17 @@ func (r *Replica) longRoundTrip(id uint64, limit time.Duration) time.Duration {
 	return took
 }
 
-// onlySilentVoters is what counts of an outdated account, or a former leader's, until the next one comes: whom nobody heard then. Others may have
-// been heard since.
+// onlySilentVoters returns the part of an outdated report, or a former leader's, that stays valid until the next
+// report: the voters that were already silent. The other entries are dropped, since those voters may have responded
+// since.
 func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
-	lost := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
+	silent := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
 	for id, c := range l.voters {
-		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // a leader of an older version sends none
-			lost.voters[id] = c
+		if c.Ago >= electionTimeout && time.Since(l.receivedAt) < 10*electionTimeout { // an older leader sends no next report
+			silent.voters[id] = c
 		}
 	}
-	return lost
+	return silent
 }
 
 func (l *livenessReport) includes(id uint64) bool {
@@ -192,7 +195,7 @@ func (l *livenessReport) includes(id uint64) bool {
 	return ok
 }
 
-// contact returns what the account says of a replica, as of now.
+// contact returns the report's entry for a replica, aged to the current time. l may be nil.
 func (l *livenessReport) contact(id uint64) raft.Contact {
 	if l == nil {
 		return raft.Contact{Ago: -1}
@@ -211,15 +214,17 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 	return c
 }
 
-// unheardByLeader reports whether a leader has not heard this replica for an election timeout, although this one hears the leader:
-// the link between them works one way only, and nothing that this replica proposes arrives.
+// unheardByLeader reports whether the leader by has received nothing from this replica for an election timeout,
+// although its reports arrive here. The connection then works in only one direction, and this replica's proposals are
+// lost.
 func (r *Replica) unheardByLeader(by uint64) bool {
 	leader, term := r.shards[0].Leader()
 	report := r.leaderReport.Load()
 	return leader == by && report != nil && report.leader == leadership{leader, term} && !report.unheardSince.IsZero() && report.receivedAt.Sub(report.unheardSince) >= r.electionTimeout/2
 }
 
-// inContactWith reports whether a replica was heard within an election timeout. In a starved process, messages wait to be read.
+// inContactWith reports whether a message from a replica arrived within the last election timeout. It adds slack,
+// because messages wait to be read in a CPU-starved process.
 func (r *Replica) inContactWith(replica uint64) bool {
 	ago := r.peers.Heard(replica)
 	return replica == r.id || ago >= 0 && ago < r.electionTimeout+r.schedulingSlack(2)
@@ -232,12 +237,12 @@ var (
 	errOutboundOnly   = errors.New("it can be dialled, but its own connections do not arrive")
 )
 
-// unreachableReason is the part of an error that says why a replica cannot be reached: which one it is and where stands
-// beside it.
+// unreachableReason reduces a connection error to its cause. It omits the replica and the address, which callers
+// display separately.
 func unreachableReason(err error) error {
 	var (
-		number    syscall.Errno
-		name      *net.DNSError
+		errno     syscall.Errno
+		dnsErr    *net.DNSError
 		rejection *peer.Refusal
 		timeout   net.Error
 		dial      *peer.DialError
@@ -247,12 +252,12 @@ func unreachableReason(err error) error {
 		return nil
 	case errors.As(err, &rejection):
 		return rejection
-	case errors.As(err, &number):
-		return number
+	case errors.As(err, &errno):
+		return errno
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
 		return errNoAnswer
-	case errors.As(err, &name):
-		return errors.New(name.Err) // such as "no such host"
+	case errors.As(err, &dnsErr):
+		return errors.New(dnsErr.Err) // such as "no such host"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return errHungUp
 	case errors.As(err, &dial):

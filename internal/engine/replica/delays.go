@@ -9,24 +9,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// Followers do not hear each other. So each sends its delays to the leader of the first group, whose account passes on
-// those of all voters. An older version sends none, and ignores them.
+// Followers exchange no messages with each other. Each replica therefore sends its raft.Delays to the leader of the
+// first group, whose liveness report distributes the delays of all voters. Older releases neither send nor handle them.
 
 const (
 	// maxDelaysFrame bounds a report, in bytes.
 	maxDelaysFrame = 1 << 10
-	// significantDelay is the least rise of a delay that does not wait for the next regular report.
+	// significantDelay is the smallest increase of a delay that is reported ahead of the regular schedule.
 	significantDelay = 5 * time.Millisecond
 )
 
-// A delayTracker has the latest report of each replica, and of this one.
+// A delayTracker holds the latest reported delays of each replica, including this one.
 type delayTracker struct {
-	changed chan struct{} // has a token when the account is not to wait for its turn
+	changed chan struct{} // signaled when the liveness report should be sent early
 
-	mu      sync.Mutex // nothing is called with it held
+	mu      sync.Mutex // leaf lock
 	reports map[uint64]timedDelays
-	sent    timedDelays // what this replica has sent last,
-	sentTo  uint64      // and to whom
+	sent    timedDelays // the last report that this replica sent
+	sentTo  uint64      // the leader at the time of that report
 }
 
 type timedDelays struct {
@@ -34,14 +34,15 @@ type timedDelays struct {
 	at time.Time
 }
 
-// isSignificantChange reports whether others are to hear of a change at once: they might hand something to a replica that has become slow.
+// isSignificantChange reports whether a change must be published immediately. Otherwise peers might transfer a duty to
+// a replica that has become slow.
 func isSignificantChange(before, now raft.Delays) bool {
 	return now.Scheduling >= 2*before.Scheduling+significantDelay || now.Sync >= 2*before.Sync+significantDelay ||
 		(now.Stall > 0) != (before.Stall > 0) || (now.ReadStall > 0) != (before.ReadStall > 0) ||
 		now.Resting != before.Resting || now.RelievedOf != before.RelievedOf
 }
 
-// record keeps a report unless a later one is known.
+// record stores a report unless a more recent one is known.
 func (t *delayTracker) record(replica uint64, report raft.DelayReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,14 +56,14 @@ func (t *delayTracker) record(replica uint64, report raft.DelayReport) {
 	}
 }
 
-// scheduling returns the scheduling delay that a replica has reported last.
+// scheduling returns the scheduling delay that a replica last reported.
 func (t *delayTracker) scheduling(replica uint64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return max(t.reports[replica].Scheduling, 0)
 }
 
-// shouldSend reports whether delays are to be sent to a leader now, and notes that they are.
+// shouldSend reports whether d is due to be sent to the leader, and if so records it as sent.
 func (t *delayTracker) shouldSend(leader uint64, d raft.Delays, every time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,7 +90,8 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 		return
 	}
 	receivers := []uint64{leader}
-	// For a starved replica it is late for a handshake once another one leads. One whose disk is stalled never learns of that.
+	// A CPU-starved replica sends to all voters, because a handshake with a new leader would take too long. So does a
+	// replica with a stalled disk, which would never learn of a new leader.
 	if r.schedulingSlack(1) > r.electionTimeout/10 || d.Stall > 0 {
 		receivers = sortedIDs(r.shards[0].Members())
 	}
@@ -112,7 +114,7 @@ func (r *Replica) Delays() map[uint64]raft.DelayReport {
 	return all
 }
 
-// handleDelays takes the report of another replica.
+// handleDelays decodes and stores a peer's delay report.
 func (r *Replica) handleDelays(from uint64, text []byte) error {
 	var report raft.DelayReport
 	if len(text) > maxDelaysFrame || json.Unmarshal(text, &report.Delays) != nil {

@@ -14,36 +14,36 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// What lies in Options.Dir.
+// Names of the files in Options.Dir.
 const (
-	markerName    = "quorumlock.json" // whose directory this is
-	lockName      = "LOCK"            // held while a process uses it
-	peerStoreName = "peers.json"      // what is known of the other replicas
-	engineName    = "engine"          // the log and the snapshots
+	markerName    = "quorumlock.json" // identifies the replica that owns the directory
+	lockName      = "LOCK"            // locked while a process uses the directory
+	peerStoreName = "peers.json"      // the peer store: what is known about the other replicas
+	engineName    = "engine"          // dragonboat's files: the log and the snapshots
 
-	rejectionName = "REFUSED.txt" // why peers will not have it any more
+	rejectionName = "REFUSED.txt" // why the peers have permanently rejected this directory
 )
 
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
-// A directory is one that this process has for itself.
+// A directory is a replica's data directory, locked for exclusive use by this process.
 type directory struct {
-	path   string // resolved
+	path   string // absolute, with symbolic links resolved
 	lock   *os.File
 	marker marker
 
-	discovery   discoveryState // zero if there is none; mu guards it
-	selfHealing bool           // the replica has a list of addresses
+	discovery   discoveryState // zero if there is no discovery file; guarded by mu
+	selfHealing bool           // Options.Peers is set, so an empty directory rejoins automatically
 
-	mu          sync.Mutex   // what of the marker changes while the replica runs: State and Removed
-	bootHistory peer.Lineage // up to this start
-	exposeMu    sync.Mutex   // guards shown
-	exposed     bool         // this start is on disk as one that peers may know of
+	mu          sync.Mutex   // guards discovery, marker.State and marker.Removed
+	bootHistory peer.Lineage // the starts of this directory, including the current one
+	exposeMu    sync.Mutex   // guards exposed
+	exposed     bool         // the boot history on disk says that peers may know of this start
 }
 
-// openDirs are the directories in use by this process: its own locks do not
-// keep a process out.
+// openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
+// directory twice, without relying on how file locks behave within one process.
 var openDirs = struct {
 	sync.Mutex
 	by map[string]uint64
@@ -52,8 +52,7 @@ var openDirs = struct {
 // syncDir is replaced by tests.
 var syncDir = peer.SyncDir
 
-// openDirectory takes cfg.Dir for this process and checks that it is of that replica. It
-// changes nothing there but for the lock.
+// openDirectory locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file.
 func openDirectory(cfg Config) (*directory, error) {
 	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
@@ -61,7 +60,7 @@ func openDirectory(cfg Config) (*directory, error) {
 	return acquireDirectory(cfg, (*directory).loadMarker)
 }
 
-// acquireDirectory takes cfg.Dir for this process, if check accepts what is there.
+// acquireDirectory creates and locks cfg.Dir. It releases the lock again if check rejects the contents.
 func acquireDirectory(cfg Config, check func(*directory, Config) error) (*directory, error) {
 	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -91,8 +90,7 @@ func acquireDirectory(cfg Config, check func(*directory, Config) error) (*direct
 	return d, nil
 }
 
-// checkFirstStartOptions refuses, before anything is created, a start that could not go
-// anywhere.
+// checkFirstStartOptions rejects a first start with neither Members nor Join, before anything is created.
 func checkFirstStartOptions(cfg Config) error {
 	if len(cfg.Members) > 0 || cfg.Join {
 		return nil
@@ -126,21 +124,21 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 		return nil, fmt.Errorf("%w: lock %s: %w", ErrDirectory, name, err)
 	}
 	if !ok {
-		pid, _ := os.ReadFile(name) // only to say more
+		pid, _ := os.ReadFile(name) // only for the error message
 		_ = f.Close()
 		return nil, fmt.Errorf("%w: %s is in use by another process (pid %s)", ErrDirectory, path, strings.TrimSpace(string(pid)))
 	}
-	if !isFileAt(f, name) { // its last holder has removed it: see unlock
+	if !isFileAt(f, name) { // the previous holder removed the file; see unlock
 		unlockFile(f)
 		return lockDirectory(path, flag)
 	}
-	// The pid is for people who look; the lock is what counts.
+	// The PID is only informational.
 	_ = f.Truncate(0)
 	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	return f, nil
 }
 
-// release gives the directory back. It is idempotent.
+// release unlocks the directory. It is idempotent.
 func (d *directory) release() {
 	openDirs.Lock()
 	defer openDirs.Unlock()
@@ -150,17 +148,17 @@ func (d *directory) release() {
 	}
 }
 
-// unlock removes the lock file too if it is all that a start has left.
+// unlock releases the file lock. It also removes the lock file if the directory is otherwise empty.
 func (d *directory) unlock() {
 	entries, err := os.ReadDir(d.path)
 	if err == nil && len(unexpectedNames(entries)) == 0 && d.discovery.Format == 0 {
-		_ = os.Remove(d.file(lockName)) // Windows refuses, and the file does no harm
+		_ = os.Remove(d.file(lockName)) // fails on Windows, where the file harmlessly remains
 	}
 	unlockFile(d.lock)
 	d.lock = nil
 }
 
-// isFileAt reports whether an open file still has its name.
+// isFileAt reports whether name still refers to the open file f.
 func isFileAt(f *os.File, name string) bool {
 	opened, err := f.Stat()
 	if err != nil {
@@ -173,13 +171,13 @@ func isFileAt(f *os.File, name string) bool {
 	return os.SameFile(opened, named)
 }
 
-// unexpectedNames returns the names that a directory may not hold before its first use.
+// unexpectedNames returns the entries that a directory must not contain before its first use.
 func unexpectedNames(entries []fs.DirEntry) []string {
 	var names []string
 	for _, e := range entries {
 		switch name := e.Name(); {
 		case name == lockName, name == discoveryName, strings.HasPrefix(name, peer.TempPrefix):
-		case name == "lost+found", name == ".snapshot": // a file system or a storage server keeps them in a new volume
+		case name == "lost+found", name == ".snapshot": // created in new volumes by a file system or storage server
 		default:
 			names = append(names, name)
 		}
@@ -187,8 +185,8 @@ func unexpectedNames(entries []fs.DirEntry) []string {
 	return names
 }
 
-// recordBoot writes that the directory is used once more. From then on the epoch and
-// the storage are those of this process.
+// recordBoot durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
+// and the disk ID of this process.
 func (d *directory) recordBoot() (*peer.Book, error) {
 	if err := d.checkNoSnapshot(); err != nil {
 		return nil, err
@@ -208,8 +206,7 @@ func (d *directory) recordBoot() (*peer.Book, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if d.marker.State == stateBootstrapping {
-		// What a first start that was cut short left behind: no message was
-		// ever exchanged for it.
+		// Delete the leftovers of an interrupted first start, which never exchanged a message.
 		if err := errors.Join(os.RemoveAll(d.file(engineName)), peer.MakeDir(d.file(engineName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
@@ -220,7 +217,8 @@ func (d *directory) recordBoot() (*peer.Book, error) {
 	return store, nil
 }
 
-// checkNoSnapshot refuses a marker of an unfinished first start beside a snapshot, which begin would delete with the log.
+// checkNoSnapshot returns an error if the marker shows an unfinished first start although a snapshot exists. recordBoot
+// would delete that snapshot along with the log.
 func (d *directory) checkNoSnapshot() error {
 	if d.marker.State != stateBootstrapping {
 		return nil
@@ -235,8 +233,8 @@ func (d *directory) checkNoSnapshot() error {
 	return nil
 }
 
-// markBootstrapped writes that the engine is in place. From then on the replica may
-// talk, and the engine's data may never be thrown away again.
+// markBootstrapped durably records that dragonboat's files are initialized. Afterward the replica may exchange
+// messages, and those files must never be discarded.
 func (d *directory) markBootstrapped() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -247,7 +245,7 @@ func (d *directory) markBootstrapped() error {
 	return d.save()
 }
 
-// markRemoved writes that the replica was removed from its cluster.
+// markRemoved durably records that the replica was removed from its cluster.
 func (d *directory) markRemoved() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -265,13 +263,14 @@ func (d *directory) removedError() error {
 		raft.ErrRemoved, d.marker.Replica, d.marker.Cluster, d.path)
 }
 
-// damageError adds the repair to what is wrong with a file. An older copy is no repair: it lacks what the replica has promised since.
+// damageError wraps an error about a damaged file with repair instructions. Restoring an older copy is not a repair,
+// because the copy lacks the votes and entries that the replica has acknowledged since.
 func (d *directory) damageError(damage error) error {
 	if errors.Is(damage, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
 	instead := "replace it by a replica with a new id (ReplaceReplica)"
-	if _, err := os.Stat(d.file(discoveryName)); d.selfHealing || err == nil { // an inspection has no options to go by
+	if _, err := os.Stat(d.file(discoveryName)); d.selfHealing || err == nil { // selfHealing is unset during an inspection
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
 	return fmt.Errorf("%w: %w. Put back the files as this replica left them, or give it up: %s. Without a majority of others, restore a backup",

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// shouldDiscardDirectory reports whether this is a directory's first start, was refused, and has met no peer. Then no message has
-// passed, and the directory is emptied again, so that it can be used under another id.
+// shouldDiscardDirectory reports whether this is the directory's first start, the start was rejected, and no handshake
+// succeeded. No message has been exchanged then, so the directory is emptied to allow its use under another replica ID.
 func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
 	rejected := r.startRejected || r.wiped || r.removed || r.bootstrap.conflictReported
@@ -17,7 +17,8 @@ func (r *Replica) shouldDiscardDirectory() bool {
 	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.Met()) == 0
 }
 
-// discardRejected empties the directory of a refused first start. That it has heard of a cluster stays on record.
+// discardRejected empties the directory after a rejected first start. The discovery file still records that a cluster
+// exists.
 func (d *directory) discardRejected() error {
 	if f := d.matchingDiscovery(); f.Replica != 0 {
 		if err := d.writeDiscovery(newDiscoveryState(f.Cluster, f.Address, true)); err != nil {
@@ -27,7 +28,8 @@ func (d *directory) discardRejected() error {
 	return d.discard()
 }
 
-// discard removes a first start that exchanged no message. The marker goes last, and says until then that the rest may be missing.
+// discard deletes the files of a first start that exchanged no message. It resets the marker first and deletes it last,
+// so that after a crash the marker shows that the other files may be missing.
 func (d *directory) discard() error {
 	d.marker.State, d.marker.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {

@@ -15,40 +15,41 @@ const (
 	discoveryFormat = 1
 )
 
-// A discoveryState is what a directory has promised and learned before it had a replica id. It is on disk before an answer shows it.
-// It is not part of the marker, which earlier versions must be able to read.
+// A discoveryState is the content of discovery.json: what a directory confirmed and learned while a Joiner was
+// obtaining its replica ID. Each change is durable before a response reveals it. The state is kept apart from the
+// marker, which older releases must be able to read.
 type discoveryState struct {
 	Format  int          `json:"format"`
 	Cluster string       `json:"cluster"`
 	Address string       `json:"address"`
 	DiskID  peer.Storage `json:"storage"`
 
-	ClusterSeen    bool            `json:"heard,omitempty"`    // of a cluster, so it confirms nothing any more
-	BootstrapID    string          `json:"founding,omitempty"` // the last one that it confirmed, or that of the cluster that admitted it
-	InitialMembers []initialMember `json:"founders,omitempty"` // of the one that it confirmed, in the order of their ids
-	CommonDiskIDs  []peer.Storage  `json:"kept,omitempty"`     // the storages that were in all that it ever confirmed
+	ClusterSeen    bool            `json:"heard,omitempty"`    // a cluster exists, so no further bootstrap is confirmed
+	BootstrapID    string          `json:"founding,omitempty"` // of the last confirmed bootstrap, or of the joined cluster
+	InitialMembers []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
+	CommonDiskIDs  []peer.Storage  `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
 
-	Replica  uint64   `json:"replica,omitempty"`  // 0 until it is decided
-	Replaces []uint64 `json:"replaces,omitempty"` // the members that had its address
-	Used     bool     `json:"used,omitempty"`     // that replica has taken part, so this file alone does not start it again
+	Replica  uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
+	Replaces []uint64 `json:"replaces,omitempty"` // former members at this address
+	Used     bool     `json:"used,omitempty"`     // the ID has participated, so this file alone cannot restart it
 
-	Sum string `json:"sum"` // CRC-32C of the above
+	Sum string `json:"sum"` // see checksummedFile
 }
 
-// A initialMember is an initial member of a cluster that is bootstrapped from a list of addresses.
+// An initialMember is a member of a cluster that is bootstrapped from Options.Peers.
 type initialMember struct {
 	Address string       `json:"address"`
 	DiskID  peer.Storage `json:"storage"`
 }
 
-// newDiscoveryState draws a storage.
+// newDiscoveryState returns a state with a new random disk ID.
 func newDiscoveryState(cluster, address string, clusterSeen bool) discoveryState {
 	f := discoveryState{Format: discoveryFormat, Cluster: cluster, Address: address, ClusterSeen: clusterSeen}
 	_, _ = rand.Read(f.DiskID[:]) // never fails
 	return f
 }
 
-// readDiscovery leaves d.discovery zero if there is no file.
+// readDiscovery loads d.discovery. It leaves it zero if the file does not exist.
 func (d *directory) readDiscovery() error {
 	raw, err := os.ReadFile(d.file(discoveryName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,7 +79,7 @@ func decodeDiscovery(raw []byte) (discoveryState, error) {
 	return f, nil
 }
 
-// writeDiscovery replaces d.discovery once f is durable.
+// writeDiscovery writes f to disk, and then stores it in d.discovery.
 func (d *directory) writeDiscovery(f discoveryState) error {
 	if err := writeChecksummed(d.file(discoveryName), &f, indentedJSON); err != nil {
 		return err
@@ -89,7 +90,8 @@ func (d *directory) writeDiscovery(f discoveryState) error {
 	return nil
 }
 
-// matchingDiscovery returns the discovery that gave the marker its id, or zero.
+// matchingDiscovery returns the discovery state if it has the marker's replica ID and disk ID, and otherwise the zero
+// value.
 func (d *directory) matchingDiscovery() discoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,7 +101,7 @@ func (d *directory) matchingDiscovery() discoveryState {
 	return d.discovery
 }
 
-// markDiscoveryUsed records that the id of the discovery, if there is one, is about to take part.
+// markDiscoveryUsed durably records that the replica ID obtained by discovery, if any, is about to participate.
 func (d *directory) markDiscoveryUsed() error {
 	f := d.matchingDiscovery()
 	if f.Replica == 0 || f.Used {

@@ -2,7 +2,7 @@ package replica
 
 import "github.com/quorumlock/quorumlock/internal/pkg/errs"
 
-// The errors of this package, which the root has too: it says there when each is returned.
+// These errors are shared with the root package, which documents when each is returned.
 var (
 	ErrDirectory = errs.ErrDirectory
 	ErrWiped     = errs.ErrWiped

@@ -14,51 +14,50 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// catchUpInterval is how long a leader does other things between two portions of its log that
-// it reads for followers that are behind, whichever and in whichever groups.
+// catchUpInterval is the minimum time between two catch-up batches that a leader reads from its log, across all
+// followers and groups.
 const catchUpInterval = 5 * time.Millisecond
 
-// A flowControl paces what a leader sends to followers that are far behind. The engine has no
-// flow control: once a follower has answered, the leader reads and sends it the next portion of
-// its log at each entry, commit and heartbeat, in the loop in which all else waits. So
-// the feeder has the engine take such a follower for one of which it knows too little: then
-// the engine sends it one portion and waits for the answer. It does so by messages that a
-// network could have brought just as well, late answers and a link that failed, and
-// makes up none that a replica has not earned: so it decides when something is sent, and never
-// what is true.
+// flowControl paces the entries that a leader sends to followers that are far behind.
 //
-// A portion is a message whose last entry is older than the commit index that comes with it.
-// An answer to one confirms what is committed already, so that nobody waits for it.
+// Dragonboat has no flow control. Once a follower has responded, the leader reads and sends the next part of its log at
+// every proposal, commit and heartbeat, which blocks its single event loop. flowControl therefore keeps such a follower
+// in dragonboat's probing state, where the leader sends one batch and waits for the response. It does so only with
+// events that the network could also have caused: delayed responses and a failed connection. It never acknowledges
+// anything that the follower has not, so it affects timing but not safety.
+//
+// A catch-up batch is a Replicate message whose last entry is below the commit index that it carries. Its
+// acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
 	passes          raftlog.Passes
-	deliver         func(raftpb.MessageBatch) // to the engine; must not be called with mu held
+	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
-	active       atomic.Bool // spares all other messages the lock
+	active       atomic.Bool // inflight is not empty; lets other messages skip mu
 	mu           sync.Mutex
 	inflight     map[raftio.NodeInfo]*catchUpBatch // by follower and group
-	timeouts     map[uint64]*raft.Timeout          // by follower: copies of a portion would only slow a slow path further
-	nextDelivery time.Time                         // when the next answer may be delivered
+	timeouts     map[uint64]*raft.Timeout          // by follower; resending too early would congest a slow network
+	nextDelivery time.Time                         // earliest time to deliver the next acknowledgment
 }
 
-// A catchUpBatch is one that was sent and not confirmed.
+// A catchUpBatch is a batch that was sent and whose acknowledgment has not yet been delivered to dragonboat.
 type catchUpBatch struct {
-	term, prevIndex, lastIndex uint64 // the entry before it, and its last one
+	term, prevIndex, lastIndex uint64 // the leader's term; the index before the first entry; the last index
 	sentAt                     time.Time
-	attempt                    raft.Attempt // after whose limit it is sent again
-	acked                      bool         // it is confirmed; the engine will hear of it
+	attempt                    raft.Attempt // the batch may be resent after attempt.Limit
+	acked                      bool         // the acknowledgment has arrived and is scheduled for delivery
 }
 
 func (p *catchUpBatch) inFlight() bool { return p.acked || time.Since(p.sentAt) < p.attempt.Limit }
 
-// isCatchUpBatch tells whether m carries a portion.
+// isCatchUpBatch reports whether m carries only entries below its commit index.
 func isCatchUpBatch(m raftpb.Message) bool {
 	n := len(m.Entries)
 	return m.Type == raftpb.Replicate && n > 0 && m.Entries[n-1].Index < m.Commit
 }
 
-// filterOutgoing takes note of the portions in a batch, and returns the batch without those that are
-// under way already: before a follower that is slow they would pile up.
+// filterOutgoing records the catch-up batches among outgoing messages, and drops those that are already in flight. The
+// duplicates would pile up in front of a slow follower.
 func (f *flowControl) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	if slices.ContainsFunc(batch.Requests, isCatchUpBatch) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), f.trackOrDrop)
@@ -66,6 +65,7 @@ func (f *flowControl) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBa
 	return batch
 }
 
+// trackOrDrop reports true if m repeats a catch-up batch in flight. It starts tracking any other catch-up batch.
 func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
 	if !isCatchUpBatch(m) {
 		return false
@@ -92,7 +92,8 @@ func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
 	return false
 }
 
-// filterIncoming returns what of a batch the engine is to hear now.
+// filterIncoming returns the incoming messages that dragonboat should receive now. It holds back the acknowledgments of
+// catch-up batches.
 func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	if !f.active.Load() {
 		return batch
@@ -106,7 +107,7 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 		case p == nil || m.Term < p.term:
 		case m.Term > p.term, rejected && m.LogIndex == p.prevIndex:
 			f.forgetLocked(m)
-		case rejected: // what was sent before the portion, when the engine took the follower for up to date
+		case rejected: // rejects a message sent earlier, while the follower seemed up to date
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.lastIndex && !p.acked:
 			p.acked = true
 			p.attempt.End(time.Since(p.sentAt), true)
@@ -115,11 +116,11 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 			f.scheduleAckLocked(p, batch)
 			continue
 		case m.Type == raftpb.ReplicateResp && m.LogIndex > p.prevIndex && !p.acked:
-			// It has more than the engine knew, since its last answer was lost, and took nothing of the
-			// portion. The engine must hear that, or it would send the same again without end.
+			// The follower's last response was lost, so it has more entries than dragonboat knew of and appended none
+			// of the batch. Dragonboat must see this response, or it would resend the same batch forever.
 			f.forgetLocked(m)
 		case p.inFlight() && (m.Type == raftpb.ReplicateResp || m.Type == raftpb.HeartbeatResp && m.Hint == 0):
-			// It lives, and that is all: else the engine would send the portion once more.
+			// Report only that the follower is alive. Otherwise dragonboat would resend the batch.
 			m.Type, m.LogIndex = raftpb.ReplicateResp, 0
 		}
 		kept = append(kept, m)
@@ -128,14 +129,14 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 	return batch
 }
 
-// forgetLocked wants f.mu held.
+// forgetLocked stops tracking the batch that m responds to. The caller must hold f.mu.
 func (f *flowControl) forgetLocked(m raftpb.Message) {
 	delete(f.inflight, raftio.GetNodeInfo(m.ShardID, m.From))
 	f.active.Store(len(f.inflight) > 0)
 }
 
-// removeReplica forgets the portions of a replica with which all talk has ended: an answer of it that
-// waits for its turn comes no more, as the next one under that id may be another storage's.
+// removeReplica forgets the batches of a replica that this one has stopped talking to. This cancels its scheduled
+// acknowledgments, because the next process with that replica ID may have a different disk.
 func (f *flowControl) removeReplica(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,7 +149,8 @@ func (f *flowControl) removeReplica(replica uint64) {
 	f.active.Store(len(f.inflight) > 0)
 }
 
-// scheduleAckLocked has the engine hear an answer to a portion when it is its turn. It wants f.mu held.
+// scheduleAckLocked schedules the delivery of an acknowledgment, at least catchUpInterval after the previous one. The
+// caller must hold f.mu.
 func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch) {
 	at := time.Now()
 	if at.Before(f.nextDelivery) {
@@ -158,15 +160,15 @@ func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch
 	time.AfterFunc(time.Until(at), func() { f.deliverAck(p, ack) })
 }
 
-// deliverAck tells the engine that a follower has a portion. To that the engine says what comes next,
-// and goes on to do so at any occasion; so it is told at once that it cannot be sure of the
-// follower, and, by a heartbeat's answer, that the follower can take one more portion.
+// deliverAck passes the acknowledgment of a catch-up batch to dragonboat, which would then resume streaming entries. To
+// prevent that, it appends an Unreachable message, which returns the follower to the probing state, and a heartbeat
+// response, which permits one more batch.
 func (f *flowControl) deliverAck(p *catchUpBatch, batch raftpb.MessageBatch) {
 	m := batch.Requests[0]
 	f.mu.Lock()
 	if f.inflight[raftio.GetNodeInfo(m.ShardID, m.From)] != p {
 		f.mu.Unlock()
-		return // dropped, or of a former term
+		return // canceled, or from an earlier term
 	}
 	f.forgetLocked(m)
 	f.mu.Unlock()
@@ -177,7 +179,7 @@ func (f *flowControl) deliverAck(p *catchUpBatch, batch raftpb.MessageBatch) {
 	f.deliver(batch)
 }
 
-// deliver hands to the engine what came from others earlier.
+// deliver passes delayed or locally generated messages to dragonboat, unless the replica is isolated or closed.
 func (r *Replica) deliver(batch raftpb.MessageBatch) {
 	if r.transport.isolated.Load() || !r.beginCall() {
 		return

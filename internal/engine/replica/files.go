@@ -16,17 +16,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// engineFS holds the engine's files other than the log. Tests replace it.
+// engineFS is the file system for dragonboat's files other than the log. Tests replace it.
 var engineFS = vfs.Default
 
-// retryFS are the files that the engine writes beside the log: snapshots, and what
-// it says of itself. It stops the process over every error with them, also over those
-// that are none of the disk's. So a call that finds no descriptor left waits for one, in
-// the engine's goroutines for snapshots, which nothing else waits for; and when the
-// directory is gone the process is told that, and not which of the files it was.
+// retryFS wraps the file system that holds dragonboat's snapshots and metadata. Dragonboat stops the process on any
+// error from it, even if the disk is healthy. retryFS therefore retries calls that fail for lack of a file descriptor,
+// which blocks only dragonboat's snapshot goroutines. If the whole directory has disappeared, it reports that as the
+// fatal error instead of a single missing file.
 type retryFS struct {
 	vfs.FS
-	dir    string // exists as long as the engine runs
+	dir    string // dragonboat's root directory, which must exist while it runs
 	logger *slog.Logger
 }
 
@@ -35,12 +34,12 @@ const (
 	maxDescriptorBackoff = time.Second
 )
 
-// snapshotsDirPattern is what the engine calls the directory of a replica's snapshots. It stops
-// the process where that should be and is not, and tells nobody.
+// snapshotsDirPattern matches the name of the directory that holds a replica's snapshots. If that directory is missing,
+// dragonboat stops the process without logging the reason.
 var snapshotsDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 
-// retry makes a call about name that may need a descriptor. One that is part of Open or Close
-// fails at once.
+// retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. During Open and Close
+// it returns the first error instead.
 func (r *retryFS) retry(name string, call func() error) error {
 	retry := backoff.Exponential{Min: minDescriptorBackoff, Max: maxDescriptorBackoff}
 	for {
@@ -67,7 +66,7 @@ func outOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// missingDir returns the directory that is gone when there is no such name, or "".
+// missingDir is called when name does not exist. It returns the required directory that has disappeared, or "".
 func (r *retryFS) missingDir(name string) string {
 	if _, err := os.Stat(r.dir); errors.Is(err, fs.ErrNotExist) {
 		return r.dir
@@ -116,8 +115,8 @@ func (r *retryFS) RemoveAll(name string) error {
 	})
 }
 
-// removePendingState removes the state from dir if that is a snapshot which the log may not record. If its flag went first, a crash
-// could leave what looks like a snapshot whose record was lost.
+// removePendingState removes the state file from dir if dir is a pending snapshot, which the log may not have recorded.
+// If the pending flag were removed first, a crash could leave a snapshot that looks as if the log had lost its record.
 func (r *retryFS) removePendingState(dir string) error {
 	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
 		return nil
@@ -131,7 +130,7 @@ func (r *retryFS) removePendingState(dir string) error {
 	return r.syncDir(dir)
 }
 
-// syncDir makes the names in dir durable, except on Windows, where the engine syncs no directory either.
+// syncDir syncs the directory dir. It does nothing on Windows, where dragonboat does not sync directories either.
 func (r *retryFS) syncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil

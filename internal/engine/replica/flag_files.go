@@ -11,10 +11,12 @@ import (
 	"path/filepath"
 )
 
-// flagChecksumLen is the length of the checksum with which each of the engine's small files begins: the end of an MD5.
+// flagChecksumLen is the length of the checksum at the start of each flag file, dragonboat's term for its small
+// metadata files. The checksum is the end of the content's MD5 hash.
 const flagChecksumLen = 8
 
-// parseFlagFile returns what such a file holds, and whether it is intact. The engine panics over one that is not.
+// parseFlagFile returns the content of a flag file and whether its checksum is correct. Dragonboat panics on a bad
+// checksum.
 func parseFlagFile(raw []byte) (content []byte, ok bool) {
 	if len(raw) < flagChecksumLen {
 		return nil, false
@@ -23,11 +25,11 @@ func parseFlagFile(raw []byte) (content []byte, ok bool) {
 	return raw[flagChecksumLen:], bytes.Equal(raw[:flagChecksumLen], sum[md5.Size-flagChecksumLen:])
 }
 
-// hostIDName is where the engine notes its hostID.
+// hostIDName is the flag file in which dragonboat stores its hostID.
 const hostIDName = "NODEHOST.ID"
 
-// removeDamagedFlagFiles removes the files in which the engine describes itself if they are damaged, so that it writes them anew.
-// They only repeat what the marker says, and the engine writes them in place, so a crash can leave them empty.
+// removeDamagedFlagFiles removes dragonboat's identity files if they are damaged, so that it recreates them. Dragonboat
+// writes them in place, so a crash can leave them empty. They only duplicate information in the marker file.
 func removeDamagedFlagFiles(engine string, logger *slog.Logger) error {
 	for _, name := range []string{filepath.Join(engine, hostIDName), filepath.Join(engine, hostFlagName)} {
 		raw, err := os.ReadFile(name)

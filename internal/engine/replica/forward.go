@@ -13,56 +13,54 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// tagLen is what a proposal is longer in the log than the entry that it carries: a
-// number by which its proposer knows it again when it is applied here.
+// tagLen is the length of the tag that precedes each proposed entry in the log. The tag is a number by which the
+// proposer recognizes its entry when the entry is applied.
 const tagLen = 8
 
-// plainEncoding is the engine's first byte of a command that is of version 0 and not compressed.
+// plainEncoding is dragonboat's header byte for an uncompressed command of encoding version 0.
 const plainEncoding = 0
 
-// maxQueuedFrames bounds what waits for one replica: more than all groups together have under
-// way.
+// maxQueuedFrames bounds the send queue for one replica. It exceeds the number of proposals that all groups together
+// have in flight.
 const maxQueuedFrames = 1024
 
-// A forwarder takes proposals from a replica that follows to the one that leads.
-// The engine would do that too, but only behind whatever its one loop is about to
-// write and sync: that is a sync more than the way needs. What gets lost is
-// proposed again by whoever waits for it.
+// A forwarder sends a follower's proposals to the leader, and tracks proposals until they are applied locally.
+// Dragonboat could forward them too, but only after its event loop has finished its next write and sync, which adds a
+// sync to the latency. The caller retries a proposal that is lost.
 type forwarder struct {
 	mu      sync.Mutex
 	lastTag uint64
-	waiting map[uint64]chan struct{}
-	queues  map[uint64]*sendQueue // by replica
+	waiting map[uint64]chan struct{} // by tag; closed when the proposal is applied
+	queues  map[uint64]*sendQueue    // by replica
 }
 
-// An sendQueue is the way to one replica. Nobody dials or writes with a lock held that
-// another replica's way needs, and no caller does: a frozen former leader would keep its
-// callers from turning to the new one.
+// A sendQueue sends frames to one replica in the background. Callers never dial or write themselves, and no lock shared
+// between queues is held during I/O. Otherwise a frozen former leader would keep callers from turning to the new one.
 type sendQueue struct {
-	link *peer.Link // used by drain
+	link *peer.Link // used only by drain
 
 	mu       sync.Mutex
-	frames   []*queuedFrame // of none has the writing begun
+	frames   []*queuedFrame // frames whose write has not started
 	draining bool
 }
 
-// A queuedFrame is a proposal on its way.
+// A queuedFrame is a frame in a sendQueue, usually a proposal.
 type queuedFrame struct {
 	kind    peer.Kind
 	payload []byte
-	failed  chan struct{} // closed when it could not be sent
+	failed  chan struct{} // closed if the frame could not be sent
 }
 
 func newForwarder() *forwarder {
 	return &forwarder{
-		lastTag: rand.Uint64(), // so that no former incarnation's numbers come again
+		lastTag: rand.Uint64(), // avoids reusing the tags of an earlier incarnation
 		waiting: make(map[uint64]chan struct{}),
 		queues:  make(map[uint64]*sendQueue),
 	}
 }
 
-// tag returns the entry as the engine has it in the log, with a number before it, and what is
-// closed once it was applied here.
+// tag assigns a new tag to entry. It returns the command as dragonboat stores it, the tag, and a channel that is closed
+// when the entry has been applied locally.
 func (f *forwarder) tag(entry []byte) (cmd []byte, tag uint64, applied <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,14 +72,14 @@ func (f *forwarder) tag(entry []byte) (cmd []byte, tag uint64, applied <-chan st
 	return append(cmd, entry...), f.lastTag, ch
 }
 
-// forget is called when nobody waits for a number any more.
+// forget stops waiting for a tag.
 func (f *forwarder) forget(tag uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.waiting, tag)
 }
 
-// notifyApplied tells those who wait that what they proposed was applied.
+// notifyApplied wakes the proposers that wait for the given tags.
 func (f *forwarder) notifyApplied(tags []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,8 +91,8 @@ func (f *forwarder) notifyApplied(tags []uint64) {
 	}
 }
 
-// untag is the other half of tag. What is too short to be tagged is an empty entry,
-// which is malformed on every replica alike.
+// untag splits a command into its tag and its entry. A command too short for a tag yields an empty entry, which every
+// replica treats as malformed.
 func untag(cmd []byte) (tag uint64, entry []byte) {
 	if len(cmd) < tagLen {
 		return 0, nil
@@ -120,8 +118,8 @@ func (r *Replica) sendQueueFor(replica uint64) *sendQueue {
 	return o
 }
 
-// enqueue queues a parcel, unless too many wait. The goroutine that sends, which spawn
-// starts, exists only while there is something to send.
+// enqueue adds a frame to the queue, and reports false if the queue is full. It uses spawn to start the sending
+// goroutine, which runs only while the queue is not empty.
 func (q *sendQueue) enqueue(p *queuedFrame, spawn func(func())) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -136,8 +134,7 @@ func (q *sendQueue) enqueue(p *queuedFrame, spawn func(func())) bool {
 	return true
 }
 
-// withdraw takes a parcel back and reports whether it was there still: then it is
-// certain that nobody was sent it.
+// withdraw removes a frame from the queue. If it reports true, the frame has certainly not been sent.
 func (q *sendQueue) withdraw(p *queuedFrame) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -149,8 +146,8 @@ func (q *sendQueue) withdraw(p *queuedFrame) bool {
 	return true
 }
 
-// drain ends when the queue is empty. It needs no context: the Link's time to dial is
-// short, and the Transport's end ends both a dial and a write.
+// drain sends frames until the queue is empty. It needs no context, because the link's dial timeout is short, and
+// closing the transport interrupts both dials and writes.
 func (q *sendQueue) drain() {
 	for p := q.pop(); p != nil; p = q.pop() {
 		if !q.link.Send(context.Background(), p.kind, p.payload) {
@@ -171,7 +168,7 @@ func (q *sendQueue) pop() *queuedFrame {
 	return p
 }
 
-// forward sends an entry to the leader and waits until it is applied here.
+// forward sends a tagged entry to the leader and waits until it is applied locally.
 func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, applied <-chan struct{}) error {
 	r := s.r
 	if r.transport.isolated.Load() {
@@ -191,8 +188,8 @@ func (s *shard) forward(ctx context.Context, leader uint64, tagged []byte, appli
 	return r.awaitApplied(ctx, applied, p.failed, timeoutErr)
 }
 
-// awaitApplied waits until a proposal is applied here or lost, or for as long as ctx and r.patience
-// allow: then unsettled says what is known of it.
+// awaitApplied waits until a proposal is applied locally or could not be sent. If ctx or r.requestTimeout expires
+// first, timeoutErr supplies the error, which says whether the proposal may still be applied.
 func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struct{}, timeoutErr func() error) error {
 	timeout := time.NewTimer(r.requestTimeout(ctx))
 	defer timeout.Stop()
@@ -210,8 +207,8 @@ func (r *Replica) awaitApplied(ctx context.Context, applied, failed <-chan struc
 	}
 }
 
-// proposalFrame packs a proposal. That for the first group does not say so: when there was but
-// one, there was nothing to say.
+// proposalFrame builds the frame for a forwarded proposal. Frames for the first group omit the shard ID, because their
+// format predates multiple groups.
 func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
 	p := &queuedFrame{kind: kindProposal, payload: tagged, failed: make(chan struct{})}
 	if s.id != shardOf(0) {
@@ -220,8 +217,8 @@ func (s *shard) proposalFrame(tagged []byte) *queuedFrame {
 	return p
 }
 
-// handleForwardedProposal takes what another replica forwarded. If this one leads no more, the
-// engine forwards it once again, or drops it.
+// handleForwardedProposal proposes an entry that a follower forwarded. If this replica is no longer the leader,
+// dragonboat forwards the entry again or drops it.
 func (r *Replica) handleForwardedProposal(shard uint64, tagged []byte) {
 	s := r.shard(shard)
 	s.batcher.add(s.newEntry(append(append(make([]byte, 0, 1+len(tagged)), plainEncoding), tagged...)))

@@ -11,13 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// minFirstChunkSize is how much of a snapshot its first part must contain: the engine's header.
+// minFirstChunkSize is the size of dragonboat's snapshot header, which the first chunk must contain.
 const minFirstChunkSize = 1024
 
-// validateMessage returns which rule a message breaks, or "". The engine trusts its peers: it
-// panics, often past OnFatal, over what its own kind would never send. Only what follows
-// from the message alone is decided here; docs/design/engine.md says what remains. It does
-// not allocate, unless the message changes the members.
+// validateMessage returns the rule that an incoming Raft message violates, or "" if it is valid. Dragonboat trusts its
+// peers and panics, often bypassing OnFatal, on messages that it would never send itself. Only rules that depend on the
+// message alone are checked here; docs/design/engine.md lists the remaining risks. The function allocates only for
+// configuration changes.
 func validateMessage(m *raftpb.Message) (rule string) {
 	if m.Snapshot.Index != 0 || m.Snapshot.Term != 0 {
 		return "a snapshot travels in parts"
@@ -30,7 +30,7 @@ func validateMessage(m *raftpb.Message) (rule string) {
 		if m.Term != 0 {
 			return "a request has no term"
 		}
-	case raftpb.RequestPreVoteResp: // its term is the one that was asked for, or the voter's
+	case raftpb.RequestPreVoteResp: // carries the requested term or the voter's, which may be 0
 	case raftpb.Replicate, raftpb.ReplicateResp, raftpb.RequestVote, raftpb.RequestVoteResp, raftpb.Heartbeat,
 		raftpb.HeartbeatResp, raftpb.ReadIndexResp, raftpb.TimeoutNow, raftpb.RateLimit, raftpb.RequestPreVote, raftpb.NoOP:
 		if m.Term == 0 {
@@ -89,8 +89,8 @@ func validateReplicate(m *raftpb.Message) string {
 
 const ruleKeyed = "a proposal has a client and a key"
 
-// validateEntries judges what the engine will decode when it applies the entries, where
-// it is too late: they would stop every replica, at each start.
+// validateEntries checks the fields that dragonboat decodes when it applies the entries. An invalid entry that reached
+// the log would crash every replica, again at each restart.
 func validateEntries(entries []raftpb.Entry) string {
 	for i := range entries {
 		e := &entries[i]
@@ -132,7 +132,7 @@ func validateEntries(entries []raftpb.Entry) string {
 	return ""
 }
 
-// validateChunk does the same for a part of a snapshot.
+// validateChunk is like validateMessage for a snapshot chunk.
 func validateChunk(c *raftpb.Chunk) string {
 	switch {
 	case c.Witness, c.HasFileInfo, c.OnDiskIndex != 0:
@@ -143,7 +143,7 @@ func validateChunk(c *raftpb.Chunk) string {
 		return "parts are numbered from 0"
 	case c.ChunkId == 0 && len(c.Data) < minFirstChunkSize:
 		return "the first part has the header"
-	// The sender may run another system, with other separators.
+	// The sender's operating system may use a different path separator.
 	case path.Base(strings.ReplaceAll(c.Filepath, `\`, "/")) != fmt.Sprintf("snapshot-%016X.gbsnap", c.Index):
 		return "a snapshot is named after its index"
 	case len(c.Membership.Witnesses) > 0:
@@ -159,15 +159,14 @@ func validateChunk(c *raftpb.Chunk) string {
 	return ""
 }
 
-// detectLostEntries returns why this replica has failed, if a message proves that its log lacks what
-// it acknowledged: its directory was set back within one start, of which no list of starts
-// can tell.
+// detectLostEntries returns a rejection of this replica if a heartbeat in batch proves that its log lacks entries that
+// it has acknowledged. That happens if the directory is rolled back to a copy taken during the same start, which the
+// boot history cannot reveal.
 //
-// A leader's heartbeat names the commit index, or, if that is lower, the last entry that
-// this replica acknowledged to that leader in its term. In both cases the entry is committed
-// and was on disk here before the acknowledgement left, and neither truncation nor a
-// snapshot takes such an entry from the log. A leader that knows too little of a
-// follower (a new leader, or the feeder of one that is behind) names a lower one.
+// A heartbeat carries the lower of the commit index and the last index that this replica acknowledged to the leader in
+// its term. That entry is committed and was on disk here before it was acknowledged, and neither truncation nor a
+// snapshot moves the end of the log below it. A leader that knows too little about the follower (a new leader, or one
+// whose flowControl delays acknowledgments) sends a lower index.
 func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Refusal {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
@@ -175,7 +174,7 @@ func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Refus
 			continue
 		}
 		last, term := t.log.Last(m.ShardID, t.self)
-		if m.Commit <= last || m.Term < term { // the engine ignores a former leader
+		if m.Commit <= last || m.Term < term { // dragonboat ignores a former leader
 			continue
 		}
 		return &peer.Refusal{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(

@@ -11,35 +11,34 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// fsm drives a raft.StateMachine as the engine asks for it.
+// fsm adapts a raft.StateMachine to dragonboat's state machine interface.
 type fsm struct {
 	machine     raft.StateMachine
 	reporter    *reporter
-	onCommitted func(numbers []uint64)          // is told what is about to be applied
-	onApplied   func(numbers []uint64)          // is told what was applied
-	bindIDs     func(map[uint64][16]byte) error // makes pairs count, durably
+	onCommitted func(tags []uint64)             // called with the proposal tags before Apply
+	onApplied   func(tags []uint64)             // called with the proposal tags after Apply
+	bindIDs     func(map[uint64][16]byte) error // durably enforces bindings of replica ID to disk ID
 
-	snapshotIndex func() uint64 // index of the newest snapshot, of which the engine does not say it
+	snapshotIndex func() uint64 // index of the newest snapshot, which dragonboat does not pass in
 
 	growth logGrowth
 
-	mu       sync.Mutex // held while the machine is called, but for saves
+	mu       sync.Mutex // held during calls to machine, except while a snapshot is written
 	closed   bool
 	prepared *preparedSnapshot
 	saves    sync.WaitGroup
-	entries  []raft.Entry // reused
-	tags     []uint64     // reused
+	entries  []raft.Entry // scratch buffer
+	tags     []uint64     // scratch buffer
 }
 
-// preparedSnapshot is a snapshot that was begun.
+// A preparedSnapshot is a captured state that has not been written yet.
 type preparedSnapshot struct {
 	write func(w io.Writer, stop <-chan struct{}) error
 }
 
 var _ dragonboat.IConcurrentStateMachine = (*fsm)(nil)
 
-// Update applies entries. After close it does nothing: the replica is gone, and
-// what it would have applied is in the log.
+// Update applies entries. After shutdown it does nothing; the entries remain in the log.
 func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 	defer f.reportPanic("apply")
 	f.mu.Lock()
@@ -58,17 +57,17 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 	f.onCommitted(f.tags)
 	f.machine.Apply(f.entries)
 	if err := f.applyIDBindings(); err != nil {
-		panic(err) // as a log that cannot be written: what comes next may count the replica
+		panic(err) // as fatal as a failed log write: later entries may depend on the binding
 	}
 	f.onApplied(f.tags)
 	f.growth.add(last, bytes)
-	clear(f.entries) // the engine reuses what they point to
+	clear(f.entries) // dragonboat reuses the command buffers
 	return entries, nil
 }
 
-// fatalPanic is deferred around the machine. A machine that panics met something
-// it must not guess at, such as a command of a newer version: the replica stops
-// rather than diverge. The last word is said with no lock held.
+// reportPanic is deferred around calls to the state machine. The machine panics on input that it cannot interpret, such
+// as a command from a newer release, and the replica must stop rather than diverge. reportPanic calls OnFatal with no
+// lock held, and then panics again.
 func (f *fsm) reportPanic(op string) {
 	if p := recover(); p != nil {
 		err := panicError(op, p)
@@ -82,11 +81,10 @@ func (f *fsm) reportPanic(op string) {
 	}
 }
 
-// Lookup is not used: the node looks at its own state.
+// Lookup is unused, because the node reads its state directly.
 func (f *fsm) Lookup(any) (any, error) { return nil, nil }
 
-// PrepareSnapshot marks the present state. A mark that was never saved, because
-// the engine failed in between, is given back first.
+// PrepareSnapshot captures the current state. It first releases any earlier capture that dragonboat failed to save.
 func (f *fsm) PrepareSnapshot() (any, error) {
 	defer f.reportPanic("snapshot")
 	f.mu.Lock()
@@ -99,7 +97,7 @@ func (f *fsm) PrepareSnapshot() (any, error) {
 	return f.prepared, nil
 }
 
-// releasePreparedLocked wants f.mu held.
+// releasePreparedLocked releases the prepared snapshot, if any, without writing it. The caller must hold f.mu.
 func (f *fsm) releasePreparedLocked() {
 	if f.prepared != nil {
 		_ = f.prepared.write(nil, nil)
@@ -107,7 +105,8 @@ func (f *fsm) releasePreparedLocked() {
 	}
 }
 
-// takePrepared makes the caller the one who must call the mark's function.
+// takePrepared takes ownership of the prepared snapshot ctx. On success the caller must call its write function and
+// then f.saves.Done.
 func (f *fsm) takePrepared(ctx any) (*preparedSnapshot, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +119,7 @@ func (f *fsm) takePrepared(ctx any) (*preparedSnapshot, bool) {
 	return m, true
 }
 
-// SaveSnapshot writes what PrepareSnapshot marked, beside Update.
+// SaveSnapshot writes the state that PrepareSnapshot captured. It runs concurrently with Update.
 func (f *fsm) SaveSnapshot(ctx any, w io.Writer, _ dragonboat.ISnapshotFileCollection, stop <-chan struct{}) error {
 	m, ok := f.takePrepared(ctx)
 	if !ok {
@@ -134,9 +133,8 @@ func (f *fsm) SaveSnapshot(ctx any, w io.Writer, _ dragonboat.ISnapshotFileColle
 	return nil
 }
 
-// RecoverFromSnapshot replaces the state. The engine stops the process over any
-// error but a stop: a snapshot that cannot be read leaves no state to go on
-// with.
+// RecoverFromSnapshot replaces the state. Dragonboat stops the process on any error but ErrSnapshotStopped, since an
+// unreadable snapshot leaves no state to continue from.
 func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop <-chan struct{}) error {
 	defer f.reportPanic("restore snapshot")
 	f.mu.Lock()
@@ -155,8 +153,8 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 	return nil
 }
 
-// applyIDBindings has pairs count before the engine applies what follows them, and takes over the members
-// that a snapshot has: by then nobody but the storage in the pair can be counted.
+// applyIDBindings enforces new ID bindings. It must run before dragonboat applies later entries or adopts a snapshot's
+// membership, so that only the bound disk can count as that member.
 func (f *fsm) applyIDBindings() error {
 	bindings := f.machine.Pairs()
 	if len(bindings) == 0 {
@@ -172,10 +170,10 @@ func (f *fsm) snapshotError(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// Close is the engine's; the replica's own is shut.
+// Close is called by dragonboat and does nothing. The replica calls shutdown instead.
 func (f *fsm) Close() error { return nil }
 
-// shutdown returns when the machine is not called any more, and never will be.
+// shutdown waits for calls to the state machine to finish, and prevents further calls.
 func (f *fsm) shutdown() {
 	f.mu.Lock()
 	f.closed = true

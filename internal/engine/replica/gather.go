@@ -11,33 +11,33 @@ import (
 )
 
 const (
-	// maxRoundWait is how long a proposal waits for the round before it, at most.
+	// maxRoundWait bounds how long a proposal waits for the round in flight to commit.
 	maxRoundWait = 2 * time.Millisecond
-	// maxBatchDelay is how long a round waits for others after the one before it, at most.
+	// maxBatchDelay bounds the wait for more proposals after a commit.
 	maxBatchDelay = time.Millisecond
 )
 
-// A proposalBatcher hands proposals to the engine of the replica that leads their group. A round of
-// the engine costs its messages, syncs and wake-ups on every replica, however many entries it
-// has. So a proposal that arrives while a round is under way waits, and all that wait make the next
-// round. Those whose proposals a round has brought are likely to come again at once, so if there
-// were several, the next one gives them half the time that the last one took.
+// A proposalBatcher batches proposals on the leader of a group. Each replication round costs messages, syncs and
+// wakeups on every replica, however many entries it carries. Proposals that arrive while a round is in flight therefore
+// wait, and together form the next round. Proposers whose entries have just committed are likely to propose again
+// immediately, so if there were several, the next round waits for them for up to half the duration of the last round.
 type proposalBatcher struct {
-	propose func([]raftpb.Entry) // must not call the gatherer
+	propose func([]raftpb.Entry) // passes a batch to dragonboat; must not call the batcher
 
 	mu         sync.Mutex
 	pending    []raftpb.Entry
-	roundTag   uint64      // number of the last proposal of the round under way; 0 without one
-	roundSize  int         // how many proposals it has
-	roundStart time.Time   // when it did
-	prevDemand int         // how many proposals the last round had and met
-	expected   int         // without a round: how many proposals the next one waits for,
-	deadline   time.Time   // and until when
-	timer      *time.Timer // runs while something waits
+	roundTag   uint64      // tag of the last proposal of the round in flight; 0 if there is none
+	roundSize  int         // number of proposals in that round
+	roundStart time.Time   // when that round started
+	prevDemand int         // size of the last round plus the proposals that arrived during it
+	expected   int         // between rounds, the number of proposals to wait for
+	deadline   time.Time   // between rounds, when to stop waiting
+	timer      *time.Timer // runs while pending is not empty
 
 	pacedRounds
 }
 
+// add queues a proposal, and starts a round unless there is a reason to wait.
 func (b *proposalBatcher) add(e raftpb.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -62,7 +62,7 @@ func (b *proposalBatcher) add(e raftpb.Entry) {
 	}
 }
 
-// scheduleFlushLocked begins a round after d at the latest. g.mu is held.
+// scheduleFlushLocked arranges for the next round to start within d. The caller must hold b.mu.
 func (b *proposalBatcher) scheduleFlushLocked(d time.Duration) {
 	if b.timer == nil {
 		b.timer = time.AfterFunc(d, b.onTimeout)
@@ -71,19 +71,19 @@ func (b *proposalBatcher) scheduleFlushLocked(d time.Duration) {
 	b.timer.Reset(d)
 }
 
-// flushLocked begins a round with what waits. g.mu is held.
+// flushLocked starts a round with the pending proposals. The caller must hold b.mu.
 func (b *proposalBatcher) flushLocked() {
 	b.roundSize, b.roundStart = len(b.pending), time.Now()
 	b.roundTag = binary.BigEndian.Uint64(b.pending[b.roundSize-1].Cmd[1:])
 	b.propose(b.pending)
-	b.pending = nil // the engine has it
+	b.pending = nil // dragonboat now owns the slice
 	if b.timer != nil {
 		b.timer.Stop()
 	}
 }
 
-// onCommitted is told the numbers of proposals that were committed, in log order: with the last
-// one of a round all of it is.
+// onCommitted is called with the tags of committed proposals, in log order. A round is complete when its last proposal
+// has committed.
 func (b *proposalBatcher) onCommitted(tags []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -107,7 +107,7 @@ func (b *proposalBatcher) onCommitted(tags []uint64) {
 	}
 }
 
-// onTimeout gives up waiting for others, or for a round that is slow or was lost with its leader.
+// onTimeout stops waiting for more proposals, or for a round that is slow or was lost in a leader change.
 func (b *proposalBatcher) onTimeout() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -116,14 +116,14 @@ func (b *proposalBatcher) onTimeout() {
 	}
 }
 
-// newEntry is what the engine makes of a command that was proposed to it. It wants a key, by which
-// it would look for who waits.
+// newEntry wraps a command in an entry, as dragonboat does for its own proposals. Dragonboat requires a nonzero key,
+// which it would use to look up the waiting proposer.
 func (s *shard) newEntry(cmd []byte) raftpb.Entry {
 	return raftpb.Entry{Type: raftpb.EncodedEntry, ClientID: s.session.ClientID, Key: 1, Cmd: cmd}
 }
 
-// proposeBatch hands entries to the engine in one message, as if a follower had forwarded them: so they
-// are appended and sent together.
+// proposeBatch passes entries to dragonboat in one message, as if a follower had forwarded them, so that they are
+// appended and replicated together.
 func (s *shard) proposeBatch(entries []raftpb.Entry) {
 	s.r.deliver(raftpb.MessageBatch{
 		DeploymentId: s.r.transport.deploymentID,

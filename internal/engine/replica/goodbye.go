@@ -10,14 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// leaveTimeoutFactor bounds a goodbye to a replica that could be reached before, in multiples of peer.BaseTimeout. A goodbye is sent
-// only once, and a busy machine takes a while to greet.
+// leaveTimeoutFactor is the timeout for a leave notice to a reachable peer, in multiples of peer.BaseTimeout. It is
+// generous because the notice is sent only once, and a handshake is slow on a busy machine.
 const leaveTimeoutFactor = 3
 
-// Goodbye tells all others that this incarnation ends. If a majority is down, a replica that does
-// not hear it cannot tell this one's end from a cut of the network, and waits for the TTL when
-// it shuts down too. So it also goes to a replica that could not be reached of late, but does not wait as
-// long: most likely that one is down.
+// AnnounceLeave implements raft.Host. It notifies all peers that this incarnation is shutting down. Without a quorum, a
+// peer that misses the notice cannot distinguish the shutdown from a network partition, and waits for the TTL when it
+// shuts down too. The notice therefore also goes to peers that were recently unreachable, but with a shorter timeout,
+// since they are probably down.
 func (r *Replica) Goodbye() {
 	if !r.beginCall() {
 		return
@@ -27,7 +27,7 @@ func (r *Replica) Goodbye() {
 	participating := r.bootstrap.participating
 	r.mu.Unlock()
 	if !participating {
-		return // no message passes before the bootstrap, and nobody counts on this replica
+		return // before the bootstrap no message may be sent, and no peer depends on this replica
 	}
 	epoch := binary.BigEndian.AppendUint64(nil, r.self.Epoch)
 	unreachable := r.peers.Unreachable()
@@ -49,7 +49,7 @@ func (r *Replica) Goodbye() {
 	all.Wait()
 }
 
-// sendOnce sends one frame on a connection of its own, and waits until it is handled or the timeout has expired.
+// sendOnce sends one frame on a new connection, and waits until the peer has handled it or the timeout expires.
 func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -61,7 +61,7 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 	return conn.Send(kind, payload)
 }
 
-// handleLeaveNotice notes that an incarnation of another replica has ended.
+// handleLeaveNotice records that the given incarnation of a peer has shut down.
 func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
 	r.leftEpochs[from] = max(r.leftEpochs[from], epoch)
@@ -72,7 +72,7 @@ func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	}
 }
 
-// Departed returns the replicas whose latest incarnation has ended.
+// LeftGracefully implements raft.Host. It returns the peers whose latest incarnation has sent a leave notice.
 func (r *Replica) Departed() map[uint64]bool {
 	met := r.peers.Met()
 	r.mu.Lock()

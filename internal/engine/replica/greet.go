@@ -9,17 +9,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// minHandshakeTimeout leaves both ends time to sync their records of each other, however short the election timeout is. It is less
-// than the BaseTimeout because a dead host makes a round of greetings last this long, and a promotion has to outlast the round.
+// minHandshakeTimeout gives both ends time to sync their peer stores, however short the election timeout is. It is
+// below peer.BaseTimeout, because a dead host makes a round of handshakes take the full timeout, and a promotion must
+// outlast that round.
 func minHandshakeTimeout(election time.Duration) time.Duration { return peer.BaseTimeout(election) / 2 }
 
-// baseHandshakeTimeout is the first timeout for a new connection, which takes up to three round trips.
+// baseHandshakeTimeout returns the initial timeout for a new connection, which takes up to three round trips.
 func (r *Replica) baseHandshakeTimeout() time.Duration {
 	return max(r.electionTimeout, minHandshakeTimeout(r.electionTimeout))
 }
 
-// handshake greets replicas, this one left out, and returns when all have answered or its timeout has expired. That grows only if it
-// expires before a majority has answered: a dead host lets any timeout expire, and must not slow every later round.
+// handshake connects to the given replicas, except this one, and returns when all have responded or the timeout
+// expires. The timeout grows only if it expires before a quorum has responded: a dead host exhausts any timeout, and
+// must not slow every later round.
 func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []uint64, rejections []*peer.Refusal) {
 	addresses := make(map[uint64]string)
 	for _, id := range replicas {

@@ -6,11 +6,11 @@ import (
 	"runtime"
 )
 
-// fatalPanic is what the engine panics with once OnFatal was told: nobody may recover it.
+// fatalPanic is the panic value for a fatal dragonboat error after OnFatal has been called. It must not be recovered.
 type fatalPanic struct{ error }
 
-// recoverMessagePanic hands what a peer sent to the engine. A panic over it becomes an error, unless
-// the engine meant to stop: its disk fails, or its own state is broken.
+// recoverMessagePanic runs call, which passes a peer's message to dragonboat, and converts a panic to an error. A
+// fatalPanic, which means a disk failure or corrupt state, is propagated.
 func recoverMessagePanic(call func() error) (err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -24,7 +24,7 @@ func recoverMessagePanic(call func() error) (err error) {
 	return call()
 }
 
-// catchPanic runs a call of the engine and turns its panic into an error.
+// catchPanic runs call, a call into dragonboat, and converts any panic to an error. op names the operation.
 func catchPanic(op string, call func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -43,8 +43,8 @@ func panicError(op string, p any) error {
 
 var catchPanicName = runtime.FuncForPC(reflect.ValueOf(catchPanic).Pointer()).Name()
 
-// insideCatchPanic tells whether the panic about to happen ends in guarded: then
-// the process goes on, and nobody has a last word to say.
+// insideCatchPanic reports whether catchPanic is on the call stack. If so, a panic will not stop the process, and
+// OnFatal must not be called.
 func insideCatchPanic() bool {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])

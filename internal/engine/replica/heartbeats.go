@@ -10,42 +10,45 @@ import (
 )
 
 const (
-	// heartbeatWaits is how often a heartbeat and its answer wait for a processor, if both ends are starved.
+	// heartbeatWaits is the number of times that a heartbeat and its response wait for a CPU if both ends are starved.
 	heartbeatWaits = 4
-	// aheadTicks is how many repetitions are scheduled at once. Each has its own timer, since any one may wait in the run queue.
+	// aheadTicks is the number of repeats that are scheduled in advance. Each has its own timer, because any one of
+	// them may be stuck in the run queue.
 	aheadTicks = 6
-	// maxProbeWait bounds what a probe counts for: the process may have been stopped during it.
+	// maxProbeWait caps the measured scheduling delay, because the process may have been suspended during the probe.
 	maxProbeWait = 2 * time.Second
 )
 
-// A heartbeatRepeater keeps the engine of a starved process from timing out over messages that wait to be read. Timers run on time
-// in such a process and reads do not, so a follower would campaign and a leader step down. Nothing can slow the engine's ticks. So the
-// last heartbeat of each peer, or answer to one, is delivered again, as a network might, for as long as the wait explains the silence.
-// A repetition confirms no read and no entry.
+// A heartbeatRepeater prevents spurious election timeouts in a CPU-starved process. In such a process timers fire on
+// time while incoming messages wait to be read, so a follower would campaign and a leader would step down. Dragonboat's
+// ticks cannot be slowed. The repeater therefore redelivers each peer's last heartbeat or heartbeat response, as the
+// network might, for as long as the scheduling delay explains the silence. A repeated message confirms no read and no
+// entry.
 type heartbeatRepeater struct {
 	r *Replica
 
-	mu             sync.Mutex // nothing is called with it held
+	mu             sync.Mutex // leaf lock
 	last           map[raftio.NodeInfo]receivedHeartbeat
 	overdue        *time.Timer
-	scheduledUntil time.Time     // the last repetition that has a timer
-	probeStart     time.Time     // since when a probe waits in the run queue; zero if none does
-	lastProbeWait  time.Duration // how long the last one did
+	scheduledUntil time.Time     // time of the last scheduled repeat
+	probeStart     time.Time     // when the running probe yielded the CPU; zero if none is running
+	lastProbeWait  time.Duration // how long the last probe waited in the run queue
 }
 
 type receivedHeartbeat struct {
-	batch   raftpb.MessageBatch // without its messages
+	batch   raftpb.MessageBatch // the envelope, without its messages
 	message raftpb.Message
 	at      time.Time
 }
 
-// overdueAfter is the silence after which a replica asks whether it is starved: a tick more than lies between two heartbeats.
+// overdueAfter returns the silence after which the replica checks for CPU starvation: the heartbeat interval plus one
+// tick.
 func (h *heartbeatRepeater) overdueAfter() time.Duration {
 	_, heartbeat := ticks(h.r.electionTimeout)
 	return time.Duration(heartbeat+1) * h.r.tick
 }
 
-// record notes the heartbeats and their answers in a batch.
+// record remembers the heartbeats and heartbeat responses in an incoming batch.
 func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 	messages := batch.Requests
 	batch.Requests = nil
@@ -54,7 +57,7 @@ func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 			continue
 		}
 		m := messages[i]
-		m.Hint, m.HintHigh = 0, 0 // which would confirm a read
+		m.Hint, m.HintHigh = 0, 0 // the hints would confirm a read
 		h.mu.Lock()
 		if h.overdue == nil {
 			h.last, h.overdue = make(map[raftio.NodeInfo]receivedHeartbeat), time.AfterFunc(h.overdueAfter(), h.probe)
@@ -66,7 +69,7 @@ func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
 	}
 }
 
-// inContactWith is Replica.inContactWith for the heartbeats of one shard, and the answers to them.
+// inContactWith is like Replica.inContactWith, but counts only the heartbeats and heartbeat responses of one shard.
 func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	h.mu.Lock()
 	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
@@ -74,7 +77,7 @@ func (h *heartbeatRepeater) inContactWith(shard, replica uint64) bool {
 	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2)
 }
 
-// probe measures the scheduling delay now. The process may have become busy since its last sample.
+// probe measures the current scheduling delay, since the process may have become busy after the last regular sample.
 func (h *heartbeatRepeater) probe() {
 	if !h.r.beginCall() {
 		return
@@ -107,7 +110,7 @@ func (h *heartbeatRepeater) scheduleLocked() {
 	}
 }
 
-// repeat delivers what is overdue by no more than the scheduling delay explains.
+// repeat redelivers the overdue heartbeats whose lateness the scheduling delay explains.
 func (h *heartbeatRepeater) repeat() {
 	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1)) {
 		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {

@@ -12,21 +12,21 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A hostDirFS keeps what the engine writes where it was once begun. The engine has the
-// hostname in the paths of all that it keeps, and no way to be given another one: with
-// Options.Host there may be another hostname at each start, and paths of snapshots in the
-// log have those of before. So the first element below root stands for home, whatever it is.
+// A hostDirFS keeps dragonboat's files in one place when the hostname changes. Dragonboat puts the hostname in all its
+// paths and offers no way to override it. With Options.Host the hostname may differ at each start, and the snapshot
+// paths in the log contain earlier hostnames. hostDirFS therefore replaces the first directory below root with
+// storedHostname.
 type hostDirFS struct {
 	vfs.FS
 	root, storedHostname string
-	hostname             string // of now
+	hostname             string // the current hostname
 }
 
-// hostFlagName is where the engine notes, in root, under which hostname it runs.
+// hostFlagName is the file in root in which dragonboat records its hostname.
 const hostFlagName = "dragonboat.ds"
 
-// removeHostFlag has the engine start under the hostname of now: what else it notes there the marker
-// has, and compares before the engine does.
+// removeHostFlag lets dragonboat start under the current hostname. The other settings in that file are also in the
+// marker, which is checked before dragonboat starts.
 func (h *hostDirFS) removeHostFlag() error {
 	err := os.Remove(filepath.Join(h.root, hostFlagName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -38,14 +38,14 @@ func (h *hostDirFS) removeHostFlag() error {
 	return nil
 }
 
-// mapPath returns where name is kept.
+// mapPath returns the actual location of the path name.
 func (h *hostDirFS) mapPath(name string) string {
 	below, ok := strings.CutPrefix(filepath.Clean(name), h.root+string(filepath.Separator))
 	if !ok {
 		return name
 	}
 	first, rest, deeper := strings.Cut(below, string(filepath.Separator))
-	if !deeper && first != h.hostname { // a file of the engine's own
+	if !deeper && first != h.hostname { // a file directly in root
 		return name
 	}
 	return filepath.Join(h.root, h.storedHostname, rest)

@@ -10,38 +10,37 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// A DirectoryInfo says whose a directory is, and what lies there.
+// A DirectoryInfo describes the owner and the contents of a replica's data directory.
 type DirectoryInfo struct {
 	Path           string            `json:"path"`
 	Cluster        string            `json:"cluster"`
 	Replica        uint64            `json:"replica"`
-	Hostname       string            `json:"hostname"` // under which alone it can be used
-	Epoch          uint64            `json:"epoch"`    // how often the replica was started
-	Joined         bool              `json:"joined"`   // it was added later, and bootstrapped nothing
+	Hostname       string            `json:"hostname"` // the only host name under which the directory can be used
+	Epoch          uint64            `json:"epoch"`    // number of times that the replica was started
+	Joined         bool              `json:"joined"`   // the replica was added later, and is not an initial member
 	InitialMembers map[uint64]string `json:"initialMembers,omitempty"`
-	Peers          map[uint64]string `json:"peers,omitempty"` // who was heard, and where each said that it is dialled
+	Peers          map[uint64]string `json:"peers,omitempty"` // the known peers, with their advertised addresses
 	Groups         []GroupInfo       `json:"groups,omitempty"`
 
 	// Deprecated: Use InitialMembers.
 	Founders map[uint64]string
 }
 
-// A GroupInfo says how far one Raft group goes in a directory.
+// A GroupInfo describes the stored state of one Raft group.
 type GroupInfo struct {
-	First        uint64 `json:"first"`     // entry of the log; 0 if there is none
-	Last         uint64 `json:"last"`      // likewise
-	Committed    uint64 `json:"committed"` // as far as was noted: what is behind may be, too
+	First        uint64 `json:"first"`     // index of the first log entry; 0 if the log is empty
+	Last         uint64 `json:"last"`      // index of the last log entry; 0 if the log is empty
+	Committed    uint64 `json:"committed"` // the stored commit index; later entries may be committed too
 	Term         uint64 `json:"term"`
-	Vote         uint64 `json:"vote"`     // whom the replica voted for in that term; 0 for nobody
-	Snapshot     uint64 `json:"snapshot"` // the index of the newest; 0 for none
+	Vote         uint64 `json:"vote"`     // the replica voted for in that term; 0 for none
+	Snapshot     uint64 `json:"snapshot"` // index of the newest snapshot; 0 for none
 	SnapshotFile string `json:"snapshotFile,omitempty"`
 }
 
-// InspectDirectory looks into the directory of a stopped replica. It verifies the files as a
-// start would, and changes nothing but the lock file.
+// InspectDirectory describes the data directory of a stopped replica. It verifies the files as a start would, and
+// modifies only the lock file.
 //
-// It returns an error matching ErrDirectory if dir is no replica's, is in use, or is
-// damaged.
+// It returns an error matching ErrDirectory if dir does not belong to a replica, is in use, or is damaged.
 func InspectDirectory(dir string) (DirectoryInfo, error) {
 	s, err := OpenStopped(dir)
 	if err != nil {
@@ -74,7 +73,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	return info, nil
 }
 
-// groups returns how far each group goes, in the order of the groups.
+// groups returns the stored state of each group, in group order.
 func (s *Stopped) groups() (all []GroupInfo, err error) {
 	for _, node := range s.shards {
 		var g GroupInfo

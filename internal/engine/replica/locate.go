@@ -7,12 +7,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// maxLocateBackoff bounds the backoff while no member that answers knows a missing address.
+// maxLocateBackoff bounds the backoff while no reachable member knows a missing address.
 const maxLocateBackoff = 30 * time.Second
 
-// locateMembers greets the other members after an addition, until each member has a known address. Addresses travel in
-// greetings and not in the log, so a replica that Introduce missed would otherwise wait for its next connection, which a
-// stable cluster never makes. It returns when the replica is closed.
+// locateMembers runs until the replica is closed. After a member is added, it shakes hands with the other members until
+// every member's address is known. Addresses are gossiped in handshakes and are not in the log. A replica that missed
+// AnnounceAddress would otherwise wait for its next new connection, which a stable cluster never makes.
 func (r *Replica) locateMembers() {
 	retry := backoff.Exponential{Min: 2 * r.electionTimeout, Max: maxLocateBackoff}
 	for delay := r.electionTimeout; ; {

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// lockFile refuses: without a lock two processes could run one replica.
+// lockFile always fails on this system. Without a file lock, two processes could run the same replica.
 func lockFile(*os.File) (bool, error) {
 	return false, errors.New("files cannot be locked on this system")
 }

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile takes f for this process until unlockFile, and tells whether it got it.
-// The kernel gives it back when the process dies, however it dies.
+// lockFile locks f exclusively until unlockFile, and reports false if f is already locked. The kernel releases the lock
+// when the process exits for any reason.
 func lockFile(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
@@ -19,8 +19,8 @@ func lockFile(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// unlockFile gives the lock back and closes f. To close it alone would not do at once: a
-// process that is being started has a copy of it until its program runs.
+// unlockFile unlocks and closes f. Closing alone might not release the lock immediately, because a child process holds
+// a copy of the descriptor between fork and exec.
 func unlockFile(f *os.File) {
 	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
 	_ = f.Close()

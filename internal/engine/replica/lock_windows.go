@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockedByte lies far beyond the end of the file. Locks are mandatory on Windows, and others must be able to read the pid.
+// lockedByte returns the position of the locked byte, far beyond the end of the file. Locks are mandatory on Windows,
+// and other processes must be able to read the PID.
 func lockedByte() *windows.Overlapped { return &windows.Overlapped{OffsetHigh: 1} }
 
 // lockFile locks f until unlockFile or the end of the process. It reports false if f is locked already.

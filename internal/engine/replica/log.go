@@ -17,9 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
-// Importing the engine takes the standard logger of the whole process over.
-// This gives it back, as it is when a program starts. What a program sets later
-// stands; what it set before the engine was initialised cannot be known.
+// Importing dragonboat redirects the process's standard logger. This init function restores the defaults. Settings that
+// the program makes later are unaffected; settings made before dragonboat's initialization cannot be recovered.
 func init() {
 	if fmt.Sprintf("%T", log.Writer()) == "capnslog.packageWriter" {
 		log.SetOutput(os.Stderr)
@@ -28,27 +27,28 @@ func init() {
 	}
 }
 
-// fatalTimeout is what OnFatal gets before the process is stopped.
+// fatalTimeout bounds the wait for OnFatal before the process is stopped.
 const fatalTimeout = 2 * time.Second
 
-// process is what all replicas of this process share because the engine does.
+// process routes dragonboat's log output and fatal errors to the open replicas. It is global because dragonboat's
+// loggers are.
 var process = &processState{}
 
 type processState struct {
 	once sync.Once
 
 	mu        sync.Mutex
-	reporters []*reporter // of the open replicas, the newest last
+	reporters []*reporter // one per open replica, newest last
 }
 
-// reporter is how a replica speaks to its program.
+// A reporter holds a replica's logger and OnFatal callback.
 type reporter struct {
 	logger  *slog.Logger
 	onFatal func(error)
 }
 
-// installLoggers sets the engine's loggers, once: a second time it would panic, as it
-// does when the program has set its own, which is then left alone.
+// installLoggers sets dragonboat's logger factory once. Dragonboat panics if a factory is already set, so if the
+// program has installed its own, the panic is ignored and that factory stays.
 func (s *processState) installLoggers() {
 	s.once.Do(func() {
 		defer func() { _ = recover() }()
@@ -68,7 +68,7 @@ func (s *processState) remove(v *reporter) {
 	s.reporters = slices.DeleteFunc(slices.Clone(s.reporters), func(other *reporter) bool { return other == v })
 }
 
-// logger returns where the engine's lines go: it does not say whose they are.
+// logger returns the newest replica's logger, or nil. Dragonboat does not say which replica a log line belongs to.
 func (s *processState) logger() *slog.Logger {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,7 @@ func (s *processState) logger() *slog.Logger {
 	return nil
 }
 
-// fatal gives every open replica its last word, at the same time.
+// fatal reports a fatal error to all open replicas concurrently.
 func (s *processState) fatal(err error) {
 	s.mu.Lock()
 	all := s.reporters
@@ -86,8 +86,8 @@ func (s *processState) fatal(err error) {
 	reportFatal(err, all...)
 }
 
-// reportFatal calls OnFatal of each, and has each log line written, and waits for
-// fatalTimeout at most. Neither waits for the other, nor for another one's.
+// reportFatal logs err and calls OnFatal for each reporter, and waits for at most fatalTimeout. All these calls run
+// concurrently, so that none can block another.
 func reportFatal(err error, reporters ...*reporter) {
 	var wg sync.WaitGroup
 	for _, v := range reporters {
@@ -97,7 +97,7 @@ func reportFatal(err error, reporters ...*reporter) {
 		})
 		if v.onFatal != nil {
 			wg.Go(func() {
-				defer func() { _ = recover() }() // the process stops with the first panic, not with this one
+				defer func() { _ = recover() }() // the process must stop with the original panic
 				v.onFatal(err)
 			})
 		}
@@ -113,30 +113,30 @@ func reportFatal(err error, reporters ...*reporter) {
 	}
 }
 
-// engineLogger takes the lines of one area of the engine.
+// engineLogger adapts the log output of one dragonboat package to slog.
 type engineLogger struct {
 	area string
 
 	mu     sync.Mutex
-	limits map[string]*logLimit // warnings and errors by format
+	limits map[string]*logLimit // rate limits for warnings and errors, by format string
 }
 
-// logLimit is how often a repeated warning was held back.
+// A logLimit rate-limits one log message, and counts the occurrences suppressed before next.
 type logLimit struct {
 	next       time.Time
 	intervals  backoff.Exponential
 	suppressed int
 }
 
-// The same warning is logged at growing intervals, until it was not made for the longest of them: a replica without a
-// leader makes one for each call.
+// A repeated warning is logged at growing intervals, because a replica without a leader produces one for each call. The
+// interval is reset after the warning has been absent for maxRepeatInterval.
 const (
 	minRepeatInterval = time.Second
 	maxRepeatInterval = time.Minute
 )
 
-// What the engine has to say is for those who look for a fault in it: all of it has the level Debug. Of what an operator has
-// to know, the library has lines of its own, and what the engine cannot survive comes through Panicf.
+// All of dragonboat's output is logged at level Debug, since it only helps to debug dragonboat. The library logs what
+// an operator needs to know itself, and fatal errors arrive through Panicf.
 
 func (l *engineLogger) SetLevel(logger.LogLevel) {} // the slog.Handler decides
 
@@ -145,10 +145,10 @@ func (l *engineLogger) Infof(format string, args ...any)    { l.log(0, format, a
 func (l *engineLogger) Warningf(format string, args ...any) { l.logRateLimited(format, args) }
 func (l *engineLogger) Errorf(format string, args ...any)   { l.logRateLimited(format, args) }
 
-// Panicf must not return: the engine relies on it to stop at a broken
-// invariant. The value is an error, since NewNodeHost swallows strings.
+// Panicf must not return, because dragonboat relies on it to stop at a broken invariant. It panics with an error,
+// because NewNodeHost swallows panics with strings.
 func (l *engineLogger) Panicf(format string, args ...any) {
-	format = strings.ReplaceAll(format, "%+v", "%v") // the panic has a stack of its own
+	format = strings.ReplaceAll(format, "%+v", "%v") // the panic prints its own stack trace
 	err := fmt.Errorf("quorumlock: engine (%s): "+format, append([]any{l.area}, args...)...)
 	if insideCatchPanic() {
 		panic(err)
@@ -162,7 +162,7 @@ func (l *engineLogger) logRateLimited(format string, args []any) {
 	if l.limits == nil {
 		l.limits = make(map[string]*logLimit)
 	}
-	limit := l.limits[format] // formats are constants of the engine: a bounded number
+	limit := l.limits[format] // formats are constants, so the map is bounded
 	if limit == nil {
 		limit = &logLimit{intervals: backoff.Exponential{Min: minRepeatInterval, Max: maxRepeatInterval}}
 		l.limits[format] = limit

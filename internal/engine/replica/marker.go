@@ -19,43 +19,44 @@ import (
 
 const markerFormat = 1
 
-// The two states of a directory. Until bootstrapped is on disk the replica has
-// not exchanged a message, so what its engine left there may be thrown away.
+// The states of a data directory. Until stateBootstrapped is durable the replica has exchanged no message, so
+// dragonboat's files may be discarded.
 const (
 	stateBootstrapping = "bootstrapping"
 	stateBootstrapped  = "bootstrapped"
 )
 
-// A marker says whose directory this is. It is written before the engine puts
-// anything there, and checked before the engine looks at anything.
+// A marker is the content of quorumlock.json, which identifies the cluster and the replica that own a data directory.
+// It is written before dragonboat creates any file, and checked before dragonboat reads any. DiskID is a random
+// identifier of the directory, and Epoch counts its starts.
 type marker struct {
 	Format         int               `json:"format"`
 	State          string            `json:"state"`
 	Cluster        string            `json:"cluster"`
 	Replica        uint64            `json:"replica"`
-	Hostname       string            `json:"hostname"`       // or Options.Host
-	EngineHostname string            `json:"home,omitempty"` // the hostname under which the engine's files lie, once Options.Host was set
-	Path           string            `json:"path"`           // the engine keeps whole paths of its snapshots
+	Hostname       string            `json:"hostname"`       // the hostname, or Options.Host if set
+	EngineHostname string            `json:"home,omitempty"` // hostname in dragonboat's paths, once Options.Host was set
+	Path           string            `json:"path"`           // dragonboat records absolute snapshot paths
 	DiskID         string            `json:"storage"`
 	Epoch          uint64            `json:"epoch"`
-	Incarnation    uint64            `json:"life"` // drawn for each epoch
+	Incarnation    uint64            `json:"life"` // random for each epoch
 	Joined         bool              `json:"joined"`
-	Removed        bool              `json:"removed,omitempty"` // from the cluster, for good
+	Removed        bool              `json:"removed,omitempty"` // permanently removed from the cluster
 	InitialMembers map[uint64]string `json:"founders,omitempty"`
-	Backup         string            `json:"backup,omitempty"` // sum of the backup from which they bootstrapped it
-	Groups         int               `json:"groups,omitempty"` // 0 stands for 1
+	Backup         string            `json:"backup,omitempty"` // checksum of the backup that the cluster was restored from
+	Groups         int               `json:"groups,omitempty"` // 0 means 1
 	Executors      uint64            `json:"executors"`
 	LogShards      uint64            `json:"log_shards"`
-	Sum            string            `json:"sum"` // CRC-32C of the above
+	Sum            string            `json:"sum"` // see checksummedFile
 }
 
-// Exists reports whether dir may hold a replica. Open checks which one, and reports a marker that it cannot read.
+// Exists reports whether dir may hold a replica. It does not read the marker; Open validates it.
 func Exists(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, markerName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// readMarker returns an error matching fs.ErrNotExist if dir has none.
+// readMarker reads the marker in dir. It returns an error matching fs.ErrNotExist if there is none.
 func readMarker(dir string) (marker, error) {
 	name := filepath.Join(dir, markerName)
 	raw, err := os.ReadFile(name)
@@ -69,7 +70,7 @@ func readMarker(dir string) (marker, error) {
 	return m, nil
 }
 
-// loadMarker reads the marker and compares it with o, or drafts one.
+// loadMarker reads the marker and validates cfg against it. If there is no marker, it prepares a new one in memory.
 func (d *directory) loadMarker(cfg Config) (err error) {
 	if d.marker, err = readMarker(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.initMarker(cfg)
@@ -81,8 +82,8 @@ func (d *directory) loadMarker(cfg Config) (err error) {
 		return err
 	}
 	if d.marker.State == stateBootstrapping {
-		// Nobody has heard of this replica yet, so that its initial members, the host
-		// and even how it starts may still be corrected.
+		// No peer knows of this replica yet, so its initial members, its host and the choice between Members and Join
+		// can still be corrected.
 		return d.applyFirstStartOptions(cfg)
 	}
 	if err := errors.Join(d.checkNotRejected(), d.checkPath()); err != nil {
@@ -95,9 +96,8 @@ func (d *directory) loadMarker(cfg Config) (err error) {
 	return errors.Join(d.checkMembers(cfg), d.checkRestore(cfg))
 }
 
-// checkPath refuses a directory that was moved with snapshots in it: the engine
-// would look for them where they were once a peer needs one, and stop the
-// process.
+// checkPath rejects a directory that was moved while it contained snapshots. Dragonboat would look for them at the old
+// path when a peer needs one, and stop the process.
 func (d *directory) checkPath() error {
 	if d.marker.Path == d.path {
 		return nil
@@ -113,7 +113,7 @@ func (d *directory) checkPath() error {
 	return nil
 }
 
-// checkEmpty refuses data without a marker.
+// checkEmpty returns an error if the directory, which has no marker, contains data.
 func (d *directory) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -126,7 +126,7 @@ func (d *directory) checkEmpty() error {
 	return nil
 }
 
-// initMarker makes the marker of a directory that has none.
+// initMarker prepares the marker for an empty directory.
 func (d *directory) initMarker(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
@@ -174,7 +174,7 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 	return nil
 }
 
-// checkOwner compares what must never change.
+// checkOwner verifies the properties of the directory that must never change.
 func (d *directory) checkOwner(cfg Config) error {
 	m := d.marker
 	host, err := hostname()
@@ -205,8 +205,9 @@ func (d *directory) checkOwner(cfg Config) error {
 	return nil
 }
 
-// adoptHost tells whether the directory may be used where this is, given Options.Host and the
-// hostname. Whoever can show its name, by either of them, may give it another by Options.Host.
+// adoptHost reports whether the directory may be used on this host, given Options.Host and the actual hostname. One of
+// the two must match the marker, and a nonempty Options.Host then becomes the recorded name. Once Options.Host has been
+// recorded, a matching hostname no longer permits a different Options.Host.
 func (d *directory) adoptHost(given, hostname string) bool {
 	m := &d.marker
 	if m.Hostname != given && (m.Hostname != hostname || given != "" && m.EngineHostname != "") {
@@ -221,7 +222,7 @@ func (d *directory) adoptHost(given, hostname string) bool {
 	return true
 }
 
-// checkMembers compares the ids of the initial members and takes over their new addresses.
+// checkMembers verifies that the IDs of the initial members are unchanged, and adopts their new addresses.
 func (d *directory) checkMembers(cfg Config) error {
 	if len(cfg.Members) == 0 {
 		return nil
@@ -239,13 +240,13 @@ func (d *directory) checkMembers(cfg Config) error {
 	return nil
 }
 
-// checkRestore compares the backup that is to be restored, if any, with that from which
-// the directory was bootstrapped. A backup is for a first start; it may be gone after that.
+// checkRestore verifies that the configured backup, if any, is the one from which the directory was bootstrapped. The
+// backup is needed only for the first start, so the file may be missing later.
 func (d *directory) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.marker.Backup != "":
 		return nil
-	case d.selfHealing && d.marker.Joined: // it has the options of the initial member that it replaced
+	case d.selfHealing && d.marker.Joined: // it inherited the options of the initial member that it replaced
 		return nil
 	case d.marker.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
@@ -264,9 +265,9 @@ func (d *directory) save() error {
 	return writeChecksummed(d.file(markerName), &m, indentedJSON)
 }
 
-// diskID is drawn once and never zero.
+// diskID returns the directory's disk ID, which is generated once and is never zero.
 func (m marker) diskID() peer.Storage {
-	s, _ := parseDiskID(m.DiskID) // checked when it was read
+	s, _ := parseDiskID(m.DiskID) // validated by decodeMarker
 	return s
 }
 
@@ -294,9 +295,8 @@ func decodeMarker(raw []byte) (marker, error) {
 
 func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
 
-// membersHash tells apart clusters bootstrapped with different replicas, or from different
-// backups. Addresses
-// may change and do not count. It is 0 for a replica that joined later.
+// membersHash distinguishes clusters that were bootstrapped with different replica IDs or from different backups. It
+// excludes the addresses, which may change. It is 0 for a replica that joined later.
 func (m marker) membersHash() uint64 {
 	if m.Joined {
 		return 0

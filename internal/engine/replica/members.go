@@ -16,7 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// Membership asks as barrier does: what it reads next is this replica's own.
+// Membership implements raft.Engine. Like Barrier, it performs a linearizable read, and then returns the local
+// configuration.
 func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	r := s.r
 	if !r.beginCall() {
@@ -29,10 +30,11 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	if err := ctx.Err(); err != nil {
 		return raft.Membership{}, fmt.Errorf("%w: %w", raft.ErrUnknown, err)
 	}
-	// The engine rounds a deadline down to ticks. It gets a later one, so that a caller can tell from its ctx that time ran out.
+	// Dragonboat rounds a deadline down to ticks. Give it a later deadline, so that the caller can recognize a timeout
+	// from its own ctx.
 	read, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.requestTimeout(ctx))
 	defer cancel()
-	go func() { // the engine is closed only when nobody calls it any more
+	go func() { // Close waits for this call before it closes dragonboat
 		select {
 		case <-r.closing:
 		case <-ctx.Done():
@@ -58,8 +60,8 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	return m, nil
 }
 
-// Change asks the engine for one change. A vote is given only to a replica that most
-// voters have on record by now, so that no two copies of it can each have one.
+// Change implements raft.Engine. A replica is promoted only after a quorum of the voters has recorded it, so that two
+// copies of its directory cannot both get a vote.
 func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
 	r := s.r
 	if !r.beginCall() {
@@ -74,7 +76,7 @@ func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
 	switch c.Kind {
 	case raft.AddMember:
 		state, err = r.host.RequestAddNonVoting(s.id, c.Replica, target, at, r.requestTimeout(ctx))
-	case raft.PromoteMember: // the engine insists on the target that it was added with
+	case raft.PromoteMember: // dragonboat requires the target that the member was added with
 		if err := r.checkKnownToQuorum(ctx, c.Replica, s.Members()); err != nil {
 			return err
 		}
@@ -88,8 +90,8 @@ func (s *shard) Change(ctx context.Context, at uint64, c raft.Change) error {
 	return r.awaitResult(ctx, state)
 }
 
-// checkKnownToQuorum is for this replica's own promotion: it greets all voters and wants the welcome
-// of most. A copy of it that another majority knows cannot have that.
+// checkKnownToQuorum guards this replica's own promotion. It shakes hands with all voters and requires a quorum to
+// accept. That fails if a quorum has already recorded another copy of this replica.
 func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters map[uint64]string) error {
 	if replica != r.id {
 		return fmt.Errorf("%w: only replica %d itself knows whether it is up to date", raft.ErrDropped, replica)
@@ -106,6 +108,7 @@ func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters
 	return nil
 }
 
+// AnnounceAddress implements raft.Host. It records the address of a replica that is being added, and gossips it.
 func (r *Replica) Introduce(ctx context.Context, replica uint64, address string) error {
 	if !r.beginCall() {
 		return raft.ErrClosed
@@ -113,7 +116,7 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	defer r.endCall()
 	members, _ := r.registry.locatedMembers()
 	start := time.Now()
-	responded, _ := r.handshake(ctx, append(members, replica)) // to hear what they know of it
+	responded, _ := r.handshake(ctx, append(members, replica)) // learn what the members know about the replica
 	at, seen := r.registry.store.Address(replica), r.registry.store.Heard(replica)
 	if replica == r.id {
 		at, seen = r.self.Address, true
@@ -135,8 +138,8 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	// Every greeting carries the address. A member that this one misses asks for it if it has none (locateMembers), and
-	// otherwise hears of it in a later greeting, or from the replica itself.
+	// Every handshake gossips the address. A member that misses this round asks for the address if it has none (see
+	// locateMembers). Otherwise it learns the address from a later handshake or from the replica itself.
 	members, _ = r.registry.locatedMembers() // the first round may have located more
 	r.handshake(ctx, append(members, replica))
 	return nil
@@ -161,10 +164,11 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 	return alive
 }
 
-// recentlySeen tells whether this replica, or one that it has greeted, heard another within the two election timeouts
-// before a round of greetings began, or since. The round itself may have taken longer than that.
+// recentlySeen reports whether this replica, or a peer that it shook hands with, has received a message from replica
+// since two election timeouts before start. start is when a round of handshakes began, which may itself have taken
+// longer than that.
 func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
-	window := 2*r.electionTimeout + time.Since(start) // measured first, so that a pause between the two readings does not widen it
+	window := 2*r.electionTimeout + time.Since(start) // read first, so that a pause cannot widen the window
 	ago := r.peers.Heard(replica)
 	return ago >= 0 && ago < window
 }
@@ -204,8 +208,8 @@ func (r *Replica) wantsVote(replica uint64) bool {
 	return r.registry.store.WantsVote(replica)
 }
 
-// watchMembership learns of each change of the members, and does what it means for this one's
-// peers. It ends when the replica is closed, or was removed.
+// watchMembership processes each membership change: it records removed peers and notifies them. It returns when the
+// replica is closed or removed.
 func (r *Replica) watchMembership() {
 	var unfinished partialRemovals
 	for {
@@ -241,14 +245,14 @@ func (r *Replica) watchMembership() {
 	}
 }
 
-// RemovedOfAll returns who was removed from every shard. One by one they are told to
-// leave: until the last one is done, a replica is still needed in it.
+// RemovedFromAllGroups returns the replicas that were removed from every group. A replica is removed from one group at
+// a time, and is still needed until the last removal. Only tests call this method.
 func (r *Replica) RemovedOfAll() (map[uint64]bool, error) {
 	removed, _, err := r.readRemovals()
 	return removed, err
 }
 
-// recordRemovals refuses who was removed, for good, and tells them.
+// recordRemovals permanently blocks the removed replicas, notifies them, and reports the membership change.
 func (r *Replica) recordRemovals(removed map[uint64]bool) {
 	newlyRemoved := make(map[uint64]string)
 	for id := range removed {
@@ -270,8 +274,8 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 	}
 }
 
-// handleOwnRemoval is called when this replica knows that it was removed: by its own log, or
-// by a peer's refusal.
+// handleOwnRemoval isolates this replica and reports its removal from the cluster. rejection is the peer's rejection
+// that revealed the removal, or nil if the replica learned of it from its groups.
 func (r *Replica) handleOwnRemoval(rejection *peer.Refusal) {
 	r.transport.isolated.Store(true)
 	r.mu.Lock()

@@ -14,37 +14,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A Joiner is a directory without a replica id. It asks the listed addresses until it can bootstrap a cluster with them, or
-// is admitted to theirs. docs/design/healing.md has the argument.
+// A Joiner obtains a replica ID for an empty data directory. It probes the addresses in Options.Peers until it can
+// bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md explains why this is safe.
 type Joiner struct {
 	cfg             Config
 	dir             *directory
 	peers           *peer.Transport
-	seenBootstrapID string // see peer.Standing; dir.mu guards it
+	seenBootstrapID string // bootstrap ID computed in the last round; guarded by dir.mu
 
-	listeningSince  time.Time   // when it began to listen
-	allEmptySince   time.Time   // since when every round has found the same empty directories at all addresses; zero if the last did not
-	dialedByCluster atomic.Bool // by a replica of a running cluster
+	listeningSince  time.Time   // when the Joiner started to listen
+	allEmptySince   time.Time   // since when all addresses have had the same empty directories; otherwise zero
+	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
-// A Wait says why a newcomer has no id yet.
+// A WaitStatus explains why a Joiner has no replica ID yet.
 type Wait struct {
 	Reason     string
-	NoMajority bool // a cluster exists, and too few of its replicas answer
+	NoMajority bool // a cluster exists, but too few of its replicas respond
 }
 
-// StoredID returns the id of the replica that has taken part from dir, or 0.
+// StoredID returns the ID of the replica that has participated in a cluster from dir, or 0.
 func StoredID(dir string) uint64 {
 	m, err := readMarker(dir)
 	if err != nil || m.State != stateBootstrapped && !m.Removed {
-		return 0 // NewNewcomer reports a marker that it cannot read
+		return 0 // NewJoiner reports an unreadable marker
 	}
 	return m.Replica
 }
 
-// NewNewcomer takes cfg.Dir, in which no replica has taken part, and answers at cfg.Listen. Close must follow.
+// NewJoiner locks cfg.Dir, which must not hold a replica that has participated, and listens at cfg.Listen. The caller
+// must call Close.
 func NewNewcomer(cfg Config) (*Joiner, error) {
-	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // one that joins needs no backup
+	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // joining needs no backup
 		return nil, cfg.RestoreErr
 	}
 	dir, err := acquireDirectory(cfg, (*directory).checkUnused)
@@ -70,7 +71,7 @@ func NewNewcomer(cfg Config) (*Joiner, error) {
 	return n, nil
 }
 
-// checkUnused refuses a directory that holds anything but a first start that exchanged no message.
+// checkUnused returns an error unless the directory is empty or holds only a first start that exchanged no message.
 func (d *directory) checkUnused(Config) (err error) {
 	switch d.marker, err = readMarker(d.path); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -83,12 +84,12 @@ func (d *directory) checkUnused(Config) (err error) {
 	return nil
 }
 
-// startDiscovery continues the discovery of an earlier start, or begins one.
+// startDiscovery resumes the discovery state of an earlier start, or creates a new state.
 func (d *directory) startDiscovery(cfg Config) error {
 	f := d.discovery
 	if f.Cluster != cfg.Cluster {
 		f = newDiscoveryState(cfg.Cluster, cfg.Address, false)
-	} else if f.Used || !hostport.Same(f.Address, cfg.Address) { // the rest was lost, or it may be a clone
+	} else if f.Used || !hostport.Same(f.Address, cfg.Address) { // the other files were lost, or this may be a clone
 		f = newDiscoveryState(cfg.Cluster, cfg.Address, f.ClusterSeen || f.BootstrapID != "")
 	}
 	if d.marker.Replica != 0 && d.marker.diskID() != f.DiskID {
@@ -99,7 +100,7 @@ func (d *directory) startDiscovery(cfg Config) error {
 	return d.writeDiscovery(f)
 }
 
-// Close gives the port and the directory back. It is idempotent.
+// Close closes the listener and unlocks the directory. It is idempotent.
 func (j *Joiner) Close() error {
 	defer j.dir.release()
 	return j.peers.Close()
@@ -117,7 +118,8 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.Standing {
 	return s
 }
 
-// Run returns the configuration for Open once the directory has an id. It tells onWait what it waits for meanwhile.
+// Run blocks until the directory has a replica ID, and returns the configuration for Open. After each round that makes
+// no progress it calls onWait with the reason.
 func (j *Joiner) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
 	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
 	var results []probeResult
@@ -142,7 +144,7 @@ func (j *Joiner) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
 	return j.config(results), nil
 }
 
-// advance takes the step that a round of answers allows, or returns what is missing.
+// advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
 func (j *Joiner) advance(ctx context.Context, results []probeResult) (Wait, error) {
 	f := j.dir.discovery
 	switch {
@@ -157,7 +159,7 @@ func (j *Joiner) advance(ctx context.Context, results []probeResult) (Wait, erro
 	return j.tryBootstrap(results)
 }
 
-// config returns the options of the first start.
+// config returns the configuration for the replica's first start.
 func (j *Joiner) config(results []probeResult) Config {
 	cfg, f := j.cfg, j.dir.discovery
 	cfg.ReplicaID = f.Replica
@@ -173,18 +175,18 @@ func (j *Joiner) config(results []probeResult) Config {
 	return cfg
 }
 
-// An probeResult is what runs at one of the listed addresses.
+// A probeResult describes the process at one of the addresses in Options.Peers.
 type probeResult struct {
 	peer.Standing
-	address string // as it is listed
-	err     error  // why the Standing is zero
+	address string // as spelled in Options.Peers
+	err     error  // why the probe failed; the other fields except address are then zero
 }
 
 func (p probeResult) isReplica() bool { return p.Replica != 0 }
 func (p probeResult) canAdmit() bool  { return p.Admits && p.Quorum }
 
-// probePeers asks all listed addresses but the own one at once. The answers are in the order of the list. Once a member can admit,
-// a host that hangs is not waited for.
+// probePeers concurrently probes all addresses in cfg.Peers except this process's own, and returns the results in list
+// order. Once a member that can admit has responded, it waits only briefly for the remaining hosts.
 func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probeResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -206,7 +208,8 @@ func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probe
 	return results
 }
 
-// probeAddress takes no answer from a replica that may never be part of a cluster.
+// probeAddress sends a discovery query to one address. A replica that is still waiting to bootstrap from
+// Options.Members counts as a failure, because it may never be part of a cluster.
 func probeAddress(ctx context.Context, peers *peer.Transport, address string, q peer.Query) probeResult {
 	s, err := peers.Discover(ctx, address, q)
 	switch {
@@ -220,8 +223,9 @@ func probeAddress(ctx context.Context, peers *peer.Transport, address string, q 
 	return probeResult{address: address, err: err}
 }
 
-// replicaAddresses returns the addresses of the replicas that answered, but for those of another founding. One that has met
-// nobody is left out too: it leads to no cluster, and would take whoever greets it first for its own.
+// replicaAddresses returns the addresses of the replicas that responded, except those with a different bootstrap ID. It
+// also omits a replica that has never contacted a peer, which leads to no cluster and would adopt the cluster of the
+// first replica to shake hands with it.
 func replicaAddresses(results []probeResult, bootstrapID string) map[uint64]string {
 	found := make(map[uint64]string)
 	for _, a := range results {

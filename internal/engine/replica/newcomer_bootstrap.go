@@ -11,8 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// tryBootstrap takes a round in which nobody knows of a cluster. It confirms the set of storages if all have answered, and founds
-// the cluster if all had confirmed that set.
+// tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
+// addresses have responded, the Joiner confirms their set of disk IDs. When all have confirmed the same set, it takes
+// its replica ID in the new cluster.
 func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
 	if j.cfg.Join {
 		return Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
@@ -23,7 +24,7 @@ func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
 		return Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(j.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
-	switch alone := len(results) == 0; { // then it can ask nobody, but a leader keeps dialling a lost member
+	switch alone := len(results) == 0; { // there is no peer to probe, but a leader keeps dialing a lost member
 	case alone && j.dialedByCluster.Load():
 		return Wait{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
 	case alone && time.Since(j.listeningSince) < max(j.cfg.ElectionTimeout, time.Second):
@@ -46,7 +47,7 @@ func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
 	unconfirmed := Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
 	switch {
 	case bootstrapID != f.BootstrapID:
-		// Another may be about to found the former set, and would need this one for a majority.
+		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
 		if f.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.Seen != bootstrapID }) {
 			return unconfirmed, nil
 		}
@@ -57,7 +58,8 @@ func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
 	return Wait{}, j.assignInitialID()
 }
 
-// AllEmptyFor returns for how long no former cluster can have had a replica at a listed address. It is for after Run.
+// AllEmptyFor returns how long the listed addresses have been known to host no replica of an earlier cluster. Call it
+// only after Run has returned.
 func (j *Joiner) AllEmptyFor() time.Duration {
 	switch {
 	case len(j.cfg.Peers) == 1:
@@ -68,7 +70,7 @@ func (j *Joiner) AllEmptyFor() time.Duration {
 	return time.Since(j.allEmptySince)
 }
 
-// bootstrapObstacles says which addresses keep a cluster from being bootstrapped, and why.
+// bootstrapObstacles describes each address that prevents the bootstrap.
 func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 	for _, a := range results {
 		why := ""
@@ -91,14 +93,15 @@ func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 	return all
 }
 
-// missingAddresses returns the addresses of a list that another lacks.
+// missingAddresses returns the addresses in list that are not in other.
 func missingAddresses(list, other []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(a string) bool {
 		return slices.ContainsFunc(other, func(b string) bool { return hostport.Same(a, b) })
 	})
 }
 
-// bootstrapID is a digest of all that the initial members must agree on. It tells a cluster from an earlier one of the same name.
+// bootstrapID returns a digest of everything that the initial members must agree on. It distinguishes a cluster from an
+// earlier cluster with the same name.
 func (j *Joiner) bootstrapID(members []initialMember) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.Backup) // a hash never fails
@@ -108,8 +111,9 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 
-// confirm agrees to a set of storages, unless most of one that it agreed to before are gone: those may have formed a cluster
-// that this directory never heard of.
+// confirm durably agrees to bootstrap with members, provided that a quorum of the disk IDs is common to all sets that
+// this directory has confirmed. Otherwise the missing disks may have formed a cluster unnoticed, so confirm records
+// that a cluster exists.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	f := j.dir.discovery
 	var common []peer.Storage
@@ -126,7 +130,7 @@ func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	return j.dir.writeDiscovery(f)
 }
 
-// assignInitialID takes this directory's id in the set that it has confirmed.
+// assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
 func (j *Joiner) assignInitialID() error {
 	f := j.dir.discovery
 	f.Replica = uint64(1 + slices.IndexFunc(f.InitialMembers, func(other initialMember) bool { return other.DiskID == f.DiskID }))

@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// requestJoin asks a member for admission: the leader if it can, so that as a rule one member bounds the rate.
+// requestJoin asks a member to admit this directory to the cluster. It prefers the leader, so that normally a single
+// member limits the rate of admissions.
 func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (Wait, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.canAdmit() })
 	if len(admitters) == 0 {
@@ -37,7 +38,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (Wait, 
 	return Wait{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
 }
 
-// explainNoAdmitter says why no member can be asked.
+// explainNoAdmitter explains why no member can accept a join request.
 func (j *Joiner) explainNoAdmitter(results []probeResult) Wait {
 	if slices.ContainsFunc(results, func(a probeResult) bool { return a.Quorum }) {
 		return Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart one with it"}

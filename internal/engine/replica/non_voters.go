@@ -10,12 +10,12 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// probeNonVoters has the engine retry replication to non-voters once in an election timeout. It retries only after a heartbeat
-// response, and sends non-voters no heartbeat while a read is pending. So under a steady load of reads, one lost message would
-// keep a new replica from ever catching up.
+// probeNonVoters makes dragonboat retry replication to non-voters once per election timeout. Dragonboat retries only
+// after a heartbeat response, and sends non-voters no heartbeats while a read is pending. Under a steady read load, one
+// lost message would therefore keep a new replica from ever catching up.
 //
-// The response that is made up for that has no hint and no index, so it confirms no read and no entry. A non-voter counts for
-// no quorum, and the engine ignores a response from a replica that is no member.
+// The retry is triggered by a synthetic heartbeat response. It has no hint and no index, so it confirms no read and no
+// entry. A non-voter does not count toward a quorum, and dragonboat ignores responses from non-members.
 func (r *Replica) probeNonVoters() {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -32,10 +32,12 @@ func (r *Replica) probeNonVoters() {
 	}
 }
 
-// nonVoterResponses returns a heartbeat response from each known replica that has no vote, for each shard that this one leads.
+// nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard that this replica
+// leads.
 //
-// A silent replica gets one at most, for each shard in turn. It may be dead, and each response can start a snapshot transfer that
-// waits for a dial. The engine runs only 64 transfers, so those would keep live followers from getting theirs.
+// A silent replica gets at most one per round, rotating through the shards. It may be dead, and each response can start
+// a snapshot transfer that blocks on dialing. Dragonboat runs only 64 transfers at a time, so these would starve live
+// followers.
 func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 	shards := r.shardInfos()
 	slices.SortFunc(shards, func(a, b dragonboat.ShardInfo) int { return cmp.Compare(a.ShardID, b.ShardID) })

@@ -3,22 +3,25 @@ package replica
 import "time"
 
 const (
-	// pacedRoundCount is for how many rounds a paced proposal counts.
+	// pacedRoundCount is the number of rounds for which the longer delays apply after a paced proposal.
 	pacedRoundCount = 4
-	// minPacedDelay is how long a round waits for paced proposers at least, and maxPacedGap how late the first of them may come.
+	// minPacedDelay is the minimum batching delay for paced proposers. If the first proposal of a round arrives within
+	// maxPacedGap after the delay has expired, the delay starts again.
 	minPacedDelay, maxPacedGap = 2 * time.Millisecond, 5 * time.Millisecond
-	// maxCongestion bounds the delay of one round, which may have met an election.
+	// maxCongestion caps one round's contribution to the congestion estimate, since the round may span an election.
 	maxCongestion = 12 * time.Millisecond
 )
 
-// pacedRounds say how much longer a gatherer waits while replicas propose the bundles of many clients. They pause after each
-// round, so they come at about the same moment, but later than callers in a closed loop. The gatherer's mutex guards them.
+// pacedRounds lengthens a proposalBatcher's delays so that paced proposers share a replication round. A paced proposer
+// is a replica that bundles the commands of many clients and pauses after each round. Such proposers return at about
+// the same time, but later than callers in a closed loop, so with the normal delays each would start its own round. The
+// batcher's mutex guards the fields.
 type pacedRounds struct {
-	isPaced    func(entry []byte) bool // may be nil
-	roundsLeft int                     // rounds for which the last paced proposal counts
+	isPaced    func(entry []byte) bool // Config.IsPaced; may be nil
+	roundsLeft int                     // remaining rounds with the longer delays
 
-	// congestion is by how much rounds take longer than the fastest. Distance and a slow disk do not count, and a shortage
-	// of processor time does. More rounds would only add to that.
+	// congestion is a moving average of how much longer rounds take than the fastest recent round. It excludes network
+	// distance and a slow disk, and so measures a shortage of CPU time, which more rounds would make worse.
 	congestion, fastest time.Duration
 }
 
@@ -36,7 +39,7 @@ func (p *pacedRounds) recordRound(took time.Duration) {
 	p.roundsLeft = max(p.roundsLeft-1, 0)
 }
 
-// roundWait is how long a proposal waits for the round before it, or 0.
+// roundWait returns how long a proposal may wait for the round in flight, or 0 without paced proposers.
 func (p *pacedRounds) roundWait() time.Duration {
 	if p.roundsLeft == 0 {
 		return 0
@@ -44,7 +47,7 @@ func (p *pacedRounds) roundWait() time.Duration {
 	return 4 * p.congestion
 }
 
-// pacedBatchDelay is how long a round waits for the proposers of the last ones, or 0.
+// pacedBatchDelay returns how long a round waits for the proposers of earlier rounds, or 0 without paced proposers.
 func (p *pacedRounds) pacedBatchDelay() time.Duration {
 	if p.roundsLeft == 0 {
 		return 0

@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// bindIDs makes pairs of the log count: they are on disk, and whoever has another storage is
-// talked to no more, when it returns.
+// bindIDs enforces ID bindings from the log. A binding ties a replica ID to a disk ID, the random identifier of one
+// data directory. When bindIDs returns, the bindings are durable, and peers with a different disk ID are disconnected.
 func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	all := make(map[uint64]peer.Storage, len(bindings))
 	for id, diskID := range bindings {
@@ -26,7 +26,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		select {
 		case <-time.After(delay):
 			replaced, err = r.registry.store.Pair(r.id, all)
-		case <-r.closing: // nothing is sent or heard any more, so that nothing counts before the pairs do
+		case <-r.closing: // isolate the replica, so that no message passes without the bindings
 			r.transport.isolated.Store(true)
 			return nil
 		}
@@ -35,7 +35,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	case errors.Is(err, peer.ErrParted):
 		r.failPermanently(r.splitClusterError(err))
 		return nil
-	case errors.Is(err, fs.ErrNotExist): // as retryFS says it
+	case errors.Is(err, fs.ErrNotExist): // same message as in retryFS
 		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.file(engineName), err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -51,7 +51,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	return nil
 }
 
-// checkOwnBinding returns why this replica cannot take part, if its id belongs to another storage.
+// checkOwnBinding returns an error if the log binds this replica's ID to a different disk ID.
 func (r *Replica) checkOwnBinding() error {
 	if r.registry.store.Owns(r.id, r.self.Storage) {
 		return nil
@@ -65,7 +65,7 @@ func (r *Replica) splitClusterError(err error) error {
 		"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", ErrMembers, err)
 }
 
-// failPermanently isolates this replica permanently, and reports why: now, or as the error of its start.
+// failPermanently isolates this replica and reports err, as an event or, during startup, as the error of Open.
 func (r *Replica) failPermanently(err error) {
 	r.transport.isolated.Store(true)
 	r.mu.Lock()
@@ -75,14 +75,14 @@ func (r *Replica) failPermanently(err error) {
 	}
 	r.wiped, r.failure = true, err
 	if notify := r.events.Refused; r.running {
-		r.workers.Go(func() { // the state machine waits for this call
+		r.workers.Go(func() { // asynchronous, because the state machine is blocked on failPermanently
 			r.logger.Error("this replica has failed", "err", err)
 			notify(err)
 		})
 	}
 }
 
-// goUnlessClosed does something that the state machine must not wait for.
+// goUnlessClosed runs f in a goroutine that Close waits for. It does nothing if the replica is closed.
 func (r *Replica) goUnlessClosed(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,8 +91,8 @@ func (r *Replica) goUnlessClosed(f func()) {
 	}
 }
 
-// Storages are those with which this replica has met others itself, its own included, and those
-// that the log names for replicas that were not removed.
+// DiskIDs implements raft.Host. seen holds this replica's disk ID and those from its own handshakes. bound holds the
+// bindings in the log, except for removed replicas.
 func (r *Replica) Storages() (seen, bound map[uint64][16]byte) {
 	seen, bound = make(map[uint64][16]byte), make(map[uint64][16]byte)
 	for id, s := range r.registry.store.Seen() {
@@ -107,17 +107,17 @@ func (r *Replica) Storages() (seen, bound map[uint64][16]byte) {
 	return seen, bound
 }
 
-// An voterCache remembers who votes, for as long as that is not in pairs.
+// A voterCache caches the voters of all groups. It is consulted for replicas that have no ID binding yet.
 type voterCache struct {
 	mu          sync.Mutex
 	voters      map[uint64]bool
 	refreshedAt time.Time
 }
 
-// mayExchangeMessages tells whether messages of the engine pass between this replica and a storage of
-// another. Once the log names storages, who joins hears and says nothing before the log names
-// its own: what the engine notes of a replica that has no vote yet, it keeps when that is
-// given one. Who had a vote before is needed for the log to name anyone.
+// mayExchangeMessages reports whether Raft messages may pass between this replica and the peer with the given IDs. Once
+// the log contains bindings, a joining replica is blocked until its own binding is applied, because dragonboat keeps a
+// non-voter's replication progress when it is promoted. Existing voters are exempt, since they are needed to commit any
+// binding.
 func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.Storage) bool {
 	bindings := r.registry.store.Pairs()
 	if s, ok := bindings[replica]; ok {
@@ -126,6 +126,7 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.Storage) bool 
 	return len(bindings) == 0 && !r.registry.store.Disputed(replica) || r.dir.marker.InitialMembers[replica] != "" || r.isVoter(replica)
 }
 
+// isVoter reports whether a replica votes in any group. A miss refreshes the cache, at most once per tick.
 func (r *Replica) isVoter(replica uint64) bool {
 	e := &r.voterCache
 	e.mu.Lock()

@@ -10,7 +10,8 @@ func (r *Replica) PendingWrite() time.Duration {
 	return max(r.transport.log.PendingWrite(), r.metadataProbe.pending(r.awaitMetadataWrites))
 }
 
-// awaitMetadataWrites waits for the writes of peers.json, the marker and the list of starts, each of which holds a lock.
+// awaitMetadataWrites blocks while peers.json, the marker or the boot history is being written, by acquiring the lock
+// that each write holds.
 func (r *Replica) awaitMetadataWrites() {
 	r.registry.store.Removed(r.id)
 	r.dir.matchingDiscovery()
@@ -21,10 +22,11 @@ func (r *Replica) awaitMetadataWrites() {
 // A lockProbe measures how long a lock stays held, without blocking its caller.
 type lockProbe struct {
 	running atomic.Bool
-	since   atomic.Pointer[time.Time] // nil unless a probe waits
+	since   atomic.Pointer[time.Time] // when the running probe started; nil if there is none
 }
 
-// pending returns for how long the current probe has waited. If there is none, it starts one that calls wait.
+// pending returns how long the running probe has been blocked. If none is running, it starts one that calls wait, and
+// returns 0.
 func (p *lockProbe) pending(wait func()) time.Duration {
 	if since := p.since.Load(); since != nil {
 		return time.Since(*since)

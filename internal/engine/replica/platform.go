@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// A Platform is the network and the disk that a replica runs on. Each field that is zero stands for the operating
-// system's, so production uses the zero value and tests substitute simulated parts.
+// A Platform provides the network and the disk that a replica runs on. A zero field selects the operating system's
+// implementation, so production uses the zero value and tests substitute simulated parts.
 type Platform struct {
 	NetListen func(address string) (net.Listener, error)
 	Dial      func(ctx context.Context, address string) (net.Conn, error) // see peer.Network
@@ -20,9 +20,9 @@ type Platform struct {
 
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes
-	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of the engine's snapshots
+	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots
 
-	// OnClose is called during Close, after the last message or result has left the replica and before the engine
+	// OnClose is called during Close, after the last message or result has left the replica and before dragonboat
 	// stops. A write that is not durable by then was never acknowledged.
 	OnClose func()
 }

@@ -10,24 +10,25 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A tieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the pre-vote and campaign in
-// the same term. So the one with the lower priority delays the grants that it receives, until the other has had time to ask for
-// its vote. The argument is in docs/design/engine.md.
+// A tieBreaker makes split votes rare. When the pre-vote requests of two replicas cross, both can win the pre-vote and
+// campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that it receives,
+// until the other has had time to request its vote. See docs/design/engine.md.
 type tieBreaker struct {
-	deliver func(raftpb.MessageBatch) // to the engine
+	deliver func(raftpb.MessageBatch) // passes messages to dragonboat
 
 	mu   sync.Mutex
 	sent map[uint64]map[uint64]*preVote // the last request, by shard and voter
 }
 
-// A preVote is a pre-vote request of this replica.
+// A preVote is a pre-vote request that this replica sent.
 type preVote struct {
 	request     raftpb.Message
 	sentAt      time.Time
 	outrankedAt time.Time // when a request with a higher priority last arrived; zero if none has
 }
 
-// outranks prefers the more up-to-date log, since the other candidate can vote for it, and then the lower id.
+// outranks reports whether pre-vote request a has priority over b. The more up-to-date log wins, since the other
+// candidate can vote for it, and then the lower replica ID.
 func outranks(a, b *raftpb.Message) bool {
 	return a.Term == b.Term && cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(b.From, a.From)) > 0
 }
@@ -56,7 +57,7 @@ func (t *tieBreaker) record(request *raftpb.Message) {
 	sent[request.To] = &preVote{request: *request, sentAt: time.Now()}
 }
 
-// filterIncoming returns an incoming batch without the grants that are delivered later.
+// filterIncoming removes from an incoming batch the grants that it schedules for later delivery.
 func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
 		switch {
@@ -70,7 +71,7 @@ func (t *tieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBat
 	return batch
 }
 
-// markOutranked marks the requests of this replica that a rival's request outranks.
+// markOutranked marks this replica's requests that have a lower priority than another candidate's request.
 func (t *tieBreaker) markOutranked(other raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +82,8 @@ func (t *tieBreaker) markOutranked(other raftpb.Message) {
 	}
 }
 
-// postpone delivers a grant later, in the envelope of batch, if its request was outranked. It reports whether it will.
+// postpone schedules a grant for later delivery, in the envelope of batch, if its request was outranked. It reports
+// whether it did so.
 func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,7 +91,8 @@ func (t *tieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) b
 	if own == nil || own.outrankedAt.IsZero() {
 		return false
 	}
-	// A rival that wins asks for votes one round trip after it asked for pre-votes. The extra quarter allows for its sync.
+	// If the other candidate wins its pre-vote, it requests votes one round trip later. The extra quarter allows for
+	// its disk sync.
 	roundTrip := time.Since(own.sentAt)
 	batch.Requests = []raftpb.Message{grant}
 	time.AfterFunc(time.Until(own.outrankedAt.Add(roundTrip*5/4)), func() { t.deliver(batch) })

@@ -5,11 +5,13 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// The engine makes two queues for each group that are as long as a server with many
-// clients needs them, of some 900 KB together, and has no option for it but a file in the
-// working directory of the program. What is under way here at once is little: window
-// batches and a renewal of each process, and what Raft says of them. Should a queue be
-// full all the same, the proposal or message is lost, and said again.
+// This file overrides five of dragonboat's private settings with go:linkname, to save memory and idle CPU time.
+// Dragonboat has no API for them; at most it reads them from a file in the program's working directory.
+//
+// proposalQueueLen and receiveQueueLen are the capacities of each group's queues for proposals and for incoming Raft
+// messages. The defaults suit a server with many clients, and cost about 900 KB per group. Here little is in flight at
+// a time: a window of batches and one renewal per process, and the Raft messages for them. If a queue does fill up, the
+// proposal or message is dropped and retried.
 
 //go:linkname proposalQueueLen github.com/lni/dragonboat/v4.incomingProposalsMaxLen
 var proposalQueueLen uint64
@@ -17,8 +19,9 @@ var proposalQueueLen uint64
 //go:linkname receiveQueueLen github.com/lni/dragonboat/v4.receiveQueueLen
 var receiveQueueLen uint64
 
-// Entries that are not applied yet lie in a slice. Nearly each time that it is emptied, the engine
-// makes a new one with room for 512 entries, 46 KB.
+// entrySliceSize is the capacity of the slice that holds unapplied entries, and minEntrySliceSize is the free capacity
+// below which dragonboat reallocates it. With the defaults, it allocates room for 512 entries (46 KB) almost every time
+// that the slice is emptied.
 
 //go:linkname entrySliceSize github.com/lni/dragonboat/v4/internal/raft.entrySliceSize
 var entrySliceSize uint64
@@ -26,7 +29,8 @@ var entrySliceSize uint64
 //go:linkname minEntrySliceSize github.com/lni/dragonboat/v4/internal/raft.minEntrySliceSize
 var minEntrySliceSize uint64
 
-// The engine's workers look for new groups now and then, beside being told of them.
+// nodeReloadInterval is how often dragonboat's workers poll for new groups. They are also notified of new groups, so a
+// longer interval only saves wakeups.
 //
 //go:linkname nodeReloadInterval github.com/lni/dragonboat/v4.nodeReloadInterval
 var nodeReloadInterval time.Duration

@@ -9,19 +9,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// maxReadsInFlight is how many ReadIndex requests a replica may have in flight. The groups share it, but each may have one.
+// maxReadsInFlight bounds a replica's ReadIndex requests in flight. It is divided among the groups, but each group gets
+// at least one.
 const maxReadsInFlight = 16
 
-// A readQueue limits the ReadIndex requests of one group. Each costs the leader a heartbeat to every voter, so unlimited reads
-// would fill a narrow path, and delay all other messages without bound. Callers beyond the limit share the next request.
-// That is linearizable, since it is sent after all of them have called.
+// A readQueue limits the ReadIndex requests of one group. Each request costs the leader a heartbeat to every voter, so
+// unlimited reads would saturate a slow network and delay all other messages without bound. Callers beyond the limit
+// share the next request. That is linearizable, because the request is sent after all of them have called.
 type readQueue struct {
-	read    func(context.Context) error // makes one request, and has a timeout of its own
-	overdue func() time.Duration        // after how long a request in flight was probably lost
-	permits chan struct{}               // has a token for each request in flight
+	read    func(context.Context) error // makes one request, with its own timeout
+	overdue func() time.Duration        // time after which a request in flight is presumed lost
+	permits chan struct{}               // semaphore for the requests in flight
 
 	mu   sync.Mutex
-	next *readBatch // not sent yet; nil if nobody waits for a slot
+	next *readBatch // the batch that is waiting for a permit, or nil
 }
 
 // A readBatch is a request that several callers share.
@@ -66,7 +67,7 @@ func (q *readQueue) join() *readBatch {
 	return q.next
 }
 
-// leave cancels a batch with its last caller, so that a lost request does not hold up their retries.
+// leave removes a caller from b. The last caller cancels the request, so that a lost request does not delay retries.
 func (q *readQueue) leave(b *readBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -76,14 +77,15 @@ func (q *readQueue) leave(b *readBatch) {
 	}
 }
 
-// sealLocked has later callers form another batch.
+// sealLocked closes b to new callers. The caller must hold q.mu.
 func (q *readQueue) sealLocked(b *readBatch) {
 	if q.next == b {
 		q.next = nil
 	}
 }
 
-// send waits for a slot, but not for requests that are overdue: a lost one keeps its slot until it times out.
+// send makes the request for b once a permit is free. It proceeds without a permit when the requests in flight are
+// overdue, because a lost request keeps its permit until it times out.
 func (q *readQueue) send(ctx context.Context, b *readBatch) {
 	overdue := time.NewTimer(q.overdue())
 	defer overdue.Stop()

@@ -9,13 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// probeTimeout bounds the wait for peers that may be down. It has room for the three round trips of a handshake with TLS.
+// probeTimeout bounds the wait for peers that may be down. It allows for the three round trips of a handshake with TLS.
 func probeTimeout(election time.Duration) time.Duration {
 	return max(election*3/4, minHandshakeTimeout(election))
 }
 
-// probeBeforeBootstrap asks the other initial members, before this one first takes part, whether they
-// know better. Who does not answer is not waited for.
+// probeBeforeBootstrap contacts the configured peers before this replica first participates, and returns an error if
+// their rejections show that it must not start. Peers that do not respond within probeTimeout are ignored.
 func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	var (
 		accepted                  []uint64
@@ -29,7 +29,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	}
 	for _, rejection := range rejections {
 		switch {
-		case rejection.By == r.id: // this replica has refused the other's answer
+		case rejection.By == r.id: // this replica rejected the peer's response
 		case rejection.Code == peer.CodeRemoved:
 			return fmt.Errorf("%w (%w)", r.dir.removedError(), rejection)
 		case rejection.Code == peer.CodeWiped:
@@ -42,8 +42,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 		return err
 	}
 	for _, rejection := range wrongReplicas {
-		// Another initial member there that does not take part yet may have been given the wrong
-		// id itself.
+		// If the responder is an initial member that does not participate yet, its own ID may be the misconfigured one.
 		if r.dir.marker.InitialMembers[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.marker.InitialMembers) {
 			return r.wrongReplicaError(rejection)
 		}
@@ -51,8 +50,8 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	return nil
 }
 
-// reprobeInitialMembers looks for a later member at the address of an initial one, which may have been away
-// during probe. The transport reports all other refusals to refused.
+// reprobeInitialMembers checks whether a later member now runs at an initial member's address. It may have been down
+// during probeBeforeBootstrap. The transport reports all other rejections to handleRejection.
 func (r *Replica) reprobeInitialMembers() error {
 	accepted, rejections := r.handshake(context.Background(), r.otherInitialMembers())
 	for _, rejection := range rejections {
@@ -63,22 +62,21 @@ func (r *Replica) reprobeInitialMembers() error {
 	return nil
 }
 
-// isWrongReplica reports whether another replica than the expected one has answered, and no removal explains that.
+// isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that.
 func (r *Replica) isWrongReplica(rejection *peer.Refusal, accepted []uint64) bool {
 	return !r.dir.selfHealing && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
-// anyInitialMemberRemoved reports whether this replica was told that an initial member was removed. A
-// replica that told it so, and welcomes it, is of the cluster and knows this one for a member,
-// though one that never started: another replica may well be where the removed one was.
+// anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. A peer that
+// reported the removal and accepted the handshake belongs to the cluster, and knows this replica as a member that never
+// started. Another replica may then legitimately use the removed member's address.
 func (r *Replica) anyInitialMemberRemoved() bool {
 	return slices.ContainsFunc(sortedIDs(r.dir.marker.InitialMembers), r.registry.store.Removed)
 }
 
-// wrongReplicaError is for an initial member that finds, at its first start, another replica of
-// the cluster at the address of an initial member: the cluster was bootstrapped long ago. To
-// bootstrap it again, with members that have all left it, would make a second one of the same
-// name.
+// wrongReplicaError returns the error for an initial member that, at its first start, finds a different replica at
+// another initial member's address. Either the addresses are wrong, or the cluster was bootstrapped long ago.
+// Bootstrapping again with members that have all left would create a second cluster with the same name.
 func (r *Replica) wrongReplicaError(rejection *peer.Refusal) error {
 	if r.dir.marker.InitialMembers[rejection.By] != "" {
 		return fmt.Errorf("%w: %w. Another initial member of cluster %q answers at the address of one: Members %s has wrong addresses",
@@ -89,6 +87,7 @@ func (r *Replica) wrongReplicaError(rejection *peer.Refusal) error {
 		"after AddReplica on a member", ErrMembers, rejection, r.dir.marker.Cluster, sortedIDs(r.dir.marker.InitialMembers))
 }
 
+// wipedError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
 func (r *Replica) wipedError(rejection *peer.Refusal) error {
 	if r.dir.selfHealing {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
@@ -102,8 +101,8 @@ func (r *Replica) wipedError(rejection *peer.Refusal) error {
 		ErrWiped, rejection, r.id, id, shellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
 
-// handleRejection hears that a peer will not talk to this replica, and reports it when
-// that leaves the replica without use.
+// handleRejection is called when a peer rejects this replica. It reports a failure if the rejection means that the
+// replica can no longer participate.
 func (r *Replica) handleRejection(rejection *peer.Refusal) {
 	r.mu.Lock()
 	active := r.running && !r.closed
@@ -117,7 +116,7 @@ func (r *Replica) handleRejection(rejection *peer.Refusal) {
 		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
 	}
 	r.mu.Unlock()
-	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.selfHealing { // a successor has the address
+	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeReplica && r.dir.selfHealing { // a replacement now has the address
 		return
 	}
 	notify, err := r.evaluateRejection(rejection)
@@ -130,12 +129,13 @@ func (r *Replica) handleRejection(rejection *peer.Refusal) {
 	}
 }
 
-// evaluateRejection returns what is to be reported, once, and to whom. One peer that knows another
-// storage of this replica is enough. Of those that bootstrap in another way it takes most
-// initial members that were not removed, else mistaken replicas would stop all the others: of
-// those that were added later there may be any number, so they do not count, and they stop
-// none that joined. (The members by the log are not asked: just after a start the log says who
-// once was one.)
+// evaluateRejection decides whether a rejection is fatal. If so, it returns the failure and the callback to report it
+// to, only once for each kind of failure.
+//
+// One peer that knows this replica under a different disk ID is enough. A bootstrap conflict requires most of the
+// remaining initial members, so that misconfigured replicas cannot stop the others. Replicas that were added later do
+// not count, since there may be any number of them, and a conflict never stops a replica that joined. The membership in
+// the log is not used, because it is outdated just after a start.
 func (r *Replica) evaluateRejection(rejection *peer.Refusal) (notify func(error), err error) {
 	conflict := r.checkBootstrapConflicts()
 	r.mu.Lock()
@@ -167,5 +167,5 @@ func (r *Replica) evaluateRejection(rejection *peer.Refusal) (notify func(error)
 	return nil, nil
 }
 
-// maxLoggedRejections bounds how many different refusals are logged.
+// maxLoggedRejections bounds the number of distinct rejections that are logged.
 const maxLoggedRejections = 100

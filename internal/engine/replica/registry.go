@@ -16,23 +16,23 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A registry says where replicas are dialled. To the engine the address of a
-// replica is its id, so that it may move.
+// A registry maps replica IDs to network addresses, and serves as dragonboat's node registry. Dragonboat sees only a
+// replica's ID as its address, so that the replica can move.
 type registry struct {
 	configured map[uint64]string // from Options.Members
 	contacts   map[uint64]string // from Options.Contacts
-	store      *peer.Book        // what they said themselves
+	store      *peer.Book        // the peer store, which has the advertised addresses
 	initial    map[uint64]string // from the first start
 	listed     []string          // Options.Peers
 
-	membershipChanged chan struct{} // has a token when the membership may have changed
-	memberAdded       chan struct{} // has a token when a member was added
+	membershipChanged chan struct{} // signaled when the membership may have changed
+	memberAdded       chan struct{} // signaled when a member was added
 
 	mu           sync.RWMutex
-	removedFrom  map[uint64]bool            // shards from which this replica knows that it was removed
-	known        map[raftio.NodeInfo]string // a group's replica to the engine's name of its address
-	addressIndex map[uint64]int             // which of a replica's addresses is tried
-	discovered   map[uint64]string          // at which listed address a replica answered, until it greets
+	removedFrom  map[uint64]bool            // shards from which this replica is known to be removed
+	known        map[raftio.NodeInfo]string // each group's members, with the address that dragonboat sees
+	addressIndex map[uint64]int             // selects the candidate address to dial next
+	discovered   map[uint64]string          // listed address at which a replica responded, until its handshake
 }
 
 var (
@@ -40,14 +40,14 @@ var (
 	_ raftio.INodeRegistry       = (*registry)(nil)
 )
 
-// Create hands itself to the engine.
+// Create implements config.NodeRegistryFactory by returning r.
 func (r *registry) Create(string, uint64, config.TargetValidator) (raftio.INodeRegistry, error) {
 	return r, nil
 }
 
 func (r *registry) Close() error { return nil }
 
-// Add is called for each member, and for each message that arrives.
+// Add is called by dragonboat for each member, and for each incoming message.
 func (r *registry) Add(shard, replica uint64, _ string) {
 	key := raftio.GetNodeInfo(shard, replica)
 	r.mu.RLock()
@@ -63,7 +63,7 @@ func (r *registry) Add(shard, replica uint64, _ string) {
 	proc.Signal(r.memberAdded)
 }
 
-// Remove is called when another's removal from a shard is applied.
+// Remove is called by dragonboat when it applies a peer's removal from a shard.
 func (r *registry) Remove(shard, replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,7 +71,7 @@ func (r *registry) Remove(shard, replica uint64) {
 	proc.Signal(r.membershipChanged)
 }
 
-// RemoveShard is called when this replica's own removal from a shard is applied.
+// RemoveShard is called by dragonboat when it applies this replica's removal from a shard.
 func (r *registry) RemoveShard(shard uint64) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
@@ -79,7 +79,8 @@ func (r *registry) RemoveShard(shard uint64) {
 	r.markRemoved(shard)
 }
 
-// markRemoved records a removal that a peer has reported, and that the engine may never apply.
+// markRemoved records this replica's removal from a shard. It is also called when a peer reports the removal, which
+// dragonboat may never apply locally.
 func (r *registry) markRemoved(shard uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +88,7 @@ func (r *registry) markRemoved(shard uint64) {
 	proc.Signal(r.membershipChanged)
 }
 
-// removedCount is how many shards this replica was removed from.
+// removedCount returns the number of shards from which this replica was removed.
 func (r *registry) removedCount() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -100,7 +101,8 @@ func (r *registry) isRemovedFrom(shard uint64) bool {
 	return r.removedFrom[shard]
 }
 
-// locatedMembers returns the members of any shard, voters or not, whose address is known, and whether that is all of them.
+// locatedMembers returns the voters and non-voters of all shards whose address is known, and whether that is all of
+// them.
 func (r *registry) locatedMembers() (members []uint64, complete bool) {
 	r.mu.RLock()
 	all := make(map[uint64]bool)
@@ -111,7 +113,7 @@ func (r *registry) locatedMembers() (members []uint64, complete bool) {
 	complete = true
 	for id := range all {
 		switch {
-		case r.store.Removed(id): // a snapshot can skip its removal, so that Remove is never called
+		case r.store.Removed(id): // Remove is never called if a snapshot skipped the removal
 		case len(r.candidates(id)) == 0:
 			complete = false
 		default:
@@ -121,7 +123,7 @@ func (r *registry) locatedMembers() (members []uint64, complete bool) {
 	return members, complete
 }
 
-// Resolve returns the engine's name of the address and of the queue to it.
+// Resolve returns the replica's ID as both its address and the key of dragonboat's send queue.
 func (r *registry) Resolve(shard, replica uint64) (address, queue string, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -132,7 +134,7 @@ func (r *registry) Resolve(shard, replica uint64) (address, queue string, err er
 	return name, name, nil
 }
 
-// Address returns where to dial replica next, or "".
+// Address returns the address at which to dial replica next, or "".
 func (r *registry) Address(replica uint64) string {
 	all := r.candidates(replica)
 	if len(all) == 0 {
@@ -143,29 +145,32 @@ func (r *registry) Address(replica uint64) string {
 	return all[r.addressIndex[replica]%len(all)]
 }
 
-// Failed has the next address of replica tried. Which one holds cannot be known:
-// the replica may have moved since Members was written, or since it was heard.
+// Failed records that dialing addr failed, and advances to the replica's next candidate address. Any candidate may be
+// the right one, since the replica may have moved after Members was written or after its last handshake.
 func (r *registry) Failed(replica uint64, addr string) {
 	if r.Address(replica) != addr {
-		return // it is another's turn already
+		return // another caller has already advanced
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.addressIndex[replica]++
 }
 
+// candidates returns the addresses at which a replica may be running, in the order in which to try them.
 func (r *registry) candidates(replica uint64) []string {
 	if len(r.listed) == 0 {
 		return distinct(r.contacts[replica], r.configured[replica], r.store.Address(replica), r.initial[replica])
 	}
-	// A former address is probably another replica's by now, whose refusal would delay the next try.
+	// Skip former addresses. They probably belong to other replicas by now, whose rejections would delay the next
+	// attempt.
 	recorded := cmp.Or(r.store.Address(replica), r.configured[replica], r.initial[replica])
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return distinct(r.discovered[replica], recorded)
 }
 
-// setDiscovered notes where replicas have answered, and returns those that are not recorded there.
+// setDiscovered records the addresses at which replicas responded to discovery, and returns the replicas for which the
+// peer store has a different address.
 func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	at = maps.Clone(at)
 	maps.DeleteFunc(at, func(id uint64, address string) bool { return hostport.Same(r.store.Address(id), address) })
@@ -178,17 +183,17 @@ func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	return sortedIDs(at)
 }
 
-// clearDiscovered forgets where a replica was found: it has said where it is.
+// clearDiscovered forgets a replica's discovered address, once the replica has advertised its address in a handshake.
 func (r *registry) clearDiscovered(replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.discovered, replica)
 }
 
-// trustedAddresses are the addresses of replica by whose hosts its certificate is judged:
-// never what it said itself, or whoever has a certificate could be any replica.
+// trustedAddresses returns the addresses whose hosts a replica's TLS certificate is verified against. They exclude its
+// advertised address; otherwise any certificate holder could impersonate any replica.
 func (r *registry) trustedAddresses(replica uint64) []string {
-	if len(r.listed) > 0 { // any id may come to any of them
+	if len(r.listed) > 0 { // any replica may run at any listed address
 		return r.listed
 	}
 	return distinct(r.contacts[replica], r.configured[replica], r.initial[replica])
@@ -204,7 +209,7 @@ func distinct(addrs ...string) []string {
 	return all
 }
 
-// displayAddress is the address of replica for people: where it said itself that it is.
+// displayAddress returns the address to show to users, preferring the one that the replica advertised.
 func (r *registry) displayAddress(replica uint64) string {
 	if addr := r.store.Address(replica); addr != "" {
 		return addr

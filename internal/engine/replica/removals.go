@@ -11,7 +11,8 @@ import (
 // partialRemovals maps each replica that was removed from some shards, but not from all, to those shards.
 type partialRemovals map[uint64][]uint64
 
-// readRemovals reads from the committed memberships who was removed from all shards, and who from some.
+// readRemovals reads the committed membership of every shard. It returns the replicas that were removed from all
+// shards, and those that were removed from only some.
 func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemovals, err error) {
 	complete, partial = make(map[uint64]bool), make(partialRemovals)
 	for _, s := range r.shards {
@@ -40,8 +41,9 @@ func (r *Replica) tryMembership(s *shard) (raft.Membership, error) {
 	return m, err
 }
 
-// announceRemovals tells replicas which shards they were removed from. A leader stops replicating to a replica once it
-// applies the removal, so that replica may never see the entry commit, and peers refuse it only when it has left all shards.
+// announceRemovals notifies partially removed replicas of the shards that they were removed from. A leader stops
+// replicating to a replica once it applies the removal, so the replica may never see that entry commit. Peers start to
+// reject the replica only after it has left all shards.
 func (r *Replica) announceRemovals(partial partialRemovals) {
 	for id, shards := range partial {
 		var payload []byte
@@ -58,7 +60,7 @@ func (r *Replica) announceRemovals(partial partialRemovals) {
 	}
 }
 
-// handleRemovals takes what announceRemovals sent. A malformed frame changes nothing.
+// handleRemovals handles a frame sent by announceRemovals. A malformed frame has no effect.
 func (t *raftTransport) handleRemovals(payload []byte) error {
 	var shards []uint64
 	for ; len(payload) > 0; payload = payload[8:] {

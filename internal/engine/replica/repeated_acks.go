@@ -7,19 +7,22 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// repeatWindow is how soon after an acknowledgement its repetition is taken for the answer to a commit notice.
+// repeatWindow is the time after an acknowledgment within which an identical one is assumed to respond to a commit
+// notice.
 const repeatWindow = 20 * time.Millisecond
 
-// An ackFilter drops the answer to a commit notice, which repeats the acknowledgement of the entries: a quarter of a round's
-// messages. To Raft that is a lost message. It drops only one repetition, so a leader that asks again gets its answer.
+// An ackFilter saves a quarter of the messages of a replication round. After entries commit, the leader sends an empty
+// Replicate message with the new commit index (a commit notice), and the follower responds by repeating its last
+// acknowledgment. The filter drops that duplicate on the follower, which Raft treats as message loss. It drops only one
+// duplicate, so a leader that retries gets a response.
 type ackFilter struct{ last map[uint64]sentAck } // by shard
 
 type sentAck struct {
 	term, index uint64
-	at          time.Time // zero once a repetition was dropped
+	at          time.Time // when it was sent; zero once a duplicate has been dropped
 }
 
-// filterOutgoing returns a batch without such answers.
+// filterOutgoing returns batch without the duplicate acknowledgments.
 func (f *ackFilter) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBatch {
 	if slices.ContainsFunc(batch.Requests, isAck) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), f.isDuplicate)

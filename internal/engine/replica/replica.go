@@ -1,5 +1,7 @@
-// Package replica runs one replica of a cluster: it has its directory, its transport and
-// dragonboat behind the interfaces of package raft. It knows nothing of what the entries mean.
+// Package replica runs one replica of a cluster. It implements the interfaces of package raft with a data directory, a
+// peer transport and the dragonboat Raft library. It does not interpret log entries.
+//
+// Dragonboat calls a Raft group a shard. In identifiers and messages, "engine" means dragonboat.
 package replica
 
 import (
@@ -16,18 +18,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// A Replica runs the engines of all groups over dragonboat.
+// A Replica implements raft.Host by running all Raft groups on one dragonboat NodeHost.
 //
-// A failing disk, a snapshot that cannot be read and a broken invariant of Raft
-// stop the process: the engine panics in a goroutine of its own, where nobody
-// can recover. That is by design, as with any log that cannot be trusted after
-// a failed fsync. OnFatal has the last word, as the engine says why through its
-// logger.
+// A disk failure, an unreadable snapshot or a broken Raft invariant stops the process: dragonboat panics in one of its
+// own goroutines, where the panic cannot be recovered. That is intended, since a log cannot be trusted after a failed
+// fsync. Dragonboat reports the cause through its logger, which calls OnFatal first.
 type Replica struct {
 	id              uint64
 	logger          *slog.Logger
 	reporter        *reporter
-	electionTimeout time.Duration // what a call without a deadline gets
+	electionTimeout time.Duration // also the base of the timeouts for calls without a deadline
 	tick            time.Duration
 	bootstrapWait   time.Duration // how long a bootstrap waits for missing initial members
 
@@ -38,7 +38,7 @@ type Replica struct {
 	metadataProbe lockProbe
 	repeater      heartbeatRepeater
 
-	slackFunc func(waits int) time.Duration // Config.Allowance
+	slackFunc func(waits int) time.Duration // Config.SchedulingSlack
 
 	dir       *directory
 	self      peer.Identity
@@ -47,37 +47,37 @@ type Replica struct {
 	registry  *registry
 
 	voterCache   voterCache
-	leaderReport atomic.Pointer[livenessReport] // by the leader; nil if there was none
+	leaderReport atomic.Pointer[livenessReport] // the latest liveness report; nil before the first
 
 	shards  []*shard // by group
 	host    *dragonboat.NodeHost
-	logGrew chan struct{} // has a token when the log of a group is to be measured
+	logGrew chan struct{} // signaled when a group's log should be measured
 
-	onClose func()        // see Platform.OnClose
-	closing chan struct{} // closed when close begins
-	calls   sync.WaitGroup
-	workers sync.WaitGroup // the goroutines that follow the membership
+	onClose func()         // see Platform.OnClose
+	closing chan struct{}  // closed when Close starts
+	calls   sync.WaitGroup // calls in progress; see beginCall
+	workers sync.WaitGroup // background goroutines
 
 	mu               sync.Mutex
 	events           raft.Events
-	closed           bool // no further calls
-	running          bool // refusals are reported
-	closeDone        chan struct{}
+	closed           bool          // beginCall fails
+	running          bool          // startup is complete, so rejections are reported
+	closeDone        chan struct{} // closed when Close has finished
 	closeErr         error
-	leftEpochs       map[uint64]uint64 // replicas that said goodbye, and in which epoch
+	leftEpochs       map[uint64]uint64 // epoch of each peer's last leave notice
 	bootstrap        bootstrapState
-	startRejected    bool // a peer has refused its start
-	wiped            bool
-	failure          error // why it is isolated by its log
-	removed          bool
-	loggedRejections map[string]bool // refusals that were logged
+	startRejected    bool            // a peer rejected the first start
+	wiped            bool            // permanently isolated because of its disk ID or a rollback
+	failure          error           // why failPermanently isolated the replica
+	removed          bool            // removed from the cluster
+	loggedRejections map[string]bool // texts of the rejections already logged
 }
 
 var _ raft.Host = (*Replica)(nil)
 
-// Open starts the replica that cfg describes, which calls m, one for each group, and ev from
-// now on. What it opened is closed again when it fails. Errors match ErrOptions, ErrDirectory,
-// ErrMembers, ErrGroups, ErrWiped, ErrRemoved or cfg.RestoreErr, or are the network's.
+// Open starts the replica that cfg describes, with one state machine in m for each group. The replica calls m and ev
+// from then on. On failure Open releases everything that it acquired. Its errors match ErrOptions, ErrDirectory,
+// ErrMembers, ErrGroups, ErrWiped, raft.ErrRemoved or cfg.RestoreErr, or are network errors.
 func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 	process.installLoggers()
 	dir, err := openDirectory(cfg)
@@ -97,7 +97,7 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 	return r, id, nil
 }
 
-// discoveryLevel is the feature level of the first version that bootstraps from a list of addresses.
+// discoveryLevel is the feature level of the first release that can bootstrap from Options.Peers.
 const discoveryLevel = 10
 
 func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Events) *Replica {
@@ -141,18 +141,18 @@ func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 // RoundTrip implements raft.Host.
 func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
-// Book is what this replica knows of the others.
+// PeerStore returns this replica's persistent records of its peers.
 func (r *Replica) Book() *peer.Book { return r.registry.store }
 
-// Refusals is how many different refusals of peers were heard.
+// RejectionCount returns the number of distinct rejections received from peers, up to maxLoggedRejections.
 func (r *Replica) Refusals() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.loggedRejections)
 }
 
-// beginCall lets a call of the engine in, unless the replica is closed. leave must
-// follow.
+// beginCall registers a call into dragonboat, which Close waits for. It reports false if the replica is closed;
+// otherwise the caller must call endCall.
 func (r *Replica) beginCall() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -165,7 +165,7 @@ func (r *Replica) beginCall() bool {
 
 func (r *Replica) endCall() { r.calls.Done() }
 
-// Connect makes a stream to another replica.
+// Connect implements raft.Host.
 func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, error) {
 	if !r.beginCall() {
 		return nil, raft.ErrClosed
@@ -183,7 +183,7 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 	return s, nil
 }
 
-// handleStream passes on a stream that another replica has made.
+// handleStream passes a stream that a peer opened to the event handler.
 func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	r.mu.Lock()
 	f := r.events.Connected
@@ -193,7 +193,7 @@ func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	}
 }
 
-// onLogSync passes on how long a write to the log took.
+// onLogSync passes the duration of a log write to the event handler.
 func (r *Replica) onLogSync(took time.Duration) {
 	r.mu.Lock()
 	notify := r.events.Synced
@@ -225,14 +225,13 @@ func (r *Replica) Close() error {
 	return r.closeErr
 }
 
-// shutdown closes in such an order that nothing waits for the network and
-// nothing is called that is gone. The directory comes last: until then nobody
-// else may have it.
+// shutdown stops the components in an order in which none waits for the network and none is called after it has
+// stopped. The directory is unlocked last, so that no other replica can use it before then.
 func (r *Replica) shutdown() error {
 	close(r.closing)
 	var failures []error
 	if r.peers != nil {
-		failures = append(failures, r.peers.Close()) // a call may be sending
+		failures = append(failures, r.peers.Close()) // first, since a call may be blocked sending
 	}
 	r.calls.Wait()
 	r.workers.Wait()
@@ -253,8 +252,8 @@ func (r *Replica) shutdown() error {
 		failures = append(failures, r.dir.discardRejected())
 	}
 	r.dir.release()
-	// The engine's metrics, which are global, keep the first replica of a
-	// process for good: it must not keep the node and its locks.
+	// Dragonboat's global metrics keep the first replica of the process reachable forever. Drop the references that
+	// would also keep the node and its locks alive.
 	r.mu.Lock()
 	r.events, r.reporter = raft.Events{}, nil
 	r.mu.Unlock()

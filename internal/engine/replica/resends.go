@@ -7,18 +7,19 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A resendFilter drops a Replicate message whose original is still in flight. At each heartbeat response of a follower that has
-// not acknowledged everything, the engine sends one again: an empty one, or all those entries. So the longer a path's queue,
-// the more it would be sent. To Raft that is a lost message, and a later heartbeat response makes up for it.
+// A resendFilter drops a Replicate message whose original is still in flight. At each heartbeat response from a
+// follower that has not acknowledged everything, dragonboat sends another Replicate, either empty or with all those
+// entries. A congested connection would therefore get even more traffic. Raft treats the drop as message loss, and a
+// later heartbeat response triggers another resend.
 type resendFilter struct{ last map[uint64]sentReplicate } // by shard
 
 type sentReplicate struct {
 	term, commit         uint64
-	prevIndex, lastIndex uint64 // the index before its entries, and that of the last one
+	prevIndex, lastIndex uint64 // the index before the first entry, and the index of the last
 	at                   time.Time
 }
 
-// filterOutgoing returns a batch without the resends that come within two round trips.
+// filterOutgoing returns batch without the resends that follow their original within two round trips.
 func (f *resendFilter) filterOutgoing(batch raftpb.MessageBatch, roundTrip func() time.Duration) raftpb.MessageBatch {
 	if slices.ContainsFunc(batch.Requests, isReplicate) {
 		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m raftpb.Message) bool {
@@ -43,7 +44,7 @@ func (f *resendFilter) isEarlyResend(m *raftpb.Message, roundTrip func() time.Du
 	return false
 }
 
-// repeats reports whether a message begins with the entries of the last one, or has neither entries nor a newer commit index.
+// repeats reports whether s starts with the same entries as last, or has neither entries nor a newer commit index.
 func (s sentReplicate) repeats(last sentReplicate) bool {
 	if s.term != last.term {
 		return false

@@ -15,8 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A shard is the engine of one group: they differ in little else than the number by
-// which dragonboat knows them.
+// A shard implements raft.Engine for one Raft group. "Shard" is dragonboat's term for a group.
 type shard struct {
 	r       *Replica
 	id      uint64
@@ -28,27 +27,27 @@ type shard struct {
 	transfers leaderTransfers
 
 	leader        atomic.Pointer[leadership]
-	leaderChanged chan struct{} // closed and replaced at each change of leads, with r.mu held
+	leaderChanged chan struct{} // closed and replaced, under r.mu, when leader changes
 
-	lastLeader     atomic.Pointer[leadership] // the last value of leads that had a leader; nil if none had
-	transferTarget atomic.Uint64              // to whom this replica is handing over leadership, or 0
+	lastLeader     atomic.Pointer[leadership] // the last value of leader that named a replica; nil if none did
+	transferTarget atomic.Uint64              // target of the leadership transfer in progress, or 0
 }
 
 type leadership struct{ replica, term uint64 }
 
 var _ raft.Engine = (*shard)(nil)
 
-// shardOf returns what dragonboat knows a group by.
+// shardOf returns dragonboat's shard ID for a group.
 func shardOf(group int) uint64 { return uint64(group) + 1 }
 
-// Snapshotted returns the index of the newest snapshot that the log knows: it has each before
-// the state machine does.
+// SnapshotIndex implements raft.Engine. It reads the log store, which records a snapshot before the state machine
+// restores it.
 func (s *shard) Snapshotted() uint64 {
-	newest, _ := s.r.transport.log.GetSnapshot(s.id, s.r.id) // an error stops the engine by itself
+	newest, _ := s.r.transport.log.GetSnapshot(s.id, s.r.id) // dragonboat stops on such an error anyway
 	return newest.Index
 }
 
-// shard returns the shard of an id that came from elsewhere, or nil.
+// shard returns the shard with the given ID, or nil if the ID is out of range.
 func (r *Replica) shard(id uint64) *shard {
 	if id < 1 || id > uint64(len(r.shards)) {
 		return nil
@@ -81,9 +80,10 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	return r.awaitApplied(ctx, applied, nil, func() error { return raft.ErrUnknown })
 }
 
-// barrierTimeout allows for a follower's round trip to the leader, and the leader's to a quorum. It follows the measured round
-// trip instead of growing on expiry, since most reads that expire were lost, and their retry should not wait longer.
-// A read waits for a processor at both ends, and the slower one counts.
+// barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
+// the leader's round trip to a quorum. It follows the measured round-trip time instead of growing on expiry, because
+// most expired reads were lost, and their retries should not wait longer. A read waits for a CPU at both ends, and the
+// slower end counts.
 func (s *shard) barrierTimeout() time.Duration {
 	r := s.r
 	waits := r.schedulingSlack(raft.ReadWaits)
@@ -95,7 +95,7 @@ func (s *shard) barrierTimeout() time.Duration {
 
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
 
-// readOverdue is how long a ReadIndex request takes at most, unless it was lost.
+// readOverdue returns the time after which a ReadIndex request is presumed lost.
 func (s *shard) readOverdue() time.Duration { return s.r.electionTimeout/8 + 2*s.roundTrip() }
 
 // readIndex makes one ReadIndex request, and waits until its index is applied.
@@ -117,9 +117,9 @@ func (s *shard) readIndex(ctx context.Context) error {
 	return r.awaitResult(ctx, state)
 }
 
-// requestTimeout is the timeout that the engine counts in ticks. It is never shorter
-// than ctx's, whose end is seen in outcome; without a deadline it is short, since
-// what a former leader was sent is never heard of again.
+// requestTimeout returns the timeout to pass to dragonboat, which counts it in ticks. It outlasts ctx's deadline, which
+// awaitResult enforces. Without a deadline it is short, because a request sent to a former leader never gets a
+// response.
 func (r *Replica) requestTimeout(ctx context.Context) time.Duration {
 	wait := 2 * r.electionTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -128,7 +128,7 @@ func (r *Replica) requestTimeout(ctx context.Context) time.Duration {
 	return min(wait, time.Hour)
 }
 
-// awaitResult waits for what becomes of a request.
+// awaitResult waits for a dragonboat request to finish, and maps its result to the errors of package raft.
 func (r *Replica) awaitResult(ctx context.Context, state *dragonboat.RequestState) error {
 	select {
 	case result := <-state.AppliedC():
@@ -158,7 +158,7 @@ func (r *Replica) closedOr(err error) error {
 	}
 }
 
-// leaderListener hears of leaders in the engine's goroutine for such events.
+// leaderListener receives leader changes on dragonboat's event goroutine.
 type leaderListener struct{ r *Replica }
 
 func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
@@ -176,7 +176,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	s.leaderChanged = make(chan struct{})
 	notify := r.events.Leader
 	r.mu.Unlock()
-	proc.Signal(r.registry.membershipChanged) // a snapshot may have told of changes of the members
+	proc.Signal(r.registry.membershipChanged) // a snapshot may have changed the membership
 	if notify != nil {
 		notify(int(s.id-1), info.LeaderID, info.Term)
 	}
@@ -187,7 +187,7 @@ func (s *shard) Leader() (replica, term uint64) {
 	return now.replica, now.term
 }
 
-// Transfer asks again now and then: a request is lost when the leader changes
+// Transfer implements raft.Engine. It repeats the request periodically, because a request is lost if the leader changes
 // or the target lags.
 func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	r := s.r
@@ -195,7 +195,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 		return raft.ErrClosed
 	}
 	defer r.endCall()
-	// The target declines while it has committed entries to apply, and the engine then refuses another request until
+	// The target declines while it has committed entries to apply, and dragonboat then refuses another request until
 	// this one times out. Callers have often just committed an entry, so give the target time to apply it.
 	select {
 	case <-time.After(r.electionTimeout / 200):
@@ -214,7 +214,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 		if now, _ := s.Leader(); now == to {
 			return nil
 		}
-		// Refused while another request is under way, which may be our own.
+		// This fails while another request is pending, which may be our own.
 		_ = r.host.RequestLeaderTransfer(s.id, to)
 		if err := s.awaitLeader(ctx, to, changed, ticker.C); err != nil {
 			return err
@@ -222,7 +222,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	}
 }
 
-// awaitLeader waits until to leads or it is time to ask again.
+// awaitLeader waits until replica to is the leader or retry fires.
 func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struct{}, retry <-chan time.Time) error {
 	r := s.r
 	for {
@@ -244,7 +244,7 @@ func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struc
 	}
 }
 
-// Members returns who votes, as this replica has applied it.
+// Members implements raft.Engine. It returns the voters according to the locally applied configuration.
 func (s *shard) Members() map[uint64]string {
 	r := s.r
 	all := make(map[uint64]string)
@@ -253,7 +253,7 @@ func (s *shard) Members() map[uint64]string {
 	}
 	for _, shard := range r.shardInfos() {
 		if shard.ShardID != s.id || len(shard.Replicas) == 0 {
-			continue // another one, or nothing applied yet
+			continue // another shard, or nothing applied yet
 		}
 		clear(all)
 		for id := range shard.Replicas {
@@ -263,15 +263,16 @@ func (s *shard) Members() map[uint64]string {
 	return all
 }
 
-// Hears reports whether the leader was heard of late, and hears this replica, or by a leader a majority.
+// InContact implements raft.Engine. On a follower it reports whether messages recently passed to and from the leader.
+// On the leader it reports whether a quorum has recently responded.
 func (s *shard) Hears() bool {
 	r := s.r
 	leader := s.proposalTarget()
 	if known, _ := s.Leader(); known == 0 && !r.repeater.inContactWith(s.id, leader) {
-		return false // a leader that has stepped down keeps its term, and is still heard when it asks for votes
+		return false // a leader that stepped down keeps its term, and its vote requests still count as contact
 	}
 	if leader != r.id {
-		failing, err := r.peers.Undialable(leader) // only the first group's leader reports whom it misses
+		failing, err := r.peers.Undialable(leader) // only the first group's leader sends liveness reports
 		return leader != 0 && r.inContactWith(leader) && !r.unheardByLeader(leader) && (err == nil || failing <= r.electionTimeout)
 	}
 	voters, inContact := s.Members(), 0
@@ -283,17 +284,18 @@ func (s *shard) Hears() bool {
 	return 2*inContact > len(voters)
 }
 
-// roundTrip leaves out followers that are slow or down, since no commit waits for them.
+// roundTrip returns the round-trip time to the leader or, on the leader, to a quorum. Slow and dead followers do not
+// count, since no commit waits for them.
 func (s *shard) roundTrip() time.Duration {
 	r := s.r
 	if leader := s.proposalTarget(); leader != r.id {
 		return r.peers.RoundTrip(leader)
 	}
 	if longest := r.peers.LongestRoundTrip(); longest < r.electionTimeout/100 {
-		return longest // every read asks, and listing the voters would double its cost
+		return longest // called for every read, whose cost listing the voters would double
 	}
 	voters := s.Members()
-	known := []time.Duration{0} // the leader's own
+	known := []time.Duration{0} // the leader's round trip to itself
 	for id := range voters {
 		if took := r.peers.RoundTrip(id); took > 0 {
 			known = append(known, took)
@@ -303,7 +305,7 @@ func (s *shard) roundTrip() time.Duration {
 	return known[min(len(voters)/2, len(known)-1)]
 }
 
-// shardInfos returns what the engine knows of each shard, or nil once it has stopped.
+// shardInfos returns dragonboat's view of each shard, or nil once the replica has stopped.
 func (r *Replica) shardInfos() (all []dragonboat.ShardInfo) {
 	if !r.beginCall() {
 		return nil

@@ -19,15 +19,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// How the engine lays a snapshot file out: a header of fixed size, blocks that
-// each end with their CRC-32, and a tail with the length of all blocks.
+// Dragonboat's snapshot file consists of a fixed-size header, blocks that each end with their CRC-32, and a tail with
+// the total length of the blocks.
 const (
 	snapshotHeaderSize = 1024
 	snapshotBlockSize  = 2 << 20
 	snapshotTailSize   = 16
 	snapshotVersion    = 2
 
-	// snapshotPendingFlag is in a snapshot's directory until the log knows of it.
+	// snapshotPendingFlag is a file that stays in a snapshot's directory until the log has recorded the snapshot.
 	snapshotPendingFlag = "dragonboat.snapshot.message"
 )
 
@@ -38,7 +38,7 @@ var errSnapshotDamaged = errors.New("the file is damaged")
 // snapshotFile returns the file in a snapshot's directory that holds the state.
 func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
 
-// anySnapshot returns the directory of some snapshot below engine, or "".
+// anySnapshot returns the directory of any one snapshot below the directory engine, or "" if there is none.
 func anySnapshot(engine string) (found string, err error) {
 	err = filepath.WalkDir(engine, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -53,7 +53,7 @@ func anySnapshot(engine string) (found string, err error) {
 	return found, err
 }
 
-// checkSnapshot reads a whole snapshot file, and returns its size and the checksum of its content.
+// checkSnapshot verifies a whole snapshot file, and returns its size and the checksum of its content.
 func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -73,7 +73,7 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 		return 0, nil, err
 	}
 	if header.Version != snapshotVersion || header.ChecksumType != raftpb.CRC32IEEE {
-		return uint64(info.Size()), header.PayloadChecksum, nil // laid out otherwise: the engine's business
+		return uint64(info.Size()), header.PayloadChecksum, nil // unknown layout: leave it to dragonboat
 	}
 	if sum, err = sumBlocks(io.LimitReader(f, payload)); err != nil {
 		return 0, nil, err
@@ -113,7 +113,7 @@ func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 	return header, nil
 }
 
-// sumBlocks checks each block and returns the sum of their sums.
+// sumBlocks verifies the checksum of each block, and returns the checksum of these checksums.
 func sumBlocks(r io.Reader) ([]byte, error) {
 	block := make([]byte, snapshotBlockSize+4)
 	var sums []byte
@@ -134,8 +134,7 @@ func sumBlocks(r io.Reader) ([]byte, error) {
 
 func crc(b []byte) []byte { return binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(b)) }
 
-// loadSnapshot restores what the engine keeps in a snapshot file whose checksums are
-// right.
+// loadSnapshot restores m from a snapshot file whose checksums have already been verified.
 func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 	f, err := os.Open(name)
 	if err != nil {
@@ -150,7 +149,7 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 		return fmt.Errorf("%w: unknown layout %d", errSnapshotDamaged, header.Version)
 	}
 	r := &snapshotBlockReader{src: f}
-	var sessions [16]byte // the engine's own sessions, which are not used: their room, and how many
+	var sessions [16]byte // dragonboat's client sessions, which are unused: capacity and count
 	if _, err := io.ReadFull(r, sessions[:]); err != nil {
 		return err
 	}
@@ -160,12 +159,12 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 	return m.Restore(index, r, nil)
 }
 
-// snapshotIndex returns where in the log a snapshot stands: its directory is called so.
+// snapshotIndex parses a snapshot's log index from the name of its directory.
 func snapshotIndex(dir string) (uint64, error) {
 	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 }
 
-// snapshotBlockReader reads what is in the blocks of a snapshot file, whose sums were checked.
+// A snapshotBlockReader reads the payload of a snapshot file's blocks. It skips their checksums without verifying them.
 type snapshotBlockReader struct {
 	src  io.Reader
 	rest []byte

@@ -10,10 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// snapshotRate is how many bytes of a snapshot a follower is sent in a second.
+// snapshotRate limits a snapshot transfer, in bytes per second.
 const snapshotRate = 64 << 20
 
-// GetSnapshotConnection waits until the follower can take another snapshot, and connects to it.
+// GetSnapshotConnection implements raftio.ITransport. It waits until another transfer to the follower is permitted, and
+// then dials it.
 func (t *raftTransport) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
 	id, err := parseTarget(target)
 	if err != nil {
@@ -33,7 +34,7 @@ func (t *raftTransport) GetSnapshotConnection(ctx context.Context, target string
 	return &snapshotConn{transport: t, ctx: ctx, conn: conn, transfer: transfer}, nil
 }
 
-// A snapshotConn sends one snapshot.
+// A snapshotConn sends the chunks of one snapshot to a follower.
 type snapshotConn struct {
 	transport *raftTransport
 	ctx       context.Context
@@ -41,8 +42,8 @@ type snapshotConn struct {
 	transfer  *outgoingSnapshot
 	buf       []byte
 	limiter   rateLimiter
-	needed    bool     // the follower lacks the snapshot. Otherwise the chunks are dropped
-	unacked   []uint64 // the sizes of the chunks that the follower has yet to confirm
+	needed    bool     // the follower lacks the snapshot; if false, the chunks are dropped
+	unacked   []uint64 // sizes of the chunks not yet acknowledged
 }
 
 func (c *snapshotConn) Close() {
@@ -50,14 +51,15 @@ func (c *snapshotConn) Close() {
 	c.transfer.finish()
 }
 
-// SendChunk returns from the last chunk only when the follower has them all. The engine sends the snapshot again a few
-// ticks later if the follower still lacks it, and the follower then discards what it has received.
+// SendChunk sends one chunk. For the last chunk it blocks until the follower has acknowledged all of them. Otherwise
+// dragonboat would resend the snapshot a few ticks later, and the follower would discard the chunks that it had
+// received.
 func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if c.transport.isolated.Load() {
 		return errIsolated
 	}
 	c.transport.progress.recordSnapshot(chunk.ShardID, chunk.ReplicaID, chunk.Index)
-	if c.transfer.group == nil { // the engine does not name the group when it asks for the connection
+	if c.transfer.group == nil { // first chunk: GetSnapshotConnection does not learn the group
 		var err error
 		if c.needed, err = c.transfer.acquireGroup(c.ctx, &chunk); err != nil {
 			return err
@@ -93,11 +95,10 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	return nil
 }
 
-// A rateLimiter keeps what is sent of a snapshot to snapshotRate, so that it leaves room on the
-// network, the disk and the processors for what others wait for.
+// A rateLimiter limits a transfer to snapshotRate, to leave network, disk and CPU capacity for latency-sensitive work.
 type rateLimiter struct{ next time.Time }
 
-// wait returns when n bytes may be sent, or with the error of ctx.
+// wait blocks until n bytes may be sent or ctx is done.
 func (l *rateLimiter) wait(ctx context.Context, n int) error {
 	delay := time.NewTimer(time.Until(l.next))
 	defer delay.Stop()

@@ -16,29 +16,29 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// snapshotPartitions is over how many directories the engine spreads the groups' snapshots.
+// snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots.
 const snapshotPartitions = 512
 
-// hostDir is where the engine keeps the log and the snapshots.
+// hostDir returns the directory in which dragonboat keeps the log and the snapshots.
 func (d *directory) hostDir() string {
 	m := &d.marker
 	return filepath.Join(d.file(engineName), cmp.Or(m.EngineHostname, m.Hostname), fmt.Sprintf("%020d", deploymentID(m.Cluster)))
 }
 
-// snapshotsDir holds a directory for each snapshot of a group.
+// snapshotsDir returns the directory that holds a subdirectory for each snapshot of a group.
 func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
 	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", node.ShardID%snapshotPartitions),
 		fmt.Sprintf("snapshot-%d-%d", node.ShardID, node.ReplicaID))
 }
 
-// checkStored compares the log, which is on disk, with the snapshots of each group. It runs before a start writes
-// anything, so that the directory can still be repaired after a refusal.
+// checkStored verifies that the log, which is on the file system disk, is consistent with each group's snapshots. It
+// runs before a start writes anything, so that a rejected directory can still be repaired.
 func (d *directory) checkStored(disk vfs.FS) error {
 	log, err := raftlog.OpenToRead(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
 		return d.damageError(err)
 	}
-	defer func() { _ = log.Close() }() // it has written nothing
+	defer func() { _ = log.Close() }() // opened read-only
 	if _, err := d.shardsOf(log); err != nil {
 		return d.damageError(err)
 	}
@@ -49,7 +49,7 @@ func (d *directory) checkStored(disk vfs.FS) error {
 			err = checkWritable(d.snapshotsDir(node))
 		}
 		if err == nil && file != "" {
-			err = checkWritable(filepath.Dir(file)) // it is emptied after the next snapshot
+			err = checkWritable(filepath.Dir(file)) // dragonboat empties it after the next snapshot
 		}
 		if err != nil {
 			return err
@@ -58,7 +58,7 @@ func (d *directory) checkStored(disk vfs.FS) error {
 	return nil
 }
 
-// shardsOf returns the groups of a log, which must be this replica's.
+// shardsOf returns the groups in a log, or an error if the log belongs to another replica.
 func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 	shards, err := log.ListNodeInfo()
 	for _, node := range shards {
@@ -69,8 +69,9 @@ func (d *directory) shardsOf(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 	return shards, err
 }
 
-// recordedSnapshot verifies the snapshot from which the engine would start a group, if there is one. The engine stops the
-// process if that one is missing or damaged, and deletes all others: see "Log and snapshots" in docs/design/engine.md.
+// recordedSnapshot verifies and returns the snapshot from which dragonboat would start a group, if any. Dragonboat
+// stops the process if that snapshot is missing or damaged, and deletes all others. See "Log and snapshots" in
+// docs/design/engine.md.
 func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (index uint64, file string, err error) {
 	record, err := log.GetSnapshot(node.ShardID, node.ReplicaID)
 	if err != nil {
@@ -98,7 +99,8 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, node raftio.NodeInfo) (
 	return record.Index, file, nil
 }
 
-// checkSnapshotDir refuses the snapshot in dir if no crash can have left it beside a log that records this index.
+// checkSnapshotDir returns an error unless the snapshot in dir is consistent, allowing for crashes, with a log whose
+// newest snapshot has the index recorded.
 func (d *directory) checkSnapshotDir(dir string, recorded uint64) error {
 	index, err := snapshotIndex(dir)
 	if err != nil {
@@ -128,7 +130,7 @@ func (d *directory) checkSnapshotDir(dir string, recorded uint64) error {
 		filepath.Join(d.hostDir(), raftlog.Directory), file))
 }
 
-// checkRecorded verifies that a file is intact, and is the one that the record describes.
+// checkRecorded verifies that a snapshot file is intact and matches the log's record of it.
 func checkRecorded(file string, record *raftpb.Snapshot) error {
 	size, sum, err := checkSnapshot(file)
 	switch {
@@ -136,7 +138,7 @@ func checkRecorded(file string, record *raftpb.Snapshot) error {
 		return errors.New("the file is missing")
 	case err != nil:
 		return err
-	case size != record.FileSize, len(record.Checksum) > 0 && !bytes.Equal(sum, record.Checksum): // none if it was received
+	case size != record.FileSize, len(record.Checksum) > 0 && !bytes.Equal(sum, record.Checksum): // a received snapshot has no checksum
 		return errors.New("the file is another snapshot than the log records")
 	}
 	return nil

@@ -11,46 +11,48 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// maxSnapshotsAtOnce bounds the transfers to one follower. The engine starts one for each group at once. They would
-// crowd out heartbeats on a slow path, and a follower of an earlier release closes its oldest connection beyond 16.
+// maxSnapshotsAtOnce bounds the concurrent transfers to one follower. Dragonboat starts one for each group at the same
+// time. These would crowd out heartbeats on a slow network, and a follower of an earlier release closes its oldest
+// connection when it has more than 16.
 const maxSnapshotsAtOnce = 4
 
-// snapshotTransfers limits the snapshots that this replica sends, and tracks those that it sends and receives for Status.
+// snapshotTransfers limits outgoing snapshot transfers, and tracks the progress of transfers in both directions for
+// Status.
 type snapshotTransfers struct {
-	mu        sync.Mutex // nothing is called with it held
+	mu        sync.Mutex // leaf lock
 	followers map[uint64]*snapshotQueue
 	incoming  map[uint64]incomingSnapshot // by shard
 }
 
-// A snapshotQueue has the transfers to one follower. It exists while there is any.
+// A snapshotQueue tracks the transfers to one follower. It exists only while there is at least one.
 type snapshotQueue struct {
-	permits     chan struct{} // has a token for each transfer that runs
-	transfers   int           // that run or wait
+	permits     chan struct{} // semaphore for the running transfers
+	transfers   int           // number of running and waiting transfers
 	since       time.Time
-	done, total uint64                     // bytes of the transfers that have begun
+	done, total uint64                     // acknowledged and total bytes of the started transfers
 	groups      map[uint64]*groupTransfers // by shard
 }
 
-// groupTransfers are the transfers of one group to one follower.
+// groupTransfers serializes the transfers of one group to one follower.
 type groupTransfers struct {
-	running   chan struct{} // has a token while one runs, which guards confirmed
-	confirmed uint64        // the index of the last snapshot that the follower has
+	running   chan struct{} // semaphore with one permit; guards confirmed
+	confirmed uint64        // index of the last snapshot that the follower acknowledged
 }
 
 type outgoingSnapshot struct {
 	tracker  *snapshotTransfers
 	follower uint64
 	queue    *snapshotQueue
-	group    *groupTransfers // nil until its turn in the group
+	group    *groupTransfers // nil until acquireGroup has succeeded
 }
 
 type incomingSnapshot struct {
 	from        uint64
-	at          time.Time // of the last chunk
+	at          time.Time // arrival time of the last chunk
 	done, total uint64
 }
 
-// start waits for a turn to send a snapshot to a follower. If it succeeds, end must follow.
+// start waits for a permit to send a snapshot to a follower. On success the caller must call finish.
 func (s *snapshotTransfers) start(ctx context.Context, follower uint64) (*outgoingSnapshot, error) {
 	s.mu.Lock()
 	if s.followers == nil {
@@ -72,15 +74,16 @@ func (s *snapshotTransfers) start(ctx context.Context, follower uint64) (*outgoi
 	}
 }
 
-// sendsTo reports whether a transfer to a follower runs or waits.
+// sendsTo reports whether a transfer to a follower is running or waiting.
 func (s *snapshotTransfers) sendsTo(follower uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.followers[follower] != nil
 }
 
-// acquireGroup waits for the group's running transfer, and reports whether the snapshot is still needed after it. The engine
-// starts a second one when the delayed status of an earlier transfer arrives, and the two would discard each other.
+// acquireGroup waits for the group's running transfer to finish, and reports whether the snapshot is still needed.
+// Dragonboat starts a second transfer when the delayed status of an earlier one arrives, and concurrent transfers would
+// make the follower discard both.
 func (o *outgoingSnapshot) acquireGroup(ctx context.Context, first *raftpb.Chunk) (needed bool, err error) {
 	o.tracker.mu.Lock()
 	if o.queue.groups[first.ShardID] == nil {
@@ -94,7 +97,7 @@ func (o *outgoingSnapshot) acquireGroup(ctx context.Context, first *raftpb.Chunk
 		return false, context.Cause(ctx)
 	}
 	if o.group = group; group.confirmed >= first.Index {
-		group.confirmed = 0 // the follower also acknowledges a snapshot that its engine has discarded, so drop only one repetition
+		group.confirmed = 0 // skip only one repeat, since the follower also acknowledges a snapshot that it discarded
 		return false, nil
 	}
 	o.addProgress(0, first.FileSize)
@@ -126,7 +129,7 @@ func (o *outgoingSnapshot) unregister() {
 	}
 }
 
-// recordChunk records a chunk that the engine has stored.
+// recordChunk records a chunk that dragonboat has stored.
 func (s *snapshotTransfers) recordChunk(c *raftpb.Chunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,8 +167,8 @@ func (q *snapshotQueue) describe(election time.Duration) string {
 	return fmt.Sprintf("receiving the snapshots of several groups (%.1f MB so far)", float64(q.done)/1e6)
 }
 
-// incomingExpiry is after how many election timeouts without a chunk a transfer is no longer shown. The receiver is not
-// told when a sender gives up.
+// incomingExpiry is the number of election timeouts without a chunk after which an incoming transfer is no longer
+// shown. The receiver is not notified when a sender gives up.
 const incomingExpiry = 10
 
 // describe returns a line for each follower that is being sent snapshots, and for each snapshot that arrives.

@@ -13,12 +13,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// discoveryResponse is the part of an answer that replicas and empty directories share.
+// discoveryResponse returns the fields of a response to a discovery query that a Replica and a Joiner have in common.
 func (c *Config) discoveryResponse(diskID peer.Storage) peer.Standing {
 	return peer.Standing{Cluster: c.Cluster, Address: c.Address, Storage: diskID, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
 }
 
-// handleDiscovery answers an empty directory, or a replica that looks for the others.
+// handleDiscovery responds to a discovery query from a Joiner (a process with an empty directory) or from a replica
+// that is searching for its peers. If the query contains a join request, it also decides that request.
 func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.Standing {
 	s := cfg.discoveryResponse(r.self.Storage)
 	r.mu.Lock()
@@ -46,7 +47,8 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.Standing {
 	return s
 }
 
-// verifyJoinRequest calls an applicant back, which with TLS also proves that it has a certificate for its address.
+// verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
+// a certificate for its address.
 func (r *Replica) verifyJoinRequest(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
 	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, a.Address) })
 	if i < 0 {
@@ -64,8 +66,8 @@ func (r *Replica) verifyJoinRequest(cfg *Config, a *peer.Applicant) (raft.Applic
 	}
 }
 
-// searchPeers asks the listed addresses while this replica hears no leader: the others may have moved or been replaced, so that
-// no recorded address leads to them. It returns when the replica is closed.
+// searchPeers probes the addresses in Options.Peers while this replica has no contact with a leader. The peers may have
+// moved or been replaced, so that no recorded address reaches them. It returns when the replica is closed.
 func (r *Replica) searchPeers(cfg *Config) {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
@@ -111,7 +113,8 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	return lists
 }
 
-// PeerReady implements raft.Host. It goes by storages, since another cluster at these addresses has the same name and ids.
+// PeerReady implements raft.Host. It identifies members by disk ID, because another cluster at these addresses would
+// have the same name and replica IDs.
 func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	if !r.beginCall() {
 		return false
@@ -141,9 +144,10 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	return found.Load()
 }
 
-// bindInitialMembers binds the initial ids to the storages that all have confirmed, before the first greeting. So they need no log
-// for that, and one that is lost before it has greeted anybody is known by its address. A replica that was admitted
-// records the pair that the log has for it, so that no other cluster can claim it.
+// bindInitialMembers binds the initial replica IDs to the disk IDs that all members confirmed during discovery. It runs
+// before the first handshake, so the bindings do not depend on the log, and a member that is lost before its first
+// handshake is still known by its address. A replica that joined records only its own binding, which the log already
+// has, so that no other cluster can adopt it.
 func (r *Replica) bindInitialMembers(store *peer.Book) error {
 	bindings := make(map[uint64]peer.Storage)
 	if r.dir.matchingDiscovery().Replica == r.id {

@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// The geometry of the log on disk. It can never change for a directory.
+	// The layout of the log on disk, which can never change for an existing directory.
 	execShards = 1
 	logShards  = 1
 
-	// maxEntry bounds one proposal, so that the messages of the engine stay
-	// within what a peer.Transport carries.
+	// maxEntry bounds the size of one proposal, so that dragonboat's messages fit in the frames of a peer.Transport.
 	maxEntry = 16 << 20
 )
 
-// start opens one thing after the other, the port before anything is written.
-// No message passes before the marker says that the engine is in place.
+// start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
+// binds the port before it writes anything. No Raft message passes until the marker records that dragonboat's files are
+// initialized.
 func (r *Replica) start(cfg Config) error {
 	if r.dir.marker.State == stateBootstrapped {
 		if err := r.dir.checkStored(logDisk(cfg)); err != nil {
@@ -90,7 +90,8 @@ func (r *Replica) start(cfg Config) error {
 	return nil
 }
 
-// startLoops starts what runs until the replica is closed. waits says that it has yet to bootstrap.
+// startLoops starts the goroutines that run until the replica is closed. waits is true if the replica must still wait
+// to bootstrap.
 func (r *Replica) startLoops(cfg *Config, waits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -213,13 +214,13 @@ func (r *Replica) startHost(cfg Config) error {
 	return nil
 }
 
-// fileSystems returns where the engine's files are kept, and its log.
+// fileSystems returns the file system for dragonboat's files and the factory of its log store.
 func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	log := r.logStore(cfg)
 	if r.dir.marker.EngineHostname == "" {
 		return engineFS, log, nil
 	}
-	hostname, err := os.Hostname() // as the engine will ask
+	hostname, err := os.Hostname() // the same call that dragonboat makes
 	if err != nil {
 		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
@@ -229,7 +230,7 @@ func (r *Replica) fileSystems(cfg Config) (vfs.FS, raftlog.Factory, error) {
 	return &mapped, log, mapped.removeHostFlag()
 }
 
-// logDisk is the file system that holds the log.
+// logDisk returns the file system that holds the log.
 func logDisk(cfg Config) vfs.FS {
 	if cfg.Disk != nil {
 		return cfg.Disk
@@ -237,8 +238,8 @@ func logDisk(cfg Config) vfs.FS {
 	return logFS
 }
 
-// logStore returns the factory of the log store. The store does without a file descriptor that it cannot get, so its
-// file system must not wait for one.
+// logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
+// system must not block and retry as retryFS does.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
 	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, Passes: &r.transport.flow.passes, Synced: r.onLogSync,
 		Opened: func(s *raftlog.Store) { r.transport.log = s }}
@@ -256,8 +257,8 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		PreVote:             true,
 		OrderedConfigChange: true,
 		MaxInMemLogSize:     128 << 20,
-		// Who joins has no vote at first. The engine wants to hear of that for good,
-		// whatever became of it: the log says when it was given one.
+		// A joining replica starts as a non-voter. Dragonboat requires this flag at every later start too, even after a
+		// promotion, which it replays from the log.
 		IsNonVoting: r.dir.marker.Joined,
 	}
 	if err := conf.Validate(); err != nil {
@@ -271,7 +272,7 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	}
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return s.fsm }
 	s.session = r.host.GetNoOPSession(s.id)
-	snapshot := s.Snapshotted() // before the engine can make another
+	snapshot := s.Snapshotted() // read before dragonboat can take another snapshot
 	err := catchPanic("start the replica", func() error {
 		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.marker.Joined, create, conf)
 	})
@@ -284,30 +285,28 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	return nil
 }
 
-// tickOf returns the engine's unit of time. An idle replica wakes at each, so it is as long as can
-// be: see "Ticks and heartbeats" in docs/design/engine.md.
+// tickOf returns dragonboat's tick interval. An idle replica wakes at every tick, so the interval is as long as
+// possible. See "Ticks and heartbeats" in docs/design/engine.md.
 func tickOf(election time.Duration) time.Duration {
 	return min(election/11, 100*time.Millisecond).Truncate(time.Millisecond)
 }
 
-// ticks returns after how many ticks without a word from the leader an election
-// may start, and how many pass between the leader's words. The engine draws
-// each replica's own timeout between once and twice the former, less one, so that the
-// ElectionTimeout that Options speak of is the longest, and that a vote that was
-// split and had to be repeated still ends within one and a half of it.
+// ticks converts Options.ElectionTimeout to dragonboat's election timeout and heartbeat interval, in ticks. Dragonboat
+// randomizes each replica's timeout between election and 2*election-1 ticks. Options.ElectionTimeout is thus the
+// longest timeout, and an election that is repeated after a split vote still ends within 1.5 times that.
 func ticks(timeout time.Duration) (election, heartbeat uint64) {
 	all := uint64(timeout / tickOf(timeout))
 	return (all + 1) / 2, all / 5
 }
 
-// deploymentID is how the engine tells clusters apart: never 0 or 1, which mean
-// that it should not.
+// deploymentID returns the number by which dragonboat distinguishes clusters. It is never 0 or 1, which disable the
+// check.
 func deploymentID(cluster string) uint64 {
 	sum := sha256.Sum256([]byte("cluster\x00" + cluster))
 	return binary.BigEndian.Uint64(sum[:]) | 2
 }
 
-// hostID is what the engine knows a replica by in place of its address.
+// hostID returns the UUID by which dragonboat identifies a replica instead of its address.
 func hostID(cluster string, replica uint64) string {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte("replica\x00"+cluster+"\x00"), replica))
 	id := sum[:16]

@@ -12,28 +12,28 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// bootHistoryName is a file of its own, since a version before it judges the marker by a sum
-// over all that it holds, and must be able to read it as long as an upgrade goes on.
+// bootHistoryName is the file that holds the boot history. It is separate from the marker because older releases verify
+// a checksum over all marker fields, and must be able to read the marker during an upgrade.
 const bootHistoryName = "lives.json"
 
 const bootHistoryFormat = 1
 
-// A bootHistoryFile names the starts of a directory, by which its copies are told from it. It
-// is written before the marker that counts a start.
+// A bootHistoryFile lists the starts of a data directory, each with its epoch and a random incarnation. Peers compare
+// boot histories to detect a directory that was copied or rolled back. The file is written before the marker records a
+// new start.
 type bootHistoryFile struct {
 	Format          int          `json:"format"`
-	Boots           []peer.Start `json:"starts"` // the last one is the latest
-	Exposed         bool         `json:"shown"`  // a peer may know of the latest
-	CompleteFrom    uint64       `json:"from"`
-	OlderUnrecorded bool         `json:"former,omitempty"`
-	Sum             string       `json:"sum"` // CRC-32C of the above
+	Boots           []peer.Start `json:"starts"`           // oldest first
+	Exposed         bool         `json:"shown"`            // a peer may know of the latest start
+	CompleteFrom    uint64       `json:"from"`             // from this epoch on, Boots lists every exposed start
+	OlderUnrecorded bool         `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
+	Sum             string       `json:"sum"`              // see checksummedFile
 }
 
-// beginIncarnation numbers this start and draws its random id, and makes both durable.
+// beginIncarnation assigns this start its epoch and random incarnation, and makes both durable.
 //
-// A start of which no peer can know leaves the list when the next one begins: it would
-// only make it longer, and a copy that was taken of it must not have it in common with
-// what became of this directory.
+// The previous start is dropped from the history if no peer can know of it. It would only lengthen the list, and a copy
+// taken during that start must not share it with this directory's later history.
 func (d *directory) beginIncarnation() error {
 	past, err := d.readBootHistory()
 	if err != nil {
@@ -46,7 +46,7 @@ func (d *directory) beginIncarnation() error {
 			return err
 		}
 	}
-	if d.marker.Epoch > 0 { // else the marker comes first: without one there may be nothing here
+	if d.marker.Epoch > 0 { // on the first start the marker comes first, since files without a marker are rejected
 		if err := d.writeBootHistory(false); err != nil {
 			return err
 		}
@@ -55,8 +55,7 @@ func (d *directory) beginIncarnation() error {
 	return d.save()
 }
 
-// readBootHistory returns the starts that peers may have seen, of which the marker counts the
-// last one.
+// readBootHistory returns the starts that peers may have seen, up to the one that the marker records.
 func (d *directory) readBootHistory() (peer.Lineage, error) {
 	if d.marker.Epoch == 0 {
 		return peer.Lineage{}, nil
@@ -76,12 +75,12 @@ func (d *directory) readBootHistory() (peer.Lineage, error) {
 	latest := f.Boots[len(f.Boots)-1]
 	switch {
 	case latest == current && f.Exposed:
-	case latest == current, latest.Epoch == current.Epoch+1 && !f.Exposed: // the latter was cut short
+	case latest == current, latest.Epoch == current.Epoch+1 && !f.Exposed: // the second case is an interrupted start
 		f.Boots = f.Boots[:len(f.Boots)-1]
-	case latest.Epoch > current.Epoch: // to go on would use an epoch twice
+	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
 		return peer.Lineage{}, d.damageError(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
 			d.file(markerName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
-	default: // a version that does not know of this file was run in between
+	default: // a release that does not write this file ran in between
 		return peer.Unwritten(current), nil
 	}
 	if err := d.checkEngineStamp(current); err != nil {
@@ -90,7 +89,7 @@ func (d *directory) readBootHistory() (peer.Lineage, error) {
 	return peer.Lineage{Starts: f.Boots, From: f.CompleteFrom, Former: f.OlderUnrecorded}, nil
 }
 
-// markExposed makes durable that peers may know of this start, before they can.
+// markExposed durably records that peers may know of this start. It must be called before any peer can learn of it.
 func (d *directory) markExposed() error {
 	d.exposeMu.Lock()
 	defer d.exposeMu.Unlock()
@@ -122,9 +121,9 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 	return f, nil
 }
 
-// stampName is a file among the engine's that says in which start they were used last. It is
-// written before the marker counts that start, so an older one than the marker's was put back
-// with the log, and the rest of the directory was not. No peer could tell.
+// stampName is a file in dragonboat's directory that records the last start that used the directory. It is written
+// before the marker records that start. A stamp older than the marker therefore means that only the log was rolled
+// back, which no peer could detect.
 const stampName = "START"
 
 func (d *directory) stampEngine(s peer.Start) error {
@@ -135,15 +134,15 @@ func (d *directory) stampEngine(s peer.Start) error {
 	return nil
 }
 
-// checkEngineStamp refuses a log that is older than the rest of the directory, whose last start is counted.
+// checkEngineStamp returns an error if the log is older than the rest of the directory, whose last start is current.
 func (d *directory) checkEngineStamp(current peer.Start) error {
 	if d.marker.State == stateBootstrapping {
-		return nil // it has promised nothing, and its log begins anew
+		return nil // nothing has been acknowledged, and the log will be recreated
 	}
 	name := filepath.Join(d.file(engineName), stampName)
 	raw, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // of a version that wrote none; or all is gone, which the engine says
+		return nil // written by a release without stamps, or all files are missing, which is reported elsewhere
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -160,9 +159,9 @@ func (d *directory) checkEngineStamp(current peer.Start) error {
 		ErrWiped, d.file(engineName), s.Epoch, d.path, current.Epoch, d.marker.Replica)
 }
 
-// recordRejection writes that a peer refused the directory as wiped or as an old copy. To
-// start it again would show no more than that, and only when such a peer can be reached.
-// Nothing depends on the note: peers refuse the next start as they did this one.
+// recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next start then fails
+// immediately, even if no such peer is reachable. Safety does not depend on the note, since peers would reject the next
+// start too.
 func (d *directory) recordRejection(why error) error {
 	if err := peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")); err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)

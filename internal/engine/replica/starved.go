@@ -6,9 +6,11 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// This file has what the engine needs in a starved process. The argument is in docs/design/starvation.md.
+// This file keeps proposals and leadership transfers working in a CPU-starved process, where goroutines wait long to be
+// scheduled. See docs/design/starvation.md.
 
-// schedulingSlack is what a timeout needs in addition if what it bounds waits so many times for a processor.
+// schedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
+// times.
 func (r *Replica) schedulingSlack(waits int) time.Duration {
 	if r.slackFunc == nil {
 		return 0
@@ -16,8 +18,9 @@ func (r *Replica) schedulingSlack(waits int) time.Duration {
 	return r.slackFunc(waits)
 }
 
-// proposalTarget returns to whom proposals go, or 0. That is the leader, but a starved replica knows it late. Its engine gives up a leader
-// whose heartbeats wait to be read, and takes no proposals long after its heir has begun to lead.
+// proposalTarget returns the replica to send proposals to, or 0. Normally that is the leader, but a starved replica's
+// view lags. Dragonboat forgets a leader whose heartbeats are waiting to be read, and a former leader keeps dropping
+// proposals long after its transfer target has taken over.
 func (s *shard) proposalTarget() uint64 {
 	self := s.r.id
 	leader, term := s.Leader()
@@ -29,21 +32,22 @@ func (s *shard) proposalTarget() uint64 {
 	case last == nil:
 	case last.replica == self && target != 0:
 		return target
-	case last.replica != self && last.term == term: // no other one is known to have been elected
+	case last.replica != self && last.term == term: // no newer term is known
 		return last.replica
 	}
 	return leader
 }
 
-// observe sees what the engine is about to hear, and cancels the requests to take over that this replica declines.
+// observe inspects an incoming batch before dragonboat receives it. It turns the TimeoutNow messages that this replica
+// declines into no-ops.
 func (r *Replica) observe(batch raftpb.MessageBatch) {
 	r.repeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 
-// repeatTimeoutNow delivers a leader's request to take over again, as a network might. The engine ignores it while committed entries
-// are to be applied, and under load the last commit arrives together with it. The leader takes no proposals until its request has
-// timed out, so a moment later there are none.
+// repeatTimeoutNow schedules redeliveries of each TimeoutNow in batch, as if the network had duplicated it. Dragonboat
+// ignores TimeoutNow while committed entries are waiting to be applied, and under load the last commit arrives together
+// with it. The leader accepts no proposals until the transfer times out, so a moment later all entries are applied.
 func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		if batch.Requests[i].Type != raftpb.TimeoutNow {
@@ -60,11 +64,11 @@ func (r *Replica) repeatTimeoutNow(batch raftpb.MessageBatch) {
 	}
 }
 
-// timeoutNowWindow is for how long after its arrival a request to take over may be delivered again.
+// timeoutNowWindow returns how long after its arrival a TimeoutNow may be redelivered.
 func (r *Replica) timeoutNowWindow() time.Duration { return r.electionTimeout / 3 }
 
-// deliverTimeoutNow delivers m in the envelope of batch, unless the transfer is over. A timer may be late, and a leader that has
-// given the transfer up would be deposed by a replica that lacks its newest entries.
+// deliverTimeoutNow delivers m in the envelope of batch, unless the transfer has ended. The timer may fire late, and a
+// leader that has abandoned the transfer would then be deposed by a replica that lacks its newest entries.
 func (r *Replica) deliverTimeoutNow(batch raftpb.MessageBatch, m raftpb.Message, receivedAt time.Time) {
 	if leader, term := r.shard(m.ShardID).Leader(); leader == m.From && term == m.Term && time.Since(receivedAt) < r.timeoutNowWindow() {
 		batch.Requests = []raftpb.Message{m}

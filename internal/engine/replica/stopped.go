@@ -17,18 +17,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// A Stopped is the directory of a replica that is not running, held so that none can be
-// started there.
+// A Stopped gives read access to the data directory of a replica that is not running. It holds the directory's lock, so
+// that no replica can start there.
 type Stopped struct {
 	dir    *directory
 	log    *raftlog.Store
 	shards []raftio.NodeInfo // by group
 }
 
-// OpenStopped takes the directory of a replica that is not running. It changes nothing there
-// but the lock file.
+// OpenStopped locks and opens the directory of a replica that is not running. It modifies only the lock file.
 //
-// It returns an error matching ErrDirectory if dir is no replica's, is in use, or is damaged.
+// It returns an error matching ErrDirectory if dir does not belong to a replica, is in use, or is damaged.
 func OpenStopped(dir string) (*Stopped, error) {
 	d, err := openStoppedDirectory(dir)
 	if err != nil {
@@ -45,7 +44,7 @@ func OpenStopped(dir string) (*Stopped, error) {
 	return s, nil
 }
 
-// Close gives the directory back.
+// Close closes the log and unlocks the directory.
 func (s *Stopped) Close() (err error) {
 	if s.log != nil {
 		err = s.log.Close()
@@ -57,14 +56,14 @@ func (s *Stopped) Close() (err error) {
 	return nil
 }
 
-// Cluster is the name of the replica's cluster.
+// Cluster returns the name of the replica's cluster.
 func (s *Stopped) Cluster() string { return s.dir.marker.Cluster }
 
-// Groups is how many groups the log has.
+// Groups returns the number of Raft groups in the log.
 func (s *Stopped) Groups() int { return len(s.shards) }
 
-// Replay makes m's state from the newest snapshot of a group and all entries behind it, and
-// returns the index and the term of the last one.
+// Replay restores m from a group's newest snapshot and applies all later entries, committed or not. It returns the
+// index and the term of the last entry.
 func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, err error) {
 	index, term, err = s.replay(s.shards[group], m)
 	if err != nil {
@@ -91,7 +90,7 @@ func (s *Stopped) replay(node raftio.NodeInfo, m raft.StateMachine) (index, term
 	return index, max(term, ss.Term), err
 }
 
-// openStoppedDirectory takes the directory of a replica that is not running.
+// openStoppedDirectory reads the marker of a replica that is not running, and locks its directory.
 func openStoppedDirectory(dir string) (*directory, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
@@ -124,7 +123,7 @@ func openStoppedDirectory(dir string) (*directory, error) {
 	return d, nil
 }
 
-// stoppedLog opens the log, wherever the engine has put it.
+// stoppedLog finds the log below dragonboat's directory and opens it read-only.
 func (d *directory) stoppedLog() (*raftlog.Store, error) {
 	engine := d.file(engineName)
 	found, err := findDirectory(engine, raftlog.Directory)
@@ -137,7 +136,7 @@ func (d *directory) stoppedLog() (*raftlog.Store, error) {
 	return raftlog.OpenToRead(vfs.Default, found)
 }
 
-// findDirectory returns the directory of this name that is somewhere below root, or "".
+// findDirectory returns the path of the first directory with the given name below root, or "".
 func findDirectory(root, name string) (found string, err error) {
 	err = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && e.Name() == name {
@@ -149,7 +148,7 @@ func findDirectory(root, name string) (found string, err error) {
 	return found, err
 }
 
-// replayLog applies the entries behind one, and returns the index and the term of the last.
+// replayLog applies the entries after index from, and returns the index and the term of the last entry.
 func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
 	index = from
 	state, err := log.ReadRaftState(node.ShardID, node.ReplicaID, index)
@@ -180,12 +179,12 @@ func replayLog(log *raftlog.Store, node raftio.NodeInfo, from uint64, m raft.Sta
 	}
 }
 
-// payloadOf returns what was proposed: nothing for what the engine has to say itself.
+// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries.
 func payloadOf(e raftpb.Entry) ([]byte, error) {
 	switch {
 	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
 		return nil, nil
-	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != 0: // its version, compression and session, of which there are none
+	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != 0: // the header byte has version, compression and session bits, all 0 here
 		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
 	case e.Type == raftpb.EncodedEntry:
 		_, cmd := untag(e.Cmd[1:])

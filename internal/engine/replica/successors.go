@@ -10,15 +10,16 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// An progressTracker is how much of each group's log followers have confirmed, as this replica heard it while it led.
+// A progressTracker records the followers' replication progress, as observed in their responses while this replica was
+// the leader.
 type progressTracker struct {
 	mu           sync.Mutex
-	acked        map[raftio.NodeInfo]uint64 // the last entry, by follower and group
-	snapshotSent map[raftio.NodeInfo]uint64 // the index of the last snapshot that was sent, likewise
-	lastResponse map[uint64]time.Time       // when followers answered last; nil while this replica does not lead
+	acked        map[raftio.NodeInfo]uint64 // last acknowledged index, by follower and group
+	snapshotSent map[raftio.NodeInfo]uint64 // index of the last snapshot sent, by follower and group
+	lastResponse map[uint64]time.Time       // time of each follower's last response; nil unless leading
 }
 
-// recordResponses takes note of what followers said.
+// recordResponses records the replication and heartbeat responses in an incoming batch.
 func (p *progressTracker) recordResponses(batch raftpb.MessageBatch) {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
@@ -41,14 +42,14 @@ func (p *progressTracker) recordResponses(batch raftpb.MessageBatch) {
 	}
 }
 
-// ackedIndex returns the last entry of a group's log that a follower has confirmed.
+// ackedIndex returns the last index of a group's log that a follower has acknowledged.
 func (p *progressTracker) ackedIndex(shard, follower uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.acked[raftio.GetNodeInfo(shard, follower)]
 }
 
-// recordSnapshot notes that a follower is being sent the snapshot with this index.
+// recordSnapshot records that the snapshot with the given index is being sent to a follower.
 func (p *progressTracker) recordSnapshot(shard, follower, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +59,7 @@ func (p *progressTracker) recordSnapshot(shard, follower, index uint64) {
 	p.snapshotSent[raftio.GetNodeInfo(shard, follower)] = index
 }
 
-// positions returns, by follower, the entry behind which it will need a group's log.
+// positions returns, for each follower, the index after which it still needs a group's entries.
 func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,7 +74,8 @@ func (p *progressTracker) positions(shard uint64) map[uint64]uint64 {
 	return positions
 }
 
-// restoring is positions for the followers that were sent a snapshot, until they have confirmed an entry at or after caughtUp.
+// restoring is like positions, but includes only followers that were sent a snapshot and have not yet acknowledged both
+// it and the index caughtUp.
 func (p *progressTracker) restoring(shard, caughtUp uint64) map[uint64]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +92,7 @@ func (p *progressTracker) restoring(shard, caughtUp uint64) map[uint64]uint64 {
 	return positions
 }
 
-// startTiming begins to count for how long followers have not answered, and forget ends it.
+// startTiming starts measuring how long the followers have been silent. stopTiming ends the measurement.
 func (p *progressTracker) startTiming(followers []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,7 +112,8 @@ func (p *progressTracker) stopTiming() {
 	p.lastResponse = nil
 }
 
-// silence is for how long a follower has not answered. It may be heard all the same, and not hear this replica.
+// silence returns the time since a follower's last response. Other messages may still arrive from a follower that does
+// not receive this replica's messages.
 func (p *progressTracker) silence(follower uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -120,7 +123,7 @@ func (p *progressTracker) silence(follower uint64) time.Duration {
 	return 0
 }
 
-// sortByProgress puts those who have confirmed most of a group's log first.
+// sortByProgress sorts followers by their acknowledged index in a group's log, highest first.
 func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,7 +132,8 @@ func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
 	})
 }
 
-// Successors asks nobody. A leader has just heard of every follower that it can reach.
+// TransferTargets implements raft.Engine. It sends no messages, since a leader has recent responses from every
+// reachable follower.
 func (s *shard) Successors() []uint64 {
 	r := s.r
 	others := slices.DeleteFunc(sortedIDs(s.Members()), func(id uint64) bool {

@@ -9,13 +9,13 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// This file keeps a leadership transfer from ending at a replica that shuts down. The argument is in docs/design/sessions.md.
+// This file keeps leadership from being transferred to a replica that is shutting down. See docs/design/sessions.md.
 
-// leaderTransfers are the latest leadership transfers of a shard, from this replica and to it.
+// leaderTransfers tracks a shard's latest leadership transfers from and to this replica.
 type leaderTransfers struct {
-	mu        sync.Mutex     // nothing is called with it held
-	requested leaderTransfer // of the engine, while this replica led
-	accepted  leaderTransfer // whose TimeoutNow this replica has passed to its engine
+	mu        sync.Mutex     // leaf lock
+	requested leaderTransfer // last transfer that this replica requested as the leader
+	accepted  leaderTransfer // last transfer whose TimeoutNow was passed to dragonboat
 	declining bool
 }
 
@@ -24,7 +24,7 @@ type leaderTransfer struct {
 	at           time.Time
 }
 
-// accept records a leader's request to take over, and reports false if the engine must not see it.
+// accept records an incoming TimeoutNow. It reports false if the message must be withheld from dragonboat.
 func (t *leaderTransfers) accept(m *raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -34,7 +34,7 @@ func (t *leaderTransfers) accept(m *raftpb.Message) bool {
 	return !t.declining
 }
 
-// decline makes accept refuse from now on, and returns the last transfer that it accepted.
+// decline makes all later calls of accept report false, and returns the last accepted transfer.
 func (t *leaderTransfers) decline() leaderTransfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -42,7 +42,7 @@ func (t *leaderTransfers) decline() leaderTransfer {
 	return t.accepted
 }
 
-// request records a transfer from this replica, and returns the one before it.
+// request records a transfer from this replica, and returns the previous one.
 func (t *leaderTransfers) request(target, term uint64) (previous leaderTransfer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,8 +74,9 @@ func (s *shard) takingOver(t leaderTransfer) bool {
 	return leader == 0 && time.Since(t.at) < s.r.electionTimeout
 }
 
-// redirect sends TimeoutNow to a target if the engine may still be waiting for another one. The engine ignores a new target for
-// half an election timeout, and takes no entries meanwhile. The message only makes its receiver campaign early, which is always safe.
+// redirect sends TimeoutNow directly to a new target if dragonboat may still be waiting for an earlier target.
+// Dragonboat ignores a new target for half an election timeout, and accepts no entries meanwhile. TimeoutNow only makes
+// its receiver campaign early, which is always safe.
 func (s *shard) redirect(ctx context.Context, to uint64) {
 	r := s.r
 	leader, term := s.Leader()
@@ -114,7 +115,7 @@ func (s *shard) sendTimeoutNow(to, term uint64) {
 	r.sendAsync(to, kindBatch, payload)
 }
 
-// pollTransfer pauses briefly, and reports false if ctx has ended or the replica is closing.
+// pollTransfer sleeps for one polling interval. It reports false if ctx is done or the replica is closing.
 func (r *Replica) pollTransfer(ctx context.Context) bool {
 	select {
 	case <-time.After(r.electionTimeout / 200):

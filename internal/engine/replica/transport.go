@@ -18,18 +18,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// The frames between engines.
+// The kinds of frames that replicas exchange, with their payloads.
 const (
 	kindBatch    = peer.KindUser     // a raftpb.MessageBatch
-	kindChunk    = peer.KindUser + 1 // a raftpb.Chunk: a part of a snapshot
-	kindProposal = peer.KindUser + 2 // an entry for the first group's log, from a replica that follows
+	kindChunk    = peer.KindUser + 1 // a raftpb.Chunk of a snapshot
+	kindProposal = peer.KindUser + 2 // a follower's proposal for the first group
 
-	kindGroupProposal = peer.KindUser + 3 // one for another group's: the shard's id, and the entry
+	kindGroupProposal = peer.KindUser + 3 // a proposal for another group: the shard ID, then the entry
 
-	kindLeaveNotice    = peer.KindUser + 4 // the sender ends: its epoch
-	kindLivenessReport = peer.KindUser + 5 // when the sender, which leads, heard each voter last: see account
-	kindRemoved        = peer.KindUser + 6 // the ids of the shards that the receiver was removed from
-	kindDelays         = peer.KindUser + 7 // how slow the sender is: raft.Delays in JSON
+	kindLeaveNotice    = peer.KindUser + 4 // the sender is shutting down: its epoch
+	kindLivenessReport = peer.KindUser + 5 // the leader's last contact with each voter: see livenessReport
+	kindRemoved        = peer.KindUser + 6 // the IDs of the shards that the receiver was removed from
+	kindDelays         = peer.KindUser + 7 // the sender's raft.Delays as JSON
 
 	kindSnapshotNotice = peer.KindUser + 8 // the sender is still transferring a snapshot to the receiver: empty
 	kindCompactBatch   = peer.KindUser + 9 // the messages of a batch: see marshalCompact
@@ -40,15 +40,15 @@ var (
 	errInvalidMessage = errors.New("a message that its sender could not send")
 )
 
-// raftTransport is the engine's transport over a peer.Transport, whose owner is the
-// replica: the engine only starts and stops to use it.
+// raftTransport implements dragonboat's transport on top of a peer.Transport. It validates and filters Raft messages in
+// both directions. The Replica owns the peer.Transport, so Start and Close do nothing.
 type raftTransport struct {
 	self       uint64
-	shardCount uint64 // how many there are: numbered from 1
+	shardCount uint64 // shard IDs run from 1 to shardCount
 	peers      *peer.Transport
 	registry   *registry
 	logger     *slog.Logger
-	shouldLog  func(complaint string) bool // whether it is to be logged
+	shouldLog  func(complaint string) bool // rate-limits a repeated warning
 	flow       flowControl
 	progress   progressTracker
 	tieBreaker tieBreaker
@@ -56,24 +56,24 @@ type raftTransport struct {
 	snapshots snapshotTransfers
 	notices   snapshotNotices
 
-	deploymentID uint64 // how the engine knows its cluster
+	deploymentID uint64 // dragonboat's cluster identifier
 
-	// isolated is set once a peer has refused this replica as wiped. Others may
-	// not know, so that it must keep itself from voting and acknowledging.
+	// isolated blocks all messages. It is set once this replica has been removed, or rejected as wiped. Other peers may
+	// not know that yet, so the replica must stop itself from voting and acknowledging.
 	isolated atomic.Bool
 
-	log         *raftlog.Store // there before the gate of the peer.Transport opens
+	log         *raftlog.Store // set before peers.Open lets messages pass
 	onRejection func(*peer.Refusal)
 
 	handleBatch      raftio.MessageHandler
 	handleChunk      raftio.ChunkHandler
-	onProposal       func(shard uint64, tagged []byte) // must not block, nor keep what it is given
-	onLeaveNotice    func(replica, epoch uint64)       // nor this
+	onProposal       func(shard uint64, tagged []byte) // must not block or retain tagged
+	onLeaveNotice    func(replica, epoch uint64)       // must not block
 	onLivenessReport func(from uint64, text []byte) error
 	onDelays         func(from uint64, text []byte) error
-	observe          func(raftpb.MessageBatch) // sees what the engine is about to hear, and must not keep it; may be nil
+	observe          func(raftpb.MessageBatch) // sees each incoming batch first; must not retain it; may be nil
 
-	livenessReport atomic.Pointer[[]byte] // that followers are to be sent; nil while another replica leads
+	livenessReport atomic.Pointer[[]byte] // encoded report to send to followers; nil unless leading
 }
 
 var (
@@ -81,25 +81,24 @@ var (
 	_ raftio.ITransport       = (*raftTransport)(nil)
 )
 
-// Create takes the engine's handlers. They are there before the gate of the
-// peer.Transport opens, and so before receive runs.
+// Create implements config.TransportFactory. It stores dragonboat's handlers before peers.Open lets messages pass, and
+// therefore before receive runs.
 func (t *raftTransport) Create(conf config.NodeHostConfig, m raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
 	t.handleBatch, t.handleChunk, t.deploymentID = m, c, conf.DeploymentID
 	return t
 }
 
-// Validate is asked about the addresses in NodeHostConfig, which Options has
-// checked.
+// Validate accepts every address in NodeHostConfig, since Options has already validated them.
 func (t *raftTransport) Validate(string) bool { return true }
 
 func (t *raftTransport) Name() string { return "quorumlock" }
 func (t *raftTransport) Start() error { return nil }
 func (t *raftTransport) Close() error { return nil }
 
-// hasShard reports whether there is such a shard.
+// hasShard reports whether a shard ID is in range.
 func (t *raftTransport) hasShard(shard uint64) bool { return shard >= 1 && shard <= t.shardCount }
 
-// receive takes what replica from sent.
+// receive handles one frame from a peer. An error closes the connection.
 func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) error {
 	if t.isolated.Load() {
 		return errIsolated
@@ -159,12 +158,13 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		}
 		return t.deliverSafely(from, "part of a snapshot", func() error { return t.storeChunk(chunk) })
 	}
-	return nil // other kinds are a newer version's
+	return nil // ignore unknown kinds, which a newer release may send
 }
 
-// storeChunk gives the engine a chunk. An error closes the connection, and the sender then repeats the snapshot. So the last
-// chunk is acknowledged even if the engine declines it, as it does when it has that snapshot already. After an acknowledgement
-// the leader probes the follower's log, and learns whether the snapshot is still needed.
+// storeChunk passes a snapshot chunk to dragonboat. An error closes the connection, and the sender then repeats the
+// snapshot. The last chunk is therefore acknowledged even if dragonboat declines it, as it does when it already has
+// that snapshot. After the acknowledgment the leader probes the follower's log, and learns whether the snapshot is
+// still needed.
 func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 	switch stored := t.handleChunk(chunk); {
 	case stored:
@@ -177,15 +177,15 @@ func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 	return nil
 }
 
-// decodeBatch refuses what would have the engine do as if it had said it itself,
-// or as if another replica had.
+// decodeBatch decodes and validates a batch. It rejects messages that dragonboat would mistake for its own local
+// messages or for another replica's.
 func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte) (raftpb.MessageBatch, error) {
 	var batch raftpb.MessageBatch
 	err := safeDecode(func() (err error) {
 		if kind == kindBatch {
 			return batch.Unmarshal(payload)
 		}
-		// The engine registers a sender only if it has an address, which the registry ignores.
+		// Dragonboat registers a sender only if it has an address. The registry ignores the value.
 		batch = raftpb.MessageBatch{DeploymentId: t.deploymentID, SourceAddress: "peer", BinVer: raftio.TransportBinVersion}
 		batch.Requests, err = unmarshalCompact(payload, from, t.self)
 		return err
@@ -210,8 +210,8 @@ const ruleAddressed = "a message is from its sender, to this replica, of a group
 
 const rulePanics = "the engine does not panic over a message"
 
-// deliverSafely gives the engine what passed the rules. A panic here, not in a goroutine of the
-// engine's, ends no more than the connection.
+// deliverSafely runs call, which passes a validated message to dragonboat. A panic on this goroutine only closes the
+// connection.
 func (t *raftTransport) deliverSafely(from uint64, kind string, call func() error) error {
 	var callErr error
 	if err := recoverMessagePanic(func() error { callErr = call(); return nil }); err != nil {
@@ -220,8 +220,8 @@ func (t *raftTransport) deliverSafely(from uint64, kind string, call func() erro
 	return callErr
 }
 
-// rejectInvalid says aloud what a peer did, once a minute for each peer and rule: it can connect
-// again at once.
+// rejectInvalid returns the error for an invalid message. It logs the violation at most once a minute per peer and
+// rule, because the peer can reconnect immediately.
 func (t *raftTransport) rejectInvalid(from uint64, kind, rule string) error {
 	if t.shouldLog(fmt.Sprint(from, " ", rule)) {
 		t.logger.Warn("connection ended: a peer sent an invalid message", "peer", from, "type", kind, "rule", rule)
@@ -229,7 +229,7 @@ func (t *raftTransport) rejectInvalid(from uint64, kind, rule string) error {
 	return fmt.Errorf("%w: %s from %d: %s", errInvalidMessage, kind, from, rule)
 }
 
-// safeDecode keeps a malformed message from stopping the process.
+// safeDecode runs unmarshal and converts a panic to an error, so that malformed input cannot stop the process.
 func safeDecode(unmarshal func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -239,8 +239,8 @@ func safeDecode(unmarshal func() error) (err error) {
 	return unmarshal()
 }
 
-// GetConnection returns a way to a replica that mends itself, since the engine
-// would wait for up to a second and a half after each failure.
+// GetConnection implements raftio.ITransport. The returned connection redials by itself, because dragonboat would wait
+// for up to 1.5 seconds after each failure.
 func (t *raftTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
 	id, err := parseTarget(target)
 	if err != nil {
@@ -253,24 +253,25 @@ func (t *raftTransport) GetConnection(ctx context.Context, target string) (rafti
 	}, nil
 }
 
-// isRedundant reports whether a message says what its receiver assumes without it: a follower tells its
-// leader twice in an election timeout how full its memory is, also if it is not.
+// isRedundant reports whether m only states the receiver's default assumption. A follower reports its memory use to the
+// leader twice per election timeout, even when it is zero.
 func isRedundant(m raftpb.Message) bool { return m.Type == raftpb.RateLimit && m.Hint == 0 }
 
-// messageConn is used by one goroutine of the engine.
+// A messageConn sends Raft messages to one peer. It is used by a single dragonboat goroutine.
 type messageConn struct {
 	transport  *raftTransport
 	ctx        context.Context
 	link       *peer.Link
 	buf        []byte
-	sentReport *[]byte // the account that was sent last
+	sentReport *[]byte // the last liveness report sent
 	acks       ackFilter
 	resends    resendFilter
 }
 
 func (c *messageConn) Close() { c.link.Close() }
 
-// SendMessageBatch loses what cannot be sent, as the network may: Raft repeats.
+// SendMessageBatch filters, encodes and sends a batch. It silently drops a batch that cannot be sent, since Raft
+// tolerates message loss.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 	if c.transport.isolated.Load() {
 		return nil
@@ -284,7 +285,7 @@ func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
 		return nil
 	}
 	kind, encode := kindBatch, batch.MarshalTo
-	if c.link.ReadsCompact() { // if Send has to dial, and finds an earlier release, the batch is lost
+	if c.link.ReadsCompact() { // the batch is lost if Send redials and reaches an earlier release
 		kind, encode = kindCompactBatch, func(b []byte) (int, error) { return marshalCompact(b, batch.Requests) }
 	}
 	payload, err := marshal(&c.buf, batch.SizeUpperLimit(), encode)

@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 )
 
-// probeName is that of an unfinished snapshot, so the engine removes a probe that a crash leaves.
+// probeName looks like an unfinished snapshot, so that dragonboat removes a probe directory left behind by a crash.
 const probeName = "snapshot-0-0.generating"
 
-// checkWritable refuses a directory, if it exists, in which the engine could not create or remove a snapshot. It would
-// find out at the next one, which may be days later, and stop the process.
+// checkWritable returns an error if dir exists but dragonboat could not create or remove a snapshot in it. Dragonboat
+// would notice only at the next snapshot, possibly days later, and stop the process.
 func checkWritable(dir string) error {
 	if _, err := engineFS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return nil // the engine creates it during Open
+		return nil // dragonboat creates it during Open
 	}
 	probe := filepath.Join(dir, probeName)
 	err := engineFS.MkdirAll(probe, 0o755)
