@@ -231,7 +231,7 @@ func (r *Replica) bootstrapError(rejection *peer.Refusal, all []*peer.Refusal) e
 func compareMembers(by, own, other []uint64) string {
 	switch {
 	case len(other) == 0:
-		return fmt.Sprintf("%v, of an older version, say no more", by)
+		return fmt.Sprintf("%v run an older version, which does not report its Members", by)
 	case slices.Equal(own, other):
 		return fmt.Sprintf("%v have the same, but not the same Restore", by)
 	}

@@ -42,7 +42,7 @@ func (r *Replica) Goodbye() {
 		}
 		all.Go(func() {
 			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.GreetWaits)); err != nil {
-				r.logger.Debug("goodbye not sent", "to", id, "err", err)
+				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}
 		})
 	}

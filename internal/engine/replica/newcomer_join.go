@@ -20,7 +20,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (Wait, 
 	f := j.dir.discovery
 	address := admitters[max(slices.IndexFunc(admitters, func(a probeResult) bool { return a.Leads }), 0)].address
 	a := probeAddress(ctx, j.peers, address, peer.Query{Applicant: &peer.Applicant{Address: j.cfg.Address, Storage: f.DiskID}})
-	why := "it has not answered that"
+	why := "it did not respond to the join request"
 	switch {
 	case a.err != nil:
 		why = a.err.Error()

@@ -22,7 +22,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	retry := backoff.Exponential{Min: minDescriptorBackoff, Max: maxDescriptorBackoff}
 	for outOfDescriptors(err) {
 		delay := retry.Next()
-		r.logger.Warn("waiting for a file descriptor to record the storages that the log names", "err", err, "pause", delay)
+		r.logger.Warn("waiting for a file descriptor to record the ID bindings from the log", "err", err, "pause", delay)
 		select {
 		case <-time.After(delay):
 			replaced, err = r.registry.store.Pair(r.id, all)
@@ -41,7 +41,7 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	if len(replaced) > 0 {
-		r.logger.Warn("recorded storages replaced by those that the log names", "replicas", sortedIDs(replaced))
+		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
 		r.peers.Cut(replaced)
 		r.goUnlessClosed(func() { r.peers.Dismiss(replaced) })
 	}

@@ -83,7 +83,7 @@ func checkSnapshot(name string) (size uint64, sum []byte, err error) {
 		return 0, nil, err
 	}
 	if binary.LittleEndian.Uint64(tail) != uint64(payload) || !bytes.Equal(sum, header.PayloadChecksum) {
-		return 0, nil, fmt.Errorf("%w: it is not as long as it was", errSnapshotDamaged)
+		return 0, nil, fmt.Errorf("%w: its length or its content checksum is wrong", errSnapshotDamaged)
 	}
 	return uint64(info.Size()), sum, nil
 }
@@ -96,7 +96,7 @@ func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 	}
 	size := binary.LittleEndian.Uint64(raw)
 	if size > snapshotHeaderSize-8 {
-		return header, fmt.Errorf("%w: its header is", errSnapshotDamaged)
+		return header, fmt.Errorf("%w: its header is too long", errSnapshotDamaged)
 	}
 	if err := safeDecode(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
 		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)

@@ -37,7 +37,7 @@ const (
 
 var (
 	errIsolated       = errors.New("isolated: a peer refuses this replica")
-	errInvalidMessage = errors.New("a message that its sender could not send")
+	errInvalidMessage = errors.New("invalid message from a peer")
 )
 
 // raftTransport implements dragonboat's transport on top of a peer.Transport. It validates and filters Raft messages in
