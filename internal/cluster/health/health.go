@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -85,7 +86,7 @@ func LogAndSample(e *proc.Env, source Source) { logBetween(e, source, e.SleepAnd
 func logBetween(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 	patience := e.LossTimeout()
 	lost := make(map[uint64]bool)
-	pause, next := patience, time.Duration(0)
+	warnings, next := backoff.Exponential{Min: patience, Max: 10 * time.Minute}, time.Duration(0)
 	for before := e.Age(); sleep(patience / 3); before = e.Age() {
 		if e.Age()-before > patience && !e.Sleep(e.ElectionTimeout) { // this process was stopped, and the others could not be heard
 			return
@@ -94,13 +95,14 @@ func logBetween(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Age() >= patience {
 			if e.Age() >= next {
 				source.WarnNoMajority(&h)
-				next, pause = e.Age()+pause, min(2*pause, 10*time.Minute)
+				next = e.Age() + warnings.Next()
 			}
 			continue
 		}
 		if next > 0 && h.Level != locktype.HealthStarting {
 			e.Log.Info("a majority answers again")
-			next, pause = 0, patience
+			next = 0
+			warnings.Reset()
 		}
 		if h.Level == locktype.HealthStarting {
 			continue // the others may be slower to start

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -41,6 +42,7 @@ type DelayWatch struct {
 	peers    map[uint64]raft.DelayReport // that are not outdated; never changed
 	slow     proc.Hysteresis
 
+	restBackoff     backoff.Exponential
 	rest, restUntil time.Duration // as Env.Age counts, as is handedAt
 	handed          raft.Duty     // since it began to rest
 	handedAt        time.Duration
@@ -153,9 +155,10 @@ func (w *DelayWatch) HandedOver(duty raft.Duty) {
 	switch {
 	case now < w.restUntil: // another duty, for the same reason
 	case w.rest > 0 && now < w.restUntil+maxRest*w.LossTimeout():
-		w.rest = min(2*w.rest, maxRest*w.LossTimeout())
+		w.rest = w.restBackoff.Next()
 	default:
-		w.rest = minRest * w.LossTimeout()
+		w.restBackoff = backoff.Exponential{Min: minRest * w.LossTimeout(), Max: maxRest * w.LossTimeout()}
+		w.rest = w.restBackoff.Next()
 	}
 	w.restUntil, w.handed, w.handedAt = now+w.rest, w.handed|duty, now
 }

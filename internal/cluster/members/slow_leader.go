@@ -2,6 +2,7 @@ package members
 
 import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -10,7 +11,8 @@ const transferWaits = 6
 
 // slowLeaderLoop has faster replicas lead the groups that this one leads while it is slow.
 func (ro *Roster) slowLeaderLoop() {
-	for pause := ro.ElectionTimeout; ; {
+	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.LossTimeout()}
+	for {
 		select {
 		case <-ro.monitor.Delays.Outpaced.Wait():
 		case <-ro.Ctx.Done():
@@ -18,12 +20,11 @@ func (ro *Roster) slowLeaderLoop() {
 		}
 		if proc.Parallel(ro.leading(), (*memberGroup).leaveToFaster) == nil {
 			if len(ro.leading()) == 0 { // else there was no heir this time
-				pause = ro.ElectionTimeout
+				retry.Reset()
 			}
 			continue
 		}
-		ro.Sleep(pause) // the group takes no proposals during an attempt
-		pause = min(2*pause, minRest*ro.LossTimeout())
+		ro.Sleep(retry.Next()) // the group takes no proposals during an attempt
 	}
 }
 
