@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -48,9 +49,7 @@ func (ro *Roster) Admit(a raft.Applicant) raft.Admission {
 	}
 	app := ro.application(a)
 	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), app.done)
-	select {
-	case <-app.done:
-	default:
+	if !proc.IsClosed(app.done) {
 		return raft.Admission{Why: "it is adding this replica"}
 	}
 	ro.applications.mu.Lock()
