@@ -175,7 +175,7 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 
 // pairs returns the pairs of the first group, which decides them.
 func (ro *Roster) pairs() (pairs map[uint64][16]byte) {
-	ro.groups[0].Machine.View(func(state lockfsm.View) { pairs = maps.Clone(state.Storages()) })
+	ro.groups[0].Machine.View(func(state lockfsm.View) { pairs = state.Storages() })
 	return pairs
 }
 
