@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -20,13 +21,14 @@ import (
 
 // Check returns what is wrong with the id and the address of a new replica.
 func Check(id uint64, address string) error {
-	var faults []error
-	if id == 0 || id >= sessions.FirstClient {
-		faults = append(faults, fmt.Errorf("id %d: must be a positive number below 2^32 that was never used", id))
-	}
-	hostport.Check(func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }, "address", address)
-	if len(faults) > 0 {
-		return fmt.Errorf("%w: %w", errs.ErrMember, errors.Join(faults...))
+	err := check.Collect(func(fault func(string, ...any)) {
+		if id == 0 || id >= sessions.FirstClient {
+			fault("id %d: must be a positive number below 2^32 that was never used", id)
+		}
+		hostport.Check(fault, "address", address)
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", errs.ErrMember, err)
 	}
 	return nil
 }
