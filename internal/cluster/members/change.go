@@ -234,7 +234,7 @@ func removable(m raft.Membership, id uint64, alive map[uint64]bool) error {
 	case len(rest) == 0:
 		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they have one",
 			errs.ErrLastVoter, id, m.IDs())
-	case 2*len(up) <= len(rest):
+	case !isQuorum(len(up), len(rest)):
 		return fmt.Errorf("%w: without replica %d, only %v of the voters %v could be reached", errs.ErrMajority, id, up, rest)
 	}
 	return nil

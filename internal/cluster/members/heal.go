@@ -191,7 +191,7 @@ func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
 	neighbours := slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone })
 	alive := host.Alive(h.Ctx, neighbours)
 	elsewhere := all - len(slices.DeleteFunc(neighbours, func(id uint64) bool { return !alive[id] }))
-	if 2*elsewhere > all && 2*(elsewhere-1) <= all {
+	if isQuorum(elsewhere, all) && !isQuorum(elsewhere-1, all) {
 		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
 			"or run `quorumlock members remove %[1]d`", lost, zone)
 	}

@@ -159,7 +159,7 @@ func heardMajority(voters []locktype.ReplicaHealth) bool {
 			n++
 		}
 	}
-	return 2*n > len(voters)
+	return isQuorum(n, len(voters))
 }
 
 func heard(r locktype.ReplicaHealth) bool {

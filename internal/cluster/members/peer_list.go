@@ -132,7 +132,7 @@ func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
 	switch i := slices.IndexFunc(unlisted, runs); {
 	case i < 0:
 		return unlisted, nil
-	case 2*len(unlisted) >= len(voters):
+	case !isQuorum(len(voters)-len(unlisted), len(voters)):
 		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while it runs", surplus, unlisted[i])
 	default:
 		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", surplus, unlisted[i], peer.Printable(m.Member(unlisted[i]).Address))

@@ -70,6 +70,9 @@ func (mon *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	return m.ctx, m.ctx.Err() == nil
 }
 
+// isQuorum reports whether n voters are a quorum of a group that has total voters.
+func isQuorum(n, total int) bool { return 2*n > total }
+
 // hearsMajority reports whether most voters were heard within an election timeout.
 func (mon *Monitor) hearsMajority() bool {
 	voters, heard := mon.Voters(), 0
@@ -78,7 +81,7 @@ func (mon *Monitor) hearsMajority() bool {
 			heard++
 		}
 	}
-	return 2*heard > len(voters)
+	return isQuorum(heard, len(voters))
 }
 
 // QuorumContext returns a context that ends once this replica knows that it has no quorum.

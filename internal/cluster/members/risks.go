@@ -71,7 +71,7 @@ func (mon *Monitor) zoneRisk(voters map[uint64]string) string {
 	}
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
 		votes := zones[zone]
-		if 2*(len(voters)-votes) <= len(voters) {
+		if !isQuorum(len(voters)-votes, len(voters)) {
 			return fmt.Sprintf("zone %q has %d of %d votes: losing it loses quorum", zone, votes, len(voters))
 		}
 	}

@@ -30,7 +30,7 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool 
 				gone[id] = true
 			}
 		}
-		if 2*(len(voters)-len(gone)) <= len(voters) {
+		if !isQuorum(len(voters)-len(gone), len(voters)) {
 			return true
 		}
 		// The host's own timeout grows while no majority answers, and would delay the checks above.
@@ -44,7 +44,7 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool 
 			}
 		}
 		for _, id := range voters {
-			if _, ok := missing[id]; alive[id] || 2*there <= len(voters) {
+			if _, ok := missing[id]; alive[id] || !isQuorum(there, len(voters)) {
 				delete(missing, id)
 			} else if !ok {
 				missing[id] = ro.Trust()
