@@ -116,16 +116,11 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 		return nil, false, fmt.Errorf("%w: %d", errs.ErrNotMember, id)
 	case m.Votes(id):
 		return nil, true, nil
-	case voters < limits.MaxVoters && (len(displaced) == 0 || voters%2 == 0): // with an odd number, another vote raises the quorum
-		var err error
-		if len(displaced) > 0 {
-			err = h.zoneGain(m, displaced[0])
-		} else if voters%2 == 1 {
-			err = h.mayRaiseQuorum(m.Voters())
-		}
-		if err != nil {
-			return nil, false, err
-		}
+	}
+	switch free, err := h.checkFreeVote(m, displaced); {
+	case err != nil:
+		return nil, false, err
+	case free:
 		return &raft.Change{Kind: raft.PromoteMember, Replica: id}, false, nil
 	case len(displaced) == 0 || voters > limits.MaxVoters:
 		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
@@ -138,18 +133,31 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 	return h.removal(m, displaced[i], alive)
 }
 
-// mayRaiseQuorum allows a vote that raises the quorum only if the cluster is to grow, and all voters run. Otherwise the quorum
-// would depend on this replica, at once or when the voter that it replaces stops.
-func (h *healer) mayRaiseQuorum(voters []uint64) error {
-	if len(voters) >= len(h.list.peers) {
-		return cmp.Or(h.missing, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
+// checkFreeVote reports whether this replica may become a voter without first removing another voter. An error means
+// that it must wait.
+//
+// Adding a voter to an odd number of voters raises the quorum. That is allowed only if no voter is displaced, the peer
+// list is longer than the list of voters, and all voters are alive. Otherwise the quorum would depend on this replica,
+// either immediately or when the voter that it replaces stops.
+func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, error) {
+	voters := m.Voters()
+	switch raisesQuorum := len(voters)%2 == 1; {
+	case len(voters) >= limits.MaxVoters, raisesQuorum && len(displaced) > 0:
+		return false, nil
+	case len(displaced) > 0:
+		err := h.zoneGain(m, displaced[0])
+		return err == nil, err
+	case !raisesQuorum:
+		return true, nil
+	case len(voters) >= len(h.list.peers):
+		return false, cmp.Or(h.missing, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
 	}
 	alive := h.local.Host().Alive(h.Ctx, voters)
 	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
-		return fmt.Errorf("another vote would raise the quorum while replica %d is silent: start it, with an empty directory if its disk is lost, "+
+		return false, fmt.Errorf("another vote would raise the quorum while replica %d is silent: start it, with an empty directory if its disk is lost, "+
 			"or run `quorumlock members remove %[1]d`", voters[i])
 	}
-	return nil
+	return true, nil
 }
 
 // displaced returns the voters whose vote this replica may take: those at its own address, or else those whose removal is half
