@@ -104,7 +104,7 @@ func (c *memberChange) admit(ctx context.Context, a raft.Applicant, limit *rate.
 	if id != 0 && slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] || m.Heard[id] || m.Votes(id) }) {
 		return raft.Admission{Spent: true}, nil
 	}
-	c.admitted, c.leaving = true, slices.DeleteFunc(membersAt(all, a.Address), func(other uint64) bool { return other == id })
+	c.admitted, c.replaces = true, slices.DeleteFunc(membersAt(all, a.Address), func(other uint64) bool { return other == id })
 	if err := c.admissible(ctx, all, a); err != nil {
 		return raft.Admission{}, err
 	}
@@ -113,7 +113,7 @@ func (c *memberChange) admit(ctx context.Context, a raft.Applicant, limit *rate.
 			return raft.Admission{}, err
 		}
 	}
-	for _, former := range c.leaving { // or those that never got a vote would pile up
+	for _, former := range c.replaces { // or those that never got a vote would pile up
 		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(former) }) {
 			continue
 		}
@@ -124,8 +124,8 @@ func (c *memberChange) admit(ctx context.Context, a raft.Applicant, limit *rate.
 	if err := c.add(ctx, id, a.Address); err != nil {
 		return raft.Admission{}, err
 	}
-	ro.Log.Info("empty directory admitted", "replica", id, "address", a.Address, "replaces", c.leaving)
-	return raft.Admission{Replica: id, Replaces: c.leaving}, nil
+	ro.Log.Info("empty directory admitted", "replica", id, "address", a.Address, "replaces", c.replaces)
+	return raft.Admission{Replica: id, Replaces: c.replaces}, nil
 }
 
 // removeNonVoter is the plan that removes a member unless it has got a vote.
@@ -141,17 +141,17 @@ func (c *memberChange) admissible(ctx context.Context, all []raft.Membership, a 
 		switch level := g.Level(); {
 		case level < PairLevel:
 			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, PairLevel, c.leaving)
+				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, PairLevel, c.replaces)
 		case a.Level < level:
 			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, a.Level)
 		}
 	}
-	if len(c.leaving) == 0 {
+	if len(c.replaces) == 0 {
 		return nil
 	}
 	alive := c.alive(ctx, all)
-	if i := slices.IndexFunc(c.leaving, func(id uint64) bool { return alive[id] }); i >= 0 {
-		return c.roster.stillHeard(c.leaving[i])
+	if i := slices.IndexFunc(c.replaces, func(id uint64) bool { return alive[id] }); i >= 0 {
+		return c.roster.stillHeard(c.replaces[i])
 	}
 	return nil
 }

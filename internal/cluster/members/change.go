@@ -85,7 +85,7 @@ type memberChange struct {
 	told       map[uint64]locktype.Step // the last step of each
 	introduced bool                     // who is added
 	admitted   bool                     // who is added has its id from the log
-	leaving    []uint64                 // whose address it may have
+	replaces   []uint64                 // whose address it may have
 	waiting    string                   // for what
 }
 
@@ -140,7 +140,7 @@ func (c *memberChange) addable(ctx context.Context, id uint64, address string) e
 		return err
 	}
 	for _, m := range all {
-		if err := addable(m, id, address, c.leaving...); err != nil {
+		if err := addable(m, id, address, c.replaces...); err != nil {
 			return err
 		}
 	}
@@ -308,7 +308,7 @@ func (c *memberChange) add(ctx context.Context, id uint64, address string) error
 		return err
 	}
 	err := c.each(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-		if err := addable(m, id, address, c.leaving...); err != nil {
+		if err := addable(m, id, address, c.replaces...); err != nil {
 			return nil, false, err
 		}
 		if err := c.introduce(ctx, id, address); err != nil {

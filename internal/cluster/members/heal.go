@@ -23,7 +23,7 @@ type healer struct {
 	list     *peerList
 	replaces []uint64 // who had this replica's address when it was admitted
 
-	leaving  map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
+	removing map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
 	unlisted []uint64        // the voters that the list has no place for, as of the last look
 	missing  error           // the step that is missing before there are any
 }
@@ -78,9 +78,9 @@ func (h *healer) look() ([]raft.Membership, error) {
 		return nil, err
 	}
 	h.history.observe(all[0])
-	h.leaving = make(map[uint64]bool)
+	h.removing = make(map[uint64]bool)
 	for _, m := range all {
-		maps.Copy(h.leaving, m.Removed)
+		maps.Copy(h.removing, m.Removed)
 	}
 	return all, nil
 }
@@ -126,7 +126,7 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 		return nil, false, fmt.Errorf("all votes are taken, by %v: run `quorumlock members remove ID` for the voter that this replica replaces", m.Voters())
 	}
 	alive := h.local.Host().Alive(h.Ctx, m.IDs())
-	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.leaving[id] })
+	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.removing[id] })
 	if i < 0 {
 		return nil, false, h.stillHeard(displaced[0])
 	}
@@ -170,7 +170,7 @@ func (h *healer) displaced(m raft.Membership) []uint64 {
 	if own := votersAt(h.monitor.address); len(own) > 0 {
 		return own
 	}
-	if gone := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.leaving[id] && !slices.Contains(h.unlisted, id) }); len(gone) > 0 {
+	if gone := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.removing[id] && !slices.Contains(h.unlisted, id) }); len(gone) > 0 {
 		return gone
 	}
 	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
@@ -178,7 +178,7 @@ func (h *healer) displaced(m raft.Membership) []uint64 {
 
 // removal returns the change that removes a member, or why that must wait. The change is conditional on m.
 func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
-	if alive[id] && !h.leaving[id] {
+	if alive[id] && !h.removing[id] {
 		return nil, false, h.stillHeard(id)
 	}
 	if err := errors.Join(removable(m, id, alive), h.zoneGain(m, id)); err != nil {
@@ -215,7 +215,7 @@ func (h *healer) removeReplaced() error {
 	for _, id := range h.replaces {
 		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 			at := h.local.Host().Places()[id]
-			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.leaving[id] {
+			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.removing[id] {
 				return nil, true, nil
 			}
 			return h.removal(m, id, h.local.Host().Alive(h.Ctx, append(m.IDs(), id)))
