@@ -249,12 +249,16 @@ func otherVoters(m raft.Membership, id uint64, alive map[uint64]bool) (rest, up 
 
 // alive asks all who are in any group at once.
 func (c *memberChange) alive(ctx context.Context, all []raft.Membership) map[uint64]bool {
-	var everybody []uint64
+	return c.roster.local.Host().Alive(ctx, memberIDs(all))
+}
+
+// memberIDs returns the sorted IDs of the replicas that are a member of any group.
+func memberIDs(all []raft.Membership) (ids []uint64) {
 	for _, m := range all {
-		everybody = append(everybody, m.IDs()...)
+		ids = append(ids, m.IDs()...)
 	}
-	slices.Sort(everybody)
-	return c.roster.local.Host().Alive(ctx, slices.Compact(everybody))
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // run looks at the membership of a group, has the plan say what is to be changed next,

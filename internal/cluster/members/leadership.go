@@ -81,7 +81,7 @@ func (ro *Roster) resignLoop() {
 // resign asks the other replicas in turn to lead.
 func (g *memberGroup) resign() {
 	for _, id := range g.engine().Successors() {
-		if leader, _ := g.engine().Leader(); leader != g.roster.ReplicaID() {
+		if !g.leads() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2+g.roster.Scheduling.Allowance(transferWaits))

@@ -91,7 +91,7 @@ func (mon *Monitor) Poll() locktype.Health {
 }
 
 // Available implements health.Source.
-func (mon *Monitor) Available() { mon.tellWaiting(mon.waiting) }
+func (mon *Monitor) Available() { mon.tellWaiting() }
 
 // Voters returns the health of the voters. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
 // election timeout if connections to them fail. Env.Mu is not held.
@@ -281,11 +281,11 @@ func (mon *Monitor) noteOutage() {
 }
 
 // tellWaiting logs, once for each, which replicas have met this one and are no members.
-func (mon *Monitor) tellWaiting(told map[uint64]bool) {
+func (mon *Monitor) tellWaiting() {
 	members, met := mon.local.Engine(0).Members(), mon.local.Host().Elections()
 	maps.DeleteFunc(met, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
-		return votes || told[id]
+		return votes || mon.waiting[id]
 	})
 	if len(met) == 0 {
 		return
@@ -297,7 +297,7 @@ func (mon *Monitor) tellWaiting(told map[uint64]bool) {
 		return // the next poll finds them too
 	}
 	for id := range met {
-		if told[id] = true; m.Member(id) != nil || m.Removed[id] {
+		if mon.waiting[id] = true; m.Member(id) != nil || m.Removed[id] {
 			continue
 		}
 		address := mon.local.Host().Places()[id]

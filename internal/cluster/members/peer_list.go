@@ -56,12 +56,7 @@ func (l *peerList) finishRemovals() error {
 	if err != nil {
 		return err
 	}
-	var members []uint64
-	for _, m := range all {
-		members = append(members, m.IDs()...)
-	}
-	slices.Sort(members)
-	for _, id := range slices.Compact(members) {
+	for _, id := range memberIDs(all) {
 		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] }) {
 			err = errors.Join(err, l.finishRemoval(id))
 		}

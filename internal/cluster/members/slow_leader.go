@@ -42,7 +42,7 @@ func (g *memberGroup) leaveToFaster() error {
 	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits)+transferWaits*own.Sync)
 	defer cancel()
 	err := g.engine().Transfer(ctx, heirs[0])
-	if leader, _ := g.engine().Leader(); leader == ro.ReplicaID() {
+	if g.leads() {
 		ro.Log.Info("could not hand over leadership", "to", heirs[0], "err", err)
 		return err
 	}
