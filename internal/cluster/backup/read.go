@@ -12,53 +12,53 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// Inspect reads a backup to its end, and describes it.
+// Inspect reads and verifies a whole backup, and returns a description of it.
 func Inspect(r io.Reader) (locktype.BackupInfo, error) {
 	return readBackup(r, func(wire.Head) {}, func(*queue.Queue) {})
 }
 
-// readBackup shows each group's head, and then its lines. What it shows is to be
-// believed only once it has returned no error.
-func readBackup(r io.Reader, head func(wire.Head), line func(*queue.Queue)) (locktype.BackupInfo, error) {
+// readBackup decodes a backup. For each Raft group it calls onHead with the snapshot header, and then onQueue with the
+// queue of each lock. The data passed to the callbacks is verified only once readBackup has returned without an error.
+func readBackup(r io.Reader, onHead func(wire.Head), onQueue func(*queue.Queue)) (locktype.BackupInfo, error) {
 	src, h, err := wire.ReadBackup(r)
 	if err != nil {
-		return locktype.BackupInfo{}, badBackup(err)
+		return locktype.BackupInfo{}, wrapReadError(err)
 	}
 	info := locktype.BackupInfo{Cluster: h.Cluster, At: time.UnixMilli(h.At)}
 	for range h.Groups {
 		at, err := src.Group()
 		if err != nil {
-			return locktype.BackupInfo{}, badBackup(err)
+			return locktype.BackupInfo{}, wrapReadError(err)
 		}
-		lines, h, err := wire.ReadSnapshot(src)
+		snapshot, h, err := wire.ReadSnapshot(src)
 		if err != nil {
-			return locktype.BackupInfo{}, badBackup(err)
+			return locktype.BackupInfo{}, wrapReadError(err)
 		}
 		g := locktype.BackupGroup{Index: at.Index, Term: at.Term, Token: h.Token, Locks: h.Queues, Jobs: len(h.Jobs)}
 		for p := range h.Registry.Processes() {
 			g.Sessions += p.Len()
 		}
 		info.Level, info.Groups = max(info.Level, int(h.Level)), append(info.Groups, g)
-		head(h)
+		onHead(h)
 		for {
-			l, err := lines.Queue()
+			q, err := snapshot.Queue()
 			if errors.Is(err, io.EOF) {
 				break
 			}
 			if err != nil {
-				return locktype.BackupInfo{}, badBackup(err)
+				return locktype.BackupInfo{}, wrapReadError(err)
 			}
-			line(l)
+			onQueue(q)
 		}
 	}
 	if info.Sum, err = src.Close(); err != nil {
-		return locktype.BackupInfo{}, badBackup(err)
+		return locktype.BackupInfo{}, wrapReadError(err)
 	}
 	return info, nil
 }
 
-// badBackup tells a backup that is at fault from one that could not be read.
-func badBackup(err error) error {
+// wrapReadError wraps err so that callers can distinguish an unsupported or corrupt backup from an I/O error.
+func wrapReadError(err error) error {
 	switch {
 	case errors.Is(err, wire.ErrVersion):
 		return fmt.Errorf("%w: backup: %w", errs.ErrFormat, err)

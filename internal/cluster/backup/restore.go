@@ -22,25 +22,25 @@ import (
 )
 
 const (
-	// TokenJump is by how much a restored cluster's tokens exceed those of the backup when
-	// the clock is wrong, as it is before the time of the backup: twelve days of a million
-	// grants a second, or years of what is likely.
+	// TokenJump is added to the backup's last fencing token if the clock is evidently wrong, that is, not later than
+	// the time of the backup. It covers twelve days at a million grants per second, or years at a realistic rate.
 	TokenJump = 1 << 40
-	// PartItems is how many ticks or names are restored by one entry.
+	// ItemsPerPart is the maximum number of job ticks, and of lock delays, that one log entry restores.
 	PartItems = 500
 )
 
-// A Restoration is what is taken from a backup.
+// A Restoration holds the state that a new cluster takes over from a backup: the last fencing token, the job ticks that
+// were claimed, and the lock delays. Sessions and held locks are not restored.
 type Restoration struct {
 	info   locktype.BackupInfo
-	parent [16]byte      // the id of its cluster; zero if that had none
-	token  fencing.Token // the last one granted
+	parent [16]byte      // ID of the backed-up cluster; zero if it had none
+	token  fencing.Token // the last fencing token granted
 	ticks  []wire.Tick
 	delays []wire.NamedDelay
-	grace  time.Duration // for as long a holder of the lost cluster may believe in its lock
+	grace  time.Duration // how long a holder in the lost cluster may still consider its lock valid
 }
 
-// Read reads the backup at path, to its end, for a cluster of so many groups.
+// Read reads and verifies the backup at path, and checks that it fits a cluster with the given number of Raft groups.
 func Read(path string, groups int) (*Restoration, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -48,25 +48,26 @@ func Read(path string, groups int) (*Restoration, error) {
 	}
 	defer func() { _ = f.Close() }()
 	r := new(Restoration)
-	if r.info, err = readBackup(f, r.head, r.line); err != nil {
+	if r.info, err = readBackup(f, r.addHead, r.addQueue); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if r.token > limits.MaxRestoredToken {
 		return nil, fmt.Errorf("%w: %s: token %s is so large that there is no room for larger ones", errs.ErrBackup, path, r.token)
 	}
-	if err := r.fits(groups); err != nil {
+	if err := r.checkCapacity(groups); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return r, nil
 }
 
-// Sum identifies the backup.
+// Sum returns the checksum that identifies the backup.
 func (r *Restoration) Sum() string { return r.info.Sum }
 
-// fits returns an error if so many groups cannot take all: a tick that was left out could be
-// claimed once more, and a name that was left out be granted too soon. It takes the backup of
-// more groups than there are to be, or of names that were chosen to fill one page.
-func (r *Restoration) fits(groups int) error {
+// checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. Nothing may be
+// dropped: a missing tick could be claimed again, and a lock without its delay could be granted too early. The check
+// fails only if the backup has more groups than the new cluster, or if names were chosen to fill one page of the lock
+// table.
+func (r *Restoration) checkCapacity(groups int) error {
 	jobs := make([]int, groups)
 	for _, t := range r.ticks {
 		g := shard.GroupOf(t.Job, groups)
@@ -74,11 +75,11 @@ func (r *Restoration) fits(groups int) error {
 			return fmt.Errorf("%w: one of %d groups would have more than %d of its %d jobs", errs.ErrBackup, groups, wire.MaxJobs, len(r.ticks))
 		}
 	}
-	type place struct{ group, page int }
-	bars := make(map[place]int)
+	type pageKey struct{ group, page int }
+	delays := make(map[pageKey]int)
 	for _, b := range r.delays {
-		at := place{shard.GroupOf(b.Name, groups), lockfsm.PageOf(lockfsm.Hash(b.Name))}
-		if bars[at]++; bars[at] > lockfsm.MaxSlots {
+		key := pageKey{shard.GroupOf(b.Name, groups), lockfsm.PageOf(lockfsm.Hash(b.Name))}
+		if delays[key]++; delays[key] > lockfsm.MaxSlots {
 			return fmt.Errorf("%w: one of %d groups would have no room for all of the %d names with a lock delay",
 				errs.ErrBackup, groups, len(r.delays))
 		}
@@ -86,8 +87,9 @@ func (r *Restoration) fits(groups int) error {
 	return nil
 }
 
-// head takes what outlives a cluster: the tokens, and which ticks were claimed.
-func (r *Restoration) head(h wire.Head) {
+// addHead collects the state in a snapshot header that outlives a cluster: its ID, the last token, the claimed ticks
+// and the longest session TTL.
+func (r *Restoration) addHead(h wire.Head) {
 	r.parent = cmp.Or(r.parent, h.Identity.ID)
 	r.token = max(r.token, h.Token)
 	for _, j := range h.Jobs {
@@ -96,14 +98,14 @@ func (r *Restoration) head(h wire.Head) {
 	r.grace = max(r.grace, h.Registry.LongestTTL())
 }
 
-// line takes of a lock only for how long it is kept from others after its holder is lost,
-// as every holder is now.
-func (r *Restoration) line(l *queue.Queue) {
+// addQueue records how long a lock must stay unavailable after its holder is lost, because a restore loses every
+// holder. Nothing else of the lock is kept.
+func (r *Restoration) addQueue(q *queue.Queue) {
 	var d time.Duration
-	for _, b := range l.Delays() {
+	for _, b := range q.Delays() {
 		d = max(d, b.For)
 	}
-	for c := range l.Holders() {
+	for c := range q.Holders() {
 		if c.Terms == nil {
 			continue
 		}
@@ -113,37 +115,37 @@ func (r *Restoration) line(l *queue.Queue) {
 		}
 	}
 	if d > 0 {
-		r.delays = append(r.delays, wire.NamedDelay{Name: l.Name, For: d})
+		r.delays = append(r.delays, wire.NamedDelay{Name: q.Name, For: d})
 	}
 }
 
-// of returns what of it belongs to one group: the tokens to each of them.
-func (r *Restoration) of(belongs func(name string) bool) *Restoration {
-	some := *r
-	some.ticks = keep(r.ticks, func(t wire.Tick) bool { return belongs(t.Job) })
-	some.delays = keep(r.delays, func(b wire.NamedDelay) bool { return belongs(b.Name) })
-	return &some
+// filter returns a copy of r with only the ticks and lock delays of one group. Every group gets the same token.
+func (r *Restoration) filter(belongs func(name string) bool) *Restoration {
+	subset := *r
+	subset.ticks = filterSlice(r.ticks, func(t wire.Tick) bool { return belongs(t.Job) })
+	subset.delays = filterSlice(r.delays, func(b wire.NamedDelay) bool { return belongs(b.Name) })
+	return &subset
 }
 
-// parts is in how many entries it is restored.
-func (r *Restoration) parts() uint64 {
+// numParts returns the number of log entries needed to restore r.
+func (r *Restoration) numParts() uint64 {
 	return uint64(max(1, (max(len(r.ticks), len(r.delays))+PartItems-1)/PartItems))
 }
 
-// part returns part i, in the words of a log entry. now is by the wall clock.
+// part returns the payload of the i-th restore entry. now is the wall clock time.
 func (r *Restoration) part(i uint64, now time.Time) *wire.Part {
-	p := &wire.Part{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Of: r.parts()}}
+	p := &wire.Part{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Of: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
 	if i == 0 {
-		p.Token = r.beyond(now)
+		p.Token = r.tokenUpperBound(now)
 	}
 	return p
 }
 
-// beyond returns a token that none granted before now exceeds (see holder.TokenAt), those that were
-// restored before included. It is no more than that, unless a clock was wrong once, or else the
-// next restoration, from another backup, could come out below it.
-func (r *Restoration) beyond(now time.Time) fencing.Token {
+// tokenUpperBound returns a token that is at least as large as every token granted before now (see session.TokenAt),
+// including those of earlier restores. Unless a clock has been wrong, the bound is no higher than necessary. Otherwise
+// a later restore from another backup could produce a lower token.
+func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
 	since := now.Sub(r.info.At)
 	if since <= 0 {
 		return max(session.TokenAt(now), r.token+TokenJump)
@@ -151,13 +153,13 @@ func (r *Restoration) beyond(now time.Time) fencing.Token {
 	return max(session.TokenAt(now), r.token+fencing.Token(since.Microseconds()))
 }
 
-func keep[T any](all []T, is func(T) bool) (some []T) {
+func filterSlice[T any](all []T, match func(T) bool) (matching []T) {
 	for _, x := range all {
-		if is(x) {
-			some = append(some, x)
+		if match(x) {
+			matching = append(matching, x)
 		}
 	}
-	return some
+	return matching
 }
 
 func slicePart[T any](all []T, i uint64) []T {
@@ -165,31 +167,30 @@ func slicePart[T any](all []T, i uint64) []T {
 	return all[from:min(from+PartItems, uint64(len(all)))]
 }
 
-// Run restores the backup part by part in the groups that this replica leads. It
-// begins only when no holder of the lost cluster can believe in its lock any more, since
-// that cluster has committed nothing after this process began. sum identifies the backup that the directory was
-// bootstrapped with, and grace is the shortest wait.
-func (r *Restoration) Run(ls *local.Replica, sum string, grace time.Duration) {
-	wait := max(r.grace, ls.SessionTTL, grace)
-	ls.AnnounceGrace(wait)
-	ls.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)
-	shares := make([]*Restoration, len(ls.Groups))
-	for i, g := range ls.Groups {
-		shares[i] = r.of(func(name string) bool { return ls.GroupOf(name) == g })
+// Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
+// of the lost cluster must have expired, relying on that cluster having committed nothing since this process started.
+// sum identifies the backup that the data directory was bootstrapped with, and grace is the minimum wait.
+func (r *Restoration) Run(lr *local.Replica, sum string, grace time.Duration) {
+	wait := max(r.grace, lr.SessionTTL, grace)
+	lr.AnnounceGrace(wait)
+	lr.Log.Info("backup will be restored after a grace period", "backup", sum, "ttl", wait)
+	perGroup := make([]*Restoration, len(lr.Groups))
+	for i, g := range lr.Groups {
+		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })
 	}
-	for ok := ls.Sleep(wait); ok && !ls.Holder.IsReady(); ok = ls.Sleep(backoff.DefaultMax) {
-		for _, g := range ls.Leading() {
-			shares[g.Index].restore(g, ls.Clock)
+	for ok := lr.Sleep(wait); ok && !lr.Holder.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
+		for _, g := range lr.Leading() {
+			perGroup[g.Index].proposeParts(g, lr.Clock)
 		}
 	}
 }
 
-// restore restores what is missing, as long as that goes on.
-func (r *Restoration) restore(g *local.Group, clk clock.Clock) {
+// proposeParts proposes the remaining parts, until all are applied or a proposal makes no progress.
+func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 	var last *wire.Part
 	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
 		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: p}}}}
-		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before any replica is ready, and proposes an id without a parent
+		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before a ready replica can propose a cluster ID without a parent
 			e.Commands = append(e.Commands, local.IdentifyCommand(r.parent))
 		}
 		g.ProposeOnce(byte(r.info.Level), e)
@@ -197,7 +198,7 @@ func (r *Restoration) restore(g *local.Group, clk clock.Clock) {
 	}
 }
 
-// nextPart returns what is to be restored next, or nil if all is.
+// nextPart returns the next part to restore, or nil if the group's restore is complete.
 func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.Part) {
 	g.Machine.View(func(state lockfsm.View) {
 		if g.RestoringLocked() {

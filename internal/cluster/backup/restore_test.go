@@ -47,15 +47,15 @@ func TestRestoredTokensExceedAll(t *testing.T) {
 		}
 	}
 	year2255 := time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)
-	require.Less(t, (&Restoration{info: locktype.BackupInfo{At: year2255.AddDate(-1, 0, 0)}}).beyond(year2255), fencing.Token(1<<53), "a float64 holds it")
+	require.Less(t, (&Restoration{info: locktype.BackupInfo{At: year2255.AddDate(-1, 0, 0)}}).tokenUpperBound(year2255), fencing.Token(1<<53), "a float64 holds it")
 
 	// With a clock that is behind the backup, or was so once.
 	at := time.Unix(1_796_000_000, 0)
 	r := &Restoration{info: locktype.BackupInfo{At: at}, token: 1 << 52}
 	for _, wrong := range []time.Time{{}, time.Unix(-5, 0), time.Unix(1, 0), at} {
-		require.Equal(t, r.token+TokenJump, r.beyond(wrong))
+		require.Equal(t, r.token+TokenJump, r.tokenUpperBound(wrong))
 	}
-	require.GreaterOrEqual(t, r.beyond(at.Add(time.Hour)), r.token+3_600_000_000)
+	require.GreaterOrEqual(t, r.tokenUpperBound(at.Add(time.Hour)), r.token+3_600_000_000)
 }
 
 // Jobs of several groups may be too many for fewer: none is left out without a word.
@@ -64,10 +64,10 @@ func TestRestoreOfTooManyJobs(t *testing.T) {
 	for i := range wire.MaxJobs + 1 {
 		r.ticks = append(r.ticks, wire.Tick{Job: fmt.Sprint("job ", i)})
 	}
-	require.ErrorIs(t, r.fits(1), errs.ErrBackup)
-	require.NoError(t, r.fits(2))
+	require.ErrorIs(t, r.checkCapacity(1), errs.ErrBackup)
+	require.NoError(t, r.checkCapacity(2))
 	r.ticks = r.ticks[1:]
-	require.NoError(t, r.fits(1))
+	require.NoError(t, r.checkCapacity(1))
 }
 
 // So may names that are kept from others be too many for one page.
@@ -81,8 +81,8 @@ func TestRestoreOfTooManyBars(t *testing.T) {
 		r.delays[i].Name = one // for so many of its page
 	}
 	r.delays[0].Name = other
-	require.ErrorIs(t, r.fits(1), errs.ErrBackup)
-	require.NoError(t, r.fits(2))
+	require.ErrorIs(t, r.checkCapacity(1), errs.ErrBackup)
+	require.NoError(t, r.checkCapacity(2))
 	r.delays = r.delays[1:]
-	require.NoError(t, r.fits(1))
+	require.NoError(t, r.checkCapacity(1))
 }

@@ -17,9 +17,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// Write writes a backup to w, by way of an unnamed file in dir, so that a slow w delays nothing.
-func Write(ctx context.Context, ls *local.Replica, dir string, w io.Writer) error {
-	if err := ls.ReadBarrier(ctx); err != nil {
+// Write writes an up-to-date backup to w. It spools the backup to an unlinked temporary file in dir, so that a slow w
+// does not hold up the replica.
+func Write(ctx context.Context, lr *local.Replica, dir string, w io.Writer) error {
+	if err := lr.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	spool, err := os.CreateTemp(dir, peer.TempPrefix+"*")
@@ -28,32 +29,32 @@ func Write(ctx context.Context, ls *local.Replica, dir string, w io.Writer) erro
 	}
 	defer func() {
 		_ = spool.Close()
-		_ = os.Remove(spool.Name()) // where a file that is open keeps its name
+		_ = os.Remove(spool.Name()) // for systems that cannot unlink an open file
 	}()
 	_ = os.Remove(spool.Name())
-	if err := Capture(ctx, ls, spool); err != nil {
+	if err := Capture(ctx, lr, spool); err != nil {
 		return err
 	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("quorumlock: backup: %w", err)
 	}
-	_, err = io.Copy(untilDone{ctx, w}, spool)
+	_, err = io.Copy(contextWriter{ctx, w}, spool)
 	return err
 }
 
-// Capture writes a backup to w. What changes while it does is kept in memory as it was, so w
-// must not be slow.
-func Capture(ctx context.Context, ls *local.Replica, w io.Writer) error {
-	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: ls.Cluster, At: ls.Clock.Now().UnixMilli(), Groups: len(ls.Groups)})
-	for _, g := range ls.Groups {
+// Capture writes a backup of the local state directly to w. The old version of any state that changes meanwhile stays
+// in memory, so w must not be slow.
+func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
+	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: lr.Cluster, At: lr.Clock.Now().UnixMilli(), Groups: len(lr.Groups)})
+	for _, g := range lr.Groups {
 		_, term := g.RaftLog().Leader()
 		index, save := g.Machine.Mark()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {
-		case errors.Is(err, raft.ErrStopped) && ls.Err() != nil:
-			return ls.Err()
+		case errors.Is(err, raft.ErrStopped) && lr.Err() != nil:
+			return lr.Err()
 		case errors.Is(err, raft.ErrStopped):
-			return givenUp(ctx)
+			return canceledError(ctx)
 		case err != nil:
 			return err
 		}
@@ -61,21 +62,21 @@ func Capture(ctx context.Context, ls *local.Replica, w io.Writer) error {
 	return out.Close()
 }
 
-func givenUp(ctx context.Context) error {
+func canceledError(ctx context.Context) error {
 	return errs.WithContext(fmt.Errorf("%w: incomplete", errs.ErrBackup), ctx.Err())
 }
 
-// untilDone writes to w until ctx ends.
-type untilDone struct {
+// A contextWriter writes to w, and fails once ctx is done.
+type contextWriter struct {
 	ctx context.Context
 	w   io.Writer
 }
 
-func (u untilDone) Write(p []byte) (int, error) {
-	if u.ctx.Err() != nil {
-		return 0, givenUp(u.ctx)
+func (cw contextWriter) Write(p []byte) (int, error) {
+	if cw.ctx.Err() != nil {
+		return 0, canceledError(cw.ctx)
 	}
-	return u.w.Write(p)
+	return cw.w.Write(p)
 }
 
 // WriteStopped writes a backup from the directory of a stopped replica.
