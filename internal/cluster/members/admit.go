@@ -21,146 +21,150 @@ import (
 )
 
 const (
-	// Each admission uses up an id. So an address gets AdmissionBurst at once, and then one in AdmissionPause election timeouts.
-	AdmissionBurst, AdmissionPause = 3, 30
-	// maxAdmissionWait bounds how long an applicant's query is kept waiting, since earlier releases give it three seconds in all.
-	// The admission goes on, and a later query gets its result.
+	// Each admission uses up a replica ID, so admissions are rate limited per address: a burst of AdmissionBurst, then
+	// one every AdmissionInterval election timeouts.
+	AdmissionBurst, AdmissionInterval = 3, 30
+	// maxAdmissionWait bounds how long Admit blocks, because earlier releases time out a join request after three
+	// seconds in total. The admission continues in the background, and a later request collects its result.
 	maxAdmissionWait = time.Second
 )
 
-// applications are the admissions at this replica, by listed address.
-type applications struct {
-	mu      sync.Mutex
-	current map[string]*application
-	limits  map[string]*rate.Limiter
+// admissions tracks the join requests that this replica handles. Both maps are keyed by the joining replica's address.
+type admissions struct {
+	mu       sync.Mutex
+	pending  map[string]*pendingAdmission
+	limiters map[string]*rate.Limiter
 }
 
-// An application is an admission that is under way, or whose result was not collected yet.
-type application struct {
-	storage [16]byte
-	done    chan struct{}
-	result  raft.Admission
+// A pendingAdmission is an admission that is in progress, or whose result has not been collected yet.
+type pendingAdmission struct {
+	diskID [16]byte
+	done   chan struct{}
+	result raft.Admission
 }
 
-// Admit makes an empty directory a member without a vote, under a new id. A repeated call gives the same id.
-func (ro *Roster) Admit(a raft.Applicant) raft.Admission {
-	if !ro.local.Holder.IsReady() { // see memberChange.add
+// Admit handles the join request of a replica that started with an empty data directory and so has no replica ID. It
+// assigns a new ID and adds the replica to every group as a non-voter. A repeated request gets the same ID.
+func (ro *Roster) Admit(req raft.Applicant) raft.Admission {
+	if !ro.local.Holder.IsReady() { // a backup may still have to be restored; see memberChange.add
 		return raft.Admission{Why: "it is not ready itself"}
 	}
-	app := ro.application(a)
-	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), app.done)
-	if !proc.IsClosed(app.done) {
+	adm := ro.getOrStartAdmission(req)
+	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), adm.done)
+	if !proc.IsClosed(adm.done) {
 		return raft.Admission{Why: "it is adding this replica"}
 	}
-	ro.applications.mu.Lock()
-	defer ro.applications.mu.Unlock()
-	if ro.applications.current[a.Address] == app {
-		delete(ro.applications.current, a.Address)
+	ro.admissions.mu.Lock()
+	defer ro.admissions.mu.Unlock()
+	if ro.admissions.pending[req.Address] == adm {
+		delete(ro.admissions.pending, req.Address)
 	}
-	if app.storage != a.Storage {
+	if adm.diskID != req.Storage {
 		return raft.Admission{Why: "it was adding an earlier directory at this address"}
 	}
-	return app.result
+	return adm.result
 }
 
-// application returns the admission at an applicant's address, which it begins if there is none.
-func (ro *Roster) application(a raft.Applicant) *application {
-	all := &ro.applications
+// getOrStartAdmission returns the pending admission for the joining replica's address, and starts one if there is none.
+func (ro *Roster) getOrStartAdmission(req raft.Applicant) *pendingAdmission {
+	all := &ro.admissions
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if app := all.current[a.Address]; app != nil {
-		return app
+	if adm := all.pending[req.Address]; adm != nil {
+		return adm
 	}
-	if all.current == nil {
-		all.current, all.limits = make(map[string]*application), make(map[string]*rate.Limiter)
+	if all.pending == nil {
+		all.pending, all.limiters = make(map[string]*pendingAdmission), make(map[string]*rate.Limiter)
 	}
-	if all.limits[a.Address] == nil {
-		all.limits[a.Address] = rate.NewLimiter(rate.Every(AdmissionPause*ro.ElectionTimeout), AdmissionBurst)
+	if all.limiters[req.Address] == nil {
+		all.limiters[req.Address] = rate.NewLimiter(rate.Every(AdmissionInterval*ro.ElectionTimeout), AdmissionBurst)
 	}
-	app, limit := &application{storage: a.Storage, done: make(chan struct{})}, all.limits[a.Address]
-	all.current[a.Address] = app
+	adm, limit := &pendingAdmission{diskID: req.Storage, done: make(chan struct{})}, all.limiters[req.Address]
+	all.pending[req.Address] = adm
 	ro.Go(func() {
-		defer close(app.done)
+		defer close(adm.done)
 		steps := 2 + len(ro.groups)
 		err := ro.attempt(ro.Ctx, &ro.timeouts.admission, time.Duration(steps)*ro.LossTimeout(), steps*promotionWaits, func(ctx context.Context) (err error) {
-			app.result, err = ro.newChange().admit(ctx, a, limit)
+			adm.result, err = ro.newChange().admit(ctx, req, limit)
 			return err
 		})
 		if err != nil {
-			app.result = raft.Admission{Why: err.Error()}
+			adm.result = raft.Admission{Why: err.Error()}
 		}
 	})
-	return app
+	return adm
 }
 
-// admit pairs before it adds. So the log finds the id of a repeated request, and a crash in between leaves no member behind.
-func (c *memberChange) admit(ctx context.Context, a raft.Applicant, limit *rate.Limiter) (raft.Admission, error) {
+// admit binds a new replica ID to the joining replica's disk ID (the random ID of its data directory) in the log, and
+// then adds the replica. With this order, a repeated request finds its ID in the log, and a crash between the two steps
+// leaves no orphaned member.
+func (c *memberChange) admit(ctx context.Context, req raft.Applicant, limit *rate.Limiter) (raft.Admission, error) {
 	ro := c.roster
-	all, err := c.look(ctx, 0)
+	all, err := c.readAll(ctx, 0)
 	if err != nil {
 		return raft.Admission{}, err
 	}
-	id := ro.pairedID(a.Storage)
+	id := ro.boundID(req.Storage)
 	if id != 0 && slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] || m.Heard[id] || m.Votes(id) }) {
 		return raft.Admission{Spent: true}, nil
 	}
-	c.admitted, c.replaces = true, slices.DeleteFunc(membersAt(all, a.Address), func(other uint64) bool { return other == id })
-	if err := c.admissible(ctx, all, a); err != nil {
+	c.admitted, c.replaces = true, slices.DeleteFunc(membersAt(all, req.Address), func(other uint64) bool { return other == id })
+	if err := c.checkAdmit(ctx, all, req); err != nil {
 		return raft.Admission{}, err
 	}
 	if id == 0 {
-		if id, err = ro.pairUnused(ctx, all, a.Storage, limit); err != nil {
+		if id, err = ro.bindNextID(ctx, all, req.Storage, limit); err != nil {
 			return raft.Admission{}, err
 		}
 	}
-	for _, former := range c.replaces { // or those that never got a vote would pile up
+	for _, former := range c.replaces { // remove earlier non-voters at this address, or they would accumulate
 		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(former) }) {
 			continue
 		}
-		if err := c.each(ctx, removeNonVoter(former)); err != nil {
+		if err := c.runAll(ctx, removeNonVoter(former)); err != nil {
 			return raft.Admission{}, err
 		}
 	}
-	if err := c.add(ctx, id, a.Address); err != nil {
+	if err := c.add(ctx, id, req.Address); err != nil {
 		return raft.Admission{}, err
 	}
-	ro.Log.Info("empty directory admitted", "replica", id, "address", a.Address, "replaces", c.replaces)
+	ro.Log.Info("empty directory admitted", "replica", id, "address", req.Address, "replaces", c.replaces)
 	return raft.Admission{Replica: id, Replaces: c.replaces}, nil
 }
 
-// removeNonVoter is the plan that removes a member unless it has got a vote.
+// removeNonVoter returns a plan that removes a member, unless the member has become a voter.
 func removeNonVoter(id uint64) plan {
 	return func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.Votes(id), nil
 	}
 }
 
-// admissible tells why an applicant cannot join now, if it cannot.
-func (c *memberChange) admissible(ctx context.Context, all []raft.Membership, a raft.Applicant) error {
+// checkAdmit returns an error if the replica cannot join now.
+func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.Applicant) error {
 	for _, g := range c.roster.groups {
 		switch level := g.Level(); {
 		case level < PairLevel:
 			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
 				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, PairLevel, c.replaces)
-		case a.Level < level:
-			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, a.Level)
+		case req.Level < level:
+			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, req.Level)
 		}
 	}
 	if len(c.replaces) == 0 {
 		return nil
 	}
-	alive := c.alive(ctx, all)
+	alive := c.probeMembers(ctx, all)
 	if i := slices.IndexFunc(c.replaces, func(id uint64) bool { return alive[id] }); i >= 0 {
-		return c.roster.stillHeard(c.replaces[i])
+		return c.roster.stillAliveError(c.replaces[i])
 	}
 	return nil
 }
 
-func (ro *Roster) stillHeard(id uint64) error {
+func (ro *Roster) stillAliveError(id uint64) error {
 	return fmt.Errorf("replica %d, which had this address, must first be silent for %v", id, 2*ro.ElectionTimeout)
 }
 
-// membersAt returns who has an address in any group, in order.
+// membersAt returns the sorted IDs of the members, of any group, that have the given address.
 func membersAt(all []raft.Membership, address string) (ids []uint64) {
 	for _, m := range all {
 		for _, member := range m.Members {
@@ -173,16 +177,16 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// pairs returns the pairs of the first group, which decides them.
-func (ro *Roster) pairs() (pairs map[uint64][16]byte) {
-	ro.groups[0].Machine.View(func(state lockfsm.View) { pairs = state.Storages() })
-	return pairs
+// bindings returns a copy of the first group's map from replica ID to disk ID. The other groups follow that group.
+func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
+	ro.groups[0].Machine.View(func(state lockfsm.View) { bindings = state.Storages() })
+	return bindings
 }
 
-// pairedID returns the highest id that the log has for a storage, or 0.
-func (ro *Roster) pairedID(storage [16]byte) (id uint64) {
-	for other, s := range ro.pairs() {
-		if s == storage {
+// boundID returns the highest replica ID that the log binds to diskID, or 0.
+func (ro *Roster) boundID(diskID [16]byte) (id uint64) {
+	for other, s := range ro.bindings() {
+		if s == diskID {
 			id = max(id, other)
 		}
 	}
@@ -192,32 +196,33 @@ func (ro *Roster) pairedID(storage [16]byte) (id uint64) {
 var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which it has %d below 2^32: "+
 	"take a backup, and restore it into a new cluster", errs.ErrMember, wire.MaxPairs)
 
-// pairUnused has the log give the next unused id to a storage. Another one may get it first.
-func (ro *Roster) pairUnused(ctx context.Context, all []raft.Membership, storage [16]byte, limit *rate.Limiter) (uint64, error) {
-	pairs := ro.pairs()
-	if slices.Contains(slices.Collect(maps.Values(pairs)), storage) { // since admit looked
+// bindNextID proposes to bind the next unused replica ID to diskID, and returns that ID. It fails if a concurrent
+// admission binds the ID first.
+func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID [16]byte, limit *rate.Limiter) (uint64, error) {
+	bindings := ro.bindings()
+	if slices.Contains(slices.Collect(maps.Values(bindings)), diskID) { // bound since admit checked
 		return 0, errors.New("another member has just given it an id")
 	}
-	seen, _ := ro.local.Host().Storages() // such as a replica that waits for AddReplica
-	used := slices.AppendSeq(slices.Collect(maps.Keys(pairs)), maps.Keys(seen))
+	seen, _ := ro.local.Host().Storages() // includes replicas that are waiting for AddReplica
+	used := slices.AppendSeq(slices.Collect(maps.Keys(bindings)), maps.Keys(seen))
 	for _, m := range all {
 		used = slices.AppendSeq(append(used, m.IDs()...), maps.Keys(m.Removed))
 	}
 	used = slices.DeleteFunc(append(used, 0), func(id uint64) bool { return id >= sessions.FirstClient })
 	id := slices.Max(used) + 1
 	switch {
-	case len(pairs) >= wire.MaxPairs || id >= sessions.FirstClient:
+	case len(bindings) >= wire.MaxPairs || id >= sessions.FirstClient:
 		return 0, errNoIDs
 	case limit.TokensAt(ro.Clock.Now()) < 1:
 		return 0, fmt.Errorf("this address has come with an empty directory too often, and gets one new id in %v: Options.Dir must be on a persistent disk",
-			AdmissionPause*ro.ElectionTimeout)
+			AdmissionInterval*ro.ElectionTimeout)
 	}
 	g := ro.groups[0]
-	g.ProposeOnce(1, wire.Entry{Commands: []wire.Command{{Op: wire.Pair, Replica: id, More: &wire.More{Storage: storage}}}})
+	g.ProposeOnce(1, wire.Entry{Commands: []wire.Command{{Op: wire.Pair, Replica: id, More: &wire.More{Storage: diskID}}}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}
-	if ro.pairs()[id] != storage {
+	if ro.bindings()[id] != diskID {
 		return 0, errors.New("the log has not given it an id yet")
 	}
 	limit.AllowN(ro.Clock.Now(), 1)

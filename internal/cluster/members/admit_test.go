@@ -21,7 +21,7 @@ import (
 // An address gets a few ids at once, and then one in each pause. Repeated requests and other addresses are not limited.
 func TestAdmissionRate(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
-		const pause = members.AdmissionPause * electionTimeout
+		const interval = members.AdmissionInterval * electionTimeout
 		m, next := c.machines[5], uint64(6)
 		admitted := func(m *machine) {
 			t.Helper()
@@ -37,8 +37,8 @@ func TestAdmissionRate(t *testing.T) {
 		}
 		for range 2 {
 			c.wipe(m)
-			simtest.Elapse(pause - electionTimeout)
-			require.Contains(t, c.ask(1, m).Why, "too often, and gets one new id in "+pause.String())
+			simtest.Elapse(interval - electionTimeout)
+			require.Contains(t, c.ask(1, m).Why, "too often, and gets one new id in "+interval.String())
 			require.NotContains(t, simtest.PairedIn(c.machines[1].node), next)
 			simtest.Elapse(electionTimeout + time.Millisecond)
 			admitted(m)
@@ -49,7 +49,7 @@ func TestAdmissionRate(t *testing.T) {
 }
 
 // A copy of a directory from before its admission gets no id once the original has started, voted or been removed.
-func TestAdmissionOfASpentStorage(t *testing.T) {
+func TestAdmissionOfASpentDiskID(t *testing.T) {
 	runListed(t, 1, 3, func(t *testing.T, c *listed) {
 		m, spent := c.machines[5], raft.Admission{Spent: true}
 		c.Alter(func() { c.Unmet = 6 }) // which keeps it from its vote
@@ -112,17 +112,17 @@ func TestAdmittedIDCannotBeAddedByHand(t *testing.T) {
 }
 
 // Nobody is added once the log has no room for a pair.
-func TestAdmissionAtMaxPairs(t *testing.T) {
+func TestAdmissionAtMaxBindings(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
-		var pairs []wire.Command
+		var bindings []wire.Command
 		for id := uint64(1); id < wire.MaxPairs; id++ {
-			pairs = append(pairs, pairOf(id, simlog.Storage(id)))
+			bindings = append(bindings, pairOf(id, simlog.Storage(id)))
 		}
 		for _, id := range []uint64{4, 5} {
 			c.crash(c.machines[id])
 			c.machines[id].disk = simlog.Disk{Storage: simlog.Storage(id << 32)}
 		}
-		c.pair(pairs...)
+		c.pair(bindings...)
 		require.EqualValues(t, wire.MaxPairs, c.ask(1, c.machines[4]).Replica)
 		require.Contains(t, c.ask(1, c.machines[5]).Why, "used up its replica ids")
 		err := c.machines[1].node.Admin().AddReplica(simtest.Soon(t), wire.MaxPairs+1, simlog.Address(6))
@@ -140,13 +140,13 @@ func TestAdmissionAfterTheHighestID(t *testing.T) {
 	})
 }
 
-func pairOf(id uint64, storage [16]byte) wire.Command {
-	return wire.Command{Op: wire.Pair, Replica: id, More: &wire.More{Storage: storage}}
+func pairOf(id uint64, diskID [16]byte) wire.Command {
+	return wire.Command{Op: wire.Pair, Replica: id, More: &wire.More{Storage: diskID}}
 }
 
 // pair has replica 1 put pairs into the log of the first group.
-func (c *listed) pair(pairs ...wire.Command) {
-	for some := range slices.Chunk(pairs, 256) {
+func (c *listed) pair(bindings ...wire.Command) {
+	for some := range slices.Chunk(bindings, 256) {
 		probe.Parts(c.machines[1].node).Local.Groups[0].ProposeCommands(some...)
 	}
 }

@@ -7,20 +7,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// timeouts are those of the requests that a Roster retries.
+// timeouts holds an adaptive timeout for each kind of request that a Roster retries.
 type timeouts struct{ read, change, promotion, admission raft.Timeout }
 
-// promotionWaits is how often a replica waits for a processor while it greets the voters and commits its promotion.
+// promotionWaits is the number of scheduling delays (waits for a CPU) that a replica incurs while it handshakes with
+// the voters and commits its promotion.
 const promotionWaits = raft.GreetWaits + raft.ReadWaits
 
-// attempt runs request once. Its timeout starts at base, plus so many scheduling delays.
+// attempt runs request once under the adaptive timeout t, and records the outcome in t. The timeout starts at base and
+// is extended by the given number of scheduling delays.
 func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
-	try, begun := t.Begin(base), ro.Age()
-	try.Limit += ro.Scheduling.Allowance(waits)
-	ctx, cancel := ro.Clock.WithTimeout(ctx, try.Limit)
+	timeout, start := t.Begin(base), ro.Age()
+	timeout.Limit += ro.Scheduling.Allowance(waits)
+	ctx, cancel := ro.Clock.WithTimeout(ctx, timeout.Limit)
 	defer cancel()
 	err := request(ctx)
-	try.End(ro.Age()-begun, err == nil)
+	timeout.End(ro.Age()-start, err == nil)
 	return err
 }
 
@@ -33,11 +35,12 @@ func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err
 	return m, err
 }
 
-// tryChange makes one attempt to change the membership.
+// tryChange makes one attempt to change the membership. The change takes effect only if at still identifies the group's
+// latest change (see raft.Membership.Last).
 func (g *memberGroup) tryChange(ctx context.Context, at uint64, c raft.Change) error {
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, at, c) }
-	if c.Kind == raft.PromoteMember { // the greeting that precedes it takes an election timeout if a voter is down
+	if c.Kind == raft.PromoteMember { // the preceding handshake takes an election timeout if a voter is down
 		return ro.attempt(ctx, &ro.timeouts.promotion, 2*ro.ElectionTimeout, promotionWaits, change)
 	}
 	return ro.attempt(ctx, &ro.timeouts.change, ro.ElectionTimeout, raft.ReadWaits, change)

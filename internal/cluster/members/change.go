@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Check returns what is wrong with the id and the address of a new replica.
+// Check validates the ID and the address of a new replica.
 func Check(id uint64, address string) error {
 	err := check.Collect(func(fault func(string, ...any)) {
 		if id == 0 || id >= sessions.FirstClient {
@@ -33,35 +33,36 @@ func Check(id uint64, address string) error {
 	return nil
 }
 
-// AddReplica makes a replica a member without a vote. Check has accepted the arguments.
+// AddReplica adds a replica to every group as a non-voter. The arguments must have passed Check.
 func (ro *Roster) AddReplica(ctx context.Context, id uint64, address string) error {
 	return ro.newChange().add(ctx, id, address)
 }
 
-// RemoveReplica removes a replica for good.
+// RemoveReplica removes a replica from every group. Its ID can never be used again.
 func (ro *Roster) RemoveReplica(ctx context.Context, id uint64) error {
 	c := ro.newChange()
-	err := c.removable(ctx, id)
+	err := c.checkRemove(ctx, id)
 	if err == nil {
 		err = c.remove(ctx, id)
 	}
 	if id == ro.ReplicaID() && errors.Is(err, errs.ErrRemoved) {
-		return nil // there is no better way to learn it
+		return nil // ErrRemoved is how a replica learns that its own removal succeeded
 	}
 	return err
 }
 
-// ReplaceReplica replaces a dead replica, and waits for the vote of the new one. Check has accepted the arguments.
+// ReplaceReplica removes a dead replica, adds a new one, and waits until the new replica is a voter. The arguments must
+// have passed Check.
 func (ro *Roster) ReplaceReplica(ctx context.Context, r locktype.Replacement) error {
 	c := ro.newChange()
 	c.onStep = r.OnStep
-	if err := c.replaceable(ctx, r.Dead, r.ID, r.Address); err != nil {
+	if err := c.checkReplace(ctx, r.Dead, r.ID, r.Address); err != nil {
 		return err
 	}
-	if err := c.removable(ctx, r.Dead); err != nil {
+	if err := c.checkRemove(ctx, r.Dead); err != nil {
 		return err
 	}
-	if err := c.introduce(ctx, r.ID, r.Address); err != nil { // before anything is changed, as it may refuse
+	if err := c.announce(ctx, r.ID, r.Address); err != nil { // may fail, so it precedes all changes
 		return err
 	}
 	if err := c.remove(ctx, r.Dead); err != nil {
@@ -70,35 +71,34 @@ func (ro *Roster) ReplaceReplica(ctx context.Context, r locktype.Replacement) er
 	if err := c.add(ctx, r.ID, r.Address); err != nil {
 		return err
 	}
-	return c.awaitVote(ctx, r.ID)
+	return c.awaitPromotion(ctx, r.ID)
 }
 
-// A memberChange is one call that changes the members.
+// A memberChange holds the state of one operation that changes the membership of every Raft group.
 //
-// What speaks against a change in any group is looked for in all of them, before it is
-// made in the first: a call that is refused leaves no replica in some groups only. Each
-// group is looked at once more when it is its turn (memberChange.run).
+// The preconditions are checked in all groups before the first group is changed, so a rejected operation never leaves a
+// replica in only some of the groups. Each group is checked again just before it is changed (see run).
 type memberChange struct {
 	roster     *Roster
-	order      []*memberGroup           // in which the groups are changed
-	onStep     func(locktype.Step)      // or nil
-	told       map[uint64]locktype.Step // the last step of each
-	introduced bool                     // who is added
-	admitted   bool                     // who is added has its id from the log
-	replaces   []uint64                 // whose address it may have
-	waiting    string                   // for what
+	order      []*memberGroup           // the groups, in the order in which they are changed
+	onStep     func(locktype.Step)      // progress callback; may be nil
+	lastStep   map[uint64]locktype.Step // the last step reported for each replica
+	announced  bool                     // the new replica's address has been announced
+	admitted   bool                     // the log assigned the new replica's ID (see Roster.Admit)
+	replaces   []uint64                 // members whose address the new replica may reuse
+	waitingFor string                   // what the operation is waiting for, for error messages
 }
 
 func (ro *Roster) newChange() *memberChange {
-	return &memberChange{roster: ro, order: ro.groups, told: make(map[uint64]locktype.Step)}
+	return &memberChange{roster: ro, order: ro.groups, lastStep: make(map[uint64]locktype.Step)}
 }
 
-// A plan says what is to be changed next in a group, or that nothing is, or that what is
-// wanted cannot be. With neither a change nor an end it is asked again a little later.
+// A plan inspects a group's membership and returns the next change to make, or done if the goal is reached, or an error
+// if the goal cannot be reached. If it returns none of these, it is called again after a delay.
 type plan func(g *memberGroup, m raft.Membership) (next *raft.Change, done bool, err error)
 
-// each has a plan carried out in every group, one after the other.
-func (c *memberChange) each(ctx context.Context, p plan) error {
+// runAll runs a plan in every group, one group at a time.
+func (c *memberChange) runAll(ctx context.Context, p plan) error {
 	for _, g := range c.order {
 		if err := c.run(ctx, g, p); err != nil {
 			return err
@@ -107,23 +107,23 @@ func (c *memberChange) each(ctx context.Context, p plan) error {
 	return nil
 }
 
-// membership is that of a group. Once something waits to be done, an error says for what.
+// membership reads a group's membership. If ctx is done, the error says what the operation was waiting for.
 func (c *memberChange) membership(ctx context.Context, g *memberGroup) (raft.Membership, error) {
 	m, err := g.membership(ctx)
-	if err != nil && c.waiting != "" && ctx.Err() != nil {
-		err = fmt.Errorf("%w: waiting for %s: %w", errs.ErrUnfinished, c.waiting, err)
+	if err != nil && c.waitingFor != "" && ctx.Err() != nil {
+		err = fmt.Errorf("%w: waiting for %s: %w", errs.ErrUnfinished, c.waitingFor, err)
 	}
 	return m, err
 }
 
-// look returns the membership of every group. Of a group that this replica has left it
-// knows that alone, which is enough for who leaves.
-func (c *memberChange) look(ctx context.Context, leaves uint64) ([]raft.Membership, error) {
+// readAll returns the membership of every group. removing is the replica that is being removed, or 0. If it is this
+// replica, a group that it has already left cannot be read, and the result for that group records only the removal.
+func (c *memberChange) readAll(ctx context.Context, removing uint64) ([]raft.Membership, error) {
 	all := make([]raft.Membership, len(c.roster.groups))
 	err := proc.Parallel(c.roster.groups, func(g *memberGroup) (err error) {
 		all[g.Index], err = c.membership(ctx, g)
-		if leaves == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft) {
-			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{leaves: true}}, nil
+		if removing == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft) {
+			all[g.Index], err = raft.Membership{Removed: map[uint64]bool{removing: true}}, nil
 		}
 		return err
 	})
@@ -133,43 +133,43 @@ func (c *memberChange) look(ctx context.Context, leaves uint64) ([]raft.Membersh
 	return all, nil
 }
 
-// addable tells why a replica cannot be added, if it cannot.
-func (c *memberChange) addable(ctx context.Context, id uint64, address string) error {
-	all, err := c.look(ctx, 0)
+// checkAdd returns an error if the replica cannot be added to every group.
+func (c *memberChange) checkAdd(ctx context.Context, id uint64, address string) error {
+	all, err := c.readAll(ctx, 0)
 	if err != nil {
 		return err
 	}
 	for _, m := range all {
-		if err := addable(m, id, address, c.replaces...); err != nil {
+		if err := checkAddToGroup(m, id, address, c.replaces...); err != nil {
 			return err
 		}
 	}
-	return c.pairable(all[0], id)
+	return c.checkBindable(all[0], id)
 }
 
-// pairable tells why the log cannot bind a new replica's id to its storage, if it cannot. Such a replica would never be ready.
-func (c *memberChange) pairable(first raft.Membership, id uint64) error {
+// checkBindable returns an error if the log cannot bind the new replica's ID to the ID of its disk. Such a replica
+// would never become ready.
+func (c *memberChange) checkBindable(first raft.Membership, id uint64) error {
 	if c.admitted || first.Member(id) != nil {
 		return nil
 	}
-	pairs := c.roster.pairs()
-	if _, paired := pairs[id]; paired {
+	bindings := c.roster.bindings()
+	if _, bound := bindings[id]; bound {
 		return fmt.Errorf("%w: %d was given to an empty directory", errs.ErrUsedReplica, id)
 	}
-	if len(pairs) >= wire.MaxPairs {
+	if len(bindings) >= wire.MaxPairs {
 		return errNoIDs
 	}
 	return nil
 }
 
-// addable tells why a replica cannot be added once those that leave are gone, if it
-// cannot.
-func addable(m raft.Membership, id uint64, address string, leave ...uint64) error {
+// checkAddToGroup returns an error if the replica cannot be added to m once the replaced members are removed.
+func checkAddToGroup(m raft.Membership, id uint64, address string, replaced ...uint64) error {
 	if m.Removed[id] {
 		return fmt.Errorf("%w: %d was removed, and an id is never used twice", errs.ErrUsedReplica, id)
 	}
 	for _, other := range m.Members {
-		if other.ID != id && hostport.Same(other.Address, address) && !slices.Contains(leave, other.ID) {
+		if other.ID != id && hostport.Same(other.Address, address) && !slices.Contains(replaced, other.ID) {
 			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: %s",
 				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
 		}
@@ -177,15 +177,15 @@ func addable(m raft.Membership, id uint64, address string, leave ...uint64) erro
 	return nil
 }
 
-// replaceable tells why a dead replica cannot be replaced by a new one, if it cannot.
-func (c *memberChange) replaceable(ctx context.Context, dead, id uint64, address string) error {
-	all, err := c.look(ctx, 0)
+// checkReplace returns an error if the dead replica cannot be replaced by the new one.
+func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, address string) error {
+	all, err := c.readAll(ctx, 0)
 	if err != nil {
 		return err
 	}
 	member := false
 	for _, m := range all {
-		if err := addable(m, id, address, dead); err != nil {
+		if err := checkAddToGroup(m, id, address, dead); err != nil {
 			return err
 		}
 		if m.Member(dead) != nil && m.Votes(id) {
@@ -193,19 +193,19 @@ func (c *memberChange) replaceable(ctx context.Context, dead, id uint64, address
 		}
 		member = member || m.Member(dead) != nil
 	}
-	if err := c.pairable(all[0], id); err != nil {
+	if err := c.checkBindable(all[0], id); err != nil {
 		return err
 	}
-	if member && c.alive(ctx, all)[dead] {
+	if member && c.probeMembers(ctx, all)[dead] {
 		return fmt.Errorf("%w: %d was heard within the last %v: if it has just ended, call again then; "+
 			"if it works, add %d first and remove %d when that is ready", errs.ErrReplicaAlive, dead, 2*c.roster.ElectionTimeout, id, dead)
 	}
-	return nil // the rest is for remove to say
+	return nil // the removal checks the remaining conditions
 }
 
-// removable tells why a replica cannot be removed, if it cannot.
-func (c *memberChange) removable(ctx context.Context, id uint64) error {
-	all, err := c.look(ctx, id)
+// checkRemove returns an error if the replica cannot be removed from every group.
+func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
+	all, err := c.readAll(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -216,17 +216,17 @@ func (c *memberChange) removable(ctx context.Context, id uint64) error {
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(id) }) {
 		return nil
 	}
-	alive := c.alive(ctx, all)
+	alive := c.probeMembers(ctx, all)
 	for _, m := range all {
-		if err := removable(m, id, alive); err != nil {
+		if err := checkRemoveFromGroup(m, id, alive); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// removable tells why a replica cannot be removed, if it cannot, given who is alive.
-func removable(m raft.Membership, id uint64, alive map[uint64]bool) error {
+// checkRemoveFromGroup returns an error if removing the replica from m would leave no voter, or no live quorum.
+func checkRemoveFromGroup(m raft.Membership, id uint64, alive map[uint64]bool) error {
 	rest, up := otherVoters(m, id, alive)
 	switch {
 	case !m.Votes(id):
@@ -240,15 +240,15 @@ func removable(m raft.Membership, id uint64, alive map[uint64]bool) error {
 	return nil
 }
 
-// otherVoters are the voters but for one, and which of them are alive.
+// otherVoters returns the voters other than id, and the subset of them that is alive.
 func otherVoters(m raft.Membership, id uint64, alive map[uint64]bool) (rest, up []uint64) {
 	rest = slices.DeleteFunc(m.Voters(), func(v uint64) bool { return v == id })
 	up = slices.DeleteFunc(slices.Clone(rest), func(v uint64) bool { return !alive[v] })
 	return rest, up
 }
 
-// alive asks all who are in any group at once.
-func (c *memberChange) alive(ctx context.Context, all []raft.Membership) map[uint64]bool {
+// probeMembers probes the members of all groups concurrently, and returns the set of those that are alive.
+func (c *memberChange) probeMembers(ctx context.Context, all []raft.Membership) map[uint64]bool {
 	return c.roster.local.Host().Alive(ctx, memberIDs(all))
 }
 
@@ -261,9 +261,8 @@ func memberIDs(all []raft.Membership) (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// run looks at the membership of a group, has the plan say what is to be changed next,
-// tries that, and looks again, until the plan is done. Each change is conditional on
-// what the plan saw.
+// run reads the group's membership and applies the change that the plan returns, repeatedly, until the plan is done.
+// Each change is conditional on the membership that the plan saw.
 func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 	ro := c.roster
 	for retry := backoff.Default(); ; {
@@ -284,17 +283,17 @@ func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 		}
 		ro.Sleep(retry.Next(), ctx.Done())
 		if ctx.Err() != nil {
-			return errs.WithContext(fmt.Errorf("%w: waiting for %s", errs.ErrUnfinished, c.waiting), ctx.Err())
+			return errs.WithContext(fmt.Errorf("%w: waiting for %s", errs.ErrUnfinished, c.waitingFor), ctx.Err())
 		}
 	}
 }
 
-// reached tells of a step, once.
-func (c *memberChange) reached(replica uint64, step locktype.Step) {
-	if c.told[replica] == step {
+// reportStep logs a step and passes it to onStep, unless it repeats the previous step of that replica.
+func (c *memberChange) reportStep(replica uint64, step locktype.Step) {
+	if c.lastStep[replica] == step {
 		return
 	}
-	c.told[replica] = step
+	c.lastStep[replica] = step
 	c.roster.Log.Info("membership change", "replica", replica, "step", string(step))
 	if c.onStep != nil {
 		c.onStep(step)
@@ -303,107 +302,108 @@ func (c *memberChange) reached(replica uint64, step locktype.Step) {
 
 // add makes a replica a member of every group.
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
-	// Who joins does not know of a backup that is still to be restored (see session.Holder.Ready), and
-	// would be granted what it keeps from others.
+	// Wait until any pending backup is restored (see the session manager's Ready). A joining replica does not know
+	// about the backup, and would be granted locks that the restore must withhold.
 	if err := c.roster.local.Holder.Ready(ctx); err != nil {
 		return err
 	}
-	if err := c.addable(ctx, id, address); err != nil {
+	if err := c.checkAdd(ctx, id, address); err != nil {
 		return err
 	}
-	err := c.each(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-		if err := addable(m, id, address, c.replaces...); err != nil {
+	err := c.runAll(ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+		if err := checkAddToGroup(m, id, address, c.replaces...); err != nil {
 			return nil, false, err
 		}
-		if err := c.introduce(ctx, id, address); err != nil {
+		if err := c.announce(ctx, id, address); err != nil {
 			return nil, false, err
 		}
-		c.awaits(id, "to be added")
+		c.setWaitingFor(id, "to be added")
 		return &raft.Change{Kind: raft.AddMember, Replica: id}, m.Member(id) != nil, nil
 	})
 	if err == nil {
-		c.reached(id, locktype.StepAdded)
+		c.reportStep(id, locktype.StepAdded)
 	}
 	return err
 }
 
-// awaits notes for what the call waits, with what this replica knows of why: nobody answers at
-// that address, say, or two processes run under that id.
-func (c *memberChange) awaits(id uint64, what string) {
-	c.waiting = fmt.Sprintf("replica %d %s", id, what)
+// setWaitingFor records what the operation is waiting for, along with any connection error for the replica: for
+// example, its address does not respond, or two processes run under its ID.
+func (c *memberChange) setWaitingFor(id uint64, what string) {
+	c.waitingFor = fmt.Sprintf("replica %d %s", id, what)
 	if err := c.roster.local.Host().Unreachable()[id]; err != nil {
-		c.waiting += fmt.Sprintf(" (%v)", err)
+		c.waitingFor += fmt.Sprintf(" (%v)", err)
 	}
 }
 
-// introduce tells everybody where a replica is that is added, once, unless it has said
-// itself that it is elsewhere.
-func (c *memberChange) introduce(ctx context.Context, id uint64, address string) error {
-	if c.introduced {
+// announce sends the new replica's address to all members, once per operation. It fails if the replica itself has
+// advertised a different address.
+func (c *memberChange) announce(ctx context.Context, id uint64, address string) error {
+	if c.announced {
 		return nil
 	}
 	err := c.roster.local.Host().Introduce(ctx, id, address)
-	c.introduced = err == nil
+	c.announced = err == nil
 	return err
 }
 
-// remove takes a replica out of every group. One that an addition which was cut short has
-// not reached still learns that the id is used.
+// remove removes a replica from every group. A group that an interrupted addition never reached still records the ID as
+// used.
 func (c *memberChange) remove(ctx context.Context, id uint64) error {
-	out := func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	planRemoval := func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Removed[id] {
 			return nil, true, nil
 		}
 		if m.Votes(id) {
-			if err := c.spare(ctx, g, m, id); err != nil {
+			if err := c.prepareVoterRemoval(ctx, g, m, id); err != nil {
 				return nil, false, err
 			}
 		}
-		c.waiting = fmt.Sprintf("replica %d to be removed", id)
+		c.waitingFor = fmt.Sprintf("replica %d to be removed", id)
 		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 	}
 	for _, g := range c.order {
-		switch err := c.run(ctx, g, out); {
+		switch err := c.run(ctx, g, planRemoval); {
 		case id == c.roster.ReplicaID() && errors.Is(err, raft.ErrLeft):
-			continue // with the groups that it is still in
+			continue // this replica may still be in the remaining groups
 		case err != nil:
 			return err
 		}
 	}
-	c.reached(id, locktype.StepRemoved)
+	c.reportStep(id, locktype.StepRemoved)
 	return nil
 }
 
-// spare checks that the others go on without a voter, and has another lead than it.
-func (c *memberChange) spare(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
-	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id }) // a dead one would cost each group a timeout
+// prepareVoterRemoval checks that the group keeps a live quorum without the voter id. If that voter is the leader, it
+// tries to transfer leadership to another voter.
+func (c *memberChange) prepareVoterRemoval(ctx context.Context, g *memberGroup, m raft.Membership, id uint64) error {
+	others := slices.DeleteFunc(m.IDs(), func(other uint64) bool { return other == id }) // probing a dead voter would cost a timeout per group
 	alive := c.roster.local.Host().Alive(ctx, others)
-	if err := removable(m, id, alive); err != nil {
+	if err := checkRemoveFromGroup(m, id, alive); err != nil {
 		return err
 	}
 	_, up := otherVoters(m, id, alive)
-	for _, to := range up[:min(len(up), 2)] { // each try is a time without entries
+	for _, to := range up[:min(len(up), 2)] { // each attempt blocks proposals, so make at most two
 		if leader, _ := g.engine().Leader(); leader != id {
 			return nil
 		}
-		if err := g.offer(ctx, to); err != nil { // who declines: an election does it otherwise
+		if err := g.tryTransfer(ctx, to); err != nil { // if the targets decline, an election picks the next leader
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitVote waits until a new replica has taken the vote that is free.
-func (c *memberChange) awaitVote(ctx context.Context, id uint64) error {
-	c.awaits(id, "to be started")
-	return c.each(ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+// awaitPromotion waits until the new replica is a voter in every group that has room for another voter.
+func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
+	c.setWaitingFor(id, "to be started")
+	return c.runAll(ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		member, last := m.Member(id), g.Index == len(c.roster.groups)-1
 		switch {
 		case member == nil:
 			return nil, false, fmt.Errorf("%w: %d, which another call removed meanwhile", errs.ErrNotMember, id)
 		case member.Voting:
 			if last {
-				c.reached(id, locktype.StepVotes)
+				c.reportStep(id, locktype.StepVotes)
 			}
 			return nil, true, nil
 		case len(m.Voters()) >= limits.MaxVoters:
@@ -411,10 +411,10 @@ func (c *memberChange) awaitVote(ctx context.Context, id uint64) error {
 		case member.NonVoting:
 			return nil, false, fmt.Errorf("%w: replica %d is a member, and takes no vote: its Options.NonVoting is set", errs.ErrMember, id)
 		case m.Heard[id]:
-			c.reached(id, locktype.StepStarted)
-			c.awaits(id, "to catch up")
+			c.reportStep(id, locktype.StepStarted)
+			c.setWaitingFor(id, "to catch up")
 		default:
-			c.awaits(id, fmt.Sprintf("to be started at %q with Options.Join", member.Address))
+			c.setWaitingFor(id, fmt.Sprintf("to be started at %q with Options.Join", member.Address))
 		}
 		return nil, false, nil
 	})

@@ -20,8 +20,8 @@ func TestAddressOfAMemberInSeveralSpellings(t *testing.T) {
 		for _, one := range same {
 			for _, other := range same {
 				m := raft.Membership{Members: []raft.Member{{ID: 1, Address: one}}}
-				require.ErrorIs(t, addable(m, 2, other), errs.ErrMember)
-				require.NoError(t, addable(m, 1, other))
+				require.ErrorIs(t, checkAddToGroup(m, 2, other), errs.ErrMember)
+				require.NoError(t, checkAddToGroup(m, 1, other))
 			}
 		}
 	}

@@ -15,105 +15,110 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// This file decides when a replica is so much slower than another that it hands its duties over. No lock depends on the decision.
-// The argument is in docs/design/starvation.md.
+// This file decides when a replica is so much slower than a peer that it should hand over its duties: Raft leadership,
+// and the ownership of slots (the shards of the fast tier). Lock safety does not depend on this decision. See
+// docs/design/starvation.md.
 
 const (
-	// slowerBy is how many times the delay of a peer a replica must have.
-	slowerBy = 4
-	// A replica rests for so many LossTimeouts after a hand-over. The time doubles with each that follows soon.
+	// slowFactor is the ratio between this replica's delay and a peer's at which this replica counts as much slower.
+	slowFactor = 4
+	// After a handover, a replica rests: other replicas avoid giving it duties. minRest and maxRest bound the rest
+	// period, in units of LossTimeout. The period doubles with each handover that closely follows the previous one.
 	minRest, maxRest = 10, 80
 )
 
-// A DelayWatch measures the delays of this replica, and compares them with those that the others report.
-type DelayWatch struct {
+// A DelayMonitor measures this replica's scheduling and disk delays, and compares them with those that its peers
+// report. A replica whose scheduling delay exceeds a fixed threshold is called starved (of CPU).
+type DelayMonitor struct {
 	*proc.Env
 	local *local.Replica
-	dir   string
+	dir   string // this replica's data directory
 	probe *readProbe
-	// Outpaced rings after each sample while Slow holds.
+	// SlowSignal is notified after each sample while Slow returns true.
 	Outpaced proc.Broadcast
 
-	mu       sync.Mutex // nothing is called with it held
-	syncSum  time.Duration
-	syncs    int // since the last sample
-	syncTime proc.DelayFilter
-	own      raft.Delays                 // medians
-	peers    map[uint64]raft.DelayReport // that are not outdated; never changed
-	slow     proc.Hysteresis
+	mu       sync.Mutex                  // guards the fields below; no other lock is taken while it is held
+	syncSum  time.Duration               // total duration of the log writes since the last sample
+	syncs    int                         // number of log writes since the last sample
+	syncTime proc.DelayFilter            // recent samples of the mean write duration
+	medians  raft.Delays                 // this replica's median delays
+	peers    map[uint64]raft.DelayReport // the peers' recent reports; the map is replaced, never modified
+	slow     proc.Hysteresis             // whether this replica is persistently slower than a peer
 
-	restBackoff     backoff.Exponential
-	rest, restUntil time.Duration // as Env.Age counts, as is handedAt
-	handed          raft.Duty     // since it began to rest
-	handedAt        time.Duration
-	relievedOf      raft.Duty
+	restBackoff     backoff.Exponential // yields the next rest period
+	rest, restUntil time.Duration       // the rest period, and the Env.Age at which it ends
+	handedOver      raft.Duty           // duties handed over during this rest period
+	handoverAt      time.Duration       // Env.Age of the latest handover
+	relievedOf      raft.Duty           // duties whose handover made this replica fast again
 }
 
-// Synced is called by the engine after each write to the log.
-func (w *DelayWatch) Synced(took time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.syncSum, w.syncs = w.syncSum+took, w.syncs+1
+// RecordSync is called by the engine with the duration of each write to the log.
+func (d *DelayMonitor) Synced(took time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.syncSum, d.syncs = d.syncSum+took, d.syncs+1
 }
 
-// loop samples seldom while all is well, since an idle replica wakes for each sample. onChange is called when Slow has changed.
-func (w *DelayWatch) loop(onChange func(slow bool)) {
+// run samples the delays and reports them to the peers until the node stops. It calls onChange when the result of Slow
+// changes. It samples infrequently while delays are low, because each sample wakes an idle replica.
+func (d *DelayMonitor) run(onChange func(slow bool)) {
 	var stall time.Duration
-	for pause := w.LossTimeout() / 6; w.SleepAndSample(pause); {
+	for interval := d.LossTimeout() / 6; d.SleepAndSample(interval); {
 		before := stall
-		stall = w.stall()
-		w.logStall(before, stall)
-		peers := w.local.Host().Delays()
+		stall = d.diskStall()
+		d.logStall(before, stall)
+		peers := d.local.Host().Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == w.ReplicaID() || r.Age > 2*w.LossTimeout()+w.Scheduling.Allowance(4)
+			return id == d.ReplicaID() || r.Age > 2*d.LossTimeout()+d.Scheduling.Allowance(4)
 		})
-		report, changed := w.observe(w.Scheduling.Delays(), peers, pause, w.Age())
-		report.Stall, report.ReadStall = stall, w.probe.stall()
-		w.local.Host().ReportDelays(report)
+		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Age())
+		report.Stall, report.ReadStall = stall, d.probe.stall()
+		d.local.Host().ReportDelays(report)
 		if changed {
-			onChange(w.Slow())
+			onChange(d.Slow())
 		}
-		if w.Slow() {
-			w.Outpaced.Notify()
+		if d.Slow() {
+			d.Outpaced.Notify()
 		}
-		if pause = w.LossTimeout() / 6; report.Total() >= proc.StarvedAbove {
-			pause = w.LossTimeout() / 15
+		if interval = d.LossTimeout() / 6; report.Total() >= proc.StarvedAbove {
+			interval = d.LossTimeout() / 15
 		}
 	}
 }
 
-// observe takes a sample. It returns what the others are to be told, and whether Slow has changed. A replica judges itself by its
-// medians, and reports its upper values: so noise speaks against a hand-over on both sides.
-func (w *DelayWatch) observe(scheduling *proc.DelayFilter, peers map[uint64]raft.DelayReport, pause, now time.Duration) (report raft.Delays, changed bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	synced := w.syncs > 0
+// observe records a sample. It returns the report for the peers, and whether the result of Slow has changed. A replica
+// judges itself by its medians but reports its upper estimates, so noise on either side discourages a handover.
+func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]raft.DelayReport, interval, now time.Duration) (report raft.Delays, changed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	synced := d.syncs > 0
 	if synced {
-		w.syncTime.Add(w.syncSum / time.Duration(w.syncs))
-		w.syncSum, w.syncs = 0, 0
+		d.syncTime.Add(d.syncSum / time.Duration(d.syncs))
+		d.syncSum, d.syncs = 0, 0
 	}
-	w.own, w.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: w.syncTime.Median()}, peers
-	outpaced := len(w.fasterLocked(raft.DutyLeader|raft.DutySlots)) > 0
-	if synced || !outpaced || w.own.Scheduling >= proc.StarvedAbove { // else only old syncs say so
-		changed = w.slow.Observe(outpaced, proc.Evidence(pause, w.own.Scheduling), w.SustainTime())
+	d.medians, d.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: d.syncTime.Median()}, peers
+	slower := len(d.fasterPeersLocked(raft.DutyLeader|raft.DutySlots)) > 0
+	if synced || !slower || d.medians.Scheduling >= proc.StarvedAbove { // otherwise the only evidence is stale sync times
+		changed = d.slow.Observe(slower, proc.Evidence(interval, d.medians.Scheduling), d.SustainTime())
 	}
 	switch {
-	case now >= w.restUntil:
-		w.handed, w.relievedOf = 0, 0
-	case outpaced:
-		w.restUntil = now + w.rest
-	case now-w.handedAt <= w.LossTimeout():
-		w.relievedOf = w.handed
+	case now >= d.restUntil:
+		d.handedOver, d.relievedOf = 0, 0
+	case slower:
+		d.restUntil = now + d.rest
+	case now-d.handoverAt <= d.LossTimeout():
+		d.relievedOf = d.handedOver
 	}
-	return raft.Delays{Scheduling: scheduling.Upper(), Sync: w.syncTime.Upper(), Resting: now < w.restUntil, RelievedOf: w.relievedOf}, changed
+	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), Resting: now < d.restUntil, RelievedOf: d.relievedOf}, changed
 }
 
-// fasterLocked returns the peers that are not starved, and would do one of some duties much faster. Slots need no disk.
-func (w *DelayWatch) fasterLocked(duties raft.Duty) (ids []uint64) {
-	muchSlower := func(own, other time.Duration) bool { return own >= proc.StarvedAbove && own >= slowerBy*other }
-	for id, r := range w.peers {
-		leads := duties&raft.DutyLeader != 0 && muchSlower(w.own.Total(), r.Total())
-		owns := duties&raft.DutySlots != 0 && muchSlower(w.own.Scheduling, r.Scheduling)
+// fasterPeersLocked returns the peers that are not starved and would perform one of the duties much faster. Disk delay
+// is ignored for slots, which do not write to disk. The caller must hold d.mu.
+func (d *DelayMonitor) fasterPeersLocked(duties raft.Duty) (ids []uint64) {
+	muchSlower := func(own, other time.Duration) bool { return own >= proc.StarvedAbove && own >= slowFactor*other }
+	for id, r := range d.peers {
+		leads := duties&raft.DutyLeader != 0 && muchSlower(d.medians.Total(), r.Total())
+		owns := duties&raft.DutySlots != 0 && muchSlower(d.medians.Scheduling, r.Scheduling)
 		if r.Scheduling < proc.StarvedAbove && (leads || owns) {
 			ids = append(ids, id)
 		}
@@ -122,60 +127,63 @@ func (w *DelayWatch) fasterLocked(duties raft.Duty) (ids []uint64) {
 }
 
 // Slow reports whether this replica has been much slower than a peer for SustainTime.
-func (w *DelayWatch) Slow() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.slow.On
+func (d *DelayMonitor) Slow() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.slow.On
 }
 
-// Heirs returns to which candidates a duty is to be handed now, in their order, but those that rest last. There are none if the duty
-// itself has just slowed another replica: it would slow the next one too.
-func (w *DelayWatch) Heirs(duty raft.Duty, candidates []uint64) []uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.slow.On {
+// TransferTargets returns the candidates that should take over a duty now. It preserves their order, except that
+// resting replicas come last. It returns nil if this replica is not slow, or if the duty itself recently slowed down
+// another replica, because it would slow down the next replica too.
+func (d *DelayMonitor) Heirs(duty raft.Duty, candidates []uint64) []uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.slow.On {
 		return nil
 	}
-	for _, r := range w.peers {
+	for _, r := range d.peers {
 		if r.RelievedOf&duty != 0 {
 			return nil
 		}
 	}
-	faster := w.fasterLocked(duty)
-	heirs := slices.DeleteFunc(slices.Clone(candidates), func(id uint64) bool { return !slices.Contains(faster, id) })
-	sortLast(heirs, func(id uint64) bool { return w.peers[id].Resting })
-	return heirs
+	faster := d.fasterPeersLocked(duty)
+	targets := slices.DeleteFunc(slices.Clone(candidates), func(id uint64) bool { return !slices.Contains(faster, id) })
+	sortLast(targets, func(id uint64) bool { return d.peers[id].Resting })
+	return targets
 }
 
-// HandedOver notes that this replica has given up a duty because it is slow.
-func (w *DelayWatch) HandedOver(duty raft.Duty) {
-	now := w.Age()
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// RecordHandover records that this replica has handed over a duty because it is slow, and starts or extends its rest.
+func (d *DelayMonitor) HandedOver(duty raft.Duty) {
+	now := d.Age()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	switch {
-	case now < w.restUntil: // another duty, for the same reason
-	case w.rest > 0 && now < w.restUntil+maxRest*w.LossTimeout():
-		w.rest = w.restBackoff.Next()
+	case now < d.restUntil: // still resting: the same slowdown caused another handover
+	case d.rest > 0 && now < d.restUntil+maxRest*d.LossTimeout():
+		d.rest = d.restBackoff.Next()
 	default:
-		w.restBackoff = backoff.Exponential{Min: minRest * w.LossTimeout(), Max: maxRest * w.LossTimeout()}
-		w.rest = w.restBackoff.Next()
+		d.restBackoff = backoff.Exponential{Min: minRest * d.LossTimeout(), Max: maxRest * d.LossTimeout()}
+		d.rest = d.restBackoff.Next()
 	}
-	w.restUntil, w.handed, w.handedAt = now+w.rest, w.handed|duty, now
+	d.restUntil, d.handedOver, d.handoverAt = now+d.rest, d.handedOver|duty, now
 }
 
-// Avoided reports whether a replica, this one too, is starved or rests. One that reports nothing is not.
-func (w *DelayWatch) Avoided(id uint64) bool {
-	now := w.Age()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if id == w.ReplicaID() {
-		return w.own.Scheduling >= proc.StarvedAbove || now < w.restUntil
+// ShouldAvoid reports whether a replica, which may be this one, is starved or resting. It returns false for a replica
+// that has sent no recent report.
+func (d *DelayMonitor) Avoided(id uint64) bool {
+	now := d.Age()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if id == d.ReplicaID() {
+		return d.medians.Scheduling >= proc.StarvedAbove || now < d.restUntil
 	}
-	return w.peers[id].Scheduling >= proc.StarvedAbove || w.peers[id].Resting
+	return d.peers[id].Scheduling >= proc.StarvedAbove || d.peers[id].Resting
 }
 
-// AvoidedLast moves the replicas that are Avoided to the end, and keeps the order otherwise.
-func (w *DelayWatch) AvoidedLast(ids []uint64) { sortLast(ids, w.Avoided) }
+// SortAvoidedLast moves the replicas for which ShouldAvoid is true to the end of ids, and otherwise preserves the
+// order.
+func (d *DelayMonitor) AvoidedLast(ids []uint64) { sortLast(ids, d.Avoided) }
 
 func sortLast(ids []uint64, last func(uint64) bool) {
 	rank := make(map[uint64]int)
@@ -187,22 +195,23 @@ func sortLast(ids []uint64, last func(uint64) bool) {
 	slices.SortStableFunc(ids, func(a, b uint64) int { return cmp.Compare(rank[a], rank[b]) })
 }
 
-// Own returns the delays of this replica.
-func (w *DelayWatch) Own() raft.Delays {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.own
+// Local returns this replica's median delays.
+func (d *DelayMonitor) Own() raft.Delays {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.medians
 }
 
-// stalled returns an error if a peer runs but serves nothing, by its own last report.
-func (w *DelayWatch) stalled(id uint64) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return stallError(w.peers[id].Delays)
+// peerStallError returns an error if the peer's latest report says that it is running but cannot serve requests.
+func (d *DelayMonitor) peerStallError(id uint64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return stallError(d.peers[id].Delays)
 }
 
 var errStarved = errors.New("it is starved of CPU")
 
+// stallError returns an error if the report shows a stalled disk or stalled reads.
 func stallError(d raft.Delays) error {
 	switch {
 	case d.Stall > 0:

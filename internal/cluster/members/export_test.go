@@ -1,4 +1,4 @@
 package members
 
-// ProbeMayVote is why a replica may not take a vote in a group, or nil.
-func ProbeMayVote(ro *Roster, group int) error { return ro.groups[group].mayVote() }
+// ProbeCheckDiskBinding returns the reason why the replica may not become a voter in the group, or nil.
+func ProbeCheckDiskBinding(ro *Roster, group int) error { return ro.groups[group].checkDiskBinding() }

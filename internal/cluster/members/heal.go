@@ -16,25 +16,27 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A healer gets a replica that has a list of addresses its vote, and removes the members that it replaces. Only the replica
-// itself knows that it has caught up, so it makes these changes. docs/design/healing.md has the argument.
+// A healer runs on a replica that has Options.Peers and joined with an empty data directory, typically after a disk was
+// lost. It promotes the replica to voter in every Raft group and removes the members that the replica replaces. The
+// joining replica makes these changes because only it knows when it has caught up. See docs/design/healing.md.
 type healer struct {
 	*Roster
 	list     *peerList
-	replaces []uint64 // who had this replica's address when it was admitted
+	replaces []uint64 // members that had this replica's address when it was admitted
 
-	removing map[uint64]bool // who is out of some group, as of the last look. Its removal is finished, even if it runs
-	unlisted []uint64        // the voters that the list has no place for, as of the last look
-	missing  error           // the step that is missing before there are any
+	// The following fields reflect the latest read of the membership.
+	removing    map[uint64]bool // members already removed from some group; their removal is completed even if they are alive
+	unlisted    []uint64        // removable voters whose addresses are not in Options.Peers
+	unlistedErr error           // the operator action needed before unlisted voters can be removed, or nil
 }
 
-// AwaitVote waits until this replica votes in every group, if it has a list of addresses.
+// AwaitVote waits until this replica is a voter in every group. Without Options.Peers it returns immediately.
 func (ro *Roster) AwaitVote(ctx context.Context) error {
 	if ro.monitor.wait.Load() == nil {
 		return nil
 	}
 	select {
-	case <-ro.voting:
+	case <-ro.promoted:
 	case <-ro.Ctx.Done():
 	case <-ctx.Done():
 		if w := ro.monitor.wait.Load(); w != nil {
@@ -44,23 +46,25 @@ func (ro *Roster) AwaitVote(ctx context.Context) error {
 	return ro.Err()
 }
 
+// run promotes this replica, removes the members that it replaces, and then marks it ready.
 func (h *healer) run() {
 	if h.local.Holder.Ready(h.Ctx) != nil {
 		return
 	}
-	if h.persist(h.getVotes, "a vote") && h.persist(h.removeReplaced, "the removal of its predecessor") {
-		h.noteVote()
+	if h.retry(h.becomeVoter, "a vote") && h.retry(h.removeReplaced, "the removal of its predecessor") {
+		h.markReady()
 	}
 }
 
-// noteVote makes the replica ready.
-func (h *healer) noteVote() {
+// markReady clears the wait reason and unblocks AwaitVote.
+func (h *healer) markReady() {
 	h.monitor.wait.Store(nil)
-	close(h.voting)
+	close(h.promoted)
 }
 
-// persist repeats a step until it succeeds, and reports false if the node ends first.
-func (h *healer) persist(step func() error, awaited string) bool {
+// retry repeats step until it succeeds, publishing each failure as the reason why the replica is not ready. It returns
+// false if the node stops first.
+func (h *healer) retry(step func() error, awaited string) bool {
 	for err := step(); err != nil; err = step() {
 		if h.Err() != nil {
 			return false
@@ -71,9 +75,9 @@ func (h *healer) persist(step func() error, awaited string) bool {
 	return true
 }
 
-// look reads the membership of every group through this replica's own log.
-func (h *healer) look() ([]raft.Membership, error) {
-	all, err := h.newChange().look(h.Ctx, 0)
+// refresh reads the membership of every group through this replica's own log, and updates h.removing.
+func (h *healer) refresh() ([]raft.Membership, error) {
+	all, err := h.newChange().readAll(h.Ctx, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -85,29 +89,30 @@ func (h *healer) look() ([]raft.Membership, error) {
 	return all, nil
 }
 
-// getVotes changes nothing before this replica has caught up in all groups, and could take a vote in each.
-func (h *healer) getVotes() error {
-	all, err := h.look()
+// becomeVoter makes this replica a voter in every group. It changes nothing until the replica has caught up in all
+// groups and is eligible to vote in each.
+func (h *healer) becomeVoter() error {
+	all, err := h.refresh()
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return !m.Votes(h.ReplicaID()) }) {
 		return nil
 	}
-	if err := proc.Parallel(h.groups, (*memberGroup).mayVote); err != nil {
+	if err := proc.Parallel(h.groups, (*memberGroup).checkDiskBinding); err != nil {
 		return err
 	}
-	h.unlisted, h.missing = h.list.removable(all[0])
-	if err := h.newChange().each(h.Ctx, h.nextForVote); err != nil {
+	h.unlisted, h.unlistedErr = h.list.removableVoters(all[0])
+	if err := h.newChange().runAll(h.Ctx, h.planPromotion); err != nil {
 		return err
 	}
 	h.Log.Info("healed: this replica has caught up, and votes", "replica", h.ReplicaID(), "replaces", h.replaces)
 	return nil
 }
 
-// nextForVote is the plan that takes a free vote, or frees that of a lost voter.
-func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-	id, voters, displaced := h.ReplicaID(), len(m.Voters()), h.displaced(m)
+// planPromotion is the plan that promotes this replica, after removing a lost voter if that is necessary.
+func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	id, voters, displaced := h.ReplicaID(), len(m.Voters()), h.displacedVoters(m)
 	if g.Index == 0 {
 		h.history.observe(m)
 	}
@@ -128,9 +133,9 @@ func (h *healer) nextForVote(g *memberGroup, m raft.Membership) (*raft.Change, b
 	alive := h.local.Host().Alive(h.Ctx, m.IDs())
 	i := slices.IndexFunc(displaced, func(id uint64) bool { return !alive[id] || h.removing[id] })
 	if i < 0 {
-		return nil, false, h.stillHeard(displaced[0])
+		return nil, false, h.stillAliveError(displaced[0])
 	}
-	return h.removal(m, displaced[i], alive)
+	return h.planRemoval(m, displaced[i], alive)
 }
 
 // checkFreeVote reports whether this replica may become a voter without first removing another voter. An error means
@@ -145,12 +150,12 @@ func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, err
 	case len(voters) >= limits.MaxVoters, raisesQuorum && len(displaced) > 0:
 		return false, nil
 	case len(displaced) > 0:
-		err := h.zoneGain(m, displaced[0])
+		err := h.checkZoneBalance(m, displaced[0])
 		return err == nil, err
 	case !raisesQuorum:
 		return true, nil
 	case len(voters) >= len(h.list.peers):
-		return false, cmp.Or(h.missing, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
+		return false, cmp.Or(h.unlistedErr, fmt.Errorf("replicas %v vote, and Peers has only %d addresses", voters, len(h.list.peers)))
 	}
 	alive := h.local.Host().Alive(h.Ctx, voters)
 	if i := slices.IndexFunc(voters, func(id uint64) bool { return !alive[id] }); i >= 0 {
@@ -160,65 +165,70 @@ func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, err
 	return true, nil
 }
 
-// displaced returns the voters whose vote this replica may take: those at its own address, or else those whose removal is half
-// done or whose address has left the list, or else those that share an address with another voter. The last kind is left when a
-// replica has moved to a lost one's address, or when another newcomer has taken the vote that this one freed.
-func (h *healer) displaced(m raft.Membership) []uint64 {
+// displacedVoters returns the voters that this replica may replace. The result is the first non-empty set of:
+//   - the voters at this replica's address;
+//   - the voters that are partially removed, or whose address is no longer in Options.Peers;
+//   - the voters that share an address with another voter. This happens when a replica has moved to the address of a
+//     lost replica, or when another joining replica has taken the vote that this replica freed.
+func (h *healer) displacedVoters(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
 		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.Votes(id) })
 	}
 	if own := votersAt(h.monitor.address); len(own) > 0 {
 		return own
 	}
-	if gone := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.removing[id] && !slices.Contains(h.unlisted, id) }); len(gone) > 0 {
-		return gone
+	if obsolete := slices.DeleteFunc(m.Voters(), func(id uint64) bool { return !h.removing[id] && !slices.Contains(h.unlisted, id) }); len(obsolete) > 0 {
+		return obsolete
 	}
 	return slices.DeleteFunc(m.Voters(), func(id uint64) bool { return len(votersAt(m.Member(id).Address)) < 2 })
 }
 
-// removal returns the change that removes a member, or why that must wait. The change is conditional on m.
-func (h *healer) removal(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
+// planRemoval returns the change that removes a member, or an error that says why the removal must wait. The change is
+// conditional on m.
+func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool) (*raft.Change, bool, error) {
 	if alive[id] && !h.removing[id] {
-		return nil, false, h.stillHeard(id)
+		return nil, false, h.stillAliveError(id)
 	}
-	if err := errors.Join(removable(m, id, alive), h.zoneGain(m, id)); err != nil {
+	if err := errors.Join(checkRemoveFromGroup(m, id, alive), h.checkZoneBalance(m, id)); err != nil {
 		return nil, false, err
 	}
 	return &raft.Change{Kind: raft.RemoveMember, Replica: id}, false, nil
 }
 
-// zoneGain refuses to give this replica another's vote if the loss of this replica's zone would then lose quorum. Only the
-// zone's live voters count, since the successor of another lost one may start anywhere.
-func (h *healer) zoneGain(m raft.Membership, lost uint64) error {
+// checkZoneBalance returns an error if giving this replica the vote of a lost replica would make the quorum depend
+// on this replica's zone. Only the live voters of the zone count, because the replacement of another lost voter may
+// start in any zone.
+func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := h.local.Host(), h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
 	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
 		return nil
 	}
-	all := max(len(voters), len(h.list.peers))
-	neighbours := slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone })
-	alive := host.Alive(h.Ctx, neighbours)
-	elsewhere := all - len(slices.DeleteFunc(neighbours, func(id uint64) bool { return !alive[id] }))
-	if isQuorum(elsewhere, all) && !isQuorum(elsewhere-1, all) {
+	total := max(len(voters), len(h.list.peers))
+	sameZone := slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone })
+	alive := host.Alive(h.Ctx, sameZone)
+	elsewhere := total - len(slices.DeleteFunc(sameZone, func(id uint64) bool { return !alive[id] }))
+	if isQuorum(elsewhere, total) && !isQuorum(elsewhere-1, total) {
 		return fmt.Errorf("with the vote of replica %d, losing zone %q would lose quorum: start this replica in another zone, "+
 			"or run `quorumlock members remove %[1]d`", lost, zone)
 	}
 	return nil
 }
 
-// removeReplaced removes the former members at this replica's address that getVotes has left: those without a vote, and a voter
-// if another vote was free. One that has turned up at another address stays, unless its removal has begun.
+// removeReplaced removes the former members at this replica's address that becomeVoter left in place: non-voters, and a
+// voter if this replica took a free vote instead. A member that has reappeared at another address is kept, unless its
+// removal has already started.
 func (h *healer) removeReplaced() error {
-	if _, err := h.look(); err != nil {
+	if _, err := h.refresh(); err != nil {
 		return err
 	}
 	for _, id := range h.replaces {
-		err := h.newChange().each(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+		err := h.newChange().runAll(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 			at := h.local.Host().Places()[id]
 			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.removing[id] {
 				return nil, true, nil
 			}
-			return h.removal(m, id, h.local.Host().Alive(h.Ctx, append(m.IDs(), id)))
+			return h.planRemoval(m, id, h.local.Host().Alive(h.Ctx, append(m.IDs(), id)))
 		})
 		if err != nil {
 			return err

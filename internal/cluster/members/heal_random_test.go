@@ -129,14 +129,14 @@ func (c *listed) requirePairs() {
 		n := c.machines[1].node
 		require.NoError(c.t, probe.Engine(n, group).Barrier(simtest.Soon(c.t)))
 		probe.View(n, group, func(state lockfsm.View) {
-			pairs := state.Storages()
-			for id, storage := range c.storages {
-				if paired, ok := pairs[id]; ok {
-					assert.Equal(c.t, storage, paired, "replica %d in group %d", id, group)
+			bindings := state.Storages()
+			for id, diskID := range c.storages {
+				if paired, ok := bindings[id]; ok {
+					assert.Equal(c.t, diskID, paired, "replica %d in group %d", id, group)
 				}
 			}
 			for _, m := range c.machines {
-				assert.Contains(c.t, pairs, m.disk.Replica, "group %d", group)
+				assert.Contains(c.t, bindings, m.disk.Replica, "group %d", group)
 			}
 		})
 	}

@@ -11,22 +11,23 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// maxHistory is how many changes Status shows.
+// maxHistory is the number of membership changes that Status reports.
 const maxHistory = 32
 
-// A history has the changes of the first group's members that this replica has seen. Each replica with a list of addresses keeps
-// one, so that an automatic change shows wherever an operator looks.
+// A history records the membership changes of the first Raft group that this replica has observed. Every replica with
+// Options.Peers keeps a history, so that an operator sees an automatic change on whichever replica they inspect.
 type history struct {
 	*proc.Env
-	moved chan struct{} // has a token when the members may have changed
+	membersChanged chan struct{} // signaled when the membership may have changed
 
 	mu     sync.Mutex
-	last   *raft.Membership // nil before the first look
+	last   *raft.Membership // the latest membership observed; nil before the first read
 	recent []locktype.MemberChange
-	counts map[locktype.Step]uint64 // nil until somebody asks for stats
+	counts map[locktype.Step]uint64 // changes per kind; nil until the first call of AddStats
 }
 
-// historyLoop looks at the members after each change. A promotion makes no event, so it also polls while one is due.
+// historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
+// while a promotion is expected.
 func (ro *Roster) historyLoop() {
 	if ro.local.Holder.Ready(ro.Ctx) != nil {
 		return
@@ -34,20 +35,20 @@ func (ro *Roster) historyLoop() {
 	for {
 		m, err := ro.groups[0].membership(ro.Ctx)
 		if err != nil {
-			return // the node has ended, or has left the group
+			return // the node has stopped or has left the group
 		}
 		ro.history.observe(m)
-		pause := MemberPause
+		interval := MemberPause
 		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NonVoting }) {
-			pause = ro.ElectionTimeout / 4
+			interval = ro.ElectionTimeout / 4
 		}
-		if !ro.Sleep(pause, ro.history.moved) {
+		if !ro.Sleep(interval, ro.history.membersChanged) {
 			return
 		}
 	}
 }
 
-// observe records how m differs from the membership before it.
+// observe records the differences between m and the previous membership. It ignores an outdated m.
 func (h *history) observe(m raft.Membership) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,14 +88,14 @@ func (h *history) recordLocked(member *raft.Member, step locktype.Step) {
 	}
 }
 
-// AddStatus fills in the latest changes of the members.
+// AddStatus adds the most recent membership changes to s.
 func (ro *Roster) AddStatus(s *locktype.Status) {
 	ro.history.mu.Lock()
 	defer ro.history.mu.Unlock()
 	s.MemberChanges = slices.Clone(ro.history.recent)
 }
 
-// AddStats fills in how often the members have changed. The first call starts the counting.
+// AddStats adds the counts of membership changes to s. Counting starts with the first call.
 func (ro *Roster) AddStats(s *locktype.Stats) {
 	ro.history.mu.Lock()
 	defer ro.history.mu.Unlock()

@@ -9,83 +9,82 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// TransferLeadership makes a voter the leader of the groups with these numbers, or of all for none.
-func (ro *Roster) TransferLeadership(ctx context.Context, to uint64, numbers []int) error {
+// TransferLeadership makes target, a voter, the leader of the groups with the given indexes, or of all groups if there are
+// no indexes.
+func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes []int) error {
 	var chosen []*memberGroup
-	for _, i := range numbers {
+	for _, i := range indexes {
 		chosen = append(chosen, ro.groups[i])
 	}
 	if chosen == nil {
 		chosen = ro.groups
 	}
-	// The read is also a round of heartbeats, which tells the others what is
-	// committed: a replica that has still to apply something declines to lead.
+	// The read also triggers a round of heartbeats, which carries the commit index to the followers. That matters
+	// because a replica with unapplied entries declines a leadership transfer.
 	if err := proc.Parallel(chosen, func(g *memberGroup) error {
 		m, err := g.membership(ctx)
-		if err == nil && !m.Votes(to) {
-			err = fmt.Errorf("%w with a vote: %d", errs.ErrNotMember, to)
+		if err == nil && !m.Votes(target) {
+			err = fmt.Errorf("%w with a vote: %d", errs.ErrNotMember, target)
 		}
 		return err
 	}); err != nil {
 		return err
 	}
-	try, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits))
+	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits))
 	defer cancel()
-	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(try, to) })
+	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
 	switch {
 	case err == nil || errors.Is(err, errs.ErrClosed):
 		return err
 	case ro.Err() != nil:
 		return ro.Err()
 	case ctx.Err() != nil:
-		return errs.WithContext(fmt.Errorf("%w to replica %d", errs.ErrTransfer, to), ctx.Err())
+		return errs.WithContext(fmt.Errorf("%w to replica %d", errs.ErrTransfer, target), ctx.Err())
 	}
-	return fmt.Errorf("%w to replica %d", errs.ErrTransfer, to)
+	return fmt.Errorf("%w to replica %d", errs.ErrTransfer, target)
 }
 
-// offer asks a replica to lead in the place of the one that does. That it declines, or is
-// not heard of within an election timeout, is no error.
-func (g *memberGroup) offer(ctx context.Context, to uint64) error {
-	// A round of heartbeats tells the others what is committed. A replica that
-	// has still to apply something declines to lead, and while a leader waits
-	// for one to take over it tells nobody anything.
+// tryTransfer asks target to take over from the current leader. It is not an error if the target declines or
+// does not respond within an election timeout.
+func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
+	// The barrier triggers a round of heartbeats, which carries the commit index to the followers. A replica with
+	// unapplied entries declines the transfer, and the leader sends no updates while a transfer is pending.
 	if err := g.Barrier(ctx); err != nil {
 		return err
 	}
-	try, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Allowance(transferWaits))
+	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Allowance(transferWaits))
 	defer cancel()
-	if err := g.engine().Transfer(try, to); err != nil {
-		g.roster.Log.Info("could not hand over leadership", "to", to, "err", err)
+	if err := g.engine().Transfer(transferCtx, target); err != nil {
+		g.roster.Log.Info("could not hand over leadership", "to", target, "err", err)
 	}
 	return nil
 }
 
-// resignLoop sees to it that this replica does not lead once it has stopped at a level
-// that it does not know: it would end nobody's session. It goes on voting and keeping the
-// log, until it is closed.
+// resignLoop gives up leadership if this replica has halted at a feature level that it does not support, because as the
+// leader it would never expire a session. The replica continues to vote and store the log until it is closed.
 func (ro *Roster) resignLoop() {
 	<-ro.Ctx.Done()
 	for errors.Is(ro.Err(), errs.ErrFormat) && ro.UntilClose.Err() == nil {
-		for _, g := range ro.leading() {
+		for _, g := range ro.ledGroups() {
 			g.resign()
 		}
-		again := ro.Clock.Timer(ro.ElectionTimeout / 2)
+		timer := ro.Clock.Timer(ro.ElectionTimeout / 2)
 		select {
-		case <-again.C:
+		case <-timer.C:
 		case <-ro.UntilClose.Done():
 		}
-		again.Stop()
+		timer.Stop()
 	}
 }
 
-// resign asks the other replicas in turn to lead.
+// resign offers leadership to each of the other voters in turn, until this replica is no longer the leader.
 func (g *memberGroup) resign() {
 	for _, id := range g.engine().Successors() {
-		if !g.leads() {
+		if !g.isLeader() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2+g.roster.Scheduling.Allowance(transferWaits))
-		_ = g.engine().Transfer(ctx, id) // or the next one
+		_ = g.engine().Transfer(ctx, id) // on failure, try the next voter
 		cancel()
 	}
 }

@@ -7,59 +7,58 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// levelLoop raises the feature level of the groups that this replica leads, once every
-// replica speaks a higher one. It ends when this process speaks no higher one than is in
-// force.
+// levelLoop raises the feature level (the version of the log format in use) of the groups that this replica leads, once
+// every member supports a higher level. It returns when all groups have reached this process's maximum level.
 func (ro *Roster) levelLoop() {
 	for ro.Sleep(ro.ElectionTimeout) {
-		if !slices.ContainsFunc(ro.groups, (*memberGroup).mayRise) {
+		if !slices.ContainsFunc(ro.groups, (*memberGroup).belowMaxLevel) {
 			return
 		}
-		for _, g := range ro.leading() {
-			if g.mayRise() {
-				g.raise()
+		for _, g := range ro.ledGroups() {
+			if g.belowMaxLevel() {
+				g.maybeRaiseLevel()
 			}
 		}
 	}
 }
 
-func (g *memberGroup) mayRise() bool { return g.Level() < g.roster.MaxLevel }
+func (g *memberGroup) belowMaxLevel() bool { return g.Level() < g.roster.MaxLevel }
 
-// raise raises the group's level, or says who holds it back.
-func (g *memberGroup) raise() {
-	next, behind, err := g.nextLevel()
+// maybeRaiseLevel proposes a higher feature level for the group, or logs the replicas that prevent the upgrade.
+func (g *memberGroup) maybeRaiseLevel() {
+	next, lagging, err := g.nextLevel()
 	switch {
 	case err != nil:
 		g.roster.Log.Debug("members unknown", "err", err)
-	case len(behind) == 0:
+	case len(lagging) == 0:
 		g.ProposeOnce(next, wire.Entry{})
-	case !slices.Equal(behind, g.holdingBack):
-		g.holdingBack = behind
+	case !slices.Equal(lagging, g.loggedLagging):
+		g.loggedLagging = lagging
 		g.roster.Log.Info("the feature level waits for replicas that are down or of an older version",
-			"level", g.Level(), "replicas", behind)
+			"level", g.Level(), "replicas", lagging)
 	}
 }
 
-// nextLevel returns the highest level that every replica speaks, those that do not
-// vote too, or which of them speak no more than what is in force. Of one that is not
-// connected only minLevel is known: it may come back as what it was.
-func (g *memberGroup) nextLevel() (next byte, behind []uint64, err error) {
+// nextLevel returns the highest feature level that all members support, including non-voters, and the members that
+// support nothing above the current level. A disconnected member is assumed to support only minLevel, because it may
+// come back without having been upgraded.
+func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 	m, err := g.tryMembership(g.roster.Ctx)
 	if err != nil {
 		return 0, nil, err
 	}
-	now := g.Level()
-	speak := maps.Clone(g.roster.local.Host().Levels())
-	next, speak[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
+	current := g.Level()
+	supported := maps.Clone(g.roster.local.Host().Levels())
+	next, supported[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {
-		if _, connected := speak[member.ID]; !connected {
-			speak[member.ID] = g.roster.minLevel
+		if _, connected := supported[member.ID]; !connected {
+			supported[member.ID] = g.roster.minLevel
 		}
-		if speak[member.ID] <= now {
-			behind = append(behind, member.ID)
+		if supported[member.ID] <= current {
+			lagging = append(lagging, member.ID)
 		}
-		next = min(next, speak[member.ID])
+		next = min(next, supported[member.ID])
 	}
-	slices.Sort(behind)
-	return next, behind, nil
+	slices.Sort(lagging)
+	return next, lagging, nil
 }

@@ -116,20 +116,20 @@ func (c *listed) wipe(m *machine) {
 
 // ask is one request for admission. The machine does not record the answer, as if that were lost.
 func (c *listed) ask(admitter uint64, m *machine) raft.Admission {
-	storage := m.disk.Storage
-	a := probe.Parts(c.machines[admitter].node).Roster.Admit(raft.Applicant{Address: m.address, Storage: storage, Level: wire.Version})
+	diskID := m.disk.Storage
+	a := probe.Parts(c.machines[admitter].node).Roster.Admit(raft.Applicant{Address: m.address, Storage: diskID, Level: wire.Version})
 	if a.Replica == 0 {
 		return a
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if other, ok := c.storages[a.Replica]; ok {
-		assert.Equal(c.t, other, storage, "id %d was given to two storages", a.Replica)
+		assert.Equal(c.t, other, diskID, "id %d was given to two storages", a.Replica)
 	}
-	if other, ok := c.ids[storage]; ok {
+	if other, ok := c.ids[diskID]; ok {
 		assert.Equal(c.t, other, a.Replica, "a repeated request got another id")
 	}
-	c.storages[a.Replica], c.ids[storage] = storage, a.Replica
+	c.storages[a.Replica], c.ids[diskID] = diskID, a.Replica
 	return a
 }
 

@@ -18,44 +18,45 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Roster manages the members of the cluster from one replica: changes, votes, leadership and the feature level.
+// A Roster manages cluster membership on behalf of one replica. It adds, promotes and removes members in every Raft
+// group, transfers leadership, and raises the feature level (the version of the log format that is in use).
 type Roster struct {
 	*proc.Env
-	local    *local.Replica
-	monitor  *Monitor
-	groups   []*memberGroup
-	moved    chan struct{}  // has a token when the members may have changed
-	left     chan struct{}  // has a token when another replica has said goodbye
-	changed  proc.Broadcast // rings at a goodbye, and when the leader of a group has changed
-	storage  [16]byte       // of this replica's directory; set by Start
-	minLevel byte           // see raft.Identity; likewise
+	local          *local.Replica
+	monitor        *Monitor
+	groups         []*memberGroup
+	membersChanged chan struct{}  // signaled when the membership may have changed
+	peerLeft       chan struct{}  // signaled when another replica has left gracefully
+	transferWake   proc.Broadcast // notified when a replica leaves gracefully or a group's leader changes
+	diskID         [16]byte       // identifies this replica's data directory; set by Start
+	minLevel       byte           // a feature level that every member supports, or 0; set by Start
 
-	voting       chan struct{} // closed once a replica with a list of addresses votes
-	reconciled   atomic.Bool   // no removal was half done at the last look, and the members have not changed since
-	applications applications
-	history      history
-	timeouts     timeouts
+	promoted   chan struct{} // closed once a replica with Options.Peers is a voter in every group
+	reconciled atomic.Bool   // the last check found no partial removal, and the membership is unchanged since
+	admissions admissions
+	history    history
+	timeouts   timeouts
 }
 
-// NewRoster returns the roster of a replica. It does nothing before Start is called.
-func NewRoster(ls *local.Replica, mon *Monitor) *Roster {
-	ro := &Roster{Env: ls.Env, local: ls, monitor: mon, moved: make(chan struct{}, 1), left: make(chan struct{}, 1)}
-	ro.voting, ro.history.Env, ro.history.moved = make(chan struct{}), ls.Env, make(chan struct{}, 1)
-	for _, g := range ls.Groups {
+// NewRoster returns the roster of a replica. The roster is idle until Start is called.
+func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
+	ro := &Roster{Env: lr.Env, local: lr, monitor: monitor, membersChanged: make(chan struct{}, 1), peerLeft: make(chan struct{}, 1)}
+	ro.promoted, ro.history.Env, ro.history.membersChanged = make(chan struct{}), lr.Env, make(chan struct{}, 1)
+	for _, g := range lr.Groups {
 		ro.groups = append(ro.groups, &memberGroup{Group: g, roster: ro})
 	}
 	return ro
 }
 
-// Start starts the loops of a replica.
+// Start starts the roster's background goroutines.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
-	ro.storage, ro.minLevel = id.Storage, id.MinLevel
+	ro.diskID, ro.minLevel = id.Storage, id.MinLevel
 	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
 		h := &healer{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {
-			h.noteVote()
+			h.markReady()
 		} else {
 			ro.monitor.wait.Store(&replica.Wait{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
 			ro.Goroutines.Go(h.run)
@@ -69,66 +70,66 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.Goroutines.Go(ro.slowLeaderLoop)
 }
 
-// OnMembers is called by the engine when the members may have changed.
+// OnMembers is called by the engine when the membership may have changed.
 func (ro *Roster) OnMembers() {
-	proc.Signal(ro.moved)
-	proc.Signal(ro.history.moved)
+	proc.Signal(ro.membersChanged)
+	proc.Signal(ro.history.membersChanged)
 	ro.reconciled.Store(false)
 }
 
-// OnDeparted is called by the engine when another replica has said goodbye.
+// OnPeerLeft is called by the engine when another replica announces that it is shutting down.
 func (ro *Roster) OnDeparted() {
-	proc.Signal(ro.left)
-	ro.changed.Notify()
+	proc.Signal(ro.peerLeft)
+	ro.transferWake.Notify()
 }
 
 // OnLeader is called when the leader of a group has changed.
-func (ro *Roster) OnLeader() { ro.changed.Notify() }
+func (ro *Roster) OnLeader() { ro.transferWake.Notify() }
 
-// leading returns the groups that this replica leads.
-func (ro *Roster) leading() (groups []*memberGroup) {
+// ledGroups returns the groups that this replica leads.
+func (ro *Roster) ledGroups() (groups []*memberGroup) {
 	for _, g := range ro.local.Leading() {
 		groups = append(groups, ro.groups[g.Index])
 	}
 	return groups
 }
 
-// memberLoop takes a vote for this replica, if it has none and there is one to take, and
-// warns of what Status.Warnings has.
+// memberLoop logs each new configuration risk (see Status.Warnings). If wantsVote is set, it also promotes this replica
+// to voter as soon as the cluster has fewer than the maximum number of voters.
 func (ro *Roster) memberLoop(wantsVote bool) {
 	if ro.local.Holder.Ready(ro.Ctx) != nil {
 		return
 	}
 	var warned []risk
-	logged := "" // why there is no vote yet
-	for pause := time.Duration(0); ro.Sleep(pause, ro.moved); {
-		pause = MemberPause
+	logged := "" // the promotion error that was logged last
+	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); {
+		interval = MemberPause
 		risks := ro.monitor.risks(ro.groups[0].engine().Members())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
-				ro.Log.Warn(risk.about, "risk", risk.what)
+				ro.Log.Warn(risk.topic, "risk", risk.message)
 			}
 		}
 		warned = risks
 		if wantsVote {
-			done, err := ro.takeVotes()
+			done, err := ro.tryPromoteAll()
 			if err != nil {
 				if err.Error() != logged && ro.Err() == nil {
 					logged = err.Error()
 					ro.Log.Info("no vote yet", "err", err)
 				}
-				pause = ro.ElectionTimeout
+				interval = ro.ElectionTimeout
 			}
 			wantsVote = !done
 		}
 	}
 }
 
-// MemberPause is how often the members are looked at though nothing happened: what a
-// replica says of itself makes no event.
+// MemberPollInterval is how often the membership is checked in the absence of events. Polling is needed because the
+// attributes that a replica advertises, such as its zone, change without an event.
 const MemberPause = 10 * time.Second
 
-// List returns the members in the order of their ids.
+// List returns the members, sorted by ID.
 func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	if err := check.Context(ctx); err != nil {
 		return nil, err
@@ -153,20 +154,21 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	return all, nil
 }
 
-// A memberGroup is a group as its membership is changed.
+// A memberGroup is a Raft group together with the operations on its membership and leadership.
 type memberGroup struct {
 	*local.Group
-	roster      *Roster
-	holdingBack []uint64 // who was told to hold the feature level back; of levelLoop alone
+	roster        *Roster
+	loggedLagging []uint64 // replicas last logged as blocking a higher feature level; used only by levelLoop
 }
 
 func (g *memberGroup) engine() raft.Engine { return g.roster.local.Engine(g.Index) }
 
-// membership is a look at the membership of a group that is linearizable.
+// membership performs a linearizable read of the group's membership, with retries. It returns raft.ErrLeft if this
+// replica has been removed from the group.
 func (g *memberGroup) membership(ctx context.Context) (m raft.Membership, err error) {
 	left := false
-	err = g.RetryRead(ctx, func(try context.Context) (err error) {
-		m, err = g.engine().Membership(try)
+	err = g.RetryRead(ctx, func(attemptCtx context.Context) (err error) {
+		m, err = g.engine().Membership(attemptCtx)
 		if left = errors.Is(err, raft.ErrLeft); left {
 			return nil
 		}

@@ -20,182 +20,187 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Monitor judges the health of the cluster from one replica: who is reachable, and whether there is a quorum.
+// A Monitor assesses the cluster's health as seen from one replica: which voters are reachable, and whether there is a
+// quorum.
 type Monitor struct {
 	*proc.Env
-	Delays *DelayWatch
+	Delays *DelayMonitor
 
-	local        *local.Replica
-	address, dir string // of this replica
-	onOutage     func() // is called when who is missing has changed
-	quorum       quorumMonitor
-	probe        readProbe
-	waiting      map[uint64]bool // replicas that tellWaiting has logged
+	local         *local.Replica
+	address, dir  string // this replica's address and data directory
+	onOutage      func() // called when an outage starts or ends, or its set of unreachable voters changes
+	quorum        quorumMonitor
+	probe         readProbe
+	loggedWaiting map[uint64]bool // replicas that logWaitingReplicas has already handled
 
-	lastHealth  atomic.Pointer[locktype.Health]
-	blockedView atomic.Pointer[chan struct{}] // closed when the read that Status last gave up on has ended
+	lastHealth      atomic.Pointer[locktype.Health]
+	blockedReadDone atomic.Pointer[chan struct{}] // closed when the read that Status last abandoned returns
 
-	wait        atomic.Pointer[replica.Wait] // why a replica with a list of addresses does not vote yet; nil for others
-	waitWarning time.Duration                // at which age an unchanged wait is warned of; 0 once it was. Of SetWait alone
-	heals       bool                         // it has a list of addresses
-	advice      atomic.Value                 // the string of the last OnNoMajority
-	listRisk    atomic.Value                 // a string that says how the members differ from the list, and which step is missing
+	wait        atomic.Pointer[replica.Wait] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt  time.Duration                // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
+	hasPeerList bool                         // Options.Peers is set
+	advice      atomic.Value                 // string: the latest argument of OnNoQuorum
+	listRisk    atomic.Value                 // string: how the members differ from Options.Peers, and what to do about it
 }
 
-// NewMonitor returns the monitor of a replica with these options.
-func NewMonitor(ls *local.Replica, cfg *replica.Config) *Monitor {
-	mon := &Monitor{Env: ls.Env, local: ls, address: cfg.Address, dir: cfg.Dir, waiting: make(map[uint64]bool), probe: readProbe{local: ls}}
-	if mon.heals = len(cfg.Peers) > 0; mon.heals {
-		mon.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
+// NewMonitor returns the monitor of a replica with the given configuration.
+func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
+	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
+	if m.hasPeerList = len(cfg.Peers) > 0; m.hasPeerList {
+		m.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
 	}
-	mon.Delays = &DelayWatch{Env: ls.Env, local: ls, dir: cfg.Dir, probe: &mon.probe}
-	mon.quorum.leaderless = make(chan struct{}, 1)
-	mon.quorum.ctx, mon.quorum.lose = context.WithCancelCause(context.Background())
-	return mon
+	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
+	m.quorum.leaderless = make(chan struct{}, 1)
+	m.quorum.ctx, m.quorum.cancel = context.WithCancelCause(context.Background())
+	return m
 }
 
-// Start starts the loops. onOutage is called, with no lock held, when who is missing has changed, and onSlow when
-// DelayWatch.Slow has.
-func (mon *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
-	mon.onOutage = onOutage
-	mon.Goroutines.Go(mon.quorumLoop)
-	mon.Goroutines.Go(func() { mon.Delays.loop(onSlow) })
-	mon.Goroutines.Go(func() { health.Log(mon.Env, mon) })
+// Start starts the monitor's background goroutines. onOutage is called, with no lock held, when an outage starts or
+// ends or its set of unreachable voters changes. onSlow is called when the result of DelayMonitor.Slow changes.
+func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
+	m.onOutage = onOutage
+	m.Goroutines.Go(m.quorumLoop)
+	m.Goroutines.Go(func() { m.Delays.run(onSlow) })
+	m.Goroutines.Go(func() { health.Log(m.Env, m) })
 }
 
-// SetWait says why this replica does not vote yet, and logs that if it is news. One that lasts may need an operator.
-func (mon *Monitor) SetWait(w replica.Wait) {
-	switch before := mon.wait.Swap(&w); {
+// SetWait records why this replica is not a voter yet, and logs the reason if it has changed. A reason that persists is
+// logged again as a warning, because it may need an operator.
+func (m *Monitor) SetWait(w replica.Wait) {
+	switch before := m.wait.Swap(&w); {
 	case before != nil && *before == w:
-		if mon.waitWarning != 0 && mon.Age() >= mon.waitWarning {
-			mon.waitWarning = 0
-			mon.Log.Warn("still not ready", "health", w.Reason)
+		if m.warnWaitAt != 0 && m.Age() >= m.warnWaitAt {
+			m.warnWaitAt = 0
+			m.Log.Warn("still not ready", "health", w.Reason)
 		}
 	case w.NoMajority:
-		mon.waitWarning = 0
-		mon.Log.Warn("nothing can be locked", "health", w.Reason)
+		m.warnWaitAt = 0
+		m.Log.Warn("nothing can be locked", "health", w.Reason)
 	default:
-		mon.waitWarning = mon.Age() + 3*mon.LossTimeout()
-		mon.Log.Info("not ready yet", "health", w.Reason)
+		m.warnWaitAt = m.Age() + 3*m.LossTimeout()
+		m.Log.Info("not ready yet", "health", w.Reason)
 	}
 }
 
-// OnNoMajority implements raft.Events.NoMajority. A replica that has no log yet cannot count the voters itself.
-func (mon *Monitor) OnNoMajority(advice string) { mon.advice.Store(advice) }
+// OnNoQuorum implements raft.Events.NoMajority. It stores the engine's recovery advice, because a replica that has no
+// log yet cannot count the voters itself.
+func (m *Monitor) OnNoMajority(advice string) { m.advice.Store(advice) }
 
 // Poll implements health.Source.
-func (mon *Monitor) Poll() locktype.Health {
-	mon.noteOutage()
-	mon.probe.start()
-	return mon.health()
+func (m *Monitor) Poll() locktype.Health {
+	m.updateOutage()
+	m.probe.maybeStart()
+	return m.health()
 }
 
 // Available implements health.Source.
-func (mon *Monitor) Available() { mon.tellWaiting() }
+func (m *Monitor) Available() { m.logWaitingReplicas() }
 
-// Voters returns the health of the voters. They count as lost if nothing was heard of them for as long as LossTimeout says, or for an
-// election timeout if connections to them fail. Env.Mu is not held.
-func (mon *Monitor) Voters() []locktype.ReplicaHealth {
-	all, _ := mon.voters()
+// Voters returns the health of each voter. A voter is unreachable after LossTimeout without contact, or after an
+// election timeout if connections to it fail. The caller must not hold Env.Mu.
+func (m *Monitor) Voters() []locktype.ReplicaHealth {
+	all, _ := m.voterHealth()
 	return all
 }
 
-// voters is Voters, and also returns the RoundTrip of this replica's own contact.
-func (mon *Monitor) voters() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
-	voters, now := mon.local.Engine(0).Members(), mon.Clock.Now().Round(0)
+// voterHealth is like Voters, but also returns this replica's own raft.Contact.RoundTrip.
+func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
+	voters, now := m.local.Engine(0).Members(), m.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
-	contacts := mon.local.Host().LastContacts(ids)
+	contacts := m.local.Host().LastContacts(ids)
 	for _, id := range ids {
 		c := contacts[id]
 		r := locktype.ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
 		switch {
 		case c.Ago >= 0:
 			r.LastContact = now.Add(-c.Ago)
-			r.Reachable = c.Ago < mon.ElectionTimeout || c.Err == nil && c.Ago < mon.LossTimeout()
-		case mon.local.Holder.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
-			r.Reachable = c.Err == nil || mon.Age() < mon.LossTimeout()
-		default: // a dial that waits for a lookup has no error yet
-			r.Reachable = c.Err == nil && mon.Age() < mon.ElectionTimeout
+			r.Reachable = c.Ago < m.ElectionTimeout || c.Err == nil && c.Ago < m.LossTimeout()
+		case m.local.Holder.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
+			r.Reachable = c.Err == nil || m.Age() < m.LossTimeout()
+		default: // a dial that is waiting for name resolution has no error yet
+			r.Reachable = c.Err == nil && m.Age() < m.ElectionTimeout
 		}
-		if err := mon.notConfirming(id, c, r.Reachable); err != nil {
+		if err := m.lagError(id, c, r.Reachable); err != nil {
 			r.Reachable, r.Err = false, err
 		}
 		all = append(all, r)
 	}
-	if self := slices.Index(ids, mon.ReplicaID()); self >= 0 && !mon.hearsNoVoter(all) {
-		if err := stallError(raft.Delays{ReadStall: mon.probe.stall()}); err != nil {
+	if self := slices.Index(ids, m.ReplicaID()); self >= 0 && !m.isIsolated(all) {
+		if err := stallError(raft.Delays{ReadStall: m.probe.stall()}); err != nil {
 			all[self].Reachable, all[self].Err = false, err
 		}
 	}
-	return all, contacts[mon.ReplicaID()].RoundTrip
+	return all, contacts[m.ReplicaID()].RoundTrip
 }
 
-// hearsNoVoter reports whether there are other voters and none is heard. Then this replica's reads fail however much CPU it has.
-func (mon *Monitor) hearsNoVoter(voters []locktype.ReplicaHealth) bool {
-	return len(voters) > 1 && !slices.ContainsFunc(voters, func(r locktype.ReplicaHealth) bool { return r.ID != mon.ReplicaID() && heard(r) })
+// isIsolated reports whether there are other voters and none of them is in contact. In that case this replica's reads
+// fail regardless of how much CPU it gets.
+func (m *Monitor) isIsolated(voters []locktype.ReplicaHealth) bool {
+	return len(voters) > 1 && !slices.ContainsFunc(voters, func(r locktype.ReplicaHealth) bool { return r.ID != m.ReplicaID() && inContact(r) })
 }
 
-// notConfirming returns why a voter that may well be heard confirms no entries in time, or nil. A transfer or a long path explains
-// nothing if the voter is silent, since it may have died meanwhile.
-func (mon *Monitor) notConfirming(id uint64, c raft.Contact, answers bool) error {
-	switch err := mon.Delays.stalled(id); {
-	case err != nil || !answers:
+// lagError returns the reason why a voter, though possibly in contact, does not acknowledge entries in time, or nil. A
+// snapshot transfer or a long round trip is reported only for a reachable voter, because a silent voter may have died.
+func (m *Monitor) lagError(id uint64, c raft.Contact, reachable bool) error {
+	switch err := m.Delays.peerStallError(id); {
+	case err != nil || !reachable:
 		return err
 	case c.CatchingUp != "":
 		return errors.New(c.CatchingUp)
 	case c.RoundTrip > 0:
-		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(mon.ElectionTimeout/10), errDistant, mon.ElectionTimeout)
+		return fmt.Errorf("its round trip of %v is %w of %v", c.RoundTrip.Round(m.ElectionTimeout/10), errDistant, m.ElectionTimeout)
 	}
 	return nil
 }
 
 var errDistant = errors.New("too long for the election timeout")
 
-// heardMajority reports whether the reachable, distant and starved voters together are a majority.
-func heardMajority(voters []locktype.ReplicaHealth) bool {
+// quorumInContact reports whether the voters that are reachable, too distant or starved of CPU together form a quorum.
+func quorumInContact(voters []locktype.ReplicaHealth) bool {
 	n := 0
 	for _, r := range voters {
-		if heard(r) {
+		if inContact(r) {
 			n++
 		}
 	}
 	return isQuorum(n, len(voters))
 }
 
-func heard(r locktype.ReplicaHealth) bool {
+// inContact reports whether a voter responds at all, even if too slowly.
+func inContact(r locktype.ReplicaHealth) bool {
 	return r.Reachable || errors.Is(r.Err, errDistant) || errors.Is(r.Err, errStarved)
 }
 
-// health is what Status says. Env.Mu is not held.
-func (mon *Monitor) health() locktype.Health {
-	silence, now := max(mon.local.Holder.Silence(), mon.probe.silence()), mon.Clock.Now().Round(0)
-	voters, roundTrip := mon.voters()
-	silence = max(silence, roundTrip) // an answer that takes as long as a leader may be missing is as good as none
-	catchingUp, refuses := mon.local.Host().CatchingUp(), mon.QuorumContext().Err() != nil
-	silent := silence >= mon.LossTimeout() || refuses && !catchingUp
-	h := health.Assess(voters, mon.local.Holder.IsReady() && !refuses, silent, now.Add(-silence), now)
-	if h.Level == locktype.HealthNoMajority && !silent && heardMajority(voters) {
+// health computes the health that Status reports, and caches it in lastHealth. The caller must not hold Env.Mu.
+func (m *Monitor) health() locktype.Health {
+	silence, now := max(m.local.Holder.Silence(), m.probe.silence()), m.Clock.Now().Round(0)
+	voters, roundTrip := m.voterHealth()
+	silence = max(silence, roundTrip) // a response slower than LossTimeout counts as no response
+	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
+	leaderless := silence >= m.LossTimeout() || quorumLost && !catchingUp
+	h := health.Assess(voters, m.local.Holder.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
+	if h.Level == locktype.HealthNoMajority && !leaderless && quorumInContact(voters) {
 		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
 	}
-	if !mon.markFailed(&h) {
-		mon.explain(&h)
+	if !m.markFailed(&h) {
+		m.explain(&h)
 	}
 	last := h
-	last.Replicas = slices.Clone(h.Replicas) // the caller may change its own
-	mon.lastHealth.Store(&last)
+	last.Replicas = slices.Clone(h.Replicas) // the caller may modify h.Replicas
+	m.lastHealth.Store(&last)
 	return h
 }
 
-// markFailed replaces the verdict if the node has ended, and reports whether it has.
-func (mon *Monitor) markFailed(h *locktype.Health) bool {
-	err := mon.Err()
+// markFailed sets h to HealthFailed if the node has stopped, and reports whether it did so.
+func (m *Monitor) markFailed(h *locktype.Health) bool {
+	err := m.Err()
 	if err == nil {
 		return false
 	}
 	h.Level, h.Summary, h.Spare = locktype.HealthFailed, err.Error(), 0
-	h.Replicas = slices.Clone(h.Replicas) // they may be those of lastHealth
+	h.Replicas = slices.Clone(h.Replicas) // the slice may be shared with lastHealth
 	for i, r := range h.Replicas {
-		if r.Reachable && (r.ID == mon.ReplicaID() || r.LastContact.IsZero()) { // it dials nobody now, so no error would say otherwise
+		if r.Reachable && (r.ID == m.ReplicaID() || r.LastContact.IsZero()) { // a stopped node does not dial, so it sees no errors
 			h.Replicas[i].Reachable = false
 			h.Reachable--
 		}
@@ -203,12 +208,12 @@ func (mon *Monitor) markFailed(h *locktype.Health) bool {
 	return true
 }
 
-// explain adds what this replica waits for, and how to recover if the quorum is lost with disks.
-func (mon *Monitor) explain(h *locktype.Health) {
-	advice, _ := mon.advice.Load().(string)
-	switch w, grace := mon.wait.Load(), mon.local.GraceLeft(); {
-	case mon.blameDisk(h):
-	case grace > 0 && mon.local.Holder.HearsLeaders():
+// explain amends h with what this replica is waiting for, or with recovery advice if lost disks have cost the quorum.
+func (m *Monitor) explain(h *locktype.Health) {
+	advice, _ := m.advice.Load().(string)
+	switch w, grace := m.wait.Load(), m.local.GraceLeft(); {
+	case m.markDiskStalled(h):
+	case grace > 0 && m.local.Holder.HearsLeaders():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
 		h.Summary = fmt.Sprintf("the cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
@@ -218,24 +223,24 @@ func (mon *Monitor) explain(h *locktype.Health) {
 			h.Level = locktype.HealthNoMajority
 		}
 	case h.Voters == 0:
-		h.Summary = mon.unadded()
+		h.Summary = m.notAddedSummary()
 	case h.Level == locktype.HealthNoMajority:
-		if slices.ContainsFunc(h.Replicas, lostItsDisk) {
-			h.Summary += ". " + replica.RecoveryAdvice(replica.BackupCommand(mon.dir)+" here")
+		if slices.ContainsFunc(h.Replicas, hasLostDisk) {
+			h.Summary += ". " + replica.RecoveryAdvice(replica.BackupCommand(m.dir)+" here")
 		}
 	case w != nil:
 		h.Level, h.Summary = locktype.HealthStarting, w.Reason+"; "+h.Summary
 	}
 }
 
-func lostItsDisk(r locktype.ReplicaHealth) bool {
-	refusal, ok := errors.AsType[*peer.Refusal](r.Err)
-	return ok && refusal.Code == peer.CodeEmpty
+func hasLostDisk(r locktype.ReplicaHealth) bool {
+	rejection, ok := errors.AsType[*peer.Refusal](r.Err)
+	return ok && rejection.Code == peer.CodeEmpty
 }
 
-// predecessor returns the other replica that is recorded at an address, or 0.
-func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
-	for known, at := range mon.local.Host().Places() {
+// predecessor returns the highest replica ID other than id that is recorded at address, or 0.
+func (m *Monitor) predecessor(id uint64, address string) (other uint64) {
+	for known, at := range m.local.Host().Places() {
 		if known != id && hostport.Same(at, address) {
 			other = max(other, known)
 		}
@@ -243,78 +248,80 @@ func (mon *Monitor) predecessor(id uint64, address string) (other uint64) {
 	return other
 }
 
-// unadded says what a replica waits for that knows no member by the log.
-func (mon *Monitor) unadded() string {
-	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", mon.ReplicaID(), mon.address)
-	if dead := mon.predecessor(mon.ReplicaID(), mon.address); dead != 0 {
+// notAddedSummary returns the health summary of a replica whose log lists no members yet, because it has not been
+// added.
+func (m *Monitor) notAddedSummary() string {
+	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", m.ReplicaID(), m.address)
+	if dead := m.predecessor(m.ReplicaID(), m.address); dead != 0 {
 		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run %s, or call ReplaceReplica on a member",
-			dead, replica.ReplaceCommand(dead, mon.ReplicaID(), mon.address))
+			dead, replica.ReplaceCommand(dead, m.ReplicaID(), m.address))
 	}
-	down := mon.local.Host().Unreachable()
+	down := m.local.Host().Unreachable()
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(down[id].Error()))
 	}
 	return text
 }
 
-// NoQuorum is ErrNoQuorum with who is missing. Env.Mu is not held.
-func (mon *Monitor) NoQuorum() error {
-	now := mon.Clock.Now().Round(0)
-	h := health.Assess(mon.Voters(), true, true, now.Add(-mon.local.Holder.Silence()), now)
-	mon.explain(&h)
+// NoQuorum returns an ErrNoQuorum that lists the unreachable voters. The caller must not hold Env.Mu.
+func (m *Monitor) NoQuorum() error {
+	now := m.Clock.Now().Round(0)
+	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Holder.Silence()), now)
+	m.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
 
-// noteOutage checks whether a leader answers, and tells the clients of this replica who is missing.
-func (mon *Monitor) noteOutage() {
+// updateOutage records an outage if no leader responds, and calls onOutage after a change so that this replica's
+// clients learn which voters are unreachable.
+func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if mon.local.Holder.Silence() >= mon.LossTimeout()/2 { // at two checks in a row
-		errors.As(mon.NoQuorum(), &outage)
+	if m.local.Holder.Silence() >= m.LossTimeout()/2 { // no leader at two consecutive polls
+		errors.As(m.NoQuorum(), &outage)
 	}
-	before := mon.local.Holder.SetOutage(outage)
+	before := m.local.Holder.SetOutage(outage)
 	if outage == nil && before == nil || outage != nil && before != nil &&
 		slices.EqualFunc(outage.Health.Replicas, before.Health.Replicas,
 			func(a, b locktype.ReplicaHealth) bool { return a.ID == b.ID && a.Reachable == b.Reachable }) {
 		return
 	}
-	mon.onOutage()
+	m.onOutage()
 }
 
-// tellWaiting logs, once for each, which replicas have met this one and are no members.
-func (mon *Monitor) tellWaiting() {
-	members, met := mon.local.Engine(0).Members(), mon.local.Host().Elections()
-	maps.DeleteFunc(met, func(id uint64, _ time.Duration) bool {
+// logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
+func (m *Monitor) logWaitingReplicas() {
+	members, connected := m.local.Engine(0).Members(), m.local.Host().Elections()
+	maps.DeleteFunc(connected, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
-		return votes || mon.waiting[id]
+		return votes || m.loggedWaiting[id]
 	})
-	if len(met) == 0 {
+	if len(connected) == 0 {
 		return
 	}
-	ctx, cancel := mon.Clock.WithTimeout(mon.Ctx, mon.ElectionTimeout+mon.Scheduling.Allowance(raft.ReadWaits))
+	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Allowance(raft.ReadWaits))
 	defer cancel()
-	m, err := mon.local.Engine(0).Membership(ctx)
+	membership, err := m.local.Engine(0).Membership(ctx)
 	if err != nil {
-		return // the next poll finds them too
+		return // the next poll retries
 	}
-	for id := range met {
-		if mon.waiting[id] = true; m.Member(id) != nil || m.Removed[id] {
+	for id := range connected {
+		if m.loggedWaiting[id] = true; membership.Member(id) != nil || membership.Removed[id] {
 			continue
 		}
-		address := mon.local.Host().Places()[id]
-		if dead := membersAt([]raft.Membership{m}, address); address != "" && len(dead) > 0 {
-			mon.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
+		address := m.local.Host().Places()[id]
+		if dead := membersAt([]raft.Membership{membership}, address); address != "" && len(dead) > 0 {
+			m.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
 				"command", strings.Trim(replica.ReplaceCommand(dead[0], id, address), "`"))
 		} else {
-			mon.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", address)
+			m.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", address)
 		}
 	}
 }
 
-// WarnNoMajority implements health.Source.
-func (mon *Monitor) WarnNoMajority(h *locktype.Health) {
+// WarnNoQuorum implements health.Source.
+func (m *Monitor) WarnNoMajority(h *locktype.Health) {
 	text := "nothing can be locked"
-	if !mon.local.Holder.IsReady() && h.Voters > 0 && !mon.heals && mon.Delays.stall() == 0 {
+	if !m.local.Holder.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
-	mon.Log.Warn(text, "replica", mon.ReplicaID(), "health", h.String())
+	m.Log.Warn(text, "replica", m.ReplicaID(), "health", h.String())
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A peerList makes the members follow Options.Peers. Every replica with a list runs one, so no change depends on the replica
-// that began it. docs/design/healing.md has the argument.
+// A peerList reconciles the Raft membership with the addresses in Options.Peers. Every replica with that option runs a
+// peerList, so completing a change never depends on the replica that started it. See docs/design/healing.md.
 type peerList struct {
 	*Roster
 	peers []string
 }
 
-// reconcileLoop polls, since neither a silence nor another replica's new list makes an event. It sends nothing while the
-// members match the list.
+// reconcileLoop periodically completes partial removals and removes unlisted voters. It polls because no event signals
+// that a replica has gone silent or has a new list. It sends no messages while the members match the list.
 func (l *peerList) reconcileLoop() {
 	if l.local.Holder.Ready(l.Ctx) != nil {
 		return
@@ -40,8 +40,8 @@ func (l *peerList) reconcileLoop() {
 	}
 }
 
-// newRemoval returns a change that reaches the first group last. Status shows that group, and nobody waits for this change
-// otherwise, so it must not report fewer voters while another group still counts a stopped one.
+// newRemoval returns a memberChange that changes the first group last. Status reports that group and is the only way to
+// wait for this removal, so it must not show fewer voters while another group still counts a stopped voter.
 func (l *peerList) newRemoval() *memberChange {
 	c := l.newChange()
 	c.order = slices.Clone(c.order)
@@ -49,10 +49,10 @@ func (l *peerList) newRemoval() *memberChange {
 	return c
 }
 
-// finishRemovals removes each member that is out of some group from the others. It can never be ready again, and learns that
-// only once it is out of all.
+// finishRemovals completes the removal of every member that only some groups have removed. Such a member can never
+// become ready again, but learns of its removal only when all groups have removed it.
 func (l *peerList) finishRemovals() error {
-	all, err := l.newChange().look(l.Ctx, 0)
+	all, err := l.newChange().readAll(l.Ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -64,15 +64,16 @@ func (l *peerList) finishRemovals() error {
 	return err
 }
 
-// finishRemoval leaves a silent voter in a group that already lacks another, so that two removals do not add up.
+// finishRemoval removes a member from the groups that still have it. It keeps a silent voter in a group that already
+// has fewer voters than listed addresses, so that two removals do not add up.
 func (l *peerList) finishRemoval(id uint64) error {
 	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
-	return c.each(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
+	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
 		if m.Votes(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
 				return nil, false, fmt.Errorf("replica %d is silent, and only %v vote", id, m.Voters())
 			}
-			if err := c.spare(l.Ctx, g, m, id); err != nil {
+			if err := c.prepareVoterRemoval(l.Ctx, g, m, id); err != nil {
 				return nil, false, err
 			}
 		}
@@ -80,15 +81,16 @@ func (l *peerList) finishRemoval(id uint64) error {
 	})
 }
 
-// shrink removes unlisted voters while more vote than are listed. Its error names the step that an operator has yet to take.
+// shrink removes unlisted voters while there are more voters than listed addresses. Its error describes the action that
+// an operator still has to take.
 func (l *peerList) shrink() error {
 	for first := l.groups[0]; !sameAddresses(l.peers, slices.Collect(maps.Values(first.engine().Members()))); {
 		m, err := first.membership(l.Ctx)
 		if err != nil {
-			return nil // the node has ended or has left the group, which Status says
+			return nil // the node has stopped or has left the group, which Status reports
 		}
-		unlisted, err := l.removable(m)
-		if len(unlisted) == 0 || len(m.Voters()) <= len(l.peers) { // a successor checks the zones before it takes such a vote
+		unlisted, err := l.removableVoters(m)
+		if len(unlisted) == 0 || len(m.Voters()) <= len(l.peers) { // a joining replica removes such a voter, after checking zones
 			return err
 		}
 		if err := l.newRemoval().remove(l.Ctx, unlisted[0]); err != nil {
@@ -98,8 +100,9 @@ func (l *peerList) shrink() error {
 	return nil
 }
 
-// removable returns the voters whose addresses are not listed, or which step is missing before they may be removed.
-func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
+// removableVoters returns the voters whose addresses are not listed. If they may not be removed yet, it returns an
+// error that describes the required operator action.
+func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 	vacant := slices.DeleteFunc(slices.Clone(l.peers), func(address string) bool { return len(membersAt([]raft.Membership{m}, address)) > 0 })
 	if len(vacant) > 0 { // an unlisted voter may be moving there with its disk
 		return nil, fmt.Errorf("no member is at %s, which Peers lists: start a replica there, or shorten the list. If one runs, its health says "+
@@ -114,17 +117,17 @@ func (l *peerList) removable(m raft.Membership) ([]uint64, error) {
 		return nil, nil
 	}
 	alive, lists := l.local.Host().Alive(l.Ctx, voters), l.local.Host().PeerLists(l.Ctx)
-	runs := func(id uint64) bool {
+	isRunning := func(id uint64) bool {
 		_, answered := lists[id]
 		return answered || alive[id]
 	}
 	surplus := fmt.Sprintf("replicas %v vote, but are not in Peers", unlisted)
 	for _, id := range voters {
-		if id != l.ReplicaID() && runs(id) && !slices.Contains(unlisted, id) && !sameAddresses(l.peers, lists[id]) {
+		if id != l.ReplicaID() && isRunning(id) && !slices.Contains(unlisted, id) && !sameAddresses(l.peers, lists[id]) {
 			return nil, fmt.Errorf("%s: restart the replica at %s with the same list and version", surplus, peer.Printable(m.Member(id).Address))
 		}
 	}
-	switch i := slices.IndexFunc(unlisted, runs); {
+	switch i := slices.IndexFunc(unlisted, isRunning); {
 	case i < 0:
 		return unlisted, nil
 	case !isQuorum(len(voters)-len(unlisted), len(voters)):
@@ -138,7 +141,7 @@ func hasAddress(list []string, address string) bool {
 	return slices.ContainsFunc(list, func(other string) bool { return hostport.Same(other, address) })
 }
 
-// sameAddresses reports whether other has the addresses of list, which has none twice, in any order.
+// sameAddresses reports whether list and other contain the same addresses in any order. list must have no duplicates.
 func sameAddresses(list, other []string) bool {
 	return len(list) == len(other) && !slices.ContainsFunc(list, func(address string) bool { return !hasAddress(other, address) })
 }

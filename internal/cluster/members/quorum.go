@@ -9,103 +9,107 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A replica without a quorum sends away the callers that can use another one: clients, and callers of the lock service. This
-// file decides when. No lock depends on the decision. The timing is in docs/design/sessions.md.
+// A replica without a quorum rejects the callers that can fail over to another replica: clients, and callers of the
+// lock service. This file decides when the quorum counts as lost. Lock safety does not depend on this decision. See
+// docs/design/sessions.md for the timing.
 
-// A quorumMonitor tells a lost quorum from an election.
+// A quorumMonitor holds the state that distinguishes a lost quorum from an ordinary election.
 type quorumMonitor struct {
-	leaderless chan struct{} // has a token when a group has lost its leader
+	leaderless chan struct{} // signaled when a group loses its leader
 
-	mu    sync.Mutex      // taken before all other locks
-	since time.Duration   // as Env.Age counts: the first check that found no leader; 0 while there is one
-	ctx   context.Context // ends with the quorum, and is replaced when that is back
-	lose  context.CancelCauseFunc
+	mu              sync.Mutex      // guards the fields below; acquired before all other locks
+	leaderlessSince time.Duration   // Env.Age of the first check that found no leader; 0 while there is a leader
+	ctx             context.Context // canceled when the quorum is lost, and replaced when it is restored
+	cancel          context.CancelCauseFunc
 }
 
-// ended is the quorum of a replica that has never had one.
-var ended = func() context.Context {
+// noQuorumCtx is the already canceled quorum context of a replica that has never had a quorum.
+var noQuorumCtx = func() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(errs.ErrNoQuorum)
 	return ctx
 }()
 
 // OnLeaderless is called when a group has lost its leader.
-func (mon *Monitor) OnLeaderless() { proc.Signal(mon.quorum.leaderless) }
+func (m *Monitor) OnLeaderless() { proc.Signal(m.quorum.leaderless) }
 
-// quorumLoop checks often only during an election, since an idle replica wakes for each check.
-func (mon *Monitor) quorumLoop() {
+// quorumLoop checks the quorum periodically. It checks frequently only during an election, because each check wakes an
+// idle replica.
+func (m *Monitor) quorumLoop() {
 	for undecided := false; ; {
-		wait := mon.ElectionTimeout
+		wait := m.ElectionTimeout
 		if undecided {
 			wait /= 8
 		}
-		if !mon.Sleep(wait, mon.quorum.leaderless) {
+		if !m.Sleep(wait, m.quorum.leaderless) {
 			return
 		}
-		_, undecided = mon.checkQuorum()
+		_, undecided = m.checkQuorum()
 	}
 }
 
-// checkQuorum returns the context of the quorum, and whether a leader is missing without a verdict yet. Env.Mu is not held.
-func (mon *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
-	m := &mon.quorum
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if mon.local.Holder.HearsLeaders() && !mon.local.Host().CatchingUp() { // one that waits for a snapshot can answer no call
-		if m.since = 0; m.ctx.Err() != nil {
-			m.ctx, m.lose = context.WithCancelCause(context.Background())
+// checkQuorum updates and returns the quorum context. undecided is true if a leader is missing but the quorum does not
+// count as lost yet. The caller must not hold Env.Mu.
+func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
+	q := &m.quorum
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if m.local.Holder.HearsLeaders() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
+		if q.leaderlessSince = 0; q.ctx.Err() != nil {
+			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}
-		return m.ctx, false
+		return q.ctx, false
 	}
-	if m.since == 0 {
-		m.since = mon.Age()
+	if q.leaderlessSince == 0 {
+		q.leaderlessSince = m.Age()
 	}
-	// Within half an election timeout all that are alive ask for votes, and so are heard. A majority that elects nobody, or
-	// follows a leader that this replica cannot reach, gets the time for several elections.
-	switch missed := mon.Age() - m.since; {
-	case m.ctx.Err() != nil:
-	case missed >= mon.LossTimeout()*2/3, missed >= mon.ElectionTimeout/2 && !mon.hearsMajority():
-		m.lose(mon.NoQuorum())
+	// Every live voter requests votes within half an election timeout, so by then this replica has heard from it. A
+	// quorum that elects no leader, or follows a leader that this replica cannot reach, gets enough time for several
+	// elections.
+	switch elapsed := m.Age() - q.leaderlessSince; {
+	case q.ctx.Err() != nil:
+	case elapsed >= m.LossTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
+		q.cancel(m.NoQuorum())
 	}
-	return m.ctx, m.ctx.Err() == nil
+	return q.ctx, q.ctx.Err() == nil
 }
 
 // isQuorum reports whether n voters are a quorum of a group that has total voters.
 func isQuorum(n, total int) bool { return 2*n > total }
 
-// hearsMajority reports whether most voters were heard within an election timeout.
-func (mon *Monitor) hearsMajority() bool {
-	voters, heard := mon.Voters(), 0
+// recentQuorumContact reports whether a quorum of voters was in contact within the last election timeout.
+func (m *Monitor) recentQuorumContact() bool {
+	voters, recent := m.Voters(), 0
 	for _, r := range voters {
-		if !r.LastContact.IsZero() && mon.Clock.Since(r.LastContact) < mon.ElectionTimeout {
-			heard++
+		if !r.LastContact.IsZero() && m.Clock.Since(r.LastContact) < m.ElectionTimeout {
+			recent++
 		}
 	}
-	return isQuorum(heard, len(voters))
+	return isQuorum(recent, len(voters))
 }
 
-// QuorumContext returns a context that ends once this replica knows that it has no quorum.
-// Env.Mu is not held.
-func (mon *Monitor) QuorumContext() context.Context {
-	if !mon.local.Holder.Started() { // without an id
-		return ended
+// QuorumContext returns a context that is canceled once this replica knows that it has no quorum. The caller must not
+// hold Env.Mu.
+func (m *Monitor) QuorumContext() context.Context {
+	if !m.local.Holder.Started() { // the replica has no ID yet
+		return noQuorumCtx
 	}
-	m := &mon.quorum
-	m.mu.Lock()
-	quorum := m.ctx
-	m.mu.Unlock()
-	if quorum.Err() != nil { // nobody is refused for an outage that has ended since the last check
-		quorum, _ = mon.checkQuorum()
+	q := &m.quorum
+	q.mu.Lock()
+	quorum := q.ctx
+	q.mu.Unlock()
+	if quorum.Err() != nil { // the outage may have ended since the last check
+		quorum, _ = m.checkQuorum()
 	}
 	return quorum
 }
 
-// WithQuorum implements link.WithQuorum.
-func (mon *Monitor) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
+// WithQuorum implements link.WithQuorum. It derives a context that is also canceled when the quorum is lost.
+func (m *Monitor) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	quorum := mon.QuorumContext()
+	quorum := m.QuorumContext()
 	if quorum.Err() != nil {
-		cancel(mon.NoQuorum())
+		cancel(m.NoQuorum())
 	}
 	stop := context.AfterFunc(quorum, func() { cancel(context.Cause(quorum)) })
 	return ctx, func() {

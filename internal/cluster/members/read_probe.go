@@ -8,30 +8,34 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// A readProbe tells whether there is a quorum when hearing a leader proves little. Leaders that get their answers too late step
-// down and are elected again, each before it counts as lost. A starved replica extends its timeouts, and hears them even longer.
+// A readProbe uses linearizable reads to test for a quorum in two cases where contact with a leader proves little.
+// First, leaders that receive responses too late keep stepping down and being reelected, each time before the leader
+// counts as lost. Second, a replica that is starved of CPU extends its timeouts, and so considers a leader alive for
+// even longer.
 type readProbe struct {
 	local *local.Replica
 
-	mu      sync.Mutex
-	running bool
-	since   time.Duration // the node's age when the last series of reads began
-	term    uint64        // at that time
-	ready   bool          // at that time
+	mu        sync.Mutex
+	running   bool
+	startedAt time.Duration // Env.Age at the start of the latest series of reads
+	term      uint64        // Raft term at the start of the series
+	ready     bool          // whether the session manager was ready at the start of the series
 }
 
+// starved reports whether scheduling delays could add half an election timeout to a read.
 func (p *readProbe) starved() bool {
 	return p.local.Scheduling.Allowance(raft.ReadWaits) >= p.local.ElectionTimeout/2
 }
 
-// start makes linearizable reads until one succeeds, if there has been an election or this process is starved.
-func (p *readProbe) start() {
+// maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
+// series continues until a read succeeds.
+func (p *readProbe) maybeStart() {
 	_, term := p.local.Engine(0).Leader()
 	ready, starved := p.local.Holder.IsReady(), p.local.Holder.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
-	if due || p.running && ready != p.ready { // the wait for the first leader is no silence
-		p.running, p.since, p.term, p.ready = true, p.local.Age(), term, ready
+	if due || p.running && ready != p.ready { // waiting for the first leader does not count as silence
+		p.running, p.startedAt, p.term, p.ready = true, p.local.Age(), term, ready
 	}
 	p.mu.Unlock()
 	if due {
@@ -40,16 +44,16 @@ func (p *readProbe) start() {
 }
 
 func (p *readProbe) run() {
-	ls := p.local
-	for ls.Engine(0).Barrier(ls.Ctx) != nil && ls.Sleep(ls.ElectionTimeout/4) {
+	lr := p.local
+	for lr.Engine(0).Barrier(lr.Ctx) != nil && lr.Sleep(lr.ElectionTimeout/4) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running = false
 }
 
-// silence returns for how long no read of a ready replica has succeeded, less what the scheduling delay explains. Within one term
-// that counts only for a starved process: another one is more likely catching up.
+// silence returns how long the reads of a ready replica have been failing, minus the slack for scheduling delay. If the
+// term has not changed, it returns 0 unless the process is starved, because the replica is more likely catching up.
 func (p *readProbe) silence() time.Duration {
 	_, term := p.local.Engine(0).Leader()
 	pending, firstTerm := p.pending()
@@ -59,8 +63,8 @@ func (p *readProbe) silence() time.Duration {
 	return pending - p.local.Scheduling.Allowance(raft.ReadWaits)
 }
 
-// stall returns for how long no read has succeeded, if this process is starved and its scheduling delay does not explain that.
-// Otherwise it is 0.
+// stall returns how long reads have been failing, if this process is starved and its scheduling delay does not account
+// for that time. Otherwise it returns 0.
 func (p *readProbe) stall() time.Duration {
 	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Allowance(raft.ReadWaits) {
 		return pending
@@ -68,7 +72,8 @@ func (p *readProbe) stall() time.Duration {
 	return 0
 }
 
-// pending returns for how long the present series of reads has lasted, or 0, and in which term it began.
+// pending returns the duration of the current series of reads and the term in which it started, or zeros if none is
+// running.
 func (p *readProbe) pending() (time.Duration, uint64) {
 	ready := p.local.Holder.IsReady()
 	p.mu.Lock()
@@ -76,5 +81,5 @@ func (p *readProbe) pending() (time.Duration, uint64) {
 	if !p.running || ready != p.ready {
 		return 0, 0
 	}
-	return p.local.Age() - p.since, p.term
+	return p.local.Age() - p.startedAt, p.term
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 )
 
-// A risk is what does not hurt yet, and should be mended.
-type risk struct{ about, what string }
+// A risk is a configuration problem that does no harm yet but should be fixed.
+type risk struct{ topic, message string }
 
-// risks are those that this replica sees.
-func (mon *Monitor) risks(voters map[uint64]string) (all []risk) {
-	listRisk, _ := mon.listRisk.Load().(string)
-	for _, r := range []risk{{"zones", mon.zoneRisk(voters)}, {"election timeouts", mon.electionRisk()}, {"addresses", mon.addressRisk()}, {"peers", listRisk}} {
-		if r.what != "" {
+// risks returns the configuration risks that this replica can detect.
+func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
+	listRisk, _ := m.listRisk.Load().(string)
+	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", listRisk}} {
+		if r.message != "" {
 			all = append(all, r)
 		}
 	}
 	return all
 }
 
-// electionRisk says which replicas have another election timeout than this one, or "".
-func (mon *Monitor) electionRisk() string {
-	own, others := mon.ElectionTimeout, mon.local.Host().Elections()
+// electionRisk returns a warning that lists the replicas whose election timeout differs from this replica's, or "".
+func (m *Monitor) electionRisk() string {
+	own, others := m.ElectionTimeout, m.local.Host().Elections()
 	differ := slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(id uint64) bool { return others[id] == own })
 	if len(differ) == 0 {
 		return ""
@@ -35,37 +35,37 @@ func (mon *Monitor) electionRisk() string {
 		text += fmt.Sprintf(", %v on replica %d", others[id], id)
 	}
 	return fmt.Sprintf("ElectionTimeout is %v on replica %d%s: it must be equal on all, or elections are slow and sessions may expire",
-		own, mon.ReplicaID(), text)
+		own, m.ReplicaID(), text)
 }
 
-// addressRisk says that this replica's address, or that of another, cannot be dialled from
-// where the other one is, or "".
-func (mon *Monitor) addressRisk() string {
-	own, places := mon.address, mon.local.Host().Places()
-	for _, id := range slices.Sorted(maps.Keys(places)) {
-		other := cmp.Or(places[id], own)
-		if id == mon.ReplicaID() || replica.Loopback(own) == replica.Loopback(other) {
+// addressRisk returns a warning if exactly one of this replica and a peer has a loopback address, which other machines
+// cannot dial. Otherwise it returns "".
+func (m *Monitor) addressRisk() string {
+	own, addresses := m.address, m.local.Host().Places()
+	for _, id := range slices.Sorted(maps.Keys(addresses)) {
+		other := cmp.Or(addresses[id], own)
+		if id == m.ReplicaID() || replica.Loopback(own) == replica.Loopback(other) {
 			continue
 		}
-		alone := own
+		loopback := own
 		if replica.Loopback(other) {
-			alone = other
+			loopback = other
 		}
 		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialled on its own machine only",
-			mon.ReplicaID(), own, id, other, alone)
+			m.ReplicaID(), own, id, other, loopback)
 	}
 	return ""
 }
 
-// zoneRisk says which zone's loss would take the majority of the voters, or "". Who says
-// no zone is in one of its own.
-func (mon *Monitor) zoneRisk(voters map[uint64]string) string {
+// zoneRisk returns a warning if the loss of a single zone would lose the quorum, or "". A voter that advertises no zone
+// counts as a zone of its own.
+func (m *Monitor) zoneRisk(voters map[uint64]string) string {
 	if len(voters) < 3 {
-		return "" // any arrangement of so few has that
+		return "" // with so few voters, no placement avoids the risk
 	}
 	zones := make(map[string]int)
 	for id := range voters {
-		if zone := mon.local.Host().Zone(id); zone != "" {
+		if zone := m.local.Host().Zone(id); zone != "" {
 			zones[zone]++
 		}
 	}

@@ -27,9 +27,9 @@ func TestLoopbackAmongOthers(t *testing.T) {
 		{"a:1", "[::ffff:127.0.0.1]:2", true},
 		{"a:1", "", false},
 	} {
-		mon := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own,
+		m := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own,
 			local: replicaOn(placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}})}
-		require.Equal(t, tt.warns, mon.addressRisk() != "", "%+v: %s", tt, mon.addressRisk())
+		require.Equal(t, tt.warns, m.addressRisk() != "", "%+v: %s", tt, m.addressRisk())
 	}
 }
 
@@ -59,12 +59,12 @@ func TestZoneRisk(t *testing.T) {
 		"aabbcc-": "",
 	}
 	for zones, want := range tests {
-		mon := &Monitor{local: replicaOn(zoned{zones: zones})}
+		m := &Monitor{local: replicaOn(zoned{zones: zones})}
 		voters := make(map[uint64]string)
 		for i := range zones {
 			voters[uint64(i+1)] = ""
 		}
-		risk := mon.zoneRisk(voters)
+		risk := m.zoneRisk(voters)
 		if want == "" {
 			require.Empty(t, risk, zones)
 			continue

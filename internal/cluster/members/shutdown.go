@@ -9,48 +9,49 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// AwaitQuorumGone returns true once nobody is left who could end some sessions, and false
-// when ctx ends before.
+// AwaitQuorumLoss is used during shutdown to stop waiting for the cluster to close this replica's sessions. It returns
+// true once no quorum remains that could close them, or once sessionsExpired returns true. It returns false if ctx is
+// done or the node stops first.
 //
-// A replica that is cut off hears nobody, and has to wait: the cut may be over in a moment.
-// What tells the others' end from it is that they said goodbye, or that they do not answer
-// while those who do are, with those who said goodbye, a majority: then those who do not
-// answer are none, and a majority needs some of those who have gone.
-func (ro *Roster) AwaitQuorumGone(ctx context.Context, lapsed func() bool) bool {
-	missing := make(map[uint64]time.Duration) // since when each does not answer
+// A partitioned replica reaches no peer and has to keep waiting, because the partition may heal at any moment. So a
+// voter counts as stopped in only two cases. Either it sent a leave notice, or it does not respond while the voters
+// that respond or sent a leave notice form a quorum. In the second case the unresponsive voters cannot form a quorum of
+// their own: any quorum would need some of the voters that have left.
+func (ro *Roster) AwaitQuorumGone(ctx context.Context, sessionsExpired func() bool) bool {
+	silentSince := make(map[uint64]time.Duration) // lease clock time since which each voter has been unresponsive
 	for ctx.Err() == nil {
-		if lapsed() {
+		if sessionsExpired() {
 			return true
 		}
-		gone := make(map[uint64]bool)
-		departed := ro.local.Host().Departed()
+		stopped := make(map[uint64]bool)
+		left := ro.local.Host().Departed()
 		voters := slices.Collect(maps.Keys(ro.groups[0].engine().Members()))
 		for _, id := range voters {
-			if since, ok := missing[id]; departed[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
-				gone[id] = true
+			if since, ok := silentSince[id]; left[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
+				stopped[id] = true
 			}
 		}
-		if !isQuorum(len(voters)-len(gone), len(voters)) {
+		if !isQuorum(len(voters)-len(stopped), len(voters)) {
 			return true
 		}
-		// The host's own timeout grows while no majority answers, and would delay the checks above.
-		round, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Allowance(raft.GreetWaits))
-		alive := ro.local.Host().Alive(round, voters)
+		// The host's own timeout grows while no quorum responds, and would delay the checks above.
+		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Allowance(raft.GreetWaits))
+		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()
-		there := 0
+		accountedFor := 0
 		for _, id := range voters {
-			if alive[id] || departed[id] {
-				there++
+			if alive[id] || left[id] {
+				accountedFor++
 			}
 		}
 		for _, id := range voters {
-			if _, ok := missing[id]; alive[id] || !isQuorum(there, len(voters)) {
-				delete(missing, id)
+			if _, ok := silentSince[id]; alive[id] || !isQuorum(accountedFor, len(voters)) {
+				delete(silentSince, id)
 			} else if !ok {
-				missing[id] = ro.Trust()
+				silentSince[id] = ro.Trust()
 			}
 		}
-		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.left) {
+		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.peerLeft) {
 			return false
 		}
 	}

@@ -6,10 +6,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// transferWaits is how often a leader waits for a processor until it learns that another one leads.
+// transferWaits is the number of scheduling delays (waits for a CPU) that a leader incurs between starting a leadership
+// transfer and learning of the new leader.
 const transferWaits = 6
 
-// slowLeaderLoop has faster replicas lead the groups that this one leads while it is slow.
+// slowLeaderLoop transfers the leadership of this replica's groups to faster replicas whenever this replica is slow.
 func (ro *Roster) slowLeaderLoop() {
 	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.LossTimeout()}
 	for {
@@ -18,32 +19,32 @@ func (ro *Roster) slowLeaderLoop() {
 		case <-ro.Ctx.Done():
 			return
 		}
-		if proc.Parallel(ro.leading(), (*memberGroup).leaveToFaster) == nil {
-			if len(ro.leading()) == 0 { // else there was no heir this time
+		if proc.Parallel(ro.ledGroups(), (*memberGroup).transferToFaster) == nil {
+			if len(ro.ledGroups()) == 0 { // otherwise some group had no transfer target this time
 				retry.Reset()
 			}
 			continue
 		}
-		ro.Sleep(retry.Next()) // the group takes no proposals during an attempt
+		ro.Sleep(retry.Next()) // back off, because a group accepts no proposals during a transfer
 	}
 }
 
-// leaveToFaster makes one attempt to have a much faster replica lead, if there is one. Unlike offer it begins with no read, which
-// takes a starved leader as long as the transfer.
-func (g *memberGroup) leaveToFaster() error {
+// transferToFaster makes one attempt to transfer leadership to a much faster replica, if there is one. Unlike
+// tryTransfer it does not start with a read, which would take a starved leader as long as the transfer itself.
+func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
-	heirs := delays.Heirs(raft.DutyLeader, g.engine().Successors())
-	if len(heirs) == 0 {
+	targets := delays.Heirs(raft.DutyLeader, g.engine().Successors())
+	if len(targets) == 0 {
 		return nil
 	}
 	own := delays.Own()
-	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", heirs[0],
+	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", targets[0],
 		"delay", proc.RoundDelay(own.Scheduling), "sync", proc.RoundDelay(own.Sync))
 	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits)+transferWaits*own.Sync)
 	defer cancel()
-	err := g.engine().Transfer(ctx, heirs[0])
-	if g.leads() {
-		ro.Log.Info("could not hand over leadership", "to", heirs[0], "err", err)
+	err := g.engine().Transfer(ctx, targets[0])
+	if g.isLeader() {
+		ro.Log.Info("could not hand over leadership", "to", targets[0], "err", err)
 		return err
 	}
 	delays.HandedOver(raft.DutyLeader)

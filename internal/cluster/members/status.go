@@ -10,10 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// statusWait is how long Status waits for a write of the record of the peers, which blocks that record's readers.
+// statusWait bounds how long Status waits for a disk write of the peer store, which blocks the store's readers.
 const statusWait = 50 * time.Millisecond
 
-// A clusterView is the part of Status that depends on the record of the peers.
+// A clusterView is the part of Status that is read from the peer store.
 type clusterView struct {
 	health      locktype.Health
 	voters      map[uint64]string
@@ -21,57 +21,58 @@ type clusterView struct {
 	risks       []risk
 }
 
-// AddStatus fills in the health, the voters and the warnings about them. It does not wait for a disk that hangs.
-func (mon *Monitor) AddStatus(s *locktype.Status) {
-	v, ok := mon.currentView()
+// AddStatus adds the health, the voters and the related warnings to s. It does not block on a stalled disk.
+func (m *Monitor) AddStatus(s *locktype.Status) {
+	v, ok := m.currentView()
 	if !ok {
-		v = mon.lastView()
+		v = m.cachedView()
 	}
 	s.Health, s.Voters, s.Unreachable = v.health, v.voters, v.unreachable
 	for _, risk := range v.risks {
-		s.Warnings = append(s.Warnings, risk.what)
+		s.Warnings = append(s.Warnings, risk.message)
 	}
-	s.Warnings = append(s.Warnings, mon.local.Host().Warnings()...)
-	switch own, stall := mon.Delays.Own(), mon.Delays.stall(); {
-	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // whose summary is a warning already
-		s.Warnings = append(s.Warnings, mon.stallText(stall))
-	case mon.Delays.Slow() && own.Scheduling < proc.StarvedAbove && own.Sync >= proc.StarvedAbove:
+	s.Warnings = append(s.Warnings, m.local.Host().Warnings()...)
+	switch own, stall := m.Delays.Own(), m.Delays.diskStall(); {
+	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the summary is already a warning
+		s.Warnings = append(s.Warnings, m.stallMessage(stall))
+	case m.Delays.Slow() && own.Scheduling < proc.StarvedAbove && own.Sync >= proc.StarvedAbove:
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))
 	}
 }
 
-// currentView reads the view in a goroutine of its own, and gives up on it if the disk is what it waits for.
-func (mon *Monitor) currentView() (clusterView, bool) {
-	if blocked := mon.blockedView.Load(); blocked != nil && !proc.IsClosed(*blocked) {
+// currentView reads the view in a separate goroutine. It returns false if that read, or an earlier one, is blocked on
+// the disk.
+func (m *Monitor) currentView() (clusterView, bool) {
+	if blocked := m.blockedReadDone.Load(); blocked != nil && !proc.IsClosed(*blocked) {
 		return clusterView{}, false
 	}
 	var v clusterView
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		voters := maps.Clone(mon.local.Engine(0).Members())
-		v = clusterView{mon.health(), voters, mon.local.Host().Unreachable(), mon.risks(voters)}
+		voters := maps.Clone(m.local.Engine(0).Members())
+		v = clusterView{m.health(), voters, m.local.Host().Unreachable(), m.risks(voters)}
 	}()
-	check := mon.Clock.Timer(statusWait)
-	defer check.Stop()
+	timer := m.Clock.Timer(statusWait)
+	defer timer.Stop()
 	for {
 		select {
 		case <-done:
 			return v, true
-		case <-check.C:
+		case <-timer.C:
 		}
-		if mon.local.Host().PendingWrite() >= statusWait/2 {
-			mon.blockedView.Store(&done)
+		if m.local.Host().PendingWrite() >= statusWait/2 {
+			m.blockedReadDone.Store(&done)
 			return clusterView{}, false
 		}
-		check.Reset(statusWait)
+		timer.Reset(statusWait)
 	}
 }
 
-// lastView is derived from the last health, which the log's poll keeps recent.
-func (mon *Monitor) lastView() clusterView {
+// cachedView builds a view from the last computed health, which the polling in health.Log keeps up to date.
+func (m *Monitor) cachedView() clusterView {
 	v := clusterView{health: locktype.Health{Level: locktype.HealthStarting}, voters: make(map[uint64]string), unreachable: make(map[uint64]error)}
-	if last := mon.lastHealth.Load(); last != nil {
+	if last := m.lastHealth.Load(); last != nil {
 		v.health = *last
 		v.health.Replicas = slices.Clone(last.Replicas)
 	}
@@ -80,8 +81,8 @@ func (mon *Monitor) lastView() clusterView {
 			v.unreachable[r.ID] = r.Err
 		}
 	}
-	if !mon.markFailed(&v.health) {
-		mon.blameDisk(&v.health)
+	if !m.markFailed(&v.health) {
+		m.markDiskStalled(&v.health)
 	}
 	return v
 }

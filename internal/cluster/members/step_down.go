@@ -8,67 +8,73 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// stepDownTimeout bounds each wait of a replica that shuts down: a cluster whose leader just stops elects another in that time.
-func (ro *Roster) stepDownTimeout(ctx context.Context, waits int) (context.Context, context.CancelFunc) {
+// withStepDownTimeout bounds one wait of a replica that is shutting down to an election timeout, plus the given number
+// of scheduling delays. Waiting longer gains nothing: if the leader simply stopped, the cluster would elect another in
+// that time.
+func (ro *Roster) withStepDownTimeout(ctx context.Context, waits int) (context.Context, context.CancelFunc) {
 	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(waits))
 }
 
-// DeclineLeadership refuses further transfers to this replica, and waits for one that is under way, so that TransferAll finds it.
+// DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
+// later TransferAll sees their outcome.
 func (ro *Roster) DeclineLeadership(ctx context.Context) {
-	ctx, cancel := ro.stepDownTimeout(ctx, transferWaits)
+	ctx, cancel := ro.withStepDownTimeout(ctx, transferWaits)
 	defer cancel()
 	ro.local.Host().DeclineLeadership(ctx)
 }
 
-// TransferAll has others lead the groups that this replica leads. It tries further targets for two election timeouts.
+// TransferAll transfers the leadership of every group that this replica leads. It keeps trying further targets for up
+// to two election timeouts.
 func (ro *Roster) TransferAll(ctx context.Context) {
 	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Allowance(raft.ReadWaits+transferWaits))
 	defer cancel()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, g := range ro.groups {
-		all.Go(func() { g.stepDown(ctx) })
+		wg.Go(func() { g.stepDown(ctx) })
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// stepDown tries the transfer targets in turn, first those that have most of the log.
+// stepDown tries each transfer target in turn, starting with those whose logs are most up to date.
 func (g *memberGroup) stepDown(ctx context.Context) {
 	tried := make(map[uint64]bool)
-	if !g.leads() || g.nextTarget(tried) == 0 {
+	if !g.isLeader() || g.nextTarget(tried) == 0 {
 		return
 	}
-	// A round of heartbeats tells the followers what is committed, and a new leader which of them answer.
-	read, cancel := g.roster.stepDownTimeout(ctx, raft.ReadWaits)
+	// The barrier triggers a round of heartbeats. Followers learn the commit index, and a newly elected leader learns
+	// which followers respond.
+	read, cancel := g.roster.withStepDownTimeout(ctx, raft.ReadWaits)
 	defer cancel()
 	if g.Barrier(read) != nil {
 		return
 	}
 	timeout := g.roster.ElectionTimeout / 2
-	for to := g.nextTarget(tried); to != 0 && g.leads() && ctx.Err() == nil; to = g.nextTarget(tried) {
+	for to := g.nextTarget(tried); to != 0 && g.isLeader() && ctx.Err() == nil; to = g.nextTarget(tried) {
 		tried[to] = true
 		g.transferTo(ctx, to, timeout)
-		timeout = g.roster.ElectionTimeout // a later target needs a new connection, and passing it over too early splits the vote
+		timeout = g.roster.ElectionTimeout // a later target needs a new connection, and skipping it too early splits the vote
 	}
 }
 
-func (g *memberGroup) leads() bool {
+func (g *memberGroup) isLeader() bool {
 	leader, _ := g.engine().Leader()
 	return leader == g.roster.ReplicaID()
 }
 
-// nextTarget returns the best successor that was not tried and has not said goodbye, or 0.
+// nextTarget returns the best transfer target that has not been tried and is not shutting down, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
-	departed := g.roster.local.Host().Departed()
+	left := g.roster.local.Host().Departed()
 	for _, id := range g.engine().Successors() {
-		if !tried[id] && !departed[id] {
+		if !tried[id] && !left[id] {
 			return id
 		}
 	}
 	return 0
 }
 
-// transferTo returns once another replica leads, or the target has said goodbye or has not campaigned in time. While a campaign is
-// under way it waits, since this replica's vote may be needed.
+// transferTo starts a leadership transfer. It returns once another replica leads, the target announces its shutdown, or
+// the target fails to campaign within timeout. It keeps waiting during an election, because this replica's vote may be
+// needed.
 func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Duration) {
 	ro := g.roster
 	var request sync.WaitGroup
@@ -82,7 +88,7 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Du
 	timer := ro.Clock.Timer(timeout + ro.Scheduling.Allowance(transferWaits))
 	defer timer.Stop()
 	for expired := false; ; {
-		changed := ro.changed.Wait()
+		changed := ro.transferWake.Wait()
 		switch leader, _ := g.engine().Leader(); {
 		case leader != 0 && leader != ro.ReplicaID():
 			return

@@ -13,22 +13,21 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// takeVotes reports whether this replica votes in all groups. Who votes in the first one
-// is who votes in the others.
-func (ro *Roster) takeVotes() (done bool, err error) {
+// tryPromoteAll tries to make this replica a voter in every group, and reports whether it now votes in all of them. It
+// stops at the first group that fails, so the first group determines the voters of the others.
+func (ro *Roster) tryPromoteAll() (done bool, err error) {
 	for _, g := range ro.groups {
-		if done, err := g.takeVote(); err != nil || !done {
+		if done, err := g.tryPromote(); err != nil || !done {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// takeVote reports whether this replica has a vote in the group, and tries to get one if
-// there is one to be had. It is up to date: it has just read the membership through its
-// own log. Two that try at once cannot both have the last vote, as each change is
-// conditional.
-func (g *memberGroup) takeVote() (done bool, err error) {
+// tryPromote promotes this replica if the group has room for another voter, and reports whether the replica is a voter.
+// The replica is known to be caught up, because it has just read the membership through its own log. Two concurrent
+// promotions cannot both take the last vote, because each change is conditional on the membership that was read.
+func (g *memberGroup) tryPromote() (done bool, err error) {
 	ro, id := g.roster, g.roster.ReplicaID()
 	m, err := g.tryMembership(ro.Ctx)
 	if err != nil {
@@ -43,7 +42,7 @@ func (g *memberGroup) takeVote() (done bool, err error) {
 	case len(m.Voters()) >= limits.MaxVoters:
 		return false, nil
 	}
-	if err := g.mayVote(); err != nil {
+	if err := g.checkDiskBinding(); err != nil {
 		return false, err
 	}
 	if err := g.tryChange(ro.Ctx, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
@@ -55,55 +54,56 @@ func (g *memberGroup) takeVote() (done bool, err error) {
 	return true, nil
 }
 
-// mayVote returns an error unless the group's log names the storage of this replica, or is of a
-// level at which it names none. Whoever counts the vote has applied that entry before.
-func (g *memberGroup) mayVote() (err error) {
+// checkDiskBinding returns an error unless the group's log binds this replica's ID to its disk ID, or the feature level
+// is below BindingLevel. Any replica that counts this replica's vote has therefore already applied the binding.
+func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
-		switch storage, paired := state.Storages()[g.roster.ReplicaID()]; {
+		switch diskID, bound := state.Storages()[g.roster.ReplicaID()]; {
 		case state.Level() < PairLevel:
-		case !paired:
+		case !bound:
 			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
-		case storage != g.roster.storage:
+		case diskID != g.roster.diskID:
 			err = fmt.Errorf("%w: by the log replica id %d belongs to storage %x, and this is storage %x",
-				errs.ErrWiped, g.roster.ReplicaID(), storage, g.roster.storage)
+				errs.ErrWiped, g.roster.ReplicaID(), diskID, g.roster.diskID)
 		}
 	})
 	return err
 }
 
-// PairLevel is the feature level from which the log says to which storage a replica id belongs.
+// BindingLevel is the first feature level at which the log binds each replica ID to a disk ID, the random identifier of
+// the replica's data directory.
 const PairLevel = 4
 
-// unpaired returns the pairs that the group's log could have, and has not: a member without a vote
-// receives nothing before the log says to which storage its id belongs. The first group
-// decides, by whom its leader has met, and the others follow it: the log of each must have the
-// pair before it gives the vote, and two leaders may have met two storages.
-func (g *memberGroup) unpaired() (missing []wire.Paired) {
-	seen, paired := g.roster.local.Host().Storages()
+// missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
+// log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
+// copy those bindings: every group's log needs the binding before a promotion, and two leaders may have seen different
+// disks for one replica ID.
+func (g *memberGroup) missingBindings() (missing []wire.Paired) {
+	seen, bound := g.roster.local.Host().Storages()
 	if g.Index > 0 {
-		seen = paired
+		seen = bound
 	}
 	g.Machine.View(func(state lockfsm.View) {
 		if state.Level() < PairLevel {
 			return
 		}
-		named := state.Storages()
-		for id, storage := range seen {
-			if _, ok := named[id]; !ok {
-				missing = append(missing, wire.Paired{Replica: id, Storage: storage})
+		logged := state.Storages()
+		for id, diskID := range seen {
+			if _, ok := logged[id]; !ok {
+				missing = append(missing, wire.Paired{Replica: id, Storage: diskID})
 			}
 		}
 	})
 	return missing
 }
 
-// PairStorages is pair for a group that this replica leads. It may wait for the disk.
-func (ro *Roster) PairStorages(group int) { ro.groups[group].pair() }
+// BindDiskIDs proposes the missing ID bindings in a group that this replica leads. It may block on the disk.
+func (ro *Roster) PairStorages(group int) { ro.groups[group].proposeBindings() }
 
-// pair proposes the pairs of members that the log has not. This replica comes first: who joins listens
-// to nobody whom it does not know by a pair.
-func (g *memberGroup) pair() {
-	ro, missing := g.roster, g.unpaired()
+// proposeBindings proposes the members' ID bindings that the log lacks. This replica's binding comes first, because a
+// joining replica ignores replicas for which it has no binding.
+func (g *memberGroup) proposeBindings() {
+	ro, missing := g.roster, g.missingBindings()
 	if len(missing) == 0 {
 		return
 	}
@@ -113,13 +113,13 @@ func (g *memberGroup) pair() {
 		return
 	}
 	missing = slices.DeleteFunc(missing, func(p wire.Paired) bool { return m.Member(p.Replica) == nil })
-	own := func(p wire.Paired) int {
+	rank := func(p wire.Paired) int {
 		if p.Replica == ro.ReplicaID() {
 			return 0
 		}
 		return 1
 	}
-	slices.SortFunc(missing, func(a, b wire.Paired) int { return cmp.Or(own(a)-own(b), cmp.Compare(a.Replica, b.Replica)) })
+	slices.SortFunc(missing, func(a, b wire.Paired) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Replica, b.Replica)) })
 	var e wire.Entry
 	for _, p := range missing {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.Pair, Replica: p.Replica, More: &wire.More{Storage: p.Storage}})

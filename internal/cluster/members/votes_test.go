@@ -13,7 +13,7 @@ import (
 )
 
 // A member that the log does not name takes no vote, at a level at which the log names storages.
-func TestNoVoteBeforeThePair(t *testing.T) {
+func TestNoVoteBeforeBinding(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), id))
@@ -24,7 +24,7 @@ func TestNoVoteBeforeThePair(t *testing.T) {
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})
 		defer func() { require.NoError(t, joined.Close()) }()
 		simtest.Elapse(3 * members.MemberPause)
-		require.ErrorContains(t, members.ProbeMayVote(probe.Parts(joined).Roster, 0), "does not name the storage of replica 6 yet")
+		require.ErrorContains(t, members.ProbeCheckDiskBinding(probe.Parts(joined).Roster, 0), "does not name the storage of replica 6 yet")
 		m, err := simtest.Membership(simtest.Soon(t), nodes[1], 0)
 		require.NoError(t, err)
 		require.False(t, m.Votes(6))
