@@ -47,12 +47,12 @@ type pendingAdmission struct {
 // assigns a new ID and adds the replica to every group as a non-voter. A repeated request gets the same ID.
 func (ro *Roster) Admit(req raft.Applicant) raft.Admission {
 	if !ro.local.Holder.IsReady() { // a backup may still have to be restored; see memberChange.add
-		return raft.Admission{Why: "it is not ready itself"}
+		return raft.Admission{Why: "the member is not ready yet"}
 	}
 	adm := ro.getOrStartAdmission(req)
 	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), adm.done)
 	if !proc.IsClosed(adm.done) {
-		return raft.Admission{Why: "it is adding this replica"}
+		return raft.Admission{Why: "the member is still adding this replica"}
 	}
 	ro.admissions.mu.Lock()
 	defer ro.admissions.mu.Unlock()
@@ -60,7 +60,7 @@ func (ro *Roster) Admit(req raft.Applicant) raft.Admission {
 		delete(ro.admissions.pending, req.Address)
 	}
 	if adm.diskID != req.Storage {
-		return raft.Admission{Why: "it was adding an earlier directory at this address"}
+		return raft.Admission{Why: "the member was adding an earlier directory at this address"}
 	}
 	return adm.result
 }
@@ -201,7 +201,7 @@ var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which
 func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID [16]byte, limit *rate.Limiter) (uint64, error) {
 	bindings := ro.bindings()
 	if slices.Contains(slices.Collect(maps.Values(bindings)), diskID) { // bound since admit checked
-		return 0, errors.New("another member has just given it an id")
+		return 0, errors.New("another member has just assigned an id to this directory")
 	}
 	seen, _ := ro.local.Host().Storages() // includes replicas that are waiting for AddReplica
 	used := slices.AppendSeq(slices.Collect(maps.Keys(bindings)), maps.Keys(seen))
@@ -223,7 +223,7 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 		return 0, err
 	}
 	if ro.bindings()[id] != diskID {
-		return 0, errors.New("the log has not given it an id yet")
+		return 0, errors.New("the log has not assigned an id to this directory yet")
 	}
 	limit.AllowN(ro.Clock.Now(), 1)
 	return id, nil
