@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Context reports a context that is nil or has ended.
+// Context returns an error if ctx is nil or done.
 func Context(ctx context.Context) error {
 	if ctx == nil {
 		return Nil("ctx")
@@ -29,12 +29,12 @@ func Context(ctx context.Context) error {
 	return nil
 }
 
-// Call reports what is wrong with the context and the name of a call.
+// ContextAndName validates the context and the lock name of a call.
 func Call(ctx context.Context, name string) error {
 	return errors.Join(Context(ctx), Name(name))
 }
 
-// Name reports a name that cannot be locked.
+// Name returns an error if name is not a valid lock name.
 func Name(name string) error {
 	if name == "" || len(name) > wire.MaxName || !utf8.ValidString(name) {
 		return Invalid("name", Quote(name), fmt.Sprintf("must be 1 to %d bytes of UTF-8", wire.MaxName))
@@ -42,7 +42,8 @@ func Name(name string) error {
 	return nil
 }
 
-// Lockable reports a name that callers cannot lock. With the lock of a slot they would stop a part of the fast tier.
+// Lockable is like Name, but also rejects the names reserved for the locks of fast-tier slots. A caller that held such
+// a lock would block that slot.
 func Lockable(name string) error {
 	if strings.HasPrefix(name, shard.SlotPrefix) {
 		return Invalid("name", Quote(name), fmt.Sprintf("must not begin with %q: replicas lock these names for the fast tier", shard.SlotPrefix))
@@ -50,8 +51,7 @@ func Lockable(name string) error {
 	return Name(name)
 }
 
-// Names returns what is wrong with the names of one acquisition, and them in
-// the order in which the log wants them.
+// Names validates the names of a multi-lock acquire and returns them sorted, as log entries require.
 func Names(names []string) ([]string, error) {
 	rule := fmt.Sprintf("must be 1 to %d different names", wire.MaxNames)
 	switch {
@@ -76,7 +76,7 @@ func Names(names []string) ([]string, error) {
 	return sorted, nil
 }
 
-// TTL reports a TTL that could not outlive a change of leader.
+// TTL returns an error if a session TTL is too short to outlive a leader change, or exceeds limits.MaxTTL.
 func TTL(ttl, election time.Duration) error {
 	switch {
 	case ttl < limits.TTLElections*election:
@@ -88,39 +88,39 @@ func TTL(ttl, election time.Duration) error {
 	return nil
 }
 
-// Audit returns what is wrong with an audit.
+// Audit validates the By and Reason fields of an administrative action.
 func Audit(a locktype.Audit) error {
-	var faults []error
+	var errs []error
 	for _, f := range []struct{ field, text string }{{"By", a.By}, {"Reason", a.Reason}} {
 		if f.text == "" || !wire.ValidText(f.text, wire.MaxReason) || strings.Contains(f.text, "\x00") {
-			faults = append(faults, Invalid("Audit."+f.field, Quote(f.text),
+			errs = append(errs, Invalid("Audit."+f.field, Quote(f.text),
 				fmt.Sprintf("must be 1 to %d bytes of UTF-8, none of them zero", wire.MaxReason)))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// Nil is for an argument that must not be nil.
+// Nil returns the error for an argument that must not be nil.
 func Nil(what string) error {
 	return &locktype.InvalidError{What: what, Value: "nil", Rule: "must not be nil"}
 }
 
-// Invalid returns the error of an argument whose value breaks a rule.
+// Invalid returns the error for an argument whose value violates a rule.
 func Invalid(what, value, rule string) error {
 	return &locktype.InvalidError{What: what, Value: value, Rule: rule}
 }
 
-// InvalidValue is the error of a Value that cannot be published.
+// InvalidValue returns the error for a Value option that is too long or not UTF-8.
 func InvalidValue(value string) error {
 	return Invalid("Value", Quote(value), fmt.Sprintf("must be UTF-8 of at most %d bytes", wire.MaxValue))
 }
 
-// InvalidLimit is the error of a number of permits that is out of range.
+// InvalidLimit returns the error for a Limit option (the number of permits) that is out of range.
 func InvalidLimit(limit int) error {
 	return Invalid("Limit", strconv.Itoa(limit), fmt.Sprintf("must be 1 to %d", wire.MaxPermits))
 }
 
-// Quote quotes what is too long for an error by its beginning.
+// Quote quotes text for an error message. It shortens a long text to a prefix and its length.
 func Quote(text string) string {
 	if len(text) <= 64 {
 		return strconv.Quote(text)
@@ -128,22 +128,22 @@ func Quote(text string) string {
 	return fmt.Sprintf("%q... of %d bytes", text[:32], len(text))
 }
 
-// Process reports the faults in the options that replicas and clients share.
-func Process(fault func(string, ...any), owner string, ttl, election time.Duration) {
+// CommonOptions validates the options that replicas and clients share, and calls errorf for each violation.
+func Process(errorf func(string, ...any), owner string, ttl, election time.Duration) {
 	if len(owner) > wire.MaxOwner || !utf8.ValidString(owner) {
-		fault("Owner %s: must be UTF-8 of at most %d bytes", Quote(owner), wire.MaxOwner)
+		errorf("Owner %s: must be UTF-8 of at most %d bytes", Quote(owner), wire.MaxOwner)
 	}
 	if election < limits.MinElectionTimeout {
-		fault("ElectionTimeout is %v: must be at least %v", election, limits.MinElectionTimeout)
+		errorf("ElectionTimeout is %v: must be at least %v", election, limits.MinElectionTimeout)
 	}
 	if err := TTL(ttl, election); err != nil {
-		fault("SessionTTL is %w", err)
+		errorf("SessionTTL is %w", err)
 	}
 }
 
-// Collect returns all faults that report finds as one error, or nil.
-func Collect(report func(fault func(string, ...any))) error {
-	var faults []error
-	report(func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) })
-	return errors.Join(faults...)
+// Collect runs validate and joins all errors that it reports through errorf. It returns nil if there are none.
+func Collect(validate func(errorf func(string, ...any))) error {
+	var errs []error
+	validate(func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) })
+	return errors.Join(errs...)
 }

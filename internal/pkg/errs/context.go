@@ -2,8 +2,7 @@ package errs
 
 import "errors"
 
-// ctxError joins the library's own error with that of the caller's ctx, so that
-// errors.Is finds both.
+// ctxError joins an error of the library with the error of the caller's context, so that errors.Is matches both.
 type ctxError struct {
 	err    error
 	ctxErr error
@@ -16,14 +15,14 @@ func (e *ctxError) Error() string { return e.err.Error() + ": " + e.ctxErr.Error
 
 func (e *ctxError) Unwrap() []error { return []error{e.err, e.ctxErr} }
 
-// ReplaceContext returns err with another ctx error, if WithContext made it.
+// ReplaceContext replaces the context error in an error from WithContext. It returns any other error unchanged.
 func ReplaceContext(err, ctxErr error) error {
-	if late, ok := errors.AsType[*ctxError](err); ok {
-		return WithContext(late.err, ctxErr)
+	if joined, ok := errors.AsType[*ctxError](err); ok {
+		return WithContext(joined.err, ctxErr)
 	}
 	return err
 }
 
-// EndWait returns a copy of held, a *locktype.HeldError, for a wait that a context ended: it matches ctxErr too. Package locktype
-// sets the function, since a setter there would be public API.
+// HeldWithContext returns a copy of held, a *locktype.HeldError, that also matches ctxErr. It is used when a context
+// ends the wait for a lock. Package locktype sets this variable, because a setter in that package would be public API.
 var EndWait func(held, ctxErr error) error

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// The errors of earlier releases, which an InvalidError still matches.
+// Sentinel errors of earlier releases. A locktype.InvalidError still matches them, for compatibility.
 var (
 	ErrName         = errors.New("quorumlock: bad name")
 	ErrNameTwice    = fmt.Errorf("%w: given twice", ErrName)

@@ -1,3 +1,3 @@
-// Package errs has the sentinel errors of the API, which package quorumlock documents, and the helpers that
-// wrap them.
+// Package errs defines the sentinel errors of the API and the helpers that wrap them. Package quorumlock re-exports and
+// documents the errors.
 package errs

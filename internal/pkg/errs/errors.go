@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// Refusals: the cluster answered no.
+// Rejections: the cluster denied the request.
 var (
 	ErrHeld        = errors.New("quorumlock: lock is held")
 	ErrQueueFull   = errors.New("quorumlock: wait queue is full")
@@ -29,7 +29,7 @@ var (
 	ErrMaxHold        = errors.New("quorumlock: maximum hold time reached")
 )
 
-// Conditions of the cluster or of this process: a retry may succeed.
+// Transient conditions of the cluster or of this process: a retry may succeed.
 var (
 	ErrNoQuorum     = errors.New("quorumlock: no quorum")
 	ErrBusy         = errors.New("quorumlock: busy")
@@ -42,7 +42,7 @@ var (
 	ErrRemoved      = raft.ErrRemoved
 )
 
-// Mistakes: a retry cannot succeed.
+// Usage and configuration errors: a retry cannot succeed.
 var (
 	ErrInvalid     = errors.New("quorumlock: invalid argument")
 	ErrNotReplica  = errors.New("quorumlock: only a replica can do this")

@@ -6,7 +6,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// ProcessName says which process a number stands for.
+// ProcessName formats a process ID for error messages, as "client N" or "replica N".
 func ProcessName(replica uint64) string {
 	if sessions.IsClient(replica) {
 		return fmt.Sprintf("client %d", replica)
@@ -14,14 +14,14 @@ func ProcessName(replica uint64) string {
 	return fmt.Sprintf("replica %d", replica)
 }
 
-// QuotaScope says what a quota applies to.
+// QuotaScope describes, for error messages, the lock names that a quota applies to.
 func QuotaScope(prefix string, perSession bool) string {
-	of := "all names"
+	scope := "all names"
 	if prefix != "" {
-		of = fmt.Sprintf("names that begin with %q", prefix)
+		scope = fmt.Sprintf("names that begin with %q", prefix)
 	}
 	if perSession {
-		of += ", per session"
+		scope += ", per session"
 	}
-	return of
+	return scope
 }

@@ -6,20 +6,21 @@ import (
 	"slices"
 )
 
-// Retryable implements quorumlock.Retryable.
+// Retryable reports whether a call that failed with err may succeed when repeated. It implements quorumlock.Retryable.
 func Retryable(err error) bool {
 	is := func(target error) bool { return errors.Is(err, target) }
 	if _, byLoss := errors.AsType[*canceledByLoss](err); is(context.Canceled) && !byLoss {
 		return false
 	}
-	return !slices.ContainsFunc(final, is) && slices.ContainsFunc(passing, is)
+	return !slices.ContainsFunc(permanentErrors, is) && slices.ContainsFunc(transientErrors, is)
 }
 
 var (
-	// final are errors after which what else an error matches does not count.
-	final = []error{ErrClosed, ErrTakenOver, ErrRemoved, ErrWiped, ErrFormat, ErrDirectory}
+	// permanentErrors rule out a retry, even if the error also matches one of transientErrors.
+	permanentErrors = []error{ErrClosed, ErrTakenOver, ErrRemoved, ErrWiped, ErrFormat, ErrDirectory}
 
-	passing = []error{
+	// transientErrors may clear without intervention, so a retry can succeed.
+	transientErrors = []error{
 		ErrNoQuorum, ErrBusy, ErrQuota, ErrHeld, ErrQueueFull,
 		ErrTransfer, ErrReplicaAlive, ErrMajority, ErrUnfinished, ErrTickAhead,
 		ErrLost, ErrMaxHold, ErrRevoked, ErrSessionExpired, ErrSessionClosed,
@@ -27,7 +28,8 @@ var (
 	}
 )
 
-// CanceledByLoss joins a loss with the error of a function whose context that loss has canceled. Retryable ignores this cancellation.
+// CanceledByLoss joins lost, the reason why a lock was lost, with err, the error of a function whose context was
+// canceled by that loss. Retryable ignores the context.Canceled in such an error.
 func CanceledByLoss(err, lost error) error { return &canceledByLoss{err, lost} }
 
 type canceledByLoss struct{ err, lost error }

@@ -1,4 +1,4 @@
-// Package histogram counts values in a locktype.Histogram.
+// Package histogram records values in a locktype.Histogram, whose buckets are powers of two.
 package histogram
 
 import (
@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// Add adds what another one has counted.
+// Add merges the counts of other into h.
 func Add(h, other *locktype.Histogram) {
 	for i, c := range other.Counts {
 		h.Counts[i] += c
@@ -16,7 +16,7 @@ func Add(h, other *locktype.Histogram) {
 	h.Sum += other.Sum
 }
 
-// Observe counts a value.
+// Observe records v in h.
 func Observe(h *locktype.Histogram, v uint64) {
 	i := 0
 	if v > 1 {
@@ -26,7 +26,7 @@ func Observe(h *locktype.Histogram, v uint64) {
 	h.Sum += v
 }
 
-// ObserveTime counts a duration in microseconds.
+// ObserveTime records d in h, in microseconds.
 func ObserveTime(h *locktype.Histogram, d time.Duration) {
 	Observe(h, uint64(max(d, 0)/time.Microsecond))
 }

@@ -10,95 +10,96 @@ import (
 	"unicode/utf8"
 )
 
-// maxHost is the longest name that the DNS can have.
-const maxHost = 253
+// maxHostLen is the maximum length of a DNS name.
+const maxHostLen = 253
 
-// Check reports an address that no other replica can dial.
-func Check(fault func(string, ...any), field, addr string) {
-	host, ok := split(fault, field, addr)
+// Check calls errorf if addr is not an address that other replicas can dial. field names the option in the message.
+func Check(errorf func(string, ...any), field, addr string) {
+	host, ok := splitHost(errorf, field, addr)
 	if !ok {
 		return
 	}
 	if host == "" {
-		fault("%s %q: the host is missing: it must be where the other replicas dial this one; only Listen may leave it out", field, addr)
+		errorf("%s %q: the host is missing: it must be where the other replicas dial this one; only Listen may leave it out", field, addr)
 		return
 	}
 	ip, err := netip.ParseAddr(host)
 	switch {
 	case err != nil:
-		checkHost(fault, field, addr, host)
-	case strings.ContainsFunc(ip.Zone(), odd), strings.ContainsAny(ip.Zone(), unexpanded):
-		fault("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
+		checkHostName(errorf, field, addr, host)
+	case strings.ContainsFunc(ip.Zone(), isInvalidRune), strings.ContainsAny(ip.Zone(), templateChars):
+		errorf("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
 	case ip.Unmap().IsUnspecified():
-		fault("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q if it is to listen on all of them",
+		errorf("%s %q: no other machine can dial %s: give the name or the address of the replica's machine, and set its Listen to %q if it is to listen on all of them",
 			field, addr, host, addr)
 	case ip.Unmap().IsMulticast(), ip.Unmap() == broadcast:
-		fault("%s %q: %s belongs to no single machine: give the name or the address of one", field, addr, host)
+		errorf("%s %q: %s belongs to no single machine: give the name or the address of one", field, addr, host)
 	case ip.Is6() && ip.IsLinkLocalUnicast() && ip.Zone() == "":
-		fault("%s %q: %s is link-local, and cannot be dialled without a zone: give another address of the machine", field, addr, host)
+		errorf("%s %q: %s is link-local, and cannot be dialled without a zone: give another address of the machine", field, addr, host)
 	}
 }
 
-// CheckListen reports an address at which nobody can listen. Unlike one that is dialled it
-// may stand for all of a machine's.
-func CheckListen(fault func(string, ...any), field, addr string) {
-	host, ok := split(fault, field, addr)
+// CheckListen calls errorf if addr is not a valid listen address. Unlike Check, it accepts a wildcard or empty host.
+func CheckListen(errorf func(string, ...any), field, addr string) {
+	host, ok := splitHost(errorf, field, addr)
 	if !ok || host == "" {
 		return
 	}
 	switch ip, err := netip.ParseAddr(host); {
 	case err != nil:
-		checkHost(fault, field, addr, host)
-	case strings.ContainsAny(ip.Zone(), unexpanded):
-		fault("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
+		checkHostName(errorf, field, addr, host)
+	case strings.ContainsAny(ip.Zone(), templateChars):
+		errorf("%s %q: %q has no name of a network interface behind the %%", field, addr, host)
 	}
 }
 
-func split(fault func(string, ...any), field, addr string) (host string, ok bool) {
+// splitHost returns the host of addr. If addr is not host:port with a valid port, it calls errorf and returns false.
+func splitHost(errorf func(string, ...any), field, addr string) (host string, ok bool) {
 	if addr == "" {
-		fault("%s is empty: must be host:port", field)
+		errorf("%s is empty: must be host:port", field)
 		return "", false
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		var bad *net.AddrError // which says the address once more, as it is
-		if errors.As(err, &bad) {
-			err = errors.New(bad.Err)
+		var addrErr *net.AddrError // unwrapped, because its message repeats the address unquoted
+		if errors.As(err, &addrErr) {
+			err = errors.New(addrErr.Err)
 		}
-		fault("%s %q: must be host:port: %v", field, addr, err)
+		errorf("%s %q: must be host:port: %v", field, addr, err)
 		return "", false
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 || strconv.Itoa(n) != port {
-		fault("%s %q: port must be a number from 1 to 65535, the same at each start, without a sign or leading zeros", field, addr)
+		errorf("%s %q: port must be a number from 1 to 65535, the same at each start, without a sign or leading zeros", field, addr)
 		return "", false
 	}
 	return host, true
 }
 
-// checkHost reports what is neither a name nor an IP address. A name that ends in a number
-// is none, and would mean another address to each resolver.
-func checkHost(fault func(string, ...any), field, addr, host string) {
-	bare := strings.TrimSuffix(host, ".")
-	last := bare[strings.LastIndexByte(bare, '.')+1:]
+// checkHostName validates a host that did not parse as an IP address. It rejects a name whose last label is numeric,
+// because resolvers interpret such names differently.
+func checkHostName(errorf func(string, ...any), field, addr, host string) {
+	name := strings.TrimSuffix(host, ".")
+	lastLabel := name[strings.LastIndexByte(name, '.')+1:]
 	switch {
-	case last != "" && strings.Trim(last, "0123456789") == "":
-		fault("%s %q: %q is not an IP address: must be four numbers from 0 to 255 without leading zeros, or IPv6 in brackets", field, addr, host)
-	case bare == "" || len(bare) > maxHost || strings.ContainsFunc(bare, odd):
-		fault("%s %q: %q is not a host name", field, addr, host)
-	case strings.ContainsAny(bare, unexpanded+punctuation):
-		stray, _ := utf8.DecodeRuneInString(bare[strings.IndexAny(bare, unexpanded+punctuation):])
-		fault("%s %q: %q is not a host name, which cannot contain %q: look for a variable that was not expanded, a stray quote, "+
+	case lastLabel != "" && strings.Trim(lastLabel, "0123456789") == "":
+		errorf("%s %q: %q is not an IP address: must be four numbers from 0 to 255 without leading zeros, or IPv6 in brackets", field, addr, host)
+	case name == "" || len(name) > maxHostLen || strings.ContainsFunc(name, isInvalidRune):
+		errorf("%s %q: %q is not a host name", field, addr, host)
+	case strings.ContainsAny(name, templateChars+punctuationChars):
+		stray, _ := utf8.DecodeRuneInString(name[strings.IndexAny(name, templateChars+punctuationChars):])
+		errorf("%s %q: %q is not a host name, which cannot contain %q: look for a variable that was not expanded, a stray quote, "+
 			"or a list that was not split", field, addr, host, stray)
 	}
 }
 
-// These characters are refused one by one, since a hosts file or a resolver may know names that the rules of the DNS forbid.
+// Host names are checked against these deny lists rather than the DNS rules, because a hosts file or a resolver may
+// know names that those rules forbid.
 const (
-	unexpanded  = "${}\"'`“”‘’"    // left behind by a template or a shell
-	punctuation = `()<>\,;:=*|&!^` // in no host name, but possibly in the name of a network interface
+	templateChars    = "${}\"'`“”‘’"    // left behind by a template or a shell
+	punctuationChars = `()<>\,;:=*|&!^` // invalid in a host name, but possible in the name of a network interface
 )
 
-// odd is what stands in no name of a host or a network interface.
-func odd(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?#%[]", r) }
+// isInvalidRune reports whether r can appear neither in a host name nor in the name of a network interface.
+func isInvalidRune(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune(" /@?#%[]", r) }
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})

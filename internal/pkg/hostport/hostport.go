@@ -1,4 +1,4 @@
-// Package hostport checks and compares the addresses of replicas, however they are spelled.
+// Package hostport validates, normalizes and compares the host:port addresses of replicas.
 package hostport
 
 import (
@@ -26,7 +26,7 @@ func Canonical(addr string) string {
 // Same reports whether a and b are spellings of one address.
 func Same(a, b string) bool { return Canonical(a) == Canonical(b) }
 
-// Compare orders addresses, however they are spelled.
+// Compare orders two addresses by their canonical form.
 func Compare(a, b string) int {
 	return strings.Compare(Canonical(a), Canonical(b))
 }

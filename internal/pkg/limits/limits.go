@@ -1,5 +1,4 @@
-// Package limits has the bounds on which several packages must agree: of batches, clients, sessions and
-// tokens.
+// Package limits defines the limits on batches, clients, sessions and fencing tokens that several packages share.
 package limits
 
 import (
@@ -10,55 +9,58 @@ import (
 )
 
 const (
-	// TokenBlock is how many tokens the owner of a slot reserves beyond the needs of the next entry, if the clock has passed them.
+	// TokenBlock is the most fencing tokens that a fast-tier slot owner reserves beyond those that the next entry
+	// needs. Tokens track the clock, and the owner normally reserves a full block only if the clock has passed it.
 	TokenBlock = 1 << 17
-	// MaxRestoredToken leaves room for as many again in the signed columns of stores.
+	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
+	// because stores keep tokens in signed columns.
 	MaxRestoredToken = math.MaxInt64 / 2
 )
 
 const (
-	// MaxClientTTL is after what time a client without sessions is forgotten, at most.
+	// MaxClientTTL is the longest time for which the cluster remembers a client that has no sessions.
 	MaxClientTTL = time.Minute
-	// MaxClientSessions is how many sessions a client may have.
+	// MaxClientSessions is the maximum number of sessions per client.
 	MaxClientSessions = 1 << 16
-	// MaxClientEntry is the longest entry of a client: a batch is cut once it has MaxBatchBytes.
+	// MaxClientEntry is the maximum size in bytes of a client's log entry. It exceeds MaxBatchBytes because a batch is
+	// cut only after it has reached that size.
 	MaxClientEntry = MaxBatchBytes + MaxBatchCommands*64 + wire.MaxNames*(wire.MaxName+64)
 )
 
-// FastIdle is for how many election timeouts a process keeps its link to a slot that it does not use, and
-// the owner a slot that nobody uses.
+// FastIdleElections is the idle timeout of the fast tier, in election timeouts. After that time a process closes its
+// connection to an unused slot, and a slot owner gives up an unused slot.
 const FastIdle = 30
 
 const (
 	// MaxGroups is the largest number of Raft groups in a cluster.
 	MaxGroups = 64
-	// MaxVoters is how many replicas are given a vote automatically.
+	// MaxVoters is the maximum number of replicas that are promoted to voters automatically.
 	MaxVoters = 5
-	// MaxTickAhead is how far a claimed time may lie ahead of the caller's clock.
+	// MaxTickAhead is how far the time passed to ClaimTime may be ahead of the caller's clock.
 	MaxTickAhead = 5 * time.Minute
 )
 
 const (
-	// Window is how many batches of this process may be under way at once.
+	// MaxInflightBatches is the maximum number of batches that a process has in flight.
 	Window = 2
-	// MaxBatchCommands and MaxBatchBytes bound one batch, and so how long an
-	// entry holds up the ones behind it.
+	// MaxBatchCommands and MaxBatchBytes limit the size of a batch, and thus how long one log entry delays later
+	// entries.
 	MaxBatchCommands = 4096
 	MaxBatchBytes    = 512 << 10
 )
 
 const (
-	// MinElectionTimeout keeps elections well above the heartbeats, the ticks
-	// and an ordinary fsync.
+	// MinElectionTimeout keeps the election timeout well above the heartbeat interval, the Raft tick and a typical
+	// fsync.
 	MinElectionTimeout = 100 * time.Millisecond
 	// MaxTTL bounds how long a crashed process can keep others waiting.
 	MaxTTL = wire.MaxTTL
-	// TTLElections is how many election timeouts a TTL must at least last, so
-	// that a session outlives a change of leader. See docs/design/sessions.md.
+	// MinTTLElections is the minimum session TTL in election timeouts. It lets a session outlive a leader change. See
+	// docs/design/sessions.md.
 	TTLElections = 5
 )
 
-// QuotaBurst returns how many acquires a quota of a rate allows at once, if burst is what it was given.
+// QuotaBurst returns the effective burst of a rate quota: burst if it is set, and otherwise the rate rounded up.
 func QuotaBurst(rate float64, burst int) int {
 	if burst > 0 {
 		return burst

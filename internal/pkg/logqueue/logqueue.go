@@ -1,9 +1,8 @@
-// Package logqueue lets code write log lines that must not wait for where they go.
+// Package logqueue provides an asynchronous slog.Logger, so that logging never blocks the caller.
 //
-// A slog.Handler is the application's code: it may write to a pipe that nobody reads, and
-// it may call what logs. So no line is handed to it by whoever logs, who may hold a lock
-// or be the goroutine that everything waits for: lines are put in a queue of their own, and
-// a goroutine that lives while there are any takes them from there, in order.
+// A slog.Handler is application code: it may block on a full pipe, or call back into the code that logs. The logging
+// goroutine may hold a lock or be on the critical path, so it never calls the handler. It queues the record instead,
+// and a background goroutine, which runs only while the queue is not empty, passes the records to the handler in order.
 package logqueue
 
 import (
@@ -14,126 +13,126 @@ import (
 	"time"
 )
 
-// Depth is how many lines wait for a handler that is slow. Further ones are dropped, and
-// counted: the next line that is taken says how many.
+// Depth is the capacity of the queue. Further records are dropped, and a warning with their number precedes the next
+// record that is written.
 const Depth = 1024
 
-// quiet is for how long a level that the handler does not want makes no lines at all.
-const quiet = time.Second
+// disabledLevelTTL is how long the logger caches that the application's handler has a level disabled.
+const disabledLevelTTL = time.Second
 
-// New returns a logger whose lines go to the handler of l, in a goroutine of their own.
-// They keep their time, their source and their order. The handler's Enabled, WithAttrs and
-// WithGroup are called there too, Enabled for each line. Where it does not want a level, its
-// answer is believed for a second, in which lines of that level are not made: Enabled
-// returns false, without a lock and without asking. So a handler that changes its mind gets
-// lines of a further level a second later at most. Nothing need be closed. A logger that New
-// has returned is returned as it is.
+// New returns a logger that passes its records to the handler of l in a background goroutine. Records keep their time,
+// source and order. The logger needs no closing. If l was itself returned by New, New returns l.
+//
+// The handler's Enabled, WithAttrs and WithGroup methods also run in the background goroutine, Enabled once per record.
+// If the handler has a level disabled, the logger caches that for a second, during which its own Enabled returns false
+// without locking or calling the handler. A newly enabled level therefore takes effect within a second.
 func New(l *slog.Logger) *slog.Logger {
 	if _, ok := l.Handler().(*handler); ok {
 		return l
 	}
-	q := &queue{sink: l.Handler(), born: time.Now()}
+	q := &queue{sink: l.Handler(), start: time.Now()}
 	return slog.New(&handler{queue: q, sink: q.sink})
 }
 
-// Flush waits until the lines of a logger that New has returned were taken by their handler,
-// but not for longer than most.
-func Flush(l *slog.Logger, most time.Duration) {
+// Flush waits until all queued records of l have been handled, or until the timeout. It does nothing unless l was
+// returned by New.
+func Flush(l *slog.Logger, timeout time.Duration) {
 	h, ok := l.Handler().(*handler)
 	if !ok {
 		return
 	}
 	h.queue.mu.Lock()
-	busy := h.queue.busy
+	drained := h.queue.drained
 	h.queue.mu.Unlock()
-	if busy == nil {
+	if drained == nil {
 		return
 	}
-	late := time.NewTimer(most)
-	defer late.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
-	case <-busy:
-	case <-late.C:
+	case <-drained:
+	case <-timer.C:
 	}
 }
 
-// A queue has the lines of one handler.
+// A queue buffers the records for one application handler.
 type queue struct {
-	sink slog.Handler // as it was given
-	born time.Time
+	sink  slog.Handler // the handler passed to New
+	start time.Time    // origin of the times in handler.disabledUntil
 
-	mu      sync.Mutex // nothing is called with it held
-	lines   []line
-	dropped int           // since a line was taken last
-	busy    chan struct{} // closed when all are written; nil while there are none
+	mu      sync.Mutex // guards the fields below; never held while calling a handler
+	entries []entry
+	dropped int           // records dropped since the last enqueued entry
+	drained chan struct{} // closed when the queue has been drained; nil while no writer runs
 }
 
-// A line is what was logged, or, without a handler, how many lines were not.
-type line struct {
-	to      *handler
+// An entry is a queued log record. An entry with a nil handler carries only a count of dropped records.
+type entry struct {
+	handler *handler
 	ctx     context.Context
 	record  slog.Record
-	dropped int // how many were before it
+	dropped int // number of records dropped just before this entry
 }
 
-// put queues a line, or counts it as dropped.
-func (q *queue) put(l line) {
+// enqueue appends e and starts the writer if necessary. If the queue is full, it counts e as dropped.
+func (q *queue) enqueue(e entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.lines) == Depth {
+	if len(q.entries) == Depth {
 		q.dropped++
 		return
 	}
-	l.dropped, q.dropped = q.dropped, 0
-	q.lines = append(q.lines, l)
-	if q.busy == nil {
-		q.busy = make(chan struct{})
-		go q.write()
+	e.dropped, q.dropped = q.dropped, 0
+	q.entries = append(q.entries, e)
+	if q.drained == nil {
+		q.drained = make(chan struct{})
+		go q.writeLoop()
 	}
 }
 
-// next takes a line from the queue; without one the goroutine that writes has to end.
-func (q *queue) next() (l line, ok bool) {
+// dequeue removes the oldest entry. If there is none, it marks the queue as drained and returns false, and the writer
+// must exit.
+func (q *queue) dequeue() (e entry, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case len(q.lines) > 0:
-		l = q.lines[0]
-		q.lines[0] = line{} // it may be large
-		q.lines = q.lines[1:]
-	case q.dropped > 0: // and no line came after them that could say so
-		l.dropped, q.dropped = q.dropped, 0
+	case len(q.entries) > 0:
+		e = q.entries[0]
+		q.entries[0] = entry{} // let the record be garbage collected
+		q.entries = q.entries[1:]
+	case q.dropped > 0: // no later entry carries the count
+		e.dropped, q.dropped = q.dropped, 0
 	default:
-		close(q.busy)
-		q.busy, q.lines = nil, nil
-		return line{}, false
+		close(q.drained)
+		q.drained, q.entries = nil, nil
+		return entry{}, false
 	}
-	return l, true
+	return e, true
 }
 
-// write hands the lines to the handler until there are no more.
-func (q *queue) write() {
-	for l, ok := q.next(); ok; l, ok = q.next() {
-		if l.dropped > 0 {
-			q.confess(&l)
+// writeLoop passes entries to the application's handler until the queue is empty.
+func (q *queue) writeLoop() {
+	for e, ok := q.dequeue(); ok; e, ok = q.dequeue() {
+		if e.dropped > 0 {
+			q.reportDropped(&e)
 		}
-		if l.to == nil {
+		if e.handler == nil {
 			continue
 		}
-		// What a handler returns is ignored, as package slog does.
-		to := l.to.own()
-		wanted := to.Enabled(l.ctx, l.record.Level)
-		l.to.learn(l.record.Level, wanted)
-		if wanted {
-			_ = to.Handle(l.ctx, l.record)
+		// The handler's error is ignored, as in package slog.
+		sink := e.handler.resolveSink()
+		enabled := sink.Enabled(e.ctx, e.record.Level)
+		e.handler.cacheEnabled(e.record.Level, enabled)
+		if enabled {
+			_ = sink.Handle(e.ctx, e.record)
 		}
 	}
 }
 
-// confess says how many lines were dropped before one.
-func (q *queue) confess(before *line) {
+// reportDropped logs a warning with the number of records that were dropped before an entry.
+func (q *queue) reportDropped(before *entry) {
 	at := before.record.Time
-	if before.to == nil {
+	if before.handler == nil {
 		at = time.Now()
 	}
 	ctx := context.Background()
@@ -145,67 +144,66 @@ func (q *queue) confess(before *line) {
 	_ = q.sink.Handle(ctx, r)
 }
 
-// A handler is what loggers see. What was added to it by WithAttrs and WithGroup is handed
-// on when the first line of it is written.
+// A handler is the slog.Handler of a logger from New. WithAttrs and WithGroup are applied to the application's handler
+// lazily, when the first record of the derived handler is written.
 type handler struct {
-	queue *queue
-	from  *handler                        // nil for the first
-	with  func(slog.Handler) slog.Handler // what it has more than from
-	sink  slog.Handler                    // nil until own has made it; of the goroutine that writes
-	// Until when lines of the four levels of package slog are not wanted, counted from the
-	// birth of the queue; 0 for levels that are, or of which nothing is known.
-	quiet [4]atomic.Int64
+	queue  *queue
+	parent *handler                        // nil for the root handler
+	wrap   func(slog.Handler) slog.Handler // applies this handler's attributes or group to the parent's sink
+	sink   slog.Handler                    // set by resolveSink; used only by the writer goroutine
+	// disabledUntil holds, for each of slog's four standard levels, the time since queue.start until which the level is
+	// cached as disabled. It is 0 if the level is enabled or unknown.
+	disabledUntil [4]atomic.Int64
 }
 
-// of returns where it is noted until when a level is not wanted, or nil for levels that are
-// none of package slog's.
-func (h *handler) of(level slog.Level) *atomic.Int64 {
+// cacheEntry returns the element of disabledUntil for level, or nil if level is not one of slog's standard levels.
+func (h *handler) cacheEntry(level slog.Level) *atomic.Int64 {
 	i := int(level-slog.LevelDebug) / 4
 	if level < slog.LevelDebug || level > slog.LevelError || level%4 != 0 {
 		return nil
 	}
-	return &h.quiet[i]
+	return &h.disabledUntil[i]
 }
 
-// learn notes whether the application's handler wants a level.
-func (h *handler) learn(level slog.Level, wanted bool) {
-	until := h.of(level)
+// cacheEnabled records whether the application's handler has level enabled.
+func (h *handler) cacheEnabled(level slog.Level, enabled bool) {
+	until := h.cacheEntry(level)
 	switch {
 	case until == nil:
-	case wanted:
+	case enabled:
 		until.Store(0)
 	default:
-		until.Store(int64(time.Since(h.queue.born) + quiet))
+		until.Store(int64(time.Since(h.queue.start) + disabledLevelTTL))
 	}
 }
 
-// own returns the application's handler for the lines of h.
-func (h *handler) own() slog.Handler {
+// resolveSink returns the application's handler with the attributes and groups of h applied.
+func (h *handler) resolveSink() slog.Handler {
 	if h.sink == nil {
-		h.sink = h.with(h.from.own())
+		h.sink = h.wrap(h.parent.resolveSink())
 	}
 	return h.sink
 }
 
-// Enabled implements slog.Handler. It answers from what the application's handler said last,
-// which is asked when a line is written. Of an unwanted level, one line in a second is made
-// nevertheless, to learn whether that still is so, even while the handler is stuck.
+// Enabled implements slog.Handler from the cached result of the application's handler, which is refreshed whenever a
+// record is written. For a disabled level it returns true once a second, even while that handler is blocked, so that
+// one record gets through and refreshes the cache.
 func (h *handler) Enabled(_ context.Context, level slog.Level) bool {
-	noted := h.of(level)
-	if noted == nil {
+	cached := h.cacheEntry(level)
+	if cached == nil {
 		return true
 	}
-	until := noted.Load()
+	until := cached.Load()
 	if until == 0 {
 		return true
 	}
-	now := time.Since(h.queue.born)
-	return now >= time.Duration(until) && noted.CompareAndSwap(until, int64(now+quiet))
+	now := time.Since(h.queue.start)
+	return now >= time.Duration(until) && cached.CompareAndSwap(until, int64(now+disabledLevelTTL))
 }
 
 // Handle implements slog.Handler.
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	h.queue.put(line{to: h, ctx: ctx, record: r.Clone()})
+	h.queue.enqueue(entry{handler: h, ctx: ctx, record: r.Clone()})
 	return nil
 }
 
@@ -214,7 +212,7 @@ func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	if len(attrs) == 0 {
 		return h
 	}
-	return h.extended(func(to slog.Handler) slog.Handler { return to.WithAttrs(attrs) })
+	return h.derive(func(sink slog.Handler) slog.Handler { return sink.WithAttrs(attrs) })
 }
 
 // WithGroup implements slog.Handler.
@@ -222,9 +220,9 @@ func (h *handler) WithGroup(name string) slog.Handler {
 	if name == "" {
 		return h
 	}
-	return h.extended(func(to slog.Handler) slog.Handler { return to.WithGroup(name) })
+	return h.derive(func(sink slog.Handler) slog.Handler { return sink.WithGroup(name) })
 }
 
-func (h *handler) extended(with func(slog.Handler) slog.Handler) *handler {
-	return &handler{queue: h.queue, from: h, with: with}
+func (h *handler) derive(wrap func(slog.Handler) slog.Handler) *handler {
+	return &handler{queue: h.queue, parent: h, wrap: wrap}
 }

@@ -108,12 +108,12 @@ func TestLevelThatChanges(t *testing.T) {
 		require.True(t, l.Enabled(ctx, slog.LevelDebug-1), "what package slog does not name is always asked about")
 
 		s.gate.Lock()
-		time.Sleep(quiet)
+		time.Sleep(disabledLevelTTL)
 		require.True(t, l.Enabled(ctx, slog.LevelDebug))
 		require.False(t, l.Enabled(ctx, slog.LevelDebug), "one is enough to ask, also if that is stuck")
 		s.gate.Unlock()
 		level.Set(slog.LevelDebug)
-		time.Sleep(quiet)
+		time.Sleep(disabledLevelTTL)
 		for range 2 {
 			l.Debug("two")
 			Flush(l, time.Minute)

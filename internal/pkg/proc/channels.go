@@ -12,7 +12,7 @@ func IsClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Signal puts a token in a channel that has room for one.
+// Signal sends on c without blocking. It does nothing if the channel's buffer is full.
 func Signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -27,25 +27,25 @@ var Closed = func() chan struct{} {
 	return c
 }()
 
-// A Broadcast rings for all who wait for a change in any group. The zero value is ready.
-type Broadcast struct{ rung atomic.Pointer[chan struct{}] } // nil while nobody waits
+// A Broadcast wakes any number of goroutines that wait for a change. The zero value is ready to use.
+type Broadcast struct{ wake atomic.Pointer[chan struct{}] } // nil while there are no waiters
 
-// Wait returns a channel that is closed at the next ring.
+// Wait returns a channel that the next Notify closes.
 func (b *Broadcast) Wait() <-chan struct{} {
 	for {
-		if c := b.rung.Load(); c != nil {
+		if c := b.wake.Load(); c != nil {
 			return *c
 		}
-		if c := make(chan struct{}); b.rung.CompareAndSwap(nil, &c) {
+		if c := make(chan struct{}); b.wake.CompareAndSwap(nil, &c) {
 			return c
 		}
 	}
 }
 
-// Notify wakes all who wait.
+// Notify wakes all current waiters.
 func (b *Broadcast) Notify() {
-	if b.rung.Load() != nil {
-		if c := b.rung.Swap(nil); c != nil {
+	if b.wake.Load() != nil {
+		if c := b.wake.Swap(nil); c != nil {
 			close(*c)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/benbjohnson/clock"
 )
 
-// A Config is what all roles of a node know of its options. It never changes.
+// A Config holds the options that all components of a node share. It is immutable.
 type Config struct {
-	ReplicaID       uint64 // or the number that a client was given first; 0 for an empty directory: see Env.ReplicaID
+	ReplicaID       uint64 // for a client, its first ID; 0 for a replica with an empty directory (see Env.ReplicaID)
 	Cluster, Owner  string
 	SessionTTL      time.Duration
 	ElectionTimeout time.Duration
@@ -20,9 +20,9 @@ type Config struct {
 	Trust  TrustClock
 	Jitter *Jitter
 
-	Scheduling *SchedulingMeter // New makes one if it is nil
+	Scheduling *SchedulingMeter // created by New if nil
 }
 
-// A TrustClock is the clock for a holder's own lease: only differences count, and it must
-// go on while the machine is suspended.
+// A LeaseClock measures the local lease, the time for which a lock holder may assume that its session is alive. Only
+// differences between readings are meaningful. The clock must keep running while the machine is suspended.
 type TrustClock func() time.Duration

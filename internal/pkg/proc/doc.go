@@ -1,3 +1,3 @@
-// Package proc has what the roles of one node share: its options and clocks, its goroutines, its end, and one
-// mutex.
+// Package proc provides the runtime environment that the components of one node share: options, clocks, goroutine
+// tracking, shutdown and a common mutex. It also measures the scheduling delay of the process.
 package proc

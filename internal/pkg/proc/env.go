@@ -10,105 +10,108 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
-// An Env is what the roles of one node share: its clocks, its goroutines, its end, and one mutex.
+// An Env is the runtime environment that the components of one node share: options, clocks, goroutine tracking,
+// shutdown and a common mutex.
 type Env struct {
 	Config
-	Ctx        context.Context // ends when the node fails or closes
-	UntilClose context.Context // ends when Close begins
+	Ctx        context.Context // canceled when the node fails or closes
+	UntilClose context.Context // canceled when Close starts
 	Goroutines sync.WaitGroup  // the goroutines that Close waits for
-	Changed    Broadcast       // rings at a change of a watched lock, or of the link
+	Changed    Broadcast       // notified when a watched lock or the link (a client's connection to a replica) changes
 
-	replica atomic.Uint64 // see ReplicaID
-	start   time.Time     // just before it was opened
-	stop    context.CancelFunc
-	leave   context.CancelFunc
-	closing atomic.Bool   // not a sync.Once, whose waiters would stop the clock of a synctest bubble
-	closed  chan struct{} // closed when Close has done all it does
+	replica     atomic.Uint64      // see ReplicaID
+	start       time.Time          // just before the node was opened
+	cancel      context.CancelFunc // cancels Ctx
+	cancelClose context.CancelFunc // cancels CloseCtx
+	closing     atomic.Bool        // set by Finish; not a sync.Once, whose waiters would stop the clock of a synctest bubble
+	closed      chan struct{}      // closed when Finish is done
 
-	// Every call reads the fields above without Mu, whose cache line comes from another processor each time.
+	// Every call reads the fields above without locking. The padding keeps them off the contended cache line of Mu.
 	_ [64]byte
 
-	// Mu guards the state of all roles. It is one mutex, since a client must get all notices of an entry together,
-	// and none may fall between its excerpt and its subscription. A state machine's lock is taken before it, and
-	// the engine is never called with it held. docs/ARCHITECTURE.md has the order of all locks.
-	Mu     sync.Mutex
-	failed error // why the node can do nothing any more
+	// Mu guards the state of all components. There is a single mutex because a client must receive all notices of a log
+	// entry together, and must miss none between its snapshot and its subscription. A state machine's lock is acquired
+	// before Mu, and the Raft engine is never called with Mu held. docs/ARCHITECTURE.md gives the full lock order.
+	Mu      sync.Mutex
+	stopErr error // why the node has stopped; nil while it runs
 }
 
-// New returns the environment of a node that opens now.
+// New returns the environment for a node that is being opened.
 func New(c Config) *Env {
 	if c.Scheduling == nil {
 		c.Scheduling = NewSchedulingMeter(nil)
 	}
 	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
-	e.Ctx, e.stop = context.WithCancel(context.Background())
-	e.UntilClose, e.leave = context.WithCancel(context.Background())
+	e.Ctx, e.cancel = context.WithCancel(context.Background())
+	e.UntilClose, e.cancelClose = context.WithCancel(context.Background())
 	return e
 }
 
-// ReplicaID is Config.ReplicaID or, if that is 0, the id that SetReplicaID has given since.
+// ReplicaID returns Config.ReplicaID or, if that is 0, the ID set by SetReplicaID.
 func (e *Env) ReplicaID() uint64 { return cmp.Or(e.Config.ReplicaID, e.replica.Load()) }
 
-// SetReplicaID names a replica that was opened without an id, before its engine starts.
+// SetReplicaID sets the ID of a replica that was opened without one. It is called before the Raft engine starts.
 func (e *Env) SetReplicaID(id uint64) { e.replica.Store(id) }
 
-// Abort ends a node that could not be opened.
+// Abort cancels Ctx and flushes the log after a node has failed to open.
 func (e *Env) Abort() {
-	e.stop()
-	logqueue.Flush(e.Log, flushTime)
+	e.cancel()
+	logqueue.Flush(e.Log, logFlushTimeout)
 }
 
-// StopLocked ends Ctx for a reason, and reports whether that is the first one.
+// StopLocked records err as the reason for stopping and cancels Ctx. It reports false, and does nothing, if the node
+// has already stopped. The caller must hold e.Mu.
 func (e *Env) StopLocked(err error) bool {
-	if e.failed != nil {
+	if e.stopErr != nil {
 		return false
 	}
-	e.failed = err
-	e.stop()
+	e.stopErr = err
+	e.cancel()
 	return true
 }
 
-// Finish waits for the goroutines of a node that has stopped, and then calls release, once. Every call waits for that.
+// Finish completes the shutdown of a stopped node: it waits for the node's goroutines and then calls release. Only the
+// first call does this work; other calls wait for it and return nil.
 func (e *Env) Finish(release func() error) error {
 	if e.closing.Swap(true) {
 		<-e.closed
 		return nil
 	}
 	defer close(e.closed)
-	e.leave()
+	e.cancelClose()
 	e.Goroutines.Wait()
 	err := release()
-	logqueue.Flush(e.Log, flushTime)
+	logqueue.Flush(e.Log, logFlushTimeout)
 	return err
 }
 
-// ErrLocked is Err for those who hold the mutex.
-func (e *Env) ErrLocked() error { return e.failed }
+// ErrLocked is like Err, but the caller must hold e.Mu.
+func (e *Env) ErrLocked() error { return e.stopErr }
 
-// Now is read from the monotonic clock alone, which takes half the time.
+// Now returns the current time. It reads only the monotonic clock, which is twice as fast as time.Now.
 func (e *Env) Now() time.Time { return e.start.Add(e.Age()) }
 
-// Err returns why the node can do nothing any more, or nil.
+// Err returns the reason why the node has stopped, or nil while it runs.
 func (e *Env) Err() error {
 	e.Mu.Lock()
 	defer e.Mu.Unlock()
-	return e.failed
+	return e.stopErr
 }
 
-// Age is how long ago the node was opened. It is never 0.
+// Age returns the time since the node was opened. It is never 0.
 func (e *Env) Age() time.Duration { return e.Clock.Since(e.start) }
 
-// LossTimeout is how long nothing must be heard of a replica until it counts as lost: longer than an election and a restart of
-// its process take.
+// LossTimeout returns how long a replica must be silent before it is considered lost. The timeout is longer than an
+// election or a process restart takes.
 func (e *Env) LossTimeout() time.Duration { return max(3*e.ElectionTimeout, 3*time.Second) }
 
-// Sleep waits for d, or until one of up to three channels closes; it reports whether the
-// node goes on.
-func (e *Env) Sleep(d time.Duration, or ...<-chan struct{}) bool {
+// Sleep waits until d has passed, one of up to three wakeups channels is ready, or the node stops. It reports whether
+// the node is still running.
+func (e *Env) Sleep(d time.Duration, wakeups ...<-chan struct{}) bool {
 	t := e.Clock.Timer(d)
 	defer t.Stop()
 	var wake [3]<-chan struct{}
-	copy(wake[:], or)
+	copy(wake[:], wakeups)
 	select {
 	case <-t.C:
 	case <-wake[0]:
@@ -119,27 +122,28 @@ func (e *Env) Sleep(d time.Duration, or ...<-chan struct{}) bool {
 	return e.Ctx.Err() == nil
 }
 
-// Go does something in a goroutine that Close waits for. It reports false if the node has ended.
-func (e *Env) Go(do func()) bool {
+// Go runs f in a goroutine that Close waits for. It reports false, without running f, if the node has stopped.
+func (e *Env) Go(f func()) bool {
 	if !e.Enter() {
 		return false
 	}
 	go func() {
 		defer e.Goroutines.Done()
-		do()
+		f()
 	}()
 	return true
 }
 
-// Enter has Close wait for Goroutines.Done. It reports false if the node has ended.
+// TrackGoroutine adds one to e.Goroutines, so that Close waits until the caller calls e.Goroutines.Done. It reports
+// false, and adds nothing, if the node has stopped.
 func (e *Env) Enter() bool {
 	e.Mu.Lock()
 	defer e.Mu.Unlock()
-	if e.failed == nil {
+	if e.stopErr == nil {
 		e.Goroutines.Add(1)
 	}
-	return e.failed == nil
+	return e.stopErr == nil
 }
 
-// flushTime is how long the end of a node waits for a Logger that is slow.
-const flushTime = time.Second
+// logFlushTimeout bounds the wait for a slow logger at shutdown.
+const logFlushTimeout = time.Second

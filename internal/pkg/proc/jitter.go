@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// A Jitter is a seeded source for a node's random pauses. A nil one uses the runtime's source.
+// A Jitter is a seeded source of random delays. A nil Jitter uses the runtime's random source.
 type Jitter struct {
 	mu     sync.Mutex
 	source *rand.Rand
 }
 
-// NewJitter returns a source that repeats its pauses for a seed.
+// NewJitter returns a Jitter whose sequence of delays is determined by seed.
 func NewJitter(seed uint64) *Jitter { return &Jitter{source: rand.New(rand.NewPCG(seed, 0))} }
 
-// Around returns a pause from half of d to one and a half times d.
+// Around returns a random delay in [d/2, 3d/2).
 func (j *Jitter) Around(d time.Duration) time.Duration {
 	if j == nil {
 		return d/2 + rand.N(d)

@@ -35,15 +35,15 @@ func throttledEnv(period, quota time.Duration) (*Env, *throttledClock) {
 func TestThrottledProcessIsStarved(t *testing.T) {
 	const ms = time.Millisecond
 	for _, period := range []time.Duration{50 * ms, 100 * ms, 125 * ms, 200 * ms, 250 * ms} {
-		for _, pause := range []time.Duration{200 * ms, 500 * ms, time.Second} {
-			t.Run(fmt.Sprintf("period %v, pause %v", period, pause), func(t *testing.T) {
+		for _, interval := range []time.Duration{200 * ms, 500 * ms, time.Second} {
+			t.Run(fmt.Sprintf("period %v, pause %v", period, interval), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					e, _ := throttledEnv(period, period/4)
 					for e.Age() < 10*time.Second {
-						e.SleepAndSample(pause)
+						e.SleepAndSample(interval)
 					}
 					for range 100 {
-						e.SleepAndSample(pause)
+						e.SleepAndSample(interval)
 						require.NotZero(t, e.Scheduling.Starved(), "after %v", e.Age())
 					}
 				})
@@ -65,11 +65,11 @@ func TestMildThrottlingIsNotStarvation(t *testing.T) {
 
 func TestSamplingIsCheapAgainAfterThrottling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const pause = 500 * time.Millisecond
+		const interval = 500 * time.Millisecond
 		e, c := throttledEnv(100*time.Millisecond, 25*time.Millisecond)
 		sample := func(n int) {
 			for range n {
-				e.SleepAndSample(pause)
+				e.SleepAndSample(interval)
 			}
 		}
 		sample(20)
@@ -78,9 +78,9 @@ func TestSamplingIsCheapAgainAfterThrottling(t *testing.T) {
 		require.Zero(t, e.Scheduling.Starved())
 
 		c.timers = 0
-		begun := time.Now()
+		start := time.Now()
 		sample(100)
 		require.Equal(t, 100, c.timers)
-		require.InEpsilon(t, 100*pause, time.Since(begun), 0.01)
+		require.InEpsilon(t, 100*interval, time.Since(start), 0.01)
 	})
 }

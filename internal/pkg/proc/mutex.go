@@ -2,7 +2,7 @@ package proc
 
 import "sync"
 
-// IsLocked reports whether somebody holds mu at this moment.
+// IsLocked reports whether any goroutine currently holds mu.
 func IsLocked(mu *sync.Mutex) bool {
 	if !mu.TryLock() {
 		return true

@@ -2,14 +2,14 @@ package proc
 
 import "golang.org/x/sync/errgroup"
 
-// Parallel does something for several groups, and returns the first error.
-func Parallel[G any](groups []G, do func(G) error) error {
-	if len(groups) == 1 { // the default, for which a goroutine would add two hand-offs to each call
-		return do(groups[0])
+// Parallel calls f concurrently for each Raft group, waits for all calls, and returns the first error.
+func Parallel[G any](groups []G, f func(G) error) error {
+	if len(groups) == 1 { // the common case; a goroutine would add two context switches to each call
+		return f(groups[0])
 	}
-	var all errgroup.Group
+	var eg errgroup.Group
 	for _, g := range groups {
-		all.Go(func() error { return do(g) })
+		eg.Go(func() error { return f(g) })
 	}
-	return all.Wait()
+	return eg.Wait()
 }

@@ -7,44 +7,48 @@ import (
 	"time"
 )
 
-// StarvedAbove is the scheduling delay from which a process counts as starved. It is the time slice of Go's scheduler, which
-// one goroutine that never blocks adds on its processor.
+// StarvationThreshold is the scheduling delay at which a process is considered starved of CPU. It equals the time slice
+// of Go's scheduler, the delay that one goroutine that never blocks causes on its processor.
 const StarvedAbove = 10 * time.Millisecond
 
-// maxAllowance bounds the allowance for one wait. A process that is stopped during a sample measures the stop, and a timeout
-// that is set afterwards must still end.
-const maxAllowance = 2 * time.Second
+// maxSlack bounds the slack per scheduling wait. If the process is suspended during a sample, the sample includes the
+// suspension, and timeouts that are set afterwards must still expire.
+const maxSlack = 2 * time.Second
 
-// A SchedulingMeter knows how long the goroutines of this process wait for a processor. All Envs of a node share one. It has no
-// goroutine: one loop of the node calls SleepAndSample. docs/design/starvation.md has the reasons.
+// A SchedulingMeter measures the scheduling delay: how long the goroutines of this process wait for a processor. All
+// Envs of a node share one meter. The meter has no goroutine; one of the node's loops calls SleepAndSample. See
+// docs/design/starvation.md.
 type SchedulingMeter struct {
-	injected  func() time.Duration // tests: replaces each measurement
-	allowance atomic.Int64         // for one wait; 0 below StarvedAbove
+	injected func() time.Duration // replaces each measurement in tests
+	slack    atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
 
-	mu      sync.Mutex // nothing is taken with it held
-	filter  DelayFilter
+	mu      sync.Mutex  // guards the fields below; no other lock is acquired under it
+	filter  DelayFilter // recent scheduling delays
 	peaks   DelayFilter // the highest timer lateness in each sample
-	samples int         // how many were begun
+	samples int         // number of samples started
 	starved Hysteresis
-	sampler *Env          // that sleeps or yields for a sample; nil if none does
-	due     time.Duration // when it is to wake, as its Age counts
+	sampler *Env          // the Env that is taking a sample, or nil
+	due     time.Duration // when the sampler should wake, in terms of sampler.Age
 }
 
-// NewSchedulingMeter returns a meter. If injected is not nil, the meter believes that instead of measuring.
+// NewSchedulingMeter returns a meter. If injected is not nil, the meter calls it instead of measuring.
 func NewSchedulingMeter(injected func() time.Duration) *SchedulingMeter {
 	return &SchedulingMeter{injected: injected}
 }
 
-// SleepAndSample sleeps for about d, and then takes one sample of the scheduling delay: how late timers were, which shows a
-// throttled or stopped process, and how long a yield takes. A timer alone says too little, since the goroutine that it wakes runs
-// next, whereas one that the network or a system call wakes waits in the global run queue.
+// SleepAndSample sleeps for about d and takes one sample of the scheduling delay. It reports false if the node has
+// stopped.
+//
+// A sample is the timer lateness, which reveals a throttled or suspended process, plus the duration of a yield. Timer
+// lateness alone is not enough: a goroutine woken by a timer runs next, whereas a goroutine woken by the network or a
+// system call waits in the global run queue.
 func (e *Env) SleepAndSample(d time.Duration) bool {
 	m := e.Scheduling
 	late, ok := e.timerLateness(d)
 	if !ok {
 		return false
 	}
-	switch delay, changed := m.record(late, m.yield(), d, e.SustainTime()); {
+	switch delay, changed := m.record(late, m.measureYield(), d, e.SustainTime()); {
 	case changed && m.Starved() > 0:
 		e.Log.Warn("this process is starved of CPU: bound its busy goroutines, or give it more CPU", "delay", RoundDelay(delay))
 	case changed:
@@ -53,49 +57,52 @@ func (e *Env) SleepAndSample(d time.Duration) bool {
 	return true
 }
 
-// SustainTime is how long a delay must last before anybody acts on it or warns of it.
+// SustainTime returns how long a delay must persist before the node acts on it or logs a warning.
 func (e *Env) SustainTime() time.Duration { return e.LossTimeout() * 2 / 5 }
 
-// yield returns how long the calling goroutine waits in the global run queue.
-func (m *SchedulingMeter) yield() time.Duration {
+// measureYield yields the processor and returns how long the calling goroutine waited in the global run queue.
+func (m *SchedulingMeter) measureYield() time.Duration {
 	if m.injected != nil {
 		return m.injected()
 	}
-	begun := time.Now()
+	start := time.Now()
 	runtime.Gosched()
-	return time.Since(begun)
+	return time.Since(start)
 }
 
-// record adds a sample that was taken after a pause. It returns the delay, and whether the process began or ceased to be starved.
-func (m *SchedulingMeter) record(late, yield, pause, sustain time.Duration) (delay time.Duration, changed bool) {
+// record adds a sample that was taken after sleeping for interval. It returns the median delay and reports whether the
+// starved state changed.
+func (m *SchedulingMeter) record(late, yield, interval, sustain time.Duration) (delay time.Duration, changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sampler = nil
 	m.filter.Add(late + yield)
 	delay = m.filter.Median()
-	m.allow(max(delay, yield)) // one late timer may be a process that was stopped, which says nothing of the next wait
+	m.setSlack(max(delay, yield)) // a single late timer may be due to a suspension, which does not predict the next wait
 	threshold := StarvedAbove
 	if m.starved.On {
 		threshold /= 2
 	}
-	return delay, m.starved.Observe(delay >= threshold, Evidence(pause, delay), sustain)
+	return delay, m.starved.Observe(delay >= threshold, Evidence(interval, delay), sustain)
 }
 
-func (m *SchedulingMeter) allow(wait time.Duration) {
+func (m *SchedulingMeter) setSlack(wait time.Duration) {
 	if wait < StarvedAbove {
 		wait = 0
 	}
-	m.allowance.Store(int64(min(wait, maxAllowance)))
+	m.slack.Store(int64(min(wait, maxSlack)))
 }
 
-// Probe measures the allowance at once. The process may have become busy since the last sample, or have none yet.
-func (m *SchedulingMeter) Probe() { m.allow(m.yield()) }
+// Probe updates the slack immediately, because the process may have become busy since the last sample, or may have no
+// sample yet.
+func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 
-// Evidence is for how much time a sample counts that was taken after a pause. Two samples have shown the median, so a long
-// delay needs fewer of them than a short one.
-func Evidence(pause, median time.Duration) time.Duration { return pause + 2*median }
+// SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. Two samples
+// have had at least the median delay, so it is added twice, and a long delay is confirmed by fewer samples than a short
+// one.
+func Evidence(interval, median time.Duration) time.Duration { return interval + 2*median }
 
-// Delays returns the recent samples.
+// Delays returns a copy of the recent samples.
 func (m *SchedulingMeter) Delays() *DelayFilter {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -103,7 +110,7 @@ func (m *SchedulingMeter) Delays() *DelayFilter {
 	return &samples
 }
 
-// Starved returns the scheduling delay if that has been high for SustainTime, and otherwise 0.
+// Starved returns the scheduling delay if it has been high for SustainTime, and 0 otherwise.
 func (m *SchedulingMeter) Starved() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,7 +120,8 @@ func (m *SchedulingMeter) Starved() time.Duration {
 	return m.filter.Median()
 }
 
-// Worst returns the longest recent wait. It includes that of a sample which is overdue, since the sampler is starved too.
+// MaxDelay returns the longest recent scheduling delay. It includes the lateness of an overdue sample, because the
+// sampler is starved too.
 func (m *SchedulingMeter) Worst() time.Duration {
 	m.mu.Lock()
 	worst, sampler, due := max(m.filter.Max(), m.peaks.Max()), m.sampler, m.due
@@ -124,11 +132,11 @@ func (m *SchedulingMeter) Worst() time.Duration {
 	return worst
 }
 
-// Allowance is what a timeout needs in addition if what it bounds waits so many times for a processor. It is 0 in a process that
-// is not starved. It must never extend the trust in a lease.
+// Slack returns the time to add to the timeout of an operation that waits for a processor the given number of times. It
+// is 0 unless the process is starved. It must never be used to extend a local lease.
 func (m *SchedulingMeter) Allowance(waits int) time.Duration {
-	return time.Duration(waits) * time.Duration(m.allowance.Load())
+	return time.Duration(waits) * time.Duration(m.slack.Load())
 }
 
-// RoundDelay rounds a delay for people.
+// RoundDelay rounds a delay to milliseconds for display.
 func RoundDelay(d time.Duration) time.Duration { return d.Round(time.Millisecond) }

@@ -67,7 +67,7 @@ func TestWorstIncludesAnOverdueSample(t *testing.T) {
 		e.Goroutines.Go(func() { e.SleepAndSample(time.Second) })
 		time.Sleep(4 * time.Second)
 		require.Equal(t, 3*time.Second, e.Scheduling.Worst())
-		e.stop()
+		e.cancel()
 		e.Goroutines.Wait()
 	})
 }
@@ -81,10 +81,10 @@ func TestAllowanceIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := meteredEnv(func() time.Duration { return time.Hour })
 		e.Scheduling.Probe()
-		require.Equal(t, maxAllowance, e.Scheduling.Allowance(1))
+		require.Equal(t, maxSlack, e.Scheduling.Allowance(1))
 		for range 3 {
 			e.SleepAndSample(time.Second)
-			require.Equal(t, maxAllowance, e.Scheduling.Allowance(1))
+			require.Equal(t, maxSlack, e.Scheduling.Allowance(1))
 		}
 		require.Equal(t, time.Hour, e.Scheduling.Starved())
 	})

@@ -10,28 +10,27 @@ import (
 )
 
 const (
-	// FastPrefix begins the names of the fast tier.
+	// FastPrefix is the prefix of all lock names in the fast tier.
 	FastPrefix = "fast/"
 
-	// Slots is how many slots there are. It can never change while a cluster runs.
+	// Slots is the number of slots (partitions) of the fast tier. It must not change while a cluster runs.
 	Slots = 8
-	// SlotPrefix begins the names of the strict locks of slots.
+	// SlotPrefix is the prefix of the strict-tier locks that determine the owner of each slot.
 	SlotPrefix = "fast tier/"
 )
 
 // IsFast reports whether a name belongs to the fast tier.
 func IsFast(name string) bool { return strings.HasPrefix(name, FastPrefix) }
 
-// GroupOf returns to which of so many groups a name belongs, which may never be another
-// one. The hash is mixed once more, since its lower bits tell the page of the group's
-// table, and the upper ones the place in that page's index: within a group they are to
-// be any.
+// GroupOf returns the index of the Raft group that a name belongs to, out of the given number of groups. The result
+// must never change. The hash is mixed again because a group's lock table uses its low bits to select a page and its
+// high bits to index within the page, and those bits must stay evenly distributed within each group.
 func GroupOf(name string, groups int) int {
 	mixed := lockfsm.Hash(name) * 0x9e3779b1 // 2^32 divided by the golden ratio
 	return int(uint64(mixed) * uint64(groups) >> 32)
 }
 
-// SlotOf returns to which slot a name belongs.
+// SlotOf returns the slot that a fast-tier name belongs to.
 func SlotOf(name string) int { return GroupOf(name, Slots) }
 
 // SlotName returns the name of the strict lock that the owner of a slot holds.

@@ -1,5 +1,5 @@
-// Package topk counts the keys that are met most, in memory that does not grow with the number of
-// keys: the space-saving algorithm of Metwally, Agrawal and El Abbadi (2005).
+// Package topk tracks the most frequent keys of a stream in constant memory, using the Space-Saving algorithm of
+// Metwally, Agrawal and El Abbadi (2005).
 package topk
 
 import (
@@ -9,118 +9,115 @@ import (
 )
 
 const (
-	// Keys is how many names are counted at once. Whatever is asked for more
-	// often than one call in so many is among them.
+	// Keys is the number of names tracked at once. Any name that accounts for more than 1/Keys of the calls is tracked.
 	Keys = 128
-	// halfLife is after how many calls all counts are halved.
+	// halfLife is the number of calls after which all counts are halved.
 	halfLife = 1 << 17
-	// exact is how many calls are each counted, before one in step stands
-	// for all: it is names by the thousand that cost, and they need no exact numbers.
-	exact = 1 << 13
-	step  = 16
+	// The first exactCalls calls of each half-life are all counted. After that, one call in sampleRate is counted, with
+	// that weight. Counting is costly only with thousands of names, and then approximate counts suffice.
+	exactCalls = 1 << 13
+	sampleRate = 16
 )
 
-// A Count tells how often a name was met: at most Calls times, and at least Calls minus Over.
+// A Count is the estimated frequency of a name: at most Calls, and at least Calls minus Over.
 type Count struct {
 	Name  string
 	Calls uint64
 	Over  uint64
 }
 
-// A Counter counts the names that are asked for most, in memory that does not grow
-// with the number of names: the space-saving algorithm of Metwally, Agrawal and El
-// Abbadi. A name that is not counted takes the place and the count of the one with
-// the smallest count, and remembers by how much it may be counted too high.
+// A Counter tracks the most frequently requested names. When it is full, a new name replaces the name with the smallest
+// count, inherits that count, and records it as its maximum overestimate. The zero value is ready to use.
 type Counter struct {
-	slot  map[string]int // of a name in names: a name keeps its slot while it is counted
-	names []Count
-	heap  []int // slots, that with the smallest count first
-	at    []int // where in heap a slot is
-	calls int
-	skip  int // how many calls are let pass before the next is counted
+	index   map[string]int // position of each tracked name in counts; stable while the name is tracked
+	counts  []Count
+	heap    []int // min-heap of positions in counts, ordered by Calls
+	heapPos []int // position in heap of each element of counts
+	calls   int   // calls since the last halving
+	skip    int   // calls to skip before the next sample
 }
 
-// Add counts one call, or lets it pass. It keeps name itself, of at most Keys names, and so
-// takes no memory.
-func (b *Counter) Add(name string) {
-	if b.calls++; b.calls >= halfLife {
-		b.halve()
+// Add records one call for name, subject to sampling. It retains the string rather than a copy, so it does not allocate
+// once Keys names are tracked.
+func (c *Counter) Add(name string) {
+	if c.calls++; c.calls >= halfLife {
+		c.halve()
 	}
 	weight := uint64(1)
-	if b.calls > exact {
-		if b.skip > 0 {
-			b.skip--
+	if c.calls > exactCalls {
+		if c.skip > 0 {
+			c.skip--
 			return
 		}
-		// At random, since calls may have an order that a fixed step falls in with.
-		weight, b.skip = step, rand.IntN(2*step-1)
+		// The gap is random because a fixed stride could coincide with a pattern in the calls.
+		weight, c.skip = sampleRate, rand.IntN(2*sampleRate-1)
 	}
-	if b.slot == nil {
-		b.slot = make(map[string]int, Keys)
+	if c.index == nil {
+		c.index = make(map[string]int, Keys)
 	}
-	i, counted := b.slot[name]
+	i, tracked := c.index[name]
 	switch {
-	case counted:
-	case len(b.names) < Keys:
-		i = len(b.names)
-		b.names = append(b.names, Count{Name: name})
-		b.heap, b.at = append(b.heap, i), append(b.at, i)
-		b.slot[name] = i
-		b.up(i)
+	case tracked:
+	case len(c.counts) < Keys:
+		i = len(c.counts)
+		c.counts = append(c.counts, Count{Name: name})
+		c.heap, c.heapPos = append(c.heap, i), append(c.heapPos, i)
+		c.index[name] = i
+		c.siftUp(i)
 	default:
-		i = b.heap[0]
-		least := &b.names[i]
-		delete(b.slot, least.Name)
+		i = c.heap[0]
+		least := &c.counts[i]
+		delete(c.index, least.Name)
 		least.Name, least.Over = name, least.Calls
-		b.slot[name] = i
+		c.index[name] = i
 	}
-	b.names[i].Calls += weight
-	b.down(b.at[i])
+	c.counts[i].Calls += weight
+	c.siftDown(c.heapPos[i])
 }
 
-// count is that of a place in the heap.
-func (b *Counter) count(place int) uint64 { return b.names[b.heap[place]].Calls }
+// countAt returns the count at a heap position.
+func (c *Counter) countAt(pos int) uint64 { return c.counts[c.heap[pos]].Calls }
 
-func (b *Counter) up(i int) {
-	for i > 0 && b.count(i) < b.count((i-1)/2) {
-		b.swap(i, (i-1)/2)
+func (c *Counter) siftUp(i int) {
+	for i > 0 && c.countAt(i) < c.countAt((i-1)/2) {
+		c.swap(i, (i-1)/2)
 		i = (i - 1) / 2
 	}
 }
 
-func (b *Counter) down(i int) {
+func (c *Counter) siftDown(i int) {
 	for {
 		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(b.heap); child++ {
-			if b.count(child) < b.count(least) {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(c.heap); child++ {
+			if c.countAt(child) < c.countAt(least) {
 				least = child
 			}
 		}
 		if least == i {
 			return
 		}
-		b.swap(i, least)
+		c.swap(i, least)
 		i = least
 	}
 }
 
-func (b *Counter) swap(i, j int) {
-	b.heap[i], b.heap[j] = b.heap[j], b.heap[i]
-	b.at[b.heap[i]], b.at[b.heap[j]] = i, j
+func (c *Counter) swap(i, j int) {
+	c.heap[i], c.heap[j] = c.heap[j], c.heap[i]
+	c.heapPos[c.heap[i]], c.heapPos[c.heap[j]] = i, j
 }
 
-// halve makes what was long ago count for less. What was in order stays so.
-func (b *Counter) halve() {
-	b.calls = 0
-	for i := range b.names {
-		b.names[i].Calls /= 2
-		b.names[i].Over /= 2
+// halve halves all counts, so that old calls weigh less. It preserves the heap order.
+func (c *Counter) halve() {
+	c.calls = 0
+	for i := range c.counts {
+		c.counts[i].Calls /= 2
+		c.counts[i].Over /= 2
 	}
 }
 
-// List returns the keys that are counted, the most frequent first.
-func (b *Counter) List() []Count {
-	list := slices.Clone(b.names)
+// List returns the tracked names, most frequent first.
+func (c *Counter) List() []Count {
+	list := slices.Clone(c.counts)
 	slices.SortFunc(list, func(x, y Count) int {
 		return cmp.Or(cmp.Compare(y.Calls, x.Calls), cmp.Compare(x.Name, y.Name))
 	})

@@ -29,7 +29,7 @@ func TestCounterFindsTheFrequent(t *testing.T) {
 	list := b.List()
 	require.Len(t, list, Keys)
 	require.True(t, slices.IsSortedFunc(list, func(x, y Count) int { return int(y.Calls) - int(x.Calls) }))
-	chance := func(calls uint64) float64 { return step + 7*math.Sqrt(step*float64(calls)) } // seven deviations
+	chance := func(calls uint64) float64 { return sampleRate + 7*math.Sqrt(sampleRate*float64(calls)) } // seven deviations
 	for _, c := range list {
 		n := real[c.Name]
 		require.LessOrEqual(t, float64(n), float64(c.Calls)+chance(n), c.Name)
@@ -43,7 +43,7 @@ func TestCounterFindsTheFrequent(t *testing.T) {
 	b.Add("one more")
 	require.Zero(t, b.calls)
 	require.LessOrEqual(t, b.List()[0].Calls, list[0].Calls/2+1)
-	require.Len(t, b.slot, Keys)
+	require.Len(t, b.index, Keys)
 }
 
 // While calls are few, each is counted, and what is said of a name is right.
@@ -51,7 +51,7 @@ func TestCounterIsExactWhileCallsAreFew(t *testing.T) {
 	rng := testenv.Rand(t, 1)
 	var b Counter
 	real := make(map[string]uint64)
-	for range exact {
+	for range exactCalls {
 		name := fmt.Sprint(rng.IntN(1 + rng.IntN(1000)))
 		real[name]++
 		b.Add(name)
@@ -61,7 +61,7 @@ func TestCounterIsExactWhileCallsAreFew(t *testing.T) {
 		require.GreaterOrEqual(t, real[c.Name], c.Calls-c.Over, c.Name)
 	}
 	for name, n := range real {
-		if n > exact/Keys {
+		if n > exactCalls/Keys {
 			require.True(t, slices.ContainsFunc(b.List(), func(c Count) bool { return c.Name == name }), "%s: %d calls", name, n)
 		}
 	}
@@ -72,11 +72,11 @@ func TestCounterIsExactWhileCallsAreFew(t *testing.T) {
 func TestCounterFallsInWithNoOrder(t *testing.T) {
 	var b Counter
 	for i := range halfLife - 1 {
-		b.Add(fmt.Sprint(i % step))
+		b.Add(fmt.Sprint(i % sampleRate))
 	}
 	list := b.List()
-	require.Len(t, list, step)
+	require.Len(t, list, sampleRate)
 	for _, c := range list {
-		require.InDelta(t, halfLife/step, c.Calls, 7*math.Sqrt(step*float64(c.Calls)), c.Name)
+		require.InDelta(t, halfLife/sampleRate, c.Calls, 7*math.Sqrt(sampleRate*float64(c.Calls)), c.Name)
 	}
 }
