@@ -1,9 +1,10 @@
-// Package admission keeps the acquires of a client out of an overloaded cluster until it can take them, and keeps those that
-// wait in their arrival order.
+// Package admission implements client-side admission control. It holds back a client's acquires while the cluster is
+// overloaded, and keeps the waiting acquires in arrival order.
 //
-// A client can have a batch in flight to each slot of the fast tier and to the strict tier. With a thousand clients that
-// makes queues of seconds, in which every call costs more and renewals come too late. So those of these lanes that are congested
-// take turns. Calls that wait cost the cluster nothing, and share a batch. The argument is in docs/design/clients.md.
+// A client has one lane for each slot of the fast tier and one for the strict tier, and each lane can have a batch in
+// flight. With a thousand clients this builds queues of several seconds, which make every call more expensive and delay
+// session renewals. Congested lanes therefore take turns, so that only one of them sends at a time. Waiting calls cost
+// the cluster nothing, and later share a batch. See docs/design/clients.md.
 package admission
 
 import (
@@ -18,30 +19,31 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// A Gate admits the acquires of one node.
+// A Gate decides when the acquires of one node may be sent.
 type Gate struct {
 	env   *proc.Env
 	lanes []lane
 
 	fast, strict congestion
 
-	mu       sync.Mutex    // nothing is taken with it held
-	occupied time.Duration // since when one turn has followed the other
-	current  *turn
-	waiting  []*turn // at most one for each lane
-	order    order
+	mu        sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
+	busySince time.Duration // start of the current unbroken run of turns, in terms of Env.Age
+	current   *turn         // the active turn, or nil
+	waiting   []*turn       // FIFO queue, with at most one turn per lane
+	arrivals  arrivalOrder
 }
 
-// A turn lets the calls of one lane send. It ends when a batch of theirs is applied, even if they then wait in a lock's queue.
+// A turn is the period in which one congested lane may send. It ends when a batch of that lane is applied, even if the
+// calls then wait in a lock's queue.
 type turn struct {
 	lane    *lane
-	tickets int           // that have not been released
-	open    chan struct{} // closed when it begins
-	began   time.Duration
-	limit   *clock.Timer // ends it if the replica does not answer
+	tickets int           // number of unreleased tickets
+	ready   chan struct{} // closed when the calls may proceed
+	start   time.Duration
+	timeout *clock.Timer // ends the turn if the replica does not respond
 }
 
-// New returns a gate with a lane for each of so many slots, and after them one for the strict tier.
+// New returns a gate with lanes 0 to slots-1 for the slots of the fast tier, followed by one lane for the strict tier.
 func New(e *proc.Env, slots int) *Gate {
 	g := &Gate{env: e, lanes: make([]lane, slots+1)}
 	for i := range slots {
@@ -51,38 +53,40 @@ func New(e *proc.Env, slots int) *Gate {
 	return g
 }
 
-// Observe records the round trip of a batch that was just applied.
-func (g *Gate) Observe(lane int, took time.Duration) {
+// Observe records the round-trip time of a batch that was just applied. If the batch was sent during the lane's current
+// turn, that turn ends.
+func (g *Gate) Observe(lane int, rtt time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l, now := &g.lanes[lane], g.env.Age()
-	l.observe(now, took, g.env.ElectionTimeout)
+	l.observe(now, rtt, g.env.ElectionTimeout)
 	if !l.congested() {
-		g.openLocked()
-	} else if t := g.current; t != nil && t.lane == l && now-took >= t.began {
-		g.nextLocked()
+		g.releaseUncongestedLocked()
+	} else if t := g.current; t != nil && t.lane == l && now-rtt >= t.start {
+		g.advanceLocked()
 	}
 }
 
-// IsOpen reports whether an acquire needs no ticket: its lane is not congested, and no call waits that it could overtake.
+// IsOpen reports whether an acquire may proceed without a ticket: its lane is not congested, and it cannot overtake a
+// waiting call.
 func (g *Gate) IsOpen(lane int) bool {
-	return !g.lanes[lane].congested() && g.order.length.Load() == 0
+	return !g.lanes[lane].congested() && g.arrivals.length.Load() == 0
 }
 
-// RoundTrip returns the longest round trip that is expected in a congested lane, or 0 if there is none.
+// RoundTrip returns the longest expected round-trip time of any congested lane, or 0 if no lane is congested.
 func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.lanes {
 		if l := &g.lanes[i]; l.congested() && !l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
-			longest = max(longest, l.trip())
+			longest = max(longest, l.averageRTT())
 		}
 	}
 	return longest
 }
 
-// Enter gives an acquire its ticket, and does not wait. The error matches ErrBusy if the answer could not come by the deadline,
-// which is zero for none.
+// Enter issues a ticket for an acquire, without blocking. It returns an error that matches ErrBusy if the response
+// could not arrive by the deadline. A zero deadline means none.
 func (g *Gate) Enter(lane int, name string, deadline time.Time) (*Ticket, error) {
 	t := &Ticket{gate: g, name: name}
 	g.mu.Lock()
@@ -90,35 +94,38 @@ func (g *Gate) Enter(lane int, name string, deadline time.Time) (*Ticket, error)
 	l := &g.lanes[lane]
 	if l.congested() && l.tier.stale(g.env.Age(), g.env.ElectionTimeout) {
 		l.tier.reset()
-		g.openLocked()
+		g.releaseUncongestedLocked()
 	}
 	if l.congested() {
-		if err := g.refuseLocked(l, deadline); err != nil {
+		if err := g.checkDeadlineLocked(l, deadline); err != nil {
 			return nil, err
 		}
-		t.turn = g.joinLocked(l)
+		t.turn = g.joinTurnLocked(l)
 	}
-	g.order.push(t)
+	g.arrivals.push(t)
 	return t, nil
 }
 
-// placeLocked returns the index of a lane's turn in waiting, or that which it would get.
-func (g *Gate) placeLocked(l *lane) int {
+// queueIndexLocked returns the index of the lane's turn in g.waiting, or len(g.waiting) if the lane has none. The
+// caller must hold g.mu.
+func (g *Gate) queueIndexLocked(l *lane) int {
 	if i := slices.IndexFunc(g.waiting, func(t *turn) bool { return t.lane == l }); i >= 0 {
 		return i
 	}
 	return len(g.waiting)
 }
 
-// refuseLocked needs fresh evidence, since slow batches may have met an election or a failover that is over.
-func (g *Gate) refuseLocked(l *lane, deadline time.Time) error {
+// checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own round trip would outlast the deadline. It
+// rejects only while the congestion is current and sustained, because earlier batches may have been slowed by an
+// election or a failover that has since completed. The caller must hold g.mu.
+func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 	now, election := g.env.Age(), g.env.ElectionTimeout
-	if g.current == nil || deadline.IsZero() || !l.tier.lasts(election) || now-g.occupied < election/congestedPart {
+	if g.current == nil || deadline.IsZero() || !l.tier.sustained(election) || now-g.busySince < election/congestionDivisor {
 		return nil
 	}
-	need := max(g.current.lane.expected(election)-(now-g.current.began), 0) + l.trip()
-	for _, t := range g.waiting[:g.placeLocked(l)] {
-		need += t.lane.expected(election)
+	need := max(g.current.lane.expectedRTT(election)-(now-g.current.start), 0) + l.averageRTT()
+	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
+		need += t.lane.expectedRTT(election)
 	}
 	if left := time.Until(deadline); need > left {
 		return fmt.Errorf("%w: the cluster is overloaded: an answer would take %v, and ctx has %v left",
@@ -127,53 +134,54 @@ func (g *Gate) refuseLocked(l *lane, deadline time.Time) error {
 	return nil
 }
 
-func (g *Gate) joinLocked(l *lane) *turn {
-	place := g.placeLocked(l)
-	if place == len(g.waiting) {
-		g.waiting = append(g.waiting, &turn{lane: l, open: make(chan struct{})})
+// joinTurnLocked adds a ticket to the lane's next turn, queuing a new turn if necessary. The caller must hold g.mu.
+func (g *Gate) joinTurnLocked(l *lane) *turn {
+	i := g.queueIndexLocked(l)
+	if i == len(g.waiting) {
+		g.waiting = append(g.waiting, &turn{lane: l, ready: make(chan struct{})})
 	}
-	t := g.waiting[place]
+	t := g.waiting[i]
 	if t.tickets++; g.current == nil {
-		g.occupied = g.env.Age()
-		g.nextLocked()
+		g.busySince = g.env.Age()
+		g.advanceLocked()
 	}
 	return t
 }
 
-// openLocked lets the calls of all lanes go that are not congested.
-func (g *Gate) openLocked() {
+// releaseUncongestedLocked unblocks the calls of all lanes that are no longer congested. The caller must hold g.mu.
+func (g *Gate) releaseUncongestedLocked() {
 	g.waiting = slices.DeleteFunc(g.waiting, func(t *turn) bool {
 		if t.lane.congested() {
 			return false
 		}
-		close(t.open)
+		close(t.ready)
 		return true
 	})
 	if g.current != nil && !g.current.lane.congested() {
-		g.nextLocked()
+		g.advanceLocked()
 	}
 }
 
-// nextLocked ends the current turn, and begins the next one that anybody waits for.
-func (g *Gate) nextLocked() {
+// advanceLocked ends the current turn and starts the next turn that still has tickets. The caller must hold g.mu.
+func (g *Gate) advanceLocked() {
 	if g.current != nil {
-		g.current.limit.Stop()
+		g.current.timeout.Stop()
 	}
 	g.current = nil
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
-			g.current, t.began = t, g.env.Age()
-			t.limit = g.env.Clock.AfterFunc(min(3*t.lane.trip(), 2*g.env.ElectionTimeout), func() { g.expire(t) })
-			close(t.open)
+			g.current, t.start = t, g.env.Age()
+			t.timeout = g.env.Clock.AfterFunc(min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout), func() { g.expireTurn(t) })
+			close(t.ready)
 		}
 		g.waiting = slices.Delete(g.waiting, 0, 1)
 	}
 }
 
-func (g *Gate) expire(t *turn) {
+func (g *Gate) expireTurn(t *turn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.current == t {
-		g.nextLocked()
+		g.advanceLocked()
 	}
 }

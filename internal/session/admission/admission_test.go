@@ -209,6 +209,6 @@ func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 		later.Release()
 		other.Release()
 		require.True(t, g.IsOpen(0))
-		require.Empty(t, g.order.last)
+		require.Empty(t, g.arrivals.tails)
 	})
 }

@@ -5,62 +5,64 @@ import (
 	"time"
 )
 
-// congestedPart is the part of an election timeout by which round trips must exceed the fastest.
-const congestedPart = 20
+// A tier is congested when its round-trip times (RTTs) exceed the baseline by the election timeout divided by
+// congestionDivisor.
+const congestionDivisor = 20
 
-// staleElections is after how many election timeouts without a round trip the last ones say nothing: there was an outage, or a
-// pause of the program.
+// staleElections is the number of election timeouts without an RTT sample after which the earlier samples are ignored.
+// Such a gap means an outage or an idle application.
 const staleElections = 4
 
-// A lane leads to the strict tier or to one slot. Each has its own baseline, since a disk or a distant owner slows one lane
-// without any overload. The gate's mutex guards every change.
+// A lane is a client's path to the strict tier or to one slot of the fast tier. Each lane has its own baseline RTT,
+// because a slow disk or a distant slot owner slows one lane without any overload. Changes require Gate.mu.
 type lane struct {
-	tier    *congestion
-	fastest time.Duration // of recent round trips
-	known   bool          // there was one
+	tier        *congestion
+	minRTT      time.Duration // baseline: the lowest recent RTT
+	hasBaseline bool          // whether minRTT has been set
 }
 
-// congestion is by how much the round trips of a tier exceed their lanes' baselines. The slots share one, since a client calls
-// each of them too seldom to notice an overload in time.
+// congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one, because a client
+// calls each slot too rarely to detect an overload in time.
 type congestion struct {
-	active   atomic.Bool
-	last     time.Duration // the latest excess
-	average  time.Duration
-	observed time.Duration // when, as Env.Age counts
+	active     atomic.Bool   // whether the tier is congested
+	last       time.Duration // the latest excess
+	average    time.Duration // moving average of the excess
+	observedAt time.Duration // time of the latest sample, in terms of Env.Age
 }
 
-func (l *lane) observe(now, took, election time.Duration) {
-	if !l.known {
-		l.fastest, l.known = took, true
+// observe records an RTT sample and updates the tier's congestion state. election is the election timeout.
+func (l *lane) observe(now, rtt, election time.Duration) {
+	if !l.hasBaseline {
+		l.minRTT, l.hasBaseline = rtt, true
 		return
 	}
-	l.fastest = min(l.fastest+l.fastest/1024, took)
-	c, excess, threshold := l.tier, took-l.fastest, election/congestedPart
-	if c.active.Load() { // one quick answer does not end an overload
+	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt)
+	c, excess, threshold := l.tier, rtt-l.minRTT, election/congestionDivisor
+	if c.active.Load() { // a single fast response does not end an overload
 		c.average += (min(excess, 2*c.average) - c.average) / 4
 		threshold /= 2
 	} else {
-		c.average = min(excess, c.last) // one alone may have met an election
+		c.average = min(excess, c.last) // require two slow samples, because a single one may be due to an election
 	}
-	c.last, c.observed = excess, now
+	c.last, c.observedAt = excess, now
 	c.active.Store(c.average >= threshold)
 }
 
 func (l *lane) congested() bool { return l.tier.active.Load() }
 
-// trip returns the average round trip.
-func (l *lane) trip() time.Duration { return l.fastest + l.tier.average }
+// averageRTT returns the lane's baseline plus the tier's average excess.
+func (l *lane) averageRTT() time.Duration { return l.minRTT + l.tier.average }
 
-// expected returns how long the next round trip is expected to take.
-func (l *lane) expected(election time.Duration) time.Duration {
-	if l.tier.lasts(election) {
-		return l.trip()
+// expectedRTT predicts the duration of the next round trip.
+func (l *lane) expectedRTT(election time.Duration) time.Duration {
+	if l.tier.sustained(election) {
+		return l.averageRTT()
 	}
-	return l.fastest + min(l.tier.last, l.tier.average)
+	return l.minRTT + min(l.tier.last, l.tier.average)
 }
 
 func (c *congestion) stale(now, election time.Duration) bool {
-	return now-c.observed > staleElections*election
+	return now-c.observedAt > staleElections*election
 }
 
 func (c *congestion) reset() {
@@ -68,7 +70,7 @@ func (c *congestion) reset() {
 	c.active.Store(false)
 }
 
-// lasts reports whether both the latest round trip and the average show it.
-func (c *congestion) lasts(election time.Duration) bool {
-	return min(c.last, c.average) >= election/congestedPart
+// sustained reports whether both the latest and the average excess indicate congestion.
+func (c *congestion) sustained(election time.Duration) bool {
+	return min(c.last, c.average) >= election/congestionDivisor
 }

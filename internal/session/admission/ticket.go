@@ -5,95 +5,97 @@ import (
 	"sync/atomic"
 )
 
-// A Ticket belongs to an acquire that may have to wait before it is enqueued: for its turn, a session or a link. Goroutines
-// wake in any order, so it also has the call's place among those for the same name. Its methods accept nil, and are called by
-// one goroutine.
+// A Ticket represents an acquire that may have to wait before it is enqueued for sending: for its lane's turn, a
+// session or a connection. Goroutines wake in any order, so the ticket also records the call's position among the calls
+// for the same lock name. The methods accept a nil receiver and must be called from a single goroutine.
 type Ticket struct {
-	gate *Gate
-	name string
-	turn *turn // nil if its lane was not congested
-	left bool  // it is out of the order
+	gate    *Gate
+	name    string
+	turn    *turn // nil if the lane was not congested
+	removed bool  // whether the ticket has been removed from gate.arrivals
 
-	// The gate's mutex guards these.
+	// Guarded by gate.mu.
 	prev, next *Ticket
-	first      chan struct{} // closed when prev has become nil; nil if it always was
+	atHead     chan struct{} // closed when the ticket reaches the head of its list; nil if it started there
 }
 
-// An order has the tickets of calls that are not enqueued yet, in one linked list for each name.
-type order struct {
-	last   map[string]*Ticket
-	length atomic.Int64 // of all lists; read without the gate's mutex
+// arrivalOrder holds the tickets of calls that are not enqueued yet, in one FIFO linked list per lock name.
+type arrivalOrder struct {
+	tails  map[string]*Ticket
+	length atomic.Int64 // total number of tickets; read without Gate.mu
 }
 
-func (o *order) push(t *Ticket) {
-	if t.prev = o.last[t.name]; t.prev != nil {
-		t.prev.next, t.first = t, make(chan struct{})
+func (o *arrivalOrder) push(t *Ticket) {
+	if t.prev = o.tails[t.name]; t.prev != nil {
+		t.prev.next, t.atHead = t, make(chan struct{})
 	}
-	if o.last == nil {
-		o.last = make(map[string]*Ticket)
+	if o.tails == nil {
+		o.tails = make(map[string]*Ticket)
 	}
-	o.last[t.name] = t
+	o.tails[t.name] = t
 	o.length.Add(1)
 }
 
-func (o *order) remove(t *Ticket) {
+func (o *arrivalOrder) remove(t *Ticket) {
 	switch {
 	case t.next != nil:
 		if t.next.prev = t.prev; t.prev == nil {
-			close(t.next.first)
+			close(t.next.atHead)
 		}
 	case t.prev != nil:
-		o.last[t.name] = t.prev
+		o.tails[t.name] = t.prev
 	default:
-		delete(o.last, t.name)
+		delete(o.tails, t.name)
 	}
 	if t.prev != nil {
 		t.prev.next = t.next
 	}
 	t.prev, t.next = nil, nil
 	if o.length.Add(-1) == 0 {
-		o.last = nil // a map never shrinks
+		o.tails = nil // a map never shrinks
 	}
 }
 
-// AwaitTurn waits until the call's lane may send, or the node ends. The error is that of ctx.
+// AwaitTurn waits until the call's lane may send or the node stops. It returns ctx.Err() if ctx is done first.
 func (t *Ticket) AwaitTurn(ctx context.Context) error {
 	if t == nil || t.turn == nil {
 		return nil
 	}
-	return t.await(ctx, t.turn.open)
+	return t.await(ctx, t.turn.ready)
 }
 
-// AwaitEarlier waits until all earlier calls for the name are enqueued or have returned, or the node ends. The error is that of ctx.
+// AwaitEarlier waits until all earlier calls for the same name have been enqueued or have returned, or the node stops.
+// It returns ctx.Err() if ctx is done first.
 func (t *Ticket) AwaitEarlier(ctx context.Context) error {
-	if t == nil || t.left || t.first == nil {
+	if t == nil || t.removed || t.atHead == nil {
 		return nil
 	}
-	return t.await(ctx, t.first)
+	return t.await(ctx, t.atHead)
 }
 
 func (t *Ticket) await(ctx context.Context, c <-chan struct{}) error {
 	select {
 	case <-c:
-	case <-t.gate.env.Ctx.Done(): // the acquire says why
+	case <-t.gate.env.Ctx.Done(): // the acquire itself reports the node's error
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	return nil
 }
 
-// Enqueued lets the next call for the name go. It is idempotent.
+// MarkEnqueued unblocks the next call for the same name. It is idempotent.
 func (t *Ticket) Enqueued() {
-	if t == nil || t.left {
+	if t == nil || t.removed {
 		return
 	}
-	t.left = true
+	t.removed = true
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
-	t.gate.order.remove(t)
+	t.gate.arrivals.remove(t)
 }
 
-// Release is called once, when the acquire returns. The last ticket of a turn ends it, since no batch may have been sent.
+// Release must be called once, when the acquire returns. Releasing the last ticket of a turn ends the turn, because its
+// calls may have sent no batch that would end it.
 func (t *Ticket) Release() {
 	if t.Enqueued(); t == nil || t.turn == nil {
 		return
@@ -102,6 +104,6 @@ func (t *Ticket) Release() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if t.turn.tickets--; t.turn.tickets == 0 && g.current == t.turn {
-		g.nextLocked()
+		g.advanceLocked()
 	}
 }

@@ -10,46 +10,46 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// maxQuotas is how many a Hold can tell apart.
+// maxQuotas is the maximum number of quotas. A Hold stores the index of its rule in a uint16.
 const maxQuotas = math.MaxUint16 - 1
 
-// Check reports quotas that bound nothing, or make no sense.
-func Check(fault func(string, ...any), given []locktype.Quota) {
+// Check validates quotas, and calls errorf for each one that is invalid, duplicated or sets no limit.
+func Check(errorf func(string, ...any), quotas []locktype.Quota) {
 	type scope struct {
 		prefix  string
 		session bool
 	}
 	seen := make(map[scope]int)
-	if n := len(given); n > maxQuotas {
-		fault("Quotas has %d entries: must be at most %d", n, maxQuotas)
+	if n := len(quotas); n > maxQuotas {
+		errorf("Quotas has %d entries: must be at most %d", n, maxQuotas)
 	}
-	for i, q := range given {
+	for i, q := range quotas {
 		what := fmt.Sprintf("Quotas[%d], for %s", i, errs.QuotaScope(q.Prefix, q.PerSession))
 		if !utf8.ValidString(q.Prefix) || len(q.Prefix) > wire.MaxName {
-			fault("%s: Prefix must be UTF-8 of at most %d bytes, as names are", what, wire.MaxName)
+			errorf("%s: Prefix must be UTF-8 of at most %d bytes, as names are", what, wire.MaxName)
 		}
 		if math.IsNaN(q.Rate) || math.IsInf(q.Rate, 0) || q.Rate < 0 {
-			fault("%s: Rate is %v: must be a positive number of acquires a second", what, q.Rate)
+			errorf("%s: Rate is %v: must be a positive number of acquires a second", what, q.Rate)
 		}
 		for _, n := range []struct {
 			field string
 			value int
 		}{{"Burst", q.Burst}, {"Holds", q.Holds}, {"Waiters", q.Waiters}} {
 			if n.value < 0 {
-				fault("%s: %s is %d: must be positive", what, n.field, n.value)
+				errorf("%s: %s is %d: must be positive", what, n.field, n.value)
 			}
 		}
 		if q.Rate == 0 && q.Holds == 0 && q.Waiters == 0 {
-			fault("%s: Rate, Holds and Waiters are all 0: one of them must be positive", what)
+			errorf("%s: Rate, Holds and Waiters are all 0: one of them must be positive", what)
 		}
 		if q.Rate == 0 && q.Burst != 0 {
-			fault("%s: Burst is %d without a Rate", what, q.Burst)
+			errorf("%s: Burst is %d without a Rate", what, q.Burst)
 		}
-		of := scope{q.Prefix, q.PerSession}
-		if first, twice := seen[of]; twice {
-			fault("%s: Quotas[%d] is for the same: there may be one", what, first)
+		key := scope{q.Prefix, q.PerSession}
+		if first, duplicate := seen[key]; duplicate {
+			errorf("%s: Quotas[%d] is for the same: there may be one", what, first)
 		} else {
-			seen[of] = i
+			seen[key] = i
 		}
 	}
 }

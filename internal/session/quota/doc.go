@@ -1,5 +1,6 @@
-// Package quota counts acquires against quotas: holds, waiters and a rate, by prefix, for a process or for
-// each session.
+// Package quota enforces quotas on acquires. A quota limits the holds, the waiters and the acquire rate for a name
+// prefix, either per process or per session.
 //
-// Package holder charges the calls of this process, and package server those of clients and hosted sessions.
+// Package session accounts for the calls of this process, and package server for those of clients and lock-service
+// sessions.
 package quota

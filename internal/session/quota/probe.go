@@ -8,16 +8,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// This file shows the tests in other packages what the API hides. Nothing else calls it.
+// This file exposes internal counters to the tests of other packages. Only tests use it.
 
-// A LiveSession has the names that a session should be counted for, and those of them that it waits for.
+// A LiveSession is the expected usage of one session: the names that it has requested, and the subset that it waits
+// for.
 type LiveSession struct {
 	Id             sessions.ID
 	Account        Account
 	Names, Waiting []string
 }
 
-// ProbeRecount counts the names of all sessions anew, and tells which quota differs or is exceeded, or "".
+// ProbeRecount recomputes the usage from all sessions and compares it with the counters of q. It describes the first
+// quota that is miscounted or exceeded, or returns "" if there is none.
 func ProbeRecount(q *Set, all []LiveSession) string {
 	if q == nil {
 		return ""
@@ -26,24 +28,24 @@ func ProbeRecount(q *Set, all []LiveSession) string {
 		r := &q.rules[i]
 		var sum usage
 		for _, s := range all {
-			own := usage{claims: r.count(s.Names), waiters: r.count(s.Waiting)}
-			sum.claims, sum.waiters = sum.claims+own.claims, sum.waiters+own.waiters
+			want := usage{requests: r.countMatching(s.Names), waiters: r.countMatching(s.Waiting)}
+			sum.requests, sum.waiters = sum.requests+want.requests, sum.waiters+want.waiters
 			if r.PerSession {
-				if wrong := r.differs(own, s.Account[r.slot]); wrong != "" {
-					return fmt.Sprintf("session %s: %s", s.Id, wrong)
+				if mismatch := r.describeMismatch(want, s.Account[r.usageIndex]); mismatch != "" {
+					return fmt.Sprintf("session %s: %s", s.Id, mismatch)
 				}
 			}
 		}
 		if !r.PerSession {
-			if wrong := r.differs(sum, q.shared[r.slot]); wrong != "" {
-				return wrong
+			if mismatch := r.describeMismatch(sum, q.shared[r.usageIndex]); mismatch != "" {
+				return mismatch
 			}
 		}
 	}
 	return ""
 }
 
-func (r *quotaRule) count(names []string) (n int) {
+func (r *quotaRule) countMatching(names []string) (n int) {
 	for _, name := range names {
 		if strings.HasPrefix(name, r.Prefix) {
 			n++
@@ -52,24 +54,24 @@ func (r *quotaRule) count(names []string) (n int) {
 	return n
 }
 
-func (r *quotaRule) differs(want, got usage) string {
+func (r *quotaRule) describeMismatch(want, got usage) string {
 	scope := errs.QuotaScope(r.Prefix, r.PerSession)
-	if got.tokens, got.credit = nil, 0; got != want {
+	if got.limiter, got.credit = nil, 0; got != want {
 		return fmt.Sprintf("quota for %s: counted %+v, there are %+v", scope, got, want)
 	}
-	if r.Holds > 0 && got.claims > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters {
+	if r.Holds > 0 && got.requests > r.Holds || r.Waiters > 0 && got.waiters > r.Waiters {
 		return fmt.Sprintf("quota for %s: %+v are too many", scope, got)
 	}
 	return ""
 }
 
-// ProbeShared returns the use of each quota that all sessions share.
+// ProbeShared returns the number of claims (lock requests) and waiters for each quota that is shared by all sessions.
 func ProbeShared(q *Set) (all []struct{ Claims, Waiters int }) {
 	if q == nil {
 		return nil
 	}
 	for _, u := range q.shared {
-		all = append(all, struct{ Claims, Waiters int }{u.claims, u.waiters})
+		all = append(all, struct{ Claims, Waiters int }{u.requests, u.waiters})
 	}
 	return all
 }

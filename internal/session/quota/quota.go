@@ -18,181 +18,182 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Set has the quotas of a node and its clients of slots, or those of a guest. A nil one bounds nothing.
+// A Set enforces the quotas of one tenant, or those of a node including its fast-tier clients. A nil Set imposes no
+// limits.
 //
-// A request is counted from Admit until Release, which is as long as something of it may be in the cluster.
+// A lock request is counted from Admit until Release, that is, for as long as the cluster may hold state for it.
 type Set struct {
-	now   func() time.Time
-	rules []quotaRule // by prefix; all but refused never changes
-	own   int         // how many are per session
+	now           func() time.Time
+	rules         []quotaRule // sorted by prefix; immutable except for the rejection counters
+	numPerSession int         // number of per-session rules
 
-	mu     sync.Mutex // guards the rest, and all accounts; taken after Env.Mu
-	shared []usage
-	hits   []hit // what match found last
+	mu      sync.Mutex  // guards the fields below and all Accounts; acquired after Env.Mu
+	shared  []usage     // usage of the rules that are not per session
+	matches []ruleMatch // result buffer, reused by match
 }
 
-// An Account is what one session has used of the quotas that apply per session.
+// An Account holds one session's usage of the per-session quotas.
 type Account []usage
 
-// A Ticket says what a request counts for.
+// A Request identifies the quotas that a lock request counts against.
 type Ticket struct {
-	Account Account  // of its session
-	Rule    uint16   // from RuleOf
-	Names   []string // if there are several
+	Account Account  // account of the requesting session
+	Rule    uint16   // result of RuleOf, for a request with one name
+	Names   []string // all names, for a request with several
 }
 
 // New returns the set of the given quotas, or nil if there are none.
-func New(now func() time.Time, given []locktype.Quota) *Set {
-	if len(given) == 0 {
+func New(now func() time.Time, quotas []locktype.Quota) *Set {
+	if len(quotas) == 0 {
 		return nil
 	}
 	q := &Set{now: now}
-	for i, each := range given {
-		q.rules = append(q.rules, quotaRule{Quota: each, given: i,
-			refused: map[string]uint64{locktype.QuotaRate: 0, locktype.QuotaHolds: 0, locktype.QuotaWaiters: 0}})
+	for i, quota := range quotas {
+		q.rules = append(q.rules, quotaRule{Quota: quota, optionIndex: i,
+			rejections: map[string]uint64{locktype.QuotaRate: 0, locktype.QuotaHolds: 0, locktype.QuotaWaiters: 0}})
 	}
 	slices.SortFunc(q.rules, func(a, b quotaRule) int { return cmp.Compare(a.Prefix, b.Prefix) })
 	for i := range q.rules {
 		r := &q.rules[i]
-		r.outer = q.upTo(i-1, r.Prefix)
+		r.parent = q.lastMatch(i-1, r.Prefix)
 		if r.PerSession {
-			r.slot = q.own
-			q.own++
+			r.usageIndex = q.numPerSession
+			q.numPerSession++
 			continue
 		}
-		r.slot = len(q.shared)
-		q.shared = append(q.shared, r.unused())
+		r.usageIndex = len(q.shared)
+		q.shared = append(q.shared, r.newUsage())
 	}
 	return q
 }
 
-// NewAccount returns what a new session has of its own.
+// NewAccount returns the account for a new session, or nil if there are no per-session quotas.
 func (q *Set) NewAccount() Account {
 	if !q.PerSession() {
 		return nil
 	}
-	own := make(Account, q.own)
+	account := make(Account, q.numPerSession)
 	for i := range q.rules {
 		if r := &q.rules[i]; r.PerSession {
-			own[r.slot] = r.unused()
+			account[r.usageIndex] = r.newUsage()
 		}
 	}
-	return own
+	return account
 }
 
-// PerSession reports whether sessions have some of their own.
-func (q *Set) PerSession() bool { return q != nil && q.own > 0 }
+// PerSession reports whether any quota applies per session.
+func (q *Set) PerSession() bool { return q != nil && q.numPerSession > 0 }
 
-func (q *Set) usageOf(s Account, r *quotaRule) *usage {
+func (q *Set) usageOf(account Account, r *quotaRule) *usage {
 	if r.PerSession {
-		return &s[r.slot]
+		return &account[r.usageIndex]
 	}
-	return &q.shared[r.slot]
+	return &q.shared[r.usageIndex]
 }
 
-// upTo returns the last of the rules up to i whose prefix begins a name that is not
-// before theirs, or -1. All that do are that one and its outer ones: what lies, in
-// order, between such a prefix and the name begins with that prefix too.
-func (q *Set) upTo(i int, name string) int {
+// lastMatch returns the last rule at or before index i whose prefix matches name, or -1. The prefix of rule i must not
+// sort after name. Following the parent links finds every match, because any string that sorts between a matching
+// prefix and name also starts with that prefix.
+func (q *Set) lastMatch(i int, name string) int {
 	for i >= 0 && !strings.HasPrefix(name, q.rules[i].Prefix) {
-		i = q.rules[i].outer
+		i = q.rules[i].parent
 	}
 	return i
 }
 
-// innermost returns the last rule that is about a name, or -1.
-func (q *Set) innermost(name string) int {
-	return q.upTo(sort.Search(len(q.rules), func(i int) bool { return q.rules[i].Prefix > name })-1, name)
+// longestMatch returns the index of the last rule with the longest prefix of name, or -1.
+func (q *Set) longestMatch(name string) int {
+	return q.lastMatch(sort.Search(len(q.rules), func(i int) bool { return q.rules[i].Prefix > name })-1, name)
 }
 
-// match returns the rules that are about some of the names of a claim: of one name,
-// its innermost rule and the outer ones of that. It takes no memory.
-func (q *Set) match(s Account, innermost int, names []string) []hit {
-	q.hits = q.hits[:0]
+// match returns the rules that apply to a request. For a single name, these are the rule at index longest and its
+// ancestors. The result reuses q.matches to avoid allocation. The caller must hold q.mu.
+func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
+	q.matches = q.matches[:0]
 	if len(names) <= 1 {
-		for i := innermost; i >= 0; i = q.rules[i].outer {
+		for i := longest; i >= 0; i = q.rules[i].parent {
 			r := &q.rules[i]
-			q.hits = append(q.hits, hit{r, q.usageOf(s, r), 1})
+			q.matches = append(q.matches, ruleMatch{r, q.usageOf(account, r), 1})
 		}
-		return q.hits
+		return q.matches
 	}
 	for _, name := range names {
-		for i := q.innermost(name); i >= 0; i = q.rules[i].outer {
+		for i := q.longestMatch(name); i >= 0; i = q.rules[i].parent {
 			r := &q.rules[i]
-			if k := slices.IndexFunc(q.hits, func(x hit) bool { return x.quotaRule == r }); k >= 0 {
-				q.hits[k].names++
+			if k := slices.IndexFunc(q.matches, func(x ruleMatch) bool { return x.quotaRule == r }); k >= 0 {
+				q.matches[k].names++
 				continue
 			}
-			q.hits = append(q.hits, hit{r, q.usageOf(s, r), 1})
+			q.matches = append(q.matches, ruleMatch{r, q.usageOf(account, r), 1})
 		}
 	}
-	return q.hits
+	return q.matches
 }
 
-// RuleOf returns by which rule the one name of a request is found, 0 for none. Rules do
-// not change, so it is called before Env.Mu is taken: a name that nobody has looked at yet
-// has to come from memory.
+// RuleOf returns the value for Request.Rule: one plus the index of the longest matching rule, or 0 if no rule matches
+// or the request has several names. Rules are immutable, so callers call it before they acquire Env.Mu, which keeps the
+// cache miss on name out of the critical section.
 func (q *Set) RuleOf(name string, names []string) uint16 {
-	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // no caller asked for a slot
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.SlotPrefix) { // slot locks are internal and exempt
 		return 0
 	}
-	return uint16(q.innermost(name) + 1)
+	return uint16(q.longestMatch(name) + 1)
 }
 
-// Admit counts a request, or returns which quota does not allow it: of
-// several rates, the one that allows it last.
-func (q *Set) Admit(t Ticket, wait bool) error {
+// Admit counts a request against its quotas, or returns a *locktype.QuotaError if a quota rejects it. If several rate
+// limits reject the request, the error names the one with the longest wait.
+func (q *Set) Admit(req Ticket, wait bool) error {
 	if q == nil {
 		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	hits := q.match(t.Account, int(t.Rule)-1, t.Names)
+	matches := q.match(req.Account, int(req.Rule)-1, req.Names)
 	var now time.Time
-	var slowest *hit // of those whose rate does not allow it
+	var slowest *ruleMatch // the rate limit with the longest wait
 	var longest time.Duration
-	for i := range hits {
-		h := &hits[i]
+	for i := range matches {
+		m := &matches[i]
 		switch {
-		case h.Holds > 0 && h.claims+h.names > h.Holds:
-			return h.refuse(locktype.QuotaHolds, 0)
-		case wait && h.Waiters > 0 && h.waiters+h.names > h.Waiters:
-			return h.refuse(locktype.QuotaWaiters, 0)
-		case h.tokens == nil || h.credit >= h.names:
+		case m.Holds > 0 && m.requests+m.names > m.Holds:
+			return m.reject(locktype.QuotaHolds, 0)
+		case wait && m.Waiters > 0 && m.waiters+m.names > m.Waiters:
+			return m.reject(locktype.QuotaWaiters, 0)
+		case m.limiter == nil || m.credit >= m.names:
 			continue
-		case h.names > h.burst():
-			return h.refuse(locktype.QuotaRate, 0)
+		case m.names > m.burst():
+			return m.reject(locktype.QuotaRate, 0)
 		case now.IsZero():
 			now = q.now()
 		}
-		if d := h.allowsIn(now); d > longest {
-			slowest, longest = h, d
+		if d := m.retryAfter(now); d > longest {
+			slowest, longest = m, d
 		}
 	}
 	if slowest != nil {
-		return slowest.refuse(locktype.QuotaRate, longest)
+		return slowest.reject(locktype.QuotaRate, longest)
 	}
-	for i := range hits {
-		h := &hits[i]
-		h.claims += h.names
+	for i := range matches {
+		m := &matches[i]
+		m.requests += m.names
 		if wait {
-			h.waiters += h.names
+			m.waiters += m.names
 		}
-		if h.tokens != nil {
-			h.take(now)
+		if m.limiter != nil {
+			m.takeTokens(now)
 		}
 	}
 	return nil
 }
 
-// Charge counts a request that the cluster has accepted already, whatever the quotas allow.
-func (q *Set) Charge(t Ticket, waiting bool) { q.add(t, 1, oneIf(waiting)) }
+// Charge counts a request that the cluster has already accepted, even if it exceeds a quota.
+func (q *Set) Charge(req Ticket, waiting bool) { q.add(req, 1, oneIf(waiting)) }
 
-// Granted counts a request that was waiting as a hold.
-func (q *Set) Granted(t Ticket) { q.add(t, 0, -1) }
+// Granted records that a waiting request has become a hold.
+func (q *Set) Granted(req Ticket) { q.add(req, 0, -1) }
 
-// Release stops counting a request of which nothing is left in the cluster.
-func (q *Set) Release(t Ticket, waiting bool) { q.add(t, -1, -oneIf(waiting)) }
+// Release stops counting a request once the cluster holds no state for it.
+func (q *Set) Release(req Ticket, waiting bool) { q.add(req, -1, -oneIf(waiting)) }
 
 func oneIf(b bool) int {
 	if b {
@@ -201,28 +202,30 @@ func oneIf(b bool) int {
 	return 0
 }
 
-// add changes what is used, for each name of a request. Nearly all have one name, and it is done twice for each under Env.Mu.
-func (q *Set) add(t Ticket, claims, waiters int) {
+// add adjusts the usage for each name of a request. The single-name case has a fast path, because nearly all requests
+// have one name and add runs twice per request under Env.Mu.
+func (q *Set) add(req Ticket, requests, waiters int) {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(t.Names) > 1 {
-		for _, x := range q.match(t.Account, -1, t.Names) {
-			x.claims += claims * x.names
+	if len(req.Names) > 1 {
+		for _, x := range q.match(req.Account, -1, req.Names) {
+			x.requests += requests * x.names
 			x.waiters += waiters * x.names
 		}
 		return
 	}
-	for i := int(t.Rule) - 1; i >= 0; i = q.rules[i].outer {
-		u := q.usageOf(t.Account, &q.rules[i])
-		u.claims += claims
+	for i := int(req.Rule) - 1; i >= 0; i = q.rules[i].parent {
+		u := q.usageOf(req.Account, &q.rules[i])
+		u.requests += requests
 		u.waiters += waiters
 	}
 }
 
-// InUse tells how much of each quota is used, in the order of the options. accounts are those of all sessions.
+// Usage returns the usage of each quota, in the order of Options.Quotas. accounts must yield the accounts of all
+// sessions; a per-session quota reports the maximum over them.
 func (q *Set) InUse(accounts iter.Seq[Account]) []locktype.QuotaUse {
 	if q == nil {
 		return nil
@@ -232,81 +235,82 @@ func (q *Set) InUse(accounts iter.Seq[Account]) []locktype.QuotaUse {
 	list := make([]locktype.QuotaUse, len(q.rules))
 	for i := range q.rules {
 		r := &q.rules[i]
-		use := locktype.QuotaUse{Quota: r.Quota, Refusals: maps.Clone(r.refused)}
+		use := locktype.QuotaUse{Quota: r.Quota, Refusals: maps.Clone(r.rejections)}
 		if !r.PerSession {
-			use.Holds, use.Waiters = q.shared[r.slot].claims, q.shared[r.slot].waiters
+			use.Holds, use.Waiters = q.shared[r.usageIndex].requests, q.shared[r.usageIndex].waiters
 		} else {
-			for s := range accounts {
-				use.Holds, use.Waiters = max(use.Holds, s[r.slot].claims), max(use.Waiters, s[r.slot].waiters)
+			for account := range accounts {
+				use.Holds, use.Waiters = max(use.Holds, account[r.usageIndex].requests), max(use.Waiters, account[r.usageIndex].waiters)
 			}
 		}
-		list[r.given] = use
+		list[r.optionIndex] = use
 	}
 	return list
 }
 
-// A quotaRule is a quota in its place among the others.
+// A quotaRule is a quota with its position in the prefix hierarchy of a Set.
 type quotaRule struct {
 	locktype.Quota
-	given   int // its index in Options.Quotas
-	slot    int // of its usage, in Set.shared or an Account
-	outer   int // the next rule whose prefix this one's begins with, or -1
-	refused map[string]uint64
+	optionIndex int               // index in Options.Quotas
+	usageIndex  int               // index in Set.shared or in an Account
+	parent      int               // index of the nearest earlier rule whose prefix is a prefix of this rule's, or -1
+	rejections  map[string]uint64 // number of rejections by kind of limit
 }
 
-func (r *quotaRule) unused() (u usage) {
+func (r *quotaRule) newUsage() (u usage) {
 	if r.Rate > 0 {
-		u.credit = r.advance()
-		u.tokens = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.credit)
+		u.credit = r.prefetch()
+		u.limiter = rate.NewLimiter(rate.Limit(r.Rate), r.burst()-u.credit)
 	}
 	return u
 }
 
-// advance is how many tokens are taken at once, so that where acquires are many not each
-// reads the clock. They are taken from the burst, so that never more come than it says.
-func (r *quotaRule) advance() int { return min(r.burst()/128, 64) }
+// prefetch returns the number of tokens taken from the rate limiter in advance, so that at high rates most acquires
+// need not read the clock. The limiter's burst is reduced by the same number, so the configured burst is never
+// exceeded.
+func (r *quotaRule) prefetch() int { return min(r.burst()/128, 64) }
 
 func (r *quotaRule) burst() int { return limits.QuotaBurst(r.Rate, r.Burst) }
 
-// A hit is a rule that is about some names of a claim.
-type hit struct {
+// A ruleMatch is a rule that applies to a request, together with the usage to update.
+type ruleMatch struct {
 	*quotaRule
 	*usage
-	names int
+	names int // number of the request's names that match the rule
 }
 
-// allowsIn returns after what time the rate allows what is asked for, rounded up so
-// that it then does.
-func (h *hit) allowsIn(now time.Time) time.Duration {
-	missing := float64(h.names-h.credit) - h.tokens.TokensAt(now)
+// retryAfter returns the time until the rate limit admits the request, rounded up so that a retry at that time
+// succeeds.
+func (m *ruleMatch) retryAfter(now time.Time) time.Duration {
+	missing := float64(m.names-m.credit) - m.limiter.TokensAt(now)
 	if missing <= 0 {
 		return 0
 	}
-	return time.Duration(min(math.Floor(missing/h.Rate*1e6)+1, 1<<53)) * time.Microsecond
+	return time.Duration(min(math.Floor(missing/m.Rate*1e6)+1, 1<<53)) * time.Microsecond
 }
 
-// take takes what the rate allows, and if there is enough some tokens more, for the
-// calls that follow.
-func (h *hit) take(now time.Time) {
-	if h.credit -= h.names; h.credit >= 0 {
+// takeTokens consumes the tokens for an admitted request, and prefetches tokens for later calls if enough are
+// available.
+func (m *ruleMatch) takeTokens(now time.Time) {
+	if m.credit -= m.names; m.credit >= 0 {
 		return
 	}
-	if h.tokens.AllowN(now, h.advance()-h.credit) {
-		h.credit = h.advance()
+	if m.limiter.AllowN(now, m.prefetch()-m.credit) {
+		m.credit = m.prefetch()
 		return
 	}
-	h.tokens.AllowN(now, -h.credit)
-	h.credit = 0
+	m.limiter.AllowN(now, -m.credit)
+	m.credit = 0
 }
 
-func (h *hit) refuse(bound string, after time.Duration) error {
-	h.refused[bound]++
-	return &locktype.QuotaError{Quota: h.Quota, Bound: bound, Names: h.names, RetryAfter: after}
+func (m *ruleMatch) reject(bound string, after time.Duration) error {
+	m.rejections[bound]++
+	return &locktype.QuotaError{Quota: m.Quota, Bound: bound, Names: m.names, RetryAfter: after}
 }
 
-// A usage is how much of a quota is used.
+// usage is the current consumption of one quota.
 type usage struct {
-	claims, waiters int
-	tokens          *rate.Limiter // nil if there is no rate
-	credit          int           // tokens that were taken in advance
+	requests, waiters int           // requests counts both held and waiting names
+	limiter           *rate.Limiter // nil if the quota has no rate
+	credit            int           // prefetched tokens
 }

@@ -25,31 +25,31 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 		return string(b)
 	}
 	for range 300 {
-		var given []locktype.Quota
+		var quotas []locktype.Quota
 		seen := map[locktype.Quota]bool{}
 		for range 1 + rng.IntN(20) {
 			q := locktype.Quota{Prefix: text(5), PerSession: rng.IntN(2) == 0, Holds: 1}
 			if !seen[q] {
 				seen[q] = true
-				given = append(given, q)
+				quotas = append(quotas, q)
 			}
 		}
-		q := New(time.Now, given)
+		q := New(time.Now, quotas)
 		s := q.NewAccount()
 		for range 50 {
 			name := text(8)
 			var want, got []int
-			for i := range given {
-				if strings.HasPrefix(name, given[i].Prefix) {
+			for i := range quotas {
+				if strings.HasPrefix(name, quotas[i].Prefix) {
 					want = append(want, i)
 				}
 			}
-			for _, h := range q.match(s, q.innermost(name), nil) {
-				got = append(got, h.given)
+			for _, h := range q.match(s, q.longestMatch(name), nil) {
+				got = append(got, h.optionIndex)
 				require.Equal(t, 1, h.names)
 			}
 			slices.Sort(got)
-			require.Equal(t, want, got, "%q among %v", name, given)
+			require.Equal(t, want, got, "%q among %v", name, quotas)
 		}
 	}
 }
