@@ -9,65 +9,66 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// ErrClosed is returned once a stream or its link has ended.
+// ErrClosed is returned after a stream or its link has been closed.
 var ErrClosed = errors.New("quorumlock: link closed")
 
-// A Config connects a Conn to its link.
+// A Config attaches a Conn to its link, the underlying framed connection.
 type Config struct {
-	// Send writes a frame to the link. It is called once at a time, and does not keep the frame.
+	// Send writes a frame to the link. Calls never overlap. Send must not retain the frame.
 	Send func(frame []byte) error
-	// Contended reports whether somebody else writes to the link, behind whom Send could wait. It may be nil.
+	// Contended reports whether another writer is using the link, so that Send could block. It may be nil.
 	Contended func() bool
-	// Close ends the link, and a Send that is under way.
+	// Close closes the link and interrupts any Send in progress.
 	Close func()
-	// Go runs a function in a goroutine that the node waits for. It reports false if the node has ended.
+	// Go runs a function in a goroutine that the node waits for. It reports false if the node has stopped.
 	Go func(func()) bool
 
-	// Accept serves a stream, which ends when it returns. It is nil at the dialling end.
+	// Accept serves an incoming stream, which is closed when Accept returns. It is nil at the dialing end.
 	Accept func(*Stream)
-	// MaxStreams bounds the calls of Accept that run at once. Further streams are closed.
+	// MaxStreams limits the number of concurrent Accept calls. Further streams are closed.
 	MaxStreams int
-	// MaxUnread bounds the bytes that wait for the receiver of one stream.
+	// MaxUnread limits the bytes buffered for the receiver of one stream.
 	MaxUnread int
 
-	// MayYield reports whether a yield is cheap in this process. If so, concurrent callers yield to share a write. It may be nil.
+	// MayYield reports whether yielding the processor is cheap in this process. If so, the writer yields first, so that
+	// concurrent senders share a write. It may be nil.
 	MayYield func() bool
-	// IdleTimeout ends a link that has had no stream for so long. Zero keeps it.
+	// IdleTimeout closes a link that has had no streams for this long. Zero disables the timeout.
 	IdleTimeout time.Duration
 }
 
-// A Conn is one end of a link that carries streams. Whoever reads the link passes its frames to Deliver, and calls Close
-// when it ends.
+// A Conn is one end of a multiplexed connection. The goroutine that reads the link must pass its frames to Deliver, and
+// call Close when the link closes.
 type Conn struct {
 	cfg Config
 
-	mu      sync.Mutex
-	streams map[uint64]*Stream
-	lastID  uint64
-	serving int         // calls of Accept
-	asked   time.Time   // when the oldest open or close was queued after which nothing was heard; zero for none
-	idle    *time.Timer // runs while there is no stream
-	closed  bool
+	mu           sync.Mutex
+	streams      map[uint64]*Stream
+	lastID       uint64
+	serving      int         // number of running Accept calls
+	ackWaitStart time.Time   // when the first open or close since the last received frame was queued; zero if none
+	idleTimer    *time.Timer // runs while there is no stream
+	closed       bool
 	outbox
 }
 
-// New returns an end of a link.
+// New returns a Conn for one end of a link.
 func New(cfg Config) *Conn {
 	c := &Conn{cfg: cfg, streams: make(map[uint64]*Stream)}
-	c.room.L = &c.mu
+	c.writable.L = &c.mu
 	if cfg.IdleTimeout > 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.idle = time.AfterFunc(cfg.IdleTimeout, c.closeIfIdle)
+		c.idleTimer = time.AfterFunc(cfg.IdleTimeout, c.closeIfIdle)
 	}
 	return c
 }
 
-func (c *Conn) dials() bool { return c.cfg.Accept == nil }
+func (c *Conn) isDialer() bool { return c.cfg.Accept == nil }
 
-// Open opens a stream, which the other end learns of with its first frame. With backpressure, its Send waits while the link
-// is congested. Without, Send may be called from several goroutines and from an inline receiver, and the caller bounds what
-// it has in flight.
+// Open opens a stream. The peer learns of the stream when its first frame is sent. With backpressure, the stream's Send
+// blocks while the link is congested. Without backpressure, Send may be called concurrently and from an inline handler,
+// and the caller must limit the data in flight.
 func (c *Conn) Open(backpressure bool) (*Stream, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,35 +76,36 @@ func (c *Conn) Open(backpressure bool) (*Stream, error) {
 		return nil, ErrClosed
 	}
 	c.lastID++
-	c.askLocked(record{kind: recordOpen, id: c.lastID})
+	c.enqueueControlLocked(record{kind: recordOpen, id: c.lastID})
 	return c.addLocked(c.lastID, backpressure), nil
 }
 
 func (c *Conn) addLocked(id uint64, backpressure bool) *Stream {
 	s := &Stream{conn: c, id: id, backpressure: backpressure}
-	s.ready.L = &c.mu
+	s.readable.L = &c.mu
 	c.streams[id] = s
 	return s
 }
 
-// askLocked queues a record that the accepting end acknowledges.
-func (c *Conn) askLocked(r record) {
-	if c.queueLocked(r); c.dials() && c.asked.IsZero() {
-		c.asked = time.Now()
+// enqueueControlLocked queues an open or close record, which the accepting end acknowledges. The caller must hold c.mu.
+func (c *Conn) enqueueControlLocked(r record) {
+	if c.enqueueLocked(r); c.isDialer() && c.ackWaitStart.IsZero() {
+		c.ackWaitStart = time.Now()
 	}
 }
 
-// Silence returns for how long the other end has owed an acknowledgement and said nothing.
+// AckWait returns how long this end has waited for an acknowledgment without receiving any frame, or 0 if it is not
+// waiting.
 func (c *Conn) Silence() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.asked.IsZero() {
+	if c.ackWaitStart.IsZero() {
 		return 0
 	}
-	return time.Since(c.asked)
+	return time.Since(c.ackWaitStart)
 }
 
-// Serve reads a link that has only streams, until it or ctx ends.
+// Serve runs the read loop of a link that carries only streams, until the link closes or ctx is done.
 func (c *Conn) Serve(ctx context.Context, receive func() ([]byte, error)) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, c.Close)()
@@ -118,15 +120,17 @@ func (c *Conn) Serve(ctx context.Context, receive func() ([]byte, error)) {
 	}
 }
 
-// Deliver acts on a frame of the link that begins with protocol.FrameStreams, and returns how many records it had. Calls do
-// not overlap. What is sent meanwhile shares one write. After an error the caller ends the link.
+// Deliver handles a received frame that starts with protocol.FrameStreams, and returns the number of records in it.
+// Calls must not overlap. Records that are sent during the call are coalesced into one write. After an error, the
+// caller must close the link.
 //
-// At the dialling end Deliver never waits for a write. So one end always reads, and full socket buffers cannot deadlock the two.
+// At the dialing end, Deliver never blocks on a write. One end therefore always reads, and full socket buffers cannot
+// cause a deadlock.
 func (c *Conn) Deliver(frame []byte) (records int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.asked, c.unanswered, c.corked = time.Time{}, 0, true
-	opened := c.lastID
+	c.ackWaitStart, c.sentSinceRecv, c.corked = time.Time{}, 0, true
+	prevLastID := c.lastID
 	for rest := frame[1:]; len(rest) > 0 && err == nil && !c.closed; records++ {
 		var r record
 		if r, rest, err = cutRecord(rest); err == nil {
@@ -134,42 +138,42 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 		}
 	}
 	c.corked = false
-	if c.dials() || c.lastID != opened { // the new stream's first frames may share the write
-		c.flushAsideLocked()
+	if c.isDialer() || c.lastID != prevLastID { // the new stream's first frames may share the write
+		c.flushAsyncLocked()
 	} else {
 		c.flushLocked()
 	}
-	for !c.dials() && c.congestedLocked() && !c.closed { // or a peer that reads nothing would pile up acknowledgements
-		c.room.Wait()
+	for !c.isDialer() && c.congestedLocked() && !c.closed { // otherwise acks would pile up for a peer that does not read
+		c.writable.Wait()
 	}
 	return records, err
 }
 
 func (c *Conn) deliverLocked(r record) error {
-	s := c.streams[r.id] // nil if this end has closed it
+	s := c.streams[r.id] // nil if this end has closed the stream
 	switch r.kind {
 	case recordOpen:
-		if c.dials() || r.id <= c.lastID {
-			return errRecord
+		if c.isDialer() || r.id <= c.lastID {
+			return errBadRecord
 		}
 		c.lastID = r.id
-		c.queueLocked(record{kind: recordAck})
+		c.enqueueLocked(record{kind: recordAck})
 		c.acceptLocked(c.addLocked(r.id, true))
 	case recordPart, recordLast:
 		if s != nil {
 			s.deliverLocked(r)
 		}
 	case recordClose:
-		if !c.dials() {
-			c.queueLocked(record{kind: recordAck})
+		if !c.isDialer() {
+			c.enqueueLocked(record{kind: recordAck})
 		}
 		if s != nil {
-			s.endLocked()
+			s.markClosedLocked()
 		}
 	case recordAck:
 		c.window.ack()
 	default:
-		return errRecord
+		return errBadRecord
 	}
 	return nil
 }
@@ -189,9 +193,10 @@ func (c *Conn) acceptLocked(s *Stream) {
 	})
 }
 
-// goLocked starts a goroutine, or closes the link if the node has ended.
+// goLocked starts a goroutine, or closes the link if the node has stopped. The caller must hold c.mu, which is released
+// temporarily.
 func (c *Conn) goLocked(f func()) {
-	c.mu.Unlock() // Go takes the node's mutex
+	c.mu.Unlock() // Go acquires the node's mutex
 	started := c.cfg.Go(f)
 	if !started {
 		c.Close()
@@ -199,31 +204,31 @@ func (c *Conn) goLocked(f func()) {
 	c.mu.Lock()
 }
 
-// Closed reports whether the link has ended.
+// Closed reports whether the link has been closed.
 func (c *Conn) Closed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closed
 }
 
-// Close ends the link and all its streams. It is idempotent.
+// Close closes the link and all its streams. It is idempotent.
 func (c *Conn) Close() { c.closeIf(func() bool { return true }) }
 
 func (c *Conn) closeIfIdle() { c.closeIf(func() bool { return len(c.streams) == 0 }) }
 
-func (c *Conn) closeIf(due func() bool) {
+func (c *Conn) closeIf(cond func() bool) {
 	c.mu.Lock()
-	if c.closed || !due() {
+	if c.closed || !cond() {
 		c.mu.Unlock()
 		return
 	}
 	c.closed, c.frames = true, nil
-	c.room.Broadcast()
+	c.writable.Broadcast()
 	for _, s := range c.streams {
-		s.endLocked()
+		s.markClosedLocked()
 	}
-	if c.idle != nil {
-		c.idle.Stop()
+	if c.idleTimer != nil {
+		c.idleTimer.Stop()
 	}
 	c.mu.Unlock()
 	c.cfg.Close()

@@ -1,7 +1,7 @@
-// Package mux multiplexes streams over one link, so that the links to the slots of the fast tier need no connections of
-// their own. Frames of several streams share a write.
+// Package mux multiplexes streams over one link (a framed connection to a replica), so that the slots of the fast tier
+// do not each need a connection. Frames of several streams are coalesced into one write.
 //
-// The dialling end opens streams, and the accepting end serves them. A stream delivers a prefix of what was sent, whole and
-// in order, as a connection does: no safety argument tells the two apart. There is no flow control per stream. One whose
-// receiver falls too far behind is closed, so it never delays the others.
+// The dialing end opens streams, and the accepting end serves them. Like a connection, a stream delivers a prefix of
+// the frames that were sent, intact and in order, so the safety arguments apply equally to both. There is no per-stream
+// flow control. A stream whose receiver falls too far behind is closed, so that it never delays other streams.
 package mux

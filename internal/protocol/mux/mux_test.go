@@ -108,7 +108,7 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 			random := testenv.Rand(t, uint64(i))
 			var frames [][]byte
 			for k := range 40 {
-				size := []int{0, 1, 100, maxPart - 1, maxPart, maxPart + 1, 2 * maxFrame}[random.IntN(7)]
+				size := []int{0, 1, 100, maxPartSize - 1, maxPartSize, maxPartSize + 1, 2 * maxFrameSize}[random.IntN(7)]
 				frames = append(frames, bytes.Repeat([]byte{byte(40*i + k)}, size))
 			}
 			mine, theirs := r.open(t, false)
@@ -119,7 +119,7 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 				}
 			})
 			next := 0
-			hear := func(frame []byte) bool {
+			handle := func(frame []byte) bool {
 				assert.True(t, bytes.Equal(frames[next], frame), "frame %d of stream %d", next, i)
 				if next++; next == len(frames) {
 					mine.Close()
@@ -131,9 +131,9 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 			callers.Go(func() {
 				assert.NoError(t, mine.Send(frames[0]))
 				assert.NoError(t, mine.Send(frames[1]))
-				mine.Inline(hear)
+				mine.Inline(handle)
 				for frame, err := mine.Receive(); err == nil; frame, err = mine.Receive() {
-					hear(frame)
+					handle(frame)
 				}
 				assert.Equal(t, len(frames), next)
 			})
@@ -219,7 +219,7 @@ func TestFrozenPeer(t *testing.T) {
 		require.Zero(t, r.dialer.Silence())
 		r.frozen <- struct{}{}
 		for range 10 {
-			require.NoError(t, own.Send(make([]byte, maxFrame)), "a caller does not wait")
+			require.NoError(t, own.Send(make([]byte, maxFrameSize)), "a caller does not wait")
 		}
 		sent := make(chan error, 1)
 		go func() { sent <- relayed.Send(nil) }()

@@ -8,60 +8,63 @@ import (
 )
 
 const (
-	// maxUnanswered is how many bytes may have been queued since the other end was heard, for a caller to write them itself.
-	// So much fits into a socket's buffer, and a caller never waits for a frozen peer.
-	maxUnanswered = 16 << 10
-	// maxSpare is the largest buffer that is kept between writes.
-	maxSpare = 16 << 10
-	// crowdMemory is for how many frames a link counts as crowded.
-	crowdMemory = 16
+	// maxDirectWriteBytes is the most unacknowledged data with which a sender may still write in its own goroutine.
+	// This much fits into a socket buffer, so a sender never blocks on a frozen peer.
+	maxDirectWriteBytes = 16 << 10
+	// maxSpareSize is the capacity of the largest buffer that is kept for reuse.
+	maxSpareSize = 16 << 10
+	// coalesceFrames is the number of frames for which writes are coalesced after sends have overlapped.
+	coalesceFrames = 16
 )
 
-// An outbox has the frames that a Conn is to write. Its mutex guards it.
+// An outbox is the write queue of a Conn. Conn.mu guards it, and must be held to call the methods named Locked.
 type outbox struct {
-	frames     [][]byte
-	spare      []byte
-	unanswered int       // bytes queued since the other end was heard
-	crowd      int       // frames until the link is crowded no more
-	writing    bool      // somebody writes until frames is empty
-	window     window    // of the dialling end
-	corked     bool      // Deliver runs, and flushes afterwards
-	room       sync.Cond // signals that a frame was written, or a stream has ended
+	frames        [][]byte
+	spare         []byte    // buffer to reuse for the next frame
+	sentSinceRecv int       // bytes queued since the last frame from the peer
+	coalesceLeft  int       // frames left until coalescing stops
+	writing       bool      // a writer is active, and continues until frames is empty
+	window        window    // used only at the dialing end
+	corked        bool      // Deliver is running, and flushes before it returns
+	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
 
-func (c *Conn) queueLocked(r record) {
+// enqueueLocked appends r to the last queued frame, or to a new frame if the last one is full.
+func (c *Conn) enqueueLocked(r record) {
 	if c.closed {
 		return
 	}
 	last := len(c.frames) - 1
-	if last < 0 || len(c.frames[last]) >= maxFrame {
+	if last < 0 || len(c.frames[last]) >= maxFrameSize {
 		c.frames, c.spare = append(c.frames, append(c.spare[:0], protocol.FrameStreams)), nil
 		last++
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
-	c.unanswered += len(r.payload) + 4
-	if c.dials() && c.window.count(r) {
-		c.queueLocked(ping)
+	c.sentSinceRecv += len(r.payload) + 4
+	if c.isDialer() && c.window.add(r) {
+		c.enqueueLocked(ping)
 	}
 }
 
-// congestedLocked reports whether a full frame waits behind the write that is under way.
+// congestedLocked reports whether a full frame is queued behind the write in progress.
 func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
 
-// crowdedLocked counts a frame, and reports whether recent ones were sent while others had no answer yet.
-func (c *Conn) crowdedLocked() bool {
-	if c.crowd = max(c.crowd-1, 0); c.unanswered > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
-		c.crowd = crowdMemory
+// shouldCoalesceLocked counts a frame, and reports whether any recent frame was sent while earlier data had no response
+// yet.
+func (c *Conn) shouldCoalesceLocked() bool {
+	if c.coalesceLeft = max(c.coalesceLeft-1, 0); c.sentSinceRecv > 0 && c.cfg.MayYield != nil && c.cfg.MayYield() {
+		c.coalesceLeft = coalesceFrames
 	}
-	return c.crowd > 0
+	return c.coalesceLeft > 0
 }
 
-// flushLocked writes what is queued. The caller makes the first write itself if that cannot block, which saves a hand-over.
+// flushLocked writes the queued frames. If the first write cannot block, it is made in the calling goroutine, which
+// saves a context switch.
 func (c *Conn) flushLocked() {
 	switch {
 	case c.writing || len(c.frames) == 0:
 		return
-	case c.unanswered > maxUnanswered, c.dials() && c.window.unacked() > maxUnanswered:
+	case c.sentSinceRecv > maxDirectWriteBytes, c.isDialer() && c.window.unacked() > maxDirectWriteBytes:
 	case c.corked:
 		return
 	case c.cfg.Contended != nil && c.cfg.Contended():
@@ -70,11 +73,11 @@ func (c *Conn) flushLocked() {
 		c.writeLocked()
 		c.writing = false
 	}
-	c.flushAsideLocked()
+	c.flushAsyncLocked()
 }
 
-// flushAsideLocked has another goroutine write what is queued.
-func (c *Conn) flushAsideLocked() {
+// flushAsyncLocked starts a goroutine that writes the queued frames, unless a writer is already active.
+func (c *Conn) flushAsyncLocked() {
 	if c.writing || len(c.frames) == 0 {
 		return
 	}
@@ -85,7 +88,7 @@ func (c *Conn) flushAsideLocked() {
 func (c *Conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.crowd > 0 { // callers that are runnable add their frames first
+	if c.coalesceLeft > 0 { // let runnable senders add their frames first
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
@@ -96,18 +99,18 @@ func (c *Conn) drain() {
 	c.writing = false
 }
 
-// writeLocked writes the first frame, without the mutex.
+// writeLocked writes the first queued frame. It releases c.mu during the write.
 func (c *Conn) writeLocked() {
 	frame := c.frames[0]
 	rest := copy(c.frames, c.frames[1:])
 	c.frames[rest], c.frames = nil, c.frames[:rest]
-	c.room.Broadcast()
+	c.writable.Broadcast()
 	c.mu.Unlock()
 	if c.cfg.Send(frame) != nil {
 		c.Close()
 	}
 	c.mu.Lock()
-	if cap(frame) <= maxSpare {
+	if cap(frame) <= maxSpareSize {
 		c.spare = frame
 	}
 }

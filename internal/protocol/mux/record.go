@@ -7,24 +7,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// A frame of the link is protocol.FrameStreams and then records: a kind, the stream's id, a length and the payload.
-// Numbers are uvarints.
+// Record kinds. A frame on the link consists of the byte protocol.FrameStreams followed by records. Each record has a
+// kind byte, the stream ID and the payload length as uvarints, and the payload.
 const (
-	recordOpen  = iota + 1 // from the dialling end; ids grow
-	recordPart             // of a frame that goes on in the next record of the stream
-	recordLast             // a frame, or its last part
+	recordOpen  = iota + 1 // opens a stream; sent by the dialing end, with increasing IDs
+	recordPart             // a fragment of a stream's frame, continued in the stream's next record
+	recordLast             // a whole frame of a stream, or its last fragment
 	recordClose            // the sender has closed the stream
-	recordAck              // from the accepting end, for each open and close: it shows that the link works
+	recordAck              // sent by the accepting end for each open and close, to show that the link works
 )
 
 const (
-	// maxPart bounds a record, so that a long frame delays other streams only briefly.
-	maxPart = 64 << 10
-	// maxFrame is the length at which a frame of the link takes no further record.
-	maxFrame = 256 << 10
+	// maxPartSize limits the payload of a record, so that a long frame delays other streams only briefly.
+	maxPartSize = 64 << 10
+	// maxFrameSize is the size at which a frame on the link is full and takes no more records.
+	maxFrameSize = 256 << 10
 )
 
-var errRecord = fmt.Errorf("%w: record of a stream", protocol.ErrMalformed)
+var errBadRecord = fmt.Errorf("%w: record of a stream", protocol.ErrMalformed)
 
 type record struct {
 	kind    byte
@@ -37,16 +37,16 @@ func appendRecord(b []byte, r record) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(r.payload))), r.payload...)
 }
 
-// cutRecord returns the first record of b, which is not empty, and what follows it.
+// cutRecord decodes the first record of b and returns the remaining bytes. b must not be empty.
 func cutRecord(b []byte) (r record, rest []byte, err error) {
 	id, n := binary.Uvarint(b[1:])
 	if n <= 0 {
-		return r, nil, errRecord
+		return r, nil, errBadRecord
 	}
 	rest = b[1+n:]
 	size, n := binary.Uvarint(rest)
 	if n <= 0 || size > uint64(len(rest)-n) {
-		return r, nil, errRecord
+		return r, nil, errBadRecord
 	}
 	rest = rest[n:]
 	return record{kind: b[0], id: id, payload: rest[:size:size]}, rest[size:], nil

@@ -5,33 +5,33 @@ import (
 	"sync"
 )
 
-// frameCost is what a waiting frame counts for beside its bytes, so that empty ones are bounded too.
-const frameCost = 32
+// frameOverhead is added to the size of each buffered frame, so that Config.MaxUnread also limits empty frames.
+const frameOverhead = 32
 
-// A Stream is one of those of a Conn. It implements link.Stream.
+// A Stream is an ordered, bidirectional sequence of frames multiplexed over a Conn. It implements link.Stream.
 type Stream struct {
 	conn         *Conn
 	id           uint64
 	backpressure bool
 
-	// The mutex of conn guards all below.
-	frames  [][]byte // not received yet
-	partial []byte   // of the frame after them
-	unread  int
-	ended   bool
-	ready   sync.Cond // signals the receiver
-	parked  bool      // Receive waits, so all earlier frames were acted on
-	inline  func(frame []byte) bool
-	hearing bool // inline runs
+	// Guarded by conn.mu.
+	frames        [][]byte // complete frames that Receive has not returned yet
+	partial       []byte   // fragments of the next, incomplete frame
+	unread        int      // buffered bytes, counted against Config.MaxUnread
+	closed        bool
+	readable      sync.Cond // wakes Receive
+	parked        bool      // Receive is blocked, so all earlier frames have been handled
+	inlineHandler func(frame []byte) bool
+	inHandler     bool // inlineHandler is running
 }
 
-// Inline has hear called in the goroutine that reads the link, for each frame that arrives while Receive waits. That saves
-// a hand-over. hear must not wait, since it delays all streams, and must not keep the frame. Receive returns the frames that
-// it declines, and does not return while it runs.
-func (s *Stream) Inline(hear func(frame []byte) (taken bool)) {
+// SetInlineHandler sets a handler that the link's reader goroutine calls for each frame that arrives while Receive is
+// blocked. This saves a context switch. The handler must not block, because it delays all streams, and must not retain
+// the frame. Frames that it does not handle are returned by Receive. Receive does not return while the handler runs.
+func (s *Stream) Inline(handle func(frame []byte) (handled bool)) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	s.inline = hear
+	s.inlineHandler = handle
 }
 
 // Send implements link.Stream.
@@ -40,22 +40,22 @@ func (s *Stream) Send(frame []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind := byte(recordPart); kind == recordPart; {
-		for s.backpressure && c.congestedLocked() && !s.ended {
-			c.room.Wait()
+		for s.backpressure && c.congestedLocked() && !s.closed {
+			c.writable.Wait()
 		}
-		if s.ended {
+		if s.closed {
 			return ErrClosed
 		}
-		part := frame[:min(len(frame), maxPart)]
+		part := frame[:min(len(frame), maxPartSize)]
 		if frame = frame[len(part):]; len(frame) == 0 {
 			kind = recordLast
 		}
-		crowded := c.crowdedLocked()
-		c.queueLocked(record{kind: kind, id: s.id, payload: part})
+		coalesce := c.shouldCoalesceLocked()
+		c.enqueueLocked(record{kind: kind, id: s.id, payload: part})
 		switch {
-		case !s.backpressure && kind == recordPart: // a flush releases the mutex, and another Send could come between the parts
-		case s.inline == nil, crowded: // a handshake, a relay or many callers: more is likely to follow
-			c.flushAsideLocked()
+		case !s.backpressure && kind == recordPart: // a flush releases the mutex, so another Send could interleave with the fragments
+		case s.inlineHandler == nil, coalesce: // a handshake, a relay or concurrent senders: more data is likely to follow
+			c.flushAsyncLocked()
 		default:
 			c.flushLocked()
 		}
@@ -63,34 +63,36 @@ func (s *Stream) Send(frame []byte) error {
 	return nil
 }
 
-// Receive implements link.Stream. If the other end has closed the stream, it first returns what came before.
+// Receive implements link.Stream. If the peer has closed the stream, Receive first returns the buffered frames.
 func (s *Stream) Receive() ([]byte, error) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	for s.parked = true; s.hearing || len(s.frames) == 0 && !s.ended; {
-		s.ready.Wait()
+	for s.parked = true; s.inHandler || len(s.frames) == 0 && !s.closed; {
+		s.readable.Wait()
 	}
 	s.parked = false
 	if len(s.frames) == 0 {
 		return nil, ErrClosed
 	}
 	frame := s.frames[0]
-	s.frames[0], s.frames, s.unread = nil, s.frames[1:], s.unread-len(frame)-frameCost
+	s.frames[0], s.frames, s.unread = nil, s.frames[1:], s.unread-len(frame)-frameOverhead
 	return frame, nil
 }
 
+// deliverLocked passes a data record to the inline handler or buffers it for Receive. It closes the stream if the
+// buffer overflows. The caller must hold conn.mu, which is released while the handler runs.
 func (s *Stream) deliverLocked(r record) {
 	c := s.conn
-	if r.kind == recordLast && s.partial == nil && s.inline != nil && s.parked && len(s.frames) == 0 {
-		hear := s.inline
-		s.hearing = true
+	if r.kind == recordLast && s.partial == nil && s.inlineHandler != nil && s.parked && len(s.frames) == 0 {
+		handle := s.inlineHandler
+		s.inHandler = true
 		c.mu.Unlock()
-		taken := hear(r.payload)
+		handled := handle(r.payload)
 		c.mu.Lock()
-		if s.hearing = false; s.ended {
-			s.ready.Signal()
+		if s.inHandler = false; s.closed {
+			s.readable.Signal()
 		}
-		if taken || s.ended {
+		if handled || s.closed {
 			return
 		}
 	}
@@ -100,8 +102,8 @@ func (s *Stream) deliverLocked(r record) {
 	}
 	s.partial = append(s.partial, r.payload...)
 	if r.kind == recordLast {
-		s.frames, s.partial, s.unread = append(s.frames, slices.Clip(s.partial)), nil, s.unread+frameCost
-		s.ready.Signal()
+		s.frames, s.partial, s.unread = append(s.frames, slices.Clip(s.partial)), nil, s.unread+frameOverhead
+		s.readable.Signal()
 	}
 }
 
@@ -113,20 +115,22 @@ func (s *Stream) Close() {
 	s.conn.flushLocked()
 }
 
+// closeLocked discards the buffered frames, and queues a close record for the peer if the stream is still open.
 func (s *Stream) closeLocked() {
 	s.frames, s.partial = nil, nil
-	if !s.ended {
-		s.conn.askLocked(record{kind: recordClose, id: s.id})
-		s.endLocked()
+	if !s.closed {
+		s.conn.enqueueControlLocked(record{kind: recordClose, id: s.id})
+		s.markClosedLocked()
 	}
 }
 
-func (s *Stream) endLocked() {
+// markClosedLocked wakes the stream's senders and receiver and removes it from the Conn, without notifying the peer.
+func (s *Stream) markClosedLocked() {
 	c := s.conn
-	s.ended = true
-	s.ready.Signal()
-	c.room.Broadcast()
-	if delete(c.streams, s.id); len(c.streams) == 0 && c.idle != nil && !c.closed {
-		c.idle.Reset(c.cfg.IdleTimeout)
+	s.closed = true
+	s.readable.Signal()
+	c.writable.Broadcast()
+	if delete(c.streams, s.id); len(c.streams) == 0 && c.idleTimer != nil && !c.closed {
+		c.idleTimer.Reset(c.cfg.IdleTimeout)
 	}
 }

@@ -17,11 +17,11 @@ func TestUnreadAcknowledgementsAreBounded(t *testing.T) {
 			Send:   func([]byte) error { <-closed; return ErrClosed },
 			Close:  func() { close(closed) },
 			Go:     func(f func()) bool { go f(); return true },
-			Accept: func(*Stream) {}, MaxStreams: 1, MaxUnread: maxFrame,
+			Accept: func(*Stream) {}, MaxStreams: 1, MaxUnread: maxFrameSize,
 		})
 		defer c.Close()
 		frame := []byte{protocol.FrameStreams}
-		for len(frame) < maxFrame {
+		for len(frame) < maxFrameSize {
 			frame = appendRecord(frame, record{kind: recordClose, id: 1})
 		}
 		go func() {
@@ -38,6 +38,6 @@ func TestUnreadAcknowledgementsAreBounded(t *testing.T) {
 			queued += len(f)
 		}
 		c.mu.Unlock()
-		require.LessOrEqual(t, queued, 4*maxFrame)
+		require.LessOrEqual(t, queued, 4*maxFrameSize)
 	})
 }

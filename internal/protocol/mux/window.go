@@ -1,26 +1,27 @@
 package mux
 
-// pingBytes is after how many bytes the dialling end asks for an acknowledgement.
-const pingBytes = maxUnanswered / 4
+// pingBytes is the number of bytes after which the dialing end requests an acknowledgment.
+const pingBytes = maxDirectWriteBytes / 4
 
-// ping closes a stream that never exists. Every version acknowledges that, and does nothing else.
+// ping is a close record for stream 0, which never exists. Every release acknowledges it and otherwise ignores it.
 var ping = record{kind: recordClose}
 
-// A window counts the bytes that the accepting end may not have read yet. Hearing from it proves nothing, since it may be far
-// behind. But it acknowledges each open and close, in order.
+// A window counts the bytes that the accepting end may not have read yet. Receiving data from that end proves nothing,
+// because its reader may be far behind. The window advances on acknowledgments instead, which the accepting end sends
+// in order for each open and close record.
 type window struct {
-	queued, acked uint64
-	asked         uint64   // queued, as of the last open or close
-	pending       []uint64 // the same for each that has no acknowledgement yet
+	queued, acked  uint64   // total bytes queued and acknowledged
+	lastAckRequest uint64   // value of queued at the latest open or close
+	pending        []uint64 // value of queued at each unacknowledged open or close
 }
 
-// count counts a record, and reports whether a ping is due.
-func (w *window) count(r record) (pingDue bool) {
+// add counts a queued record and reports whether a ping is due.
+func (w *window) add(r record) (pingDue bool) {
 	w.queued += uint64(len(r.payload)) + 4
 	if r.kind == recordOpen || r.kind == recordClose {
-		w.asked, w.pending = w.queued, append(w.pending, w.queued)
+		w.lastAckRequest, w.pending = w.queued, append(w.pending, w.queued)
 	}
-	return w.queued-w.asked >= pingBytes
+	return w.queued-w.lastAckRequest >= pingBytes
 }
 
 func (w *window) ack() {
