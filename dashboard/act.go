@@ -25,26 +25,25 @@ import (
 // A Kind is the kind of an Action.
 type Kind string
 
-// The actions of operators. Only the holder can hand a lock to a chosen waiter, with
-// Hold.HandOver. RequestYield asks it to give the lock up.
+// The kinds of operator actions. An operator cannot hand a lock to a chosen waiter; only the holder can, with
+// Hold.HandOver. RequestYield asks the holder to release the lock.
 const (
 	ForceRelease Kind = "force-release" // Admin.ForceRelease of Name and Token
 	ForceClose   Kind = "force-close"   // Admin.ForceClose of Session
 	RequestYield Kind = "request-yield" // Admin.RequestYield of Name
 	Transfer     Kind = "transfer"      // Admin.TransferLeadership of Groups to Replica
-	Backup       Kind = "backup"        // Admin.Backup, to whoever asks; there is no form for it
+	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; it has no form
 	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name
 	TakeLock     Kind = "take-lock"     // hold Name for a client outside of this process: see Options.MaxHolds
 
-	// These need Options.ChangeMembers, and are available as JSON only. A change that takes
-	// longer than some seconds is answered with status 202. Repeat the request to continue
-	// it.
+	// These need Options.ChangeMembers, and are available as JSON only. If a change takes longer than a few seconds,
+	// the response has status 202. Repeat the request to continue the change.
 	AddReplica     Kind = "add-replica"     // Admin.AddReplica of Replica at Address
 	RemoveReplica  Kind = "remove-replica"  // Admin.RemoveReplica of Replica
 	ReplaceReplica Kind = "replace-replica" // Admin.ReplaceReplica of Dead by Replica at Address
 )
 
-var kinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
+var actionKinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
 	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob,
 	string(AddReplica): AddReplica, string(RemoveReplica): RemoveReplica, string(ReplaceReplica): ReplaceReplica}
 
@@ -52,7 +51,7 @@ func (k Kind) changesMembers() bool {
 	return k == AddReplica || k == RemoveReplica || k == ReplaceReplica
 }
 
-var doneTexts = map[string]string{
+var confirmations = map[string]string{
 	string(ForceRelease): "The hold was force-released.",
 	string(ForceClose):   "The session was closed.",
 	string(RequestYield): "The holders were asked to release the lock.",
@@ -63,69 +62,69 @@ var doneTexts = map[string]string{
 // An Action is a change that a client requests.
 type Action struct {
 	Kind    Kind
-	Name    string        // of the lock: ForceRelease, RequestYield, TakeLock; of the job: ForgetJob
-	Token   fencing.Token // of the hold: ForceRelease
+	Name    string        // lock name for ForceRelease, RequestYield and TakeLock; job name for ForgetJob
+	Token   fencing.Token // ForceRelease: the hold's fencing token
 	Session sessions.ID   // ForceClose
 	Replica uint64        // Transfer, AddReplica, RemoveReplica, ReplaceReplica
-	Groups  []int         // Transfer: of which groups; all if nil
-	Dead    uint64        // ReplaceReplica: which it takes the place of
+	Groups  []int         // Transfer: the groups to transfer; all if nil
+	Dead    uint64        // ReplaceReplica: the replica to replace
 	Address string        // AddReplica, ReplaceReplica
 
-	// Audit has the name of the user, from Options.User or the request, and the reason.
+	// Audit holds the name of the user, from Options.User or the request, and the reason.
 	quorumlock.Audit
 }
 
 const (
 	maxBody       = 64 << 10 // bytes
 	actionTimeout = 10 * time.Second
-	tokenCookie   = "quorumlock-form"
-	tokenField    = "form-token"
+	csrfCookie    = "quorumlock-form"
+	csrfField     = "form-token"
 )
 
-// act performs the requested action after all checks. Authorize comes last, so it only sees
-// actions that could be performed.
-func (h *handler) act(p *reply, kind Kind) {
-	p.json = p.json || mediaType(p.r) == "application/json" // whoever sends it reads it, refusals too
+// serveAction checks and performs the requested action. Authorize is called last, so it sees only actions that have
+// passed all other checks.
+func (h *handler) serveAction(resp *responder, kind Kind) {
+	resp.json = resp.json || mediaType(resp.r) == "application/json" // a JSON request gets a JSON response, also for errors
 	if h.opts.Authorize == nil {
-		p.fail(&failure{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."})
+		resp.writeError(&httpError{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."})
 		return
 	}
 	if kind.changesMembers() && !h.opts.ChangeMembers {
-		p.fail(&failure{http.StatusForbidden, "Membership changes are not enabled: the application must set ChangeMembers in dashboard.Options."})
+		resp.writeError(&httpError{http.StatusForbidden, "Membership changes are not enabled: the application must set ChangeMembers in dashboard.Options."})
 		return
 	}
-	if err := h.cross.Check(p.r); err != nil {
-		p.fail(&failure{http.StatusForbidden, "Cross-origin requests are not allowed."})
+	if err := h.crossOrigin.Check(resp.r); err != nil {
+		resp.writeError(&httpError{http.StatusForbidden, "Cross-origin requests are not allowed."})
 		return
 	}
-	a, err := h.action(p.w, p.r, kind)
+	a, err := h.parseAction(resp.w, resp.r, kind)
 	if err != nil {
-		p.fail(err)
+		resp.writeError(err)
 		return
 	}
-	if err := h.opts.Authorize(p.r, a); err != nil {
-		p.fail(&failure{http.StatusForbidden, "Not allowed: " + err.Error()})
+	if err := h.opts.Authorize(resp.r, a); err != nil {
+		resp.writeError(&httpError{http.StatusForbidden, "Not allowed: " + err.Error()})
 		return
 	}
 	if kind == Backup {
-		h.backup(p)
+		h.serveBackup(resp)
 		return
 	}
-	ctx, cancel := context.WithTimeout(p.r.Context(), actionTimeout)
+	ctx, cancel := context.WithTimeout(resp.r.Context(), actionTimeout)
 	defer cancel()
 	err = h.perform(ctx, a)
 	switch {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
-		p.page(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
+		resp.writePage(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
 		return
 	case err != nil:
-		p.fail(err)
+		resp.writeError(err)
 		return
-	case p.json:
-		p.page(http.StatusOK, page{}, api.Done{Done: string(kind)})
+	case resp.json:
+		resp.writePage(http.StatusOK, page{}, api.Done{Done: string(kind)})
 		return
 	}
-	// Not to the action's own address, so that a reload does not repeat it.
+	// Redirect to another page, so that a reload does not repeat the action.
 	target := "sessions"
 	switch {
 	case kind == Transfer:
@@ -135,8 +134,8 @@ func (h *handler) act(p *reply, kind Kind) {
 	case a.Name != "":
 		target = "lock?" + url.Values{"name": {a.Name}, "done": {string(kind)}}.Encode()
 	}
-	p.w.Header().Set("Location", target)
-	p.w.WriteHeader(http.StatusSeeOther)
+	resp.w.Header().Set("Location", target)
+	resp.w.WriteHeader(http.StatusSeeOther)
 }
 
 func (h *handler) perform(ctx context.Context, a Action) error {
@@ -160,20 +159,20 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 	}
 }
 
-// action reads what is asked for: a form, or a JSON object with the same fields.
-func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a Action, err error) {
+// parseAction parses the request body: a form, or a JSON object with the same fields.
+func (h *handler) parseAction(w http.ResponseWriter, r *http.Request, kind Kind) (a Action, err error) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 	fields := make(map[string]string)
 	switch mediaType(r) {
 	case "application/json":
-		err = decode(r.Body, &fields)
+		err = decodeJSONFields(r.Body, &fields)
 	case "application/x-www-form-urlencoded":
 		if kind.changesMembers() {
-			return a, &failure{http.StatusUnsupportedMediaType, "This action requires Content-Type application/json."}
+			return a, &httpError{http.StatusUnsupportedMediaType, "This action requires Content-Type application/json."}
 		}
 		err = h.readForm(r, fields)
 	default:
-		return a, &failure{http.StatusUnsupportedMediaType, "Content-Type must be application/x-www-form-urlencoded or application/json."}
+		return a, &httpError{http.StatusUnsupportedMediaType, "Content-Type must be application/x-www-form-urlencoded or application/json."}
 	}
 	if err != nil {
 		return a, err
@@ -184,15 +183,15 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 	}
 	switch kind {
 	case ForceClose:
-		a.Session, err = sessionID(fields["session"])
+		a.Session, err = parseSessionID(fields["session"])
 	case Transfer, AddReplica, RemoveReplica, ReplaceReplica:
-		a.Replica, err = positive(fields, "replica")
+		a.Replica, err = positiveField(fields, "replica")
 		a.Address = typed.Address(fields["address"])
 		if err == nil && kind == ReplaceReplica {
-			a.Dead, err = positive(fields, "dead")
+			a.Dead, err = positiveField(fields, "dead")
 		}
 		if err == nil && kind == Transfer && fields["group"] != "" {
-			a.Groups, err = h.group(fields["group"])
+			a.Groups, err = h.parseGroup(fields["group"])
 		}
 	case Backup:
 	default:
@@ -202,7 +201,7 @@ func (h *handler) action(w http.ResponseWriter, r *http.Request, kind Kind) (a A
 	}
 	if err == nil && kind == ForceRelease {
 		var n uint64
-		n, err = positive(fields, "token")
+		n, err = positiveField(fields, "token")
 		a.Token = fencing.Token(n)
 	}
 	if err == nil && (strings.TrimSpace(a.By) == "" || strings.TrimSpace(a.Reason) == "") {
@@ -216,7 +215,7 @@ func mediaType(r *http.Request) string {
 	return t
 }
 
-func positive(fields map[string]string, key string) (uint64, error) {
+func positiveField(fields map[string]string, key string) (uint64, error) {
 	n, err := strconv.ParseUint(fields[key], 10, 64)
 	if err != nil || n == 0 {
 		return 0, badRequest("%s must be a positive number, not %.64q.", key, fields[key])
@@ -224,16 +223,16 @@ func positive(fields map[string]string, key string) (uint64, error) {
 	return n, nil
 }
 
-// group reads which group is meant.
-func (h *handler) group(text string) ([]int, error) {
+// parseGroup parses a Raft group index and returns it as a list of one element.
+func (h *handler) parseGroup(text string) ([]int, error) {
 	i, err := strconv.Atoi(text)
-	if most := len(h.node.Status().Groups) - 1; err != nil || i < 0 || i > most {
-		return nil, badRequest("group must be a whole number from 0 to %d, not %.64q.", most, text)
+	if maxIndex := len(h.node.Status().Groups) - 1; err != nil || i < 0 || i > maxIndex {
+		return nil, badRequest("group must be a whole number from 0 to %d, not %.64q.", maxIndex, text)
 	}
 	return []int{i}, nil
 }
 
-func decode(body io.Reader, fields *map[string]string) error {
+func decodeJSONFields(body io.Reader, fields *map[string]string) error {
 	raw, err := io.ReadAll(body)
 	if err != nil {
 		return badRequest("The body cannot be read: %.256v.", err)
@@ -248,8 +247,8 @@ func decode(body io.Reader, fields *map[string]string) error {
 	return nil
 }
 
-// readForm reads a form. The name of the lock stands in its address and not in a
-// field: browsers change line ends in fields.
+// readForm copies a form's values into fields and verifies its CSRF token. The lock name is passed in the URL rather
+// than in a field, because browsers normalize line endings in fields.
 func (h *handler) readForm(r *http.Request, fields map[string]string) error {
 	if err := r.ParseForm(); err != nil {
 		return badRequest("The form cannot be read: %.256v.", err)
@@ -260,22 +259,22 @@ func (h *handler) readForm(r *http.Request, fields map[string]string) error {
 		}
 		fields[key] = values[0]
 	}
-	cookie, err := r.Cookie(tokenCookie)
-	if err != nil || cookie.Value == "" || subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(r.PostForm.Get(tokenField))) != 1 {
-		return &failure{http.StatusForbidden, "The form’s CSRF token or cookie is missing or invalid. Go back, reload and try again."}
+	cookie, err := r.Cookie(csrfCookie)
+	if err != nil || cookie.Value == "" || subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(r.PostForm.Get(csrfField))) != 1 {
+		return &httpError{http.StatusForbidden, "The form’s CSRF token or cookie is missing or invalid. Go back, reload and try again."}
 	}
 	return nil
 }
 
-// formToken returns what a form must carry: the value of the cookie, which is set if
-// the browser has none. It has no Path, so that it belongs to where the pages stand.
-func (h *handler) formToken(w http.ResponseWriter, r *http.Request) string {
-	if c, err := r.Cookie(tokenCookie); err == nil && len(c.Value) == len(rand.Text()) {
+// csrfToken returns the token that a form must submit: the value of the CSRF cookie, which is set if the browser has
+// none. The cookie has no Path, so it is scoped to the path where the dashboard is mounted.
+func (h *handler) csrfToken(w http.ResponseWriter, r *http.Request) string {
+	if c, err := r.Cookie(csrfCookie); err == nil && len(c.Value) == len(rand.Text()) {
 		return c.Value
 	}
 	value := rand.Text()
 	http.SetCookie(w, &http.Cookie{
-		Name: tokenCookie, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil,
+		Name: csrfCookie, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil,
 	})
 	return value
 }

@@ -51,8 +51,8 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 		{"from another origin", allowAll, good, []string{"Content-Type", asJSON, "Origin", "https://evil.example"}, 403, "Cross-origin"},
 		{"form without token", allowAll, "name=refused&token=" + token + "&session=" + session + "&by=a&reason=b", []string{"Content-Type", form}, 403, "cookie"},
 		{"form with a token and no cookie", allowAll, "form-token=x&by=a&reason=b", []string{"Content-Type", form}, 403, "cookie"},
-		{"form with empty token and cookie", allowAll, "form-token=&by=a&reason=b", []string{"Content-Type", form, "Cookie", tokenCookie + "="}, 403, "cookie"},
-		{"form with another token", allowAll, "form-token=x&by=a&reason=b", []string{"Content-Type", form, "Cookie", tokenCookie + "=y"}, 403, "cookie"},
+		{"form with empty token and cookie", allowAll, "form-token=&by=a&reason=b", []string{"Content-Type", form, "Cookie", csrfCookie + "="}, 403, "cookie"},
+		{"form with another token", allowAll, "form-token=x&by=a&reason=b", []string{"Content-Type", form, "Cookie", csrfCookie + "=y"}, 403, "cookie"},
 		{"as plain text", allowAll, good, []string{"Content-Type", "text/plain"}, 415, "application/json"},
 		{"no type", allowAll, good, nil, 415, "application/json"},
 		{"no JSON", allowAll, "{", []string{"Content-Type", asJSON}, 400, "must be a JSON object"},
@@ -63,7 +63,7 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 		{"nobody", allowAll, strings.Replace(good, `"ann"`, `""`, 1), []string{"Content-Type", asJSON}, 400, "Your name"},
 	} {
 		h := New(nodes[0], Options{Authorize: c.authorize, ChangeMembers: true})
-		for kind, k := range kinds {
+		for kind, k := range actionKinds {
 			if k.changesMembers() && strings.HasPrefix(c.what, "form") {
 				continue // see below
 			}
@@ -73,7 +73,7 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 			require.Equal(t, slices.Contains(c.header, asJSON), json.Valid(w.Body.Bytes()), "who sends JSON is answered in it: %s: %s", c.what, kind)
 		}
 	}
-	require.Equal(t, len(kinds), judged)
+	require.Equal(t, len(actionKinds), judged)
 	h := New(nodes[0], Options{Authorize: allowAll})
 	for body, status := range map[string]int{
 		strings.Replace(good, token, "999999", 1):                             409,
@@ -89,13 +89,13 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 		body := `{"replica":"` + replica + `","by":"a","reason":"b"}`
 		require.Equal(t, 400, ask(h, http.MethodPost, "/transfer", body, "Content-Type", asJSON).Code, body)
 	}
-	for kind, k := range kinds {
+	for kind, k := range actionKinds {
 		if !k.changesMembers() {
 			continue
 		}
 		require.Equal(t, 403, ask(h, http.MethodPost, "/"+kind, good, "Content-Type", asJSON).Code, "ChangeMembers is not set: %s", kind)
 		enabled := New(nodes[0], Options{Authorize: allowAll, ChangeMembers: true})
-		w := ask(enabled, http.MethodPost, "/"+kind, "form-token=x&replica=3&by=a&reason=b", "Content-Type", form, "Cookie", tokenCookie+"=x")
+		w := ask(enabled, http.MethodPost, "/"+kind, "form-token=x&replica=3&by=a&reason=b", "Content-Type", form, "Cookie", csrfCookie+"=x")
 		require.Equal(t, 415, w.Code, "there is no form: %s", kind)
 		require.Equal(t, 400, ask(enabled, http.MethodPost, "/"+kind, `{"replica":"0","by":"a","reason":"b"}`, "Content-Type", asJSON).Code, kind)
 	}

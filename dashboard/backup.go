@@ -9,48 +9,49 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// backup streams a backup of the cluster. If it ends early, so does the answer: what was
-// sent is no backup then, and quorumlock.InspectBackup knows it as none.
-func (h *handler) backup(p *reply) {
-	ctx, cancel := context.WithTimeout(p.r.Context(), readTimeout)
-	done, err := h.walk(ctx)
+// serveBackup streams a backup of the cluster. If the backup fails partway, the response is aborted, and
+// quorumlock.InspectBackup rejects the truncated data.
+func (h *handler) serveBackup(resp *responder) {
+	ctx, cancel := context.WithTimeout(resp.r.Context(), readTimeout)
+	done, err := h.startScan(ctx)
 	cancel()
 	if err != nil {
-		p.fail(err)
+		resp.writeError(err)
 		return
 	}
 	defer done()
-	// A majority has to answer in time. How long the rest takes is up to the disk, for as
-	// large as the state is, and to the client.
-	ctx, cancel = context.WithTimeout(p.r.Context(), h.patience)
+	// Only the quorum check has a timeout. The duration of the backup depends on the state size, the disk and the
+	// client.
+	ctx, cancel = context.WithTimeout(resp.r.Context(), h.quorumTimeout)
 	err = errors.Join(h.node.Admin().CheckQuorum(ctx)...)
 	cancel()
 	if err != nil {
-		p.fail(err)
+		resp.writeError(err)
 		return
 	}
-	p.w.Header().Set("Content-Type", api.BackupType)
-	p.w.Header().Set("Content-Disposition", `attachment; filename="quorumlock.backup"`)
-	w := &slowly{w: p.w, control: http.NewResponseController(p.w)}
-	err = h.node.Admin().Backup(p.r.Context(), w)
+	resp.w.Header().Set("Content-Type", api.BackupType)
+	resp.w.Header().Set("Content-Disposition", `attachment; filename="quorumlock.backup"`)
+	w := &deadlineWriter{w: resp.w, control: http.NewResponseController(resp.w)}
+	err = h.node.Admin().Backup(resp.r.Context(), w)
 	switch {
-	case err != nil && !w.begun:
-		p.w.Header().Del("Content-Disposition")
-		p.fail(err)
+	case err != nil && !w.started:
+		resp.w.Header().Del("Content-Disposition")
+		resp.writeError(err)
 	case err != nil:
-		panic(http.ErrAbortHandler) // the client sees that something is missing
+		panic(http.ErrAbortHandler) // lets the client detect the truncation
 	}
 }
 
-// slowly writes to a client that may take its time, as long as it reads at all.
-type slowly struct {
+// A deadlineWriter extends the write deadline before each write, so that a slow client times out only if it stops
+// reading.
+type deadlineWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	begun   bool
+	started bool
 }
 
-func (s *slowly) Write(b []byte) (int, error) {
-	s.begun = true
-	_ = s.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // not every ResponseWriter has one
-	return s.w.Write(b)
+func (d *deadlineWriter) Write(b []byte) (int, error) {
+	d.started = true
+	_ = d.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // not every ResponseWriter supports deadlines
+	return d.w.Write(b)
 }

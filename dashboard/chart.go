@@ -8,40 +8,41 @@ import (
 	"time"
 )
 
-// The size of a chart in its own units; the page stretches it.
+// The size of a chart in SVG units. The page scales it.
 const (
 	chartWidth  = 240
 	chartHeight = 40
 )
 
-// A chart is a line through the samples of the last hour.
+// A chart is an SVG line chart of the samples of the last hour.
 type chart struct {
-	Title, Now, Most string
-	Unit             string // follows Now and Most
-	Line             string // an SVG path
+	Title, Now, Max string // Now is the current value and Max the peak, both formatted
+	Unit            string // suffix of Now and Max
+	Line            string // an SVG path
 }
 
-// Area is the path around what lies below the line.
+// Area returns the SVG path of the area below the line.
 func (c chart) Area() string { return fmt.Sprintf("%sV%dH0Z", c.Line, chartHeight) }
 
-// charts draws the last hour, or what there is of it. There are none until something was seen.
-func (p *past) charts() (all []chart, latency latencyChart, begun time.Time) {
-	p.mu.Lock()
-	samples := slices.Clone(p.samples)
-	p.mu.Unlock()
+// charts draws the recorded samples, up to one hour, and returns the start time of the first. It returns no charts if
+// there are no samples yet.
+func (h *history) charts() (all []chart, latency latencyChart, start time.Time) {
+	h.mu.Lock()
+	samples := slices.Clone(h.samples)
+	h.mu.Unlock()
 	if len(samples) == 0 {
-		return nil, latency, begun
+		return nil, latency, start
 	}
 	add := func(title string, value func(s sample) float64) *chart {
 		values := make([]float64, len(samples))
 		for i, s := range samples {
 			values[i] = value(s)
 		}
-		most := slices.Max(values)
-		all = append(all, chart{Title: title, Now: short(values[len(values)-1]), Most: short(most), Line: line(values, most)})
+		peak := slices.Max(values)
+		all = append(all, chart{Title: title, Now: formatNumber(values[len(values)-1]), Max: formatNumber(peak), Line: linePath(values, peak)})
 		return &all[len(all)-1]
 	}
-	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.took.Seconds() })
+	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.duration.Seconds() })
 	add("Waiters", func(s sample) float64 { return float64(s.waiting) })
 	add("Contention", func(s sample) float64 { return 100 * float64(s.queued) / float64(max(s.grants, s.queued, 1)) }).Unit = "%"
 	elections, n := add("Leader changes", func(s sample) float64 { return float64(s.elections) }), 0
@@ -49,28 +50,28 @@ func (p *past) charts() (all []chart, latency latencyChart, begun time.Time) {
 		n += s.elections
 	}
 	elections.Now = strconv.Itoa(n)
-	return all, drawLatency(samples), samples[0].begun
+	return all, drawLatency(samples), samples[0].start
 }
 
-// line draws values from left to right, the largest at the top.
-func line(values []float64, most float64) string {
+// linePath returns an SVG path through values, from left to right, scaled so that peak is at the top.
+func linePath(values []float64, peak float64) string {
 	if len(values) == 1 {
 		values = append(values, values[0])
 	}
-	if most == 0 {
-		most = 1
+	if peak == 0 {
+		peak = 1
 	}
 	var b strings.Builder
 	for i, v := range values {
 		x := chartWidth * float64(i) / float64(len(values)-1)
-		y := 1 + (chartHeight-2)*(1-v/most)
+		y := 1 + (chartHeight-2)*(1-v/peak)
 		fmt.Fprintf(&b, "%c%.1f %.1f", "ML"[min(i, 1)], x, y)
 	}
 	return b.String()
 }
 
-// short writes a number with as many digits as one reads at a glance.
-func short(v float64) string {
+// formatNumber rounds v to an integer, or to one decimal if it is a fraction below 10.
+func formatNumber(v float64) string {
 	if v >= 10 || v == float64(int(v)) {
 		return strconv.Itoa(int(v + .5))
 	}

@@ -20,13 +20,13 @@ import (
 type Options struct {
 	// Title is shown at the top of each page. Default: quorumlock.
 	Title string
-	// Authorize decides whether a client may perform an action. An error refuses it with
-	// status 403, and the client sees the error's text. It runs once before each action,
-	// after all other checks. If it is nil, no client may change anything.
+	// Authorize decides whether a client may perform an action. An error rejects the action with status 403, and the
+	// client sees the error's text. Authorize runs once before each action, after all other checks. If it is nil, no
+	// client may change anything.
 	Authorize func(*http.Request, Action) error
-	// User returns the name of a request's user. The victim of an action sees it, and it
-	// distinguishes clients. Default: users type their name with an action, and IP
-	// addresses distinguish clients.
+	// User returns the name of a request's user. The name is reported to the lock holders that an action affects, and
+	// identifies the client for per-client limits. Default: users type their name with each action, and clients are
+	// identified by IP address.
 	User func(*http.Request) string
 	// AllowedHosts are the host names, without a port, that requests may have in addition
 	// to IP addresses, localhost and the hosts of the voting replicas. Requests for other
@@ -47,10 +47,10 @@ type Options struct {
 }
 
 const (
-	readTimeout   = 10 * time.Second // of a page
-	healthTimeout = 2 * time.Second  // within which a majority must answer
-	maxWalks      = 2                // over all locks, at once
-	maxWatchers   = 64
+	readTimeout        = 10 * time.Second // bounds the reads for one page
+	healthTimeout      = 2 * time.Second  // bounds the wait for a quorum on the overview page
+	maxScans           = 2                // concurrent scans of all locks
+	defaultMaxWatchers = 64               // default of Options.MaxWatchers
 )
 
 //go:embed static
@@ -58,24 +58,24 @@ var static embed.FS
 
 // A handler serves the dashboard of one node.
 type handler struct {
-	node        *quorumlock.Node
-	opts        Options
-	cross       *http.CrossOriginProtection
-	walks       chan struct{} // one place for each walk under way
-	past        *past
-	contention  contention
-	trail       trail
-	watchers    places
-	servers     sync.Map      // by each *http.Server, the context that ends with it
-	clients     places        // that hold a lock through this page
-	interval    time.Duration // between two batches of live changes
-	patience    time.Duration // for a majority to answer, before a backup
-	bodyTimeout time.Duration // for a client to send all of a request, or what it begins with
+	node          *quorumlock.Node
+	opts          Options
+	crossOrigin   *http.CrossOriginProtection
+	scanSem       chan struct{} // semaphore for scans of all locks
+	history       *history
+	contention    contentionCache
+	cursors       cursorCache
+	watchers      requestLimiter // open event streams
+	servers       sync.Map       // maps each *http.Server to a context that is canceled at its shutdown
+	holds         requestLimiter // requests that hold or wait for a lock
+	flushInterval time.Duration  // time between two batches of live events
+	quorumTimeout time.Duration  // bounds the quorum check before a backup
+	bodyTimeout   time.Duration  // bounds reading a request body, or the first line of a hold request
 }
 
-// New returns the handler of a node's dashboard. Mount it with http.StripPrefix, as in the
-// package's example. It need not be closed: what it remembers of the cluster ends with the node.
-// Streams of live changes end when the node is closed, or the server shuts down.
+// New returns the handler of a node's dashboard. Mount it with http.StripPrefix, as in the package's example. The
+// handler needs no closing: it stops recording history when the node closes. Streams of live changes end when the node
+// is closed or the server shuts down.
 func New(node *quorumlock.Node, opts Options) http.Handler { return newHandler(node, opts) }
 
 func newHandler(node *quorumlock.Node, opts Options) *handler {
@@ -86,39 +86,39 @@ func newHandler(node *quorumlock.Node, opts Options) *handler {
 		opts.Title = "quorumlock"
 	}
 	if opts.MaxWatchers <= 0 {
-		opts.MaxWatchers = maxWatchers
+		opts.MaxWatchers = defaultMaxWatchers
 	}
 	return &handler{
-		node: node, opts: opts, cross: http.NewCrossOriginProtection(), past: remember(node),
-		walks: make(chan struct{}, maxWalks), interval: flushInterval, patience: readTimeout, bodyTimeout: requestTimeout,
+		node: node, opts: opts, crossOrigin: http.NewCrossOriginProtection(), history: startHistory(node),
+		scanSem: make(chan struct{}, maxScans), flushInterval: flushInterval, quorumTimeout: readTimeout, bodyTimeout: requestTimeout,
 	}
 }
 
-// A page makes what one page shows: the same value is rendered as HTML or as JSON.
+// A page describes one page of the dashboard. load returns its data, which is rendered as either HTML or JSON.
 type page struct {
 	template string
 	title    string
-	make     func(*handler, context.Context, *http.Request) (any, error)
+	load     func(*handler, context.Context, *http.Request) (any, error)
 }
 
 var pages = map[string]page{
-	"cluster":   {"cluster", "Cluster", (*handler).overview},
-	"locks":     {"locks", "Locks", (*handler).locks},
-	"lock":      {"lock", "Lock", (*handler).lock},
-	"sessions":  {"sessions", "Sessions", (*handler).sessions},
-	"clients":   {"clients", "Clients", (*handler).clientList},
-	"session":   {"session", "Session", (*handler).session},
-	"busiest":   {"busiest", "Busiest", (*handler).busiest},
-	"elections": {"elections", "Elections", (*handler).elections},
-	"jobs":      {"jobs", "Jobs", (*handler).jobs},
-	"live":      {"live", "Live", (*handler).live},
+	"cluster":   {"cluster", "Cluster", (*handler).loadOverview},
+	"locks":     {"locks", "Locks", (*handler).loadLocks},
+	"lock":      {"lock", "Lock", (*handler).loadLock},
+	"sessions":  {"sessions", "Sessions", (*handler).loadSessions},
+	"clients":   {"clients", "Clients", (*handler).loadClients},
+	"session":   {"session", "Session", (*handler).loadSession},
+	"busiest":   {"busiest", "Busiest", (*handler).loadBusiest},
+	"elections": {"elections", "Elections", (*handler).loadElections},
+	"jobs":      {"jobs", "Jobs", (*handler).loadJobs},
+	"live":      {"live", "Live", (*handler).loadLive},
 }
 
-// ServeHTTP finds the page, and sets what holds for all of them.
+// ServeHTTP sets the security headers, checks the host and routes the request.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	secure(w.Header())
+	setSecurityHeaders(w.Header())
 	if r.Body != nil && r.Body != http.NoBody {
-		boundBody(w, h.bodyTimeout)
+		setBodyDeadline(w, h.bodyTimeout)
 	}
 	name := strings.TrimPrefix(r.URL.Path, "/")
 	name, wantsJSON := strings.CutSuffix(name, ".json")
@@ -129,64 +129,65 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		accept := r.Header.Get("Accept")
 		wantsJSON = strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 	}
-	reply := &reply{h: h, w: w, r: r, json: wantsJSON, at: name}
+	resp := &responder{h: h, w: w, r: r, json: wantsJSON, pageName: name}
 	if !h.hostAllowed(r.Host) {
-		reply.fail(&failure{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
+		resp.writeError(&httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
 			"To allow it, add it to dashboard.Options.AllowedHosts.", r.Host)})
 		return
 	}
-	if kind, ok := kinds[name]; ok {
-		if reply.allows(http.MethodPost) {
-			h.act(reply, kind)
+	if kind, ok := actionKinds[name]; ok {
+		if resp.requireMethod(http.MethodPost) {
+			h.serveAction(resp, kind)
 		}
 		return
 	}
 	p, isPage := pages[name]
 	switch {
 	case name == "hold":
-		if reply.allows(http.MethodPost) {
-			h.hold(reply)
+		if resp.requireMethod(http.MethodPost) {
+			h.serveHold(resp)
 		}
-	case !isPage && name != "events" && !isFile(name):
-		reply.fail(&failure{http.StatusNotFound, "Page not found."})
-	case !reply.allows(http.MethodGet, http.MethodHead):
-	case !isFile(name) && !needsNoID[name] && lacksID(h.node.Status()):
-		reply.fail(&failure{http.StatusServiceUnavailable, "This replica has no id yet: " + h.node.Status().Health.Summary + "."})
+	case !isPage && name != "events" && !isStaticFile(name):
+		resp.writeError(&httpError{http.StatusNotFound, "Page not found."})
+	case !resp.requireMethod(http.MethodGet, http.MethodHead):
+	case !isStaticFile(name) && !pagesWithoutID[name] && lacksID(h.node.Status()):
+		resp.writeError(&httpError{http.StatusServiceUnavailable, "This replica has no id yet: " + h.node.Status().Health.Summary + "."})
 	case name == "events":
-		h.events(reply)
+		h.serveEvents(resp)
 	case isPage:
-		h.servePage(reply, p)
+		h.servePage(resp, p)
 	default:
-		h.file(w, r, name)
+		h.serveStatic(w, r, name)
 	}
 }
 
-// needsNoID are the pages that have something to show before an empty directory has its id.
-var needsNoID = map[string]bool{"cluster": true, "busiest": true}
+// pagesWithoutID lists the pages that work before a replica with an empty directory has been assigned its ID.
+var pagesWithoutID = map[string]bool{"cluster": true, "busiest": true}
 
-func (h *handler) servePage(reply *reply, p page) {
+func (h *handler) servePage(resp *responder, p page) {
 	s := h.node.Status()
-	ctx, cancel := context.WithTimeout(reply.r.Context(), readTimeout)
+	ctx, cancel := context.WithTimeout(resp.r.Context(), readTimeout)
 	defer cancel()
-	if reply.stale = s.Health.Level == quorumlock.HealthNoMajority && !lacksID(s); reply.stale {
+	if resp.stale = s.Health.Level == quorumlock.HealthNoMajority && !lacksID(s); resp.stale {
 		ctx = context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
 	}
-	data, err := p.make(h, ctx, reply.r)
+	data, err := p.load(h, ctx, resp.r)
 	if err != nil {
-		reply.fail(err)
+		resp.writeError(err)
 		return
 	}
-	reply.page(http.StatusOK, p, data)
+	resp.writePage(http.StatusOK, p, data)
 }
 
 type staleKey struct{}
 
-// stale reports whether a page shows what this replica saw last, since no majority answers.
-func stale(ctx context.Context) bool { return ctx.Value(staleKey{}) != nil }
+// isStale reports whether the page is served from this replica's local, possibly outdated state because there is no
+// quorum.
+func isStale(ctx context.Context) bool { return ctx.Value(staleKey{}) != nil }
 
-// secure sets the headers of all answers. Scripts and styles come from this handler
-// alone, none stand in the page.
-func secure(header http.Header) {
+// setSecurityHeaders sets the headers of all responses. Only scripts and styles from this handler are allowed, and none
+// inline.
+func setSecurityHeaders(header http.Header) {
 	header.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
 		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	header.Set("X-Content-Type-Options", "nosniff")
@@ -199,36 +200,36 @@ func secure(header http.Header) {
 	header.Add("Vary", "Accept")
 }
 
-func isFile(name string) bool {
+func isStaticFile(name string) bool {
 	_, err := static.ReadFile("static/" + name)
 	return err == nil
 }
 
-func (h *handler) file(w http.ResponseWriter, r *http.Request, name string) {
-	w.Header().Set("Cache-Control", "no-cache") // ask each time: a new version has new files
-	w.Header().Set("ETag", fileTag)
+func (h *handler) serveStatic(w http.ResponseWriter, r *http.Request, name string) {
+	w.Header().Set("Cache-Control", "no-cache") // always revalidate: an upgrade changes the files
+	w.Header().Set("ETag", staticETag)
 	body, _ := static.ReadFile("static/" + name)
 	http.ServeContent(w, r, path.Base(name), time.Time{}, bytes.NewReader(body))
 }
 
-// A failure is an answer that is not the page asked for.
-type failure struct {
+// An httpError is an error with an HTTP status and a message for the user.
+type httpError struct {
 	status int
 	text   string
 }
 
-func (f *failure) Error() string { return f.text }
+func (e *httpError) Error() string { return e.text }
 
 func badRequest(format string, args ...any) error {
-	return &failure{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+	return &httpError{http.StatusBadRequest, fmt.Sprintf(format, args...)}
 }
 
 // statusOf returns the HTTP status of an error.
 func statusOf(err error) int {
-	var f *failure
+	var httpErr *httpError
 	switch {
-	case errors.As(err, &f):
-		return f.status
+	case errors.As(err, &httpErr):
+		return httpErr.status
 	case errors.Is(err, quorumlock.ErrInvalid), errors.Is(err, quorumlock.ErrNotMember),
 		errors.Is(err, quorumlock.ErrMember):
 		return http.StatusBadRequest
@@ -242,60 +243,60 @@ func statusOf(err error) int {
 	}
 }
 
-// A reply writes one answer, as HTML or as JSON.
-type reply struct {
-	h    *handler
-	w    http.ResponseWriter
-	r    *http.Request
-	json bool
-	at   string // which page
+// A responder writes the response to one request, as HTML or as JSON.
+type responder struct {
+	h        *handler
+	w        http.ResponseWriter
+	r        *http.Request
+	json     bool
+	pageName string // name of the requested page
 
-	stale bool // it may show what is out of date
+	stale bool // the data may be out of date
 }
 
-// allows refuses other methods.
-func (p *reply) allows(methods ...string) bool {
+// requireMethod reports whether the request uses one of the given methods. If not, it responds with status 405.
+func (rs *responder) requireMethod(methods ...string) bool {
 	for _, m := range methods {
-		if p.r.Method == m {
+		if rs.r.Method == m {
 			return true
 		}
 	}
-	p.w.Header().Set("Allow", strings.Join(methods, ", "))
-	p.fail(&failure{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."})
+	rs.w.Header().Set("Allow", strings.Join(methods, ", "))
+	rs.writeError(&httpError{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."})
 	return false
 }
 
-func (p *reply) fail(err error) {
+func (rs *responder) writeError(err error) {
 	status := statusOf(err)
 	text := err.Error()
 	if errors.Is(err, quorumlock.ErrNoQuorum) {
 		text = "No quorum: a majority of the replicas did not respond in time (" + text + ")."
 	}
-	p.page(status, page{template: "error", title: http.StatusText(status)}, failed{Error: text})
+	rs.writePage(status, page{template: "error", title: http.StatusText(status)}, errorResponse{Error: text})
 }
 
-type failed struct {
+type errorResponse struct {
 	Error string `json:"error"`
 }
 
-func (p *reply) page(status int, which page, data any) {
+func (rs *responder) writePage(status int, pg page, data any) {
 	var body bytes.Buffer
 	contentType := "text/html; charset=utf-8"
 	var err error
-	if p.json {
+	if rs.json {
 		contentType = "application/json"
 		encoder := json.NewEncoder(&body)
 		encoder.SetIndent("", "  ")
 		err = encoder.Encode(data)
 	} else {
-		err = p.render(&body, which, data)
+		err = rs.render(&body, pg, data)
 	}
 	if err != nil {
-		http.Error(p.w, "The page could not be rendered: "+err.Error(), http.StatusInternalServerError)
+		http.Error(rs.w, "The page could not be rendered: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
-	p.w.Header().Set("Content-Type", contentType)
-	p.w.WriteHeader(status)
-	// The browser may have gone: there is nobody to tell.
-	_, _ = p.w.Write(body.Bytes())
+	rs.w.Header().Set("Content-Type", contentType)
+	rs.w.WriteHeader(status)
+	// A write error means that the client has disconnected, so it cannot be reported.
+	_, _ = rs.w.Write(body.Bytes())
 }

@@ -370,7 +370,7 @@ func TestNoMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sim, all := simulate(t, 1)
 		h := newHandler(all[0], Options{Authorize: allowAll})
-		h.patience = time.Second
+		h.quorumTimeout = time.Second
 		held, err := all[0].Acquire(ctxOf(t), "held")
 		require.NoError(t, err)
 		queue(t, all[0], "held")

@@ -9,7 +9,7 @@ import (
 
 // fillDeprecated sets the keys of cluster.json that clients of earlier releases read.
 func fillDeprecated(c *api.Cluster, s quorumlock.Status) {
-	c.Leader, c.Term, c.Applied, c.Locks, c.Token = s.Leader, s.Term, s.Applied, s.Locks, token(s.Token)
+	c.Leader, c.Term, c.Applied, c.Locks, c.Token = s.Leader, s.Term, s.Applied, s.Locks, formatToken(s.Token)
 	for i := range c.Members {
 		m := &c.Members[i]
 		m.Leader, m.NoVote = m.Replica == s.Leader, m.NonVoting

@@ -14,148 +14,149 @@ import (
 )
 
 const (
-	flushInterval = 250 * time.Millisecond
-	perFlush      = 50               // changes that a browser is sent at once, and thrice as many more losses: of more, it is told how many
-	quiet         = 15 * time.Second // after which a line keeps the connection from being taken for dead
-	writeTimeout  = 10 * time.Second // for a browser that does not read
+	flushInterval     = 250 * time.Millisecond
+	maxEventsPerFlush = 50               // events per flush, or four times as many for lost locks; the rest are only counted
+	keepAliveInterval = 15 * time.Second // idle time after which a comment line keeps the connection alive
+	writeTimeout      = 10 * time.Second // bounds a write to a client that does not read
 )
 
-// A filter says which changes a page of live changes shows.
-type filter struct {
+// An eventFilter selects the events that the live page shows.
+type eventFilter struct {
 	Prefix string `json:"prefix"`
-	Owner  string `json:"owner,omitempty"` // those shown have it in the owner
+	Owner  string `json:"owner,omitempty"` // substring of the owner
 	Kind   string `json:"kind,omitempty"`
 }
 
-func filterOf(r *http.Request) (f filter, err error) {
-	q, err := query(r)
+func parseEventFilter(r *http.Request) (f eventFilter, err error) {
+	q, err := parseQuery(r)
 	for _, field := range []struct {
 		key string
 		to  *string
 	}{{"prefix", &f.Prefix}, {"owner", &f.Owner}, {"kind", &f.Kind}} {
 		if err == nil {
-			*field.to, err = text(q, field.key)
+			*field.to, err = stringParam(q, field.key)
 		}
 	}
 	return f, err
 }
 
-// shows reports whether an event is among them. What is not about a lock always is.
-func (f filter) shows(e *quorumlock.Event) bool {
+// matches reports whether e passes the filter. Events that are not about a lock always pass.
+func (f eventFilter) matches(e *quorumlock.Event) bool {
 	return e.Name == "" || strings.Contains(e.Owner, f.Owner) && (f.Kind == "" || f.Kind == e.Kind.String())
 }
 
-// Kinds are those that a page can be limited to.
-func (f filter) Kinds() (all []string) {
+// Kinds returns the event kinds that the page offers as filters.
+func (f eventFilter) Kinds() (all []string) {
 	for k := quorumlock.EventGranted; k <= quorumlock.EventSettled; k++ {
 		all = append(all, k.String())
 	}
 	return all
 }
 
-// A feed is the changes that wait to be written.
-type feed struct {
+// An eventBuffer holds the events of one stream until the next flush.
+type eventBuffer struct {
 	mu      sync.Mutex
 	changes []api.Change
-	skipped int
+	skipped int   // events dropped since the last flush
 	err     error // why the watch ended
 }
 
-// add copies what is needed of an event: it is shared by all who watch.
-func (f *feed) add(e quorumlock.Event) {
+// add buffers a copy of the fields of e that the page needs, because all watchers share the event. If the buffer is
+// full, it counts the event as skipped.
+func (b *eventBuffer) add(e quorumlock.Event) {
 	if e.Kind == quorumlock.EventSnapshot {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if n := len(f.changes); n >= 4*perFlush || n >= perFlush && e.Kind != quorumlock.EventLost {
-		f.skipped++
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if n := len(b.changes); n >= 4*maxEventsPerFlush || n >= maxEventsPerFlush && e.Kind != quorumlock.EventLost {
+		b.skipped++
 		return
 	}
-	f.changes = append(f.changes, viewChange(e))
+	b.changes = append(b.changes, viewChange(e))
 }
 
-func (f *feed) take() (changes []api.Change, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	changes, err = f.changes, f.err
-	if f.skipped > 0 {
-		changes = append(changes, api.Change{Kind: "skipped", At: time.Now(), Count: f.skipped})
+func (b *eventBuffer) drain() (changes []api.Change, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	changes, err = b.changes, b.err
+	if b.skipped > 0 {
+		changes = append(changes, api.Change{Kind: "skipped", At: time.Now(), Count: b.skipped})
 	}
-	f.changes, f.skipped = nil, 0
+	b.changes, b.skipped = nil, 0
 	return changes, err
 }
 
-func (f *feed) follow(ctx context.Context, h *handler, which filter) {
-	known := make(owners)
-	for e, err := range h.node.Watch(ctx, which.Prefix) {
+func (b *eventBuffer) watch(ctx context.Context, h *handler, filter eventFilter) {
+	owners := make(ownerCache)
+	for e, err := range h.node.Watch(ctx, filter.Prefix) {
 		if err != nil {
-			f.mu.Lock()
-			f.err = err
-			f.mu.Unlock()
+			b.mu.Lock()
+			b.err = err
+			b.mu.Unlock()
 			return
 		}
-		known.complete(&e)
-		if which.shows(&e) {
-			f.add(e)
+		owners.fillOwner(&e)
+		if filter.matches(&e) {
+			b.add(e)
 		}
 	}
 }
 
-// events streams the changes as server-sent events until the browser goes or the node
-// closes.
-func (h *handler) events(p *reply) {
-	which, err := filterOf(p.r)
+// serveEvents streams lock changes as server-sent events until the client disconnects or the node closes.
+func (h *handler) serveEvents(resp *responder) {
+	filter, err := parseEventFilter(resp.r)
 	if err != nil {
-		p.fail(err)
+		resp.writeError(err)
 		return
 	}
-	client := h.client(p.r)
-	if err := h.watchers.take("open event streams", client, h.opts.MaxWatchers, max(h.opts.MaxWatchers/4, 1)); err != nil {
-		p.fail(err)
+	client := h.clientKey(resp.r)
+	if err := h.watchers.acquire("open event streams", client, h.opts.MaxWatchers, max(h.opts.MaxWatchers/4, 1)); err != nil {
+		resp.writeError(err)
 		return
 	}
-	defer h.watchers.free(client)
-	p.w.Header().Set("Content-Type", "text/event-stream")
-	p.w.Header().Set("X-Accel-Buffering", "no") // nginx would keep the changes back
-	if p.r.Method == http.MethodHead {
+	defer h.watchers.release(client)
+	resp.w.Header().Set("Content-Type", "text/event-stream")
+	resp.w.Header().Set("X-Accel-Buffering", "no") // disables buffering in nginx
+	if resp.r.Method == http.MethodHead {
 		return
 	}
-	ctx, cancel := context.WithCancel(p.r.Context())
-	var f feed
+	ctx, cancel := context.WithCancel(resp.r.Context())
+	var buf eventBuffer
 	var wg sync.WaitGroup
-	wg.Go(func() { f.follow(ctx, h, which) })
+	wg.Go(func() { buf.watch(ctx, h, filter) })
 	defer wg.Wait()
 	defer cancel()
-	defer context.AfterFunc(h.serving(p.r), cancel)()
-	h.stream(ctx, p.w, &f)
+	defer context.AfterFunc(h.shutdownContext(resp.r), cancel)()
+	h.writeEvents(ctx, resp.w, &buf)
 }
 
-// serving returns a context that ends when the server of a request begins its Shutdown, which waits for every answer to end.
-func (h *handler) serving(r *http.Request) context.Context {
+// shutdownContext returns a context that is canceled when the request's server starts to shut down. Shutdown waits for
+// all responses, so event streams must end then.
+func (h *handler) shutdownContext(r *http.Request) context.Context {
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {
 		return r.Context()
 	}
-	ctx, end := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	if known, ok := h.servers.LoadOrStore(server, ctx); ok {
-		end()
+		cancel()
 		return known.(context.Context)
 	}
-	server.RegisterOnShutdown(end)
+	server.RegisterOnShutdown(cancel)
 	return ctx
 }
 
-func (h *handler) stream(ctx context.Context, w http.ResponseWriter, f *feed) {
+func (h *handler) writeEvents(ctx context.Context, w http.ResponseWriter, buf *eventBuffer) {
 	control := http.NewResponseController(w)
 	send := func(s string) bool {
-		// Not every ResponseWriter has a deadline or a buffer; that it does not is no fault.
+		// Not every ResponseWriter supports deadlines or flushing, so those errors are ignored.
 		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
 		_, err := w.Write([]byte(s))
 		_ = control.Flush()
 		return err == nil
 	}
-	tick := time.NewTicker(h.interval)
+	tick := time.NewTicker(h.flushInterval)
 	defer tick.Stop()
 	last := time.Now()
 	for ok := send("retry: 3000\n\n"); ok; {
@@ -164,7 +165,7 @@ func (h *handler) stream(ctx context.Context, w http.ResponseWriter, f *feed) {
 			return
 		case <-tick.C:
 		}
-		changes, err := f.take()
+		changes, err := buf.drain()
 		if err != nil && ctx.Err() != nil {
 			return
 		}
@@ -172,9 +173,9 @@ func (h *handler) stream(ctx context.Context, w http.ResponseWriter, f *feed) {
 			changes = append(changes, api.Change{Kind: "ended", At: time.Now(), Cause: err.Error()})
 		}
 		if len(changes) > 0 {
-			ok = send(encode(changes))
+			ok = send(encodeEvents(changes))
 			last = time.Now()
-		} else if time.Since(last) > quiet {
+		} else if time.Since(last) > keepAliveInterval {
 			ok = send(": quiet\n\n")
 			last = time.Now()
 		}
@@ -184,13 +185,13 @@ func (h *handler) stream(ctx context.Context, w http.ResponseWriter, f *feed) {
 	}
 }
 
-// encode writes changes as events. JSON has no raw line ends, which would end one.
-func encode(changes []api.Change) string {
+// encodeEvents formats changes as server-sent events. The JSON contains no raw newlines, which would end an event.
+func encodeEvents(changes []api.Change) string {
 	var b strings.Builder
 	for _, c := range changes {
 		body, err := json.Marshal(c)
 		if err != nil {
-			panic(err) // strings, numbers and times: there is nothing that could fail
+			panic(err) // unreachable: only strings, numbers and times
 		}
 		fmt.Fprintf(&b, "data: %s\n\n", body)
 	}

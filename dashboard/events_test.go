@@ -57,7 +57,7 @@ func current() []goleak.Option {
 func TestLiveChanges(t *testing.T) {
 	h := newHandler(nodes[0], Options{MaxWatchers: 1})
 	before := current()
-	h.interval = 5 * time.Millisecond
+	h.flushInterval = 5 * time.Millisecond
 	server := httptest.NewServer(h)
 	ctx, leave := context.WithTimeout(t.Context(), patience)
 	next := follow(t, ctx, server.URL+"/events?prefix=live/")
@@ -85,7 +85,7 @@ func TestLiveChanges(t *testing.T) {
 	require.False(t, ok)
 	server.Close() // waits until the handler has returned
 	http.DefaultClient.CloseIdleConnections()
-	require.Zero(t, h.watchers.taken)
+	require.Zero(t, h.watchers.active)
 	require.NoError(t, leaked(before...))
 }
 
@@ -123,32 +123,32 @@ func TestLiveEndsWithTheNode(t *testing.T) {
 
 // More than a browser can show is counted and not sent; a loss is sent sooner than others.
 func TestFeedLeavesOutTheRest(t *testing.T) {
-	var f feed
+	var f eventBuffer
 	shared := quorumlock.Event{Kind: quorumlock.EventGranted, Name: "a", Session: sessions.ID{Replica: 1, Epoch: 1, Seq: 1}, Token: 7}
-	for range perFlush + 10 {
+	for range maxEventsPerFlush + 10 {
 		f.add(shared)
 	}
 	f.add(quorumlock.Event{Kind: quorumlock.EventLost, Name: "b", Cause: quorumlock.ErrSessionExpired})
 	f.add(quorumlock.Event{Kind: quorumlock.EventSnapshot})
-	changes, err := f.take()
+	changes, err := f.drain()
 	require.NoError(t, err)
-	require.Len(t, changes, perFlush+2)
+	require.Len(t, changes, maxEventsPerFlush+2)
 	require.Equal(t, "1.1.1", changes[0].Session)
-	require.Equal(t, "lost", changes[perFlush].Kind)
-	require.Equal(t, 10, changes[perFlush+1].Count)
-	changes, _ = f.take()
+	require.Equal(t, "lost", changes[maxEventsPerFlush].Kind)
+	require.Equal(t, 10, changes[maxEventsPerFlush+1].Count)
+	changes, _ = f.drain()
 	require.Empty(t, changes)
-	for range 10 * perFlush {
+	for range 10 * maxEventsPerFlush {
 		f.add(quorumlock.Event{Kind: quorumlock.EventLost})
 	}
-	changes, _ = f.take()
-	require.Len(t, changes, 4*perFlush+1)
+	changes, _ = f.drain()
+	require.Len(t, changes, 4*maxEventsPerFlush+1)
 }
 
 // A page of live changes can be limited to a kind and an owner, also of a session that is gone.
 func TestLiveChangesOfAKindAndAnOwner(t *testing.T) {
 	h := newHandler(nodes[0], Options{})
-	h.interval = 5 * time.Millisecond
+	h.flushInterval = 5 * time.Millisecond
 	server := httptest.NewServer(h)
 	defer server.Close()
 	ctx, leave := context.WithTimeout(t.Context(), patience)

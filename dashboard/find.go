@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// orders are those of locks beside that by name: the least key comes first.
-var orders = map[string]func(*quorumlock.LockInfo) int64{
+// sortKeys maps each sort order of the locks page, other than by name, to its key function. Smaller keys sort first.
+var sortKeys = map[string]func(*quorumlock.LockInfo) int64{
 	"wait": func(l *quorumlock.LockInfo) int64 {
 		if len(l.Waiters) == 0 {
 			return math.MaxInt64
@@ -33,36 +33,38 @@ var orders = map[string]func(*quorumlock.LockInfo) int64{
 	"queue": func(l *quorumlock.LockInfo) int64 { return -int64(len(l.Waiters)) },
 }
 
-// A ranking keeps the first locks of an order.
+// A ranking collects the first limit locks by a sort key, in bounded memory.
 type ranking struct {
-	limit int
-	key   func(*quorumlock.LockInfo) int64
-	locks []ranked
-	more  bool // than the limit
+	limit     int
+	key       func(*quorumlock.LockInfo) int64
+	locks     []rankedLock
+	truncated bool // whether locks beyond the limit were dropped
 }
 
-type ranked struct {
+type rankedLock struct {
 	key  int64
 	info quorumlock.LockInfo
 }
 
 func (r *ranking) add(info *quorumlock.LockInfo) {
-	if r.locks = append(r.locks, ranked{r.key(info), *info}); len(r.locks) > 2*r.limit+100 {
-		r.cut()
+	if r.locks = append(r.locks, rankedLock{r.key(info), *info}); len(r.locks) > 2*r.limit+100 {
+		r.trim()
 	}
 }
 
-func (r *ranking) cut() {
-	slices.SortFunc(r.locks, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.info.Name, b.info.Name)) })
+func (r *ranking) trim() {
+	slices.SortFunc(r.locks, func(a, b rankedLock) int {
+		return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.info.Name, b.info.Name))
+	})
 	if len(r.locks) > r.limit {
 		clear(r.locks[r.limit:])
-		r.locks, r.more = r.locks[:r.limit], true
+		r.locks, r.truncated = r.locks[:r.limit], true
 	}
 }
 
-// view returns the locks, each with so many waiters.
+// view returns the ranked locks, each with at most the given number of waiters.
 func (r *ranking) view(waiters int) []api.Lock {
-	r.cut()
+	r.trim()
 	all := make([]api.Lock, 0, len(r.locks))
 	for i := range r.locks {
 		all = append(all, viewLock(r.locks[i].info, 0, waiters))
@@ -70,124 +72,127 @@ func (r *ranking) view(waiters int) []api.Lock {
 	return all
 }
 
-// finder returns a function that reports whether a text is in a lock's name or in the owner
-// of a session that holds it or waits for it, or names that session.
-func finder(text string) func(*quorumlock.LockInfo) bool {
-	id, err := sessionID(text)
-	is := func(session sessions.ID, owner string) bool {
+// lockMatcher returns a search predicate. A lock matches if text occurs in its name or in the owner of a holder or
+// waiter, or if text is the session ID of a holder or waiter.
+func lockMatcher(text string) func(*quorumlock.LockInfo) bool {
+	id, err := parseSessionID(text)
+	matchesSession := func(session sessions.ID, owner string) bool {
 		return err == nil && session == id || strings.Contains(owner, text)
 	}
 	return func(l *quorumlock.LockInfo) bool {
 		return strings.Contains(l.Name, text) ||
-			slices.ContainsFunc(l.Holders, func(h quorumlock.Holder) bool { return is(h.Session, h.Owner) }) ||
-			slices.ContainsFunc(l.Waiters, func(w quorumlock.Waiter) bool { return is(w.Session, w.Owner) })
+			slices.ContainsFunc(l.Holders, func(h quorumlock.Holder) bool { return matchesSession(h.Session, h.Owner) }) ||
+			slices.ContainsFunc(l.Waiters, func(w quorumlock.Waiter) bool { return matchesSession(w.Session, w.Owner) })
 	}
 }
 
-func (h *handler) locks(ctx context.Context, r *http.Request) (any, error) {
-	prefix, after, limit, err := paging(r, "prefix")
+// loadLocks loads the page that lists, searches and sorts locks.
+func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
+	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err
 	}
-	q, _ := query(r) // paging has read it
-	find, err := text(q, "find")
+	q, _ := parseQuery(r) // already validated by parsePaging
+	find, err := stringParam(q, "find")
 	if err != nil {
 		return nil, err
 	}
-	v := api.Locks{Stale: stale(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
-	key := orders[v.Order]
+	v := api.Locks{Stale: isStale(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
+	key := sortKeys[v.Order]
 	if key == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
-	if _, v.InUse, err = inUse(ctx, h.node); err != nil {
+	if _, v.InUse, err = slotUsage(ctx, h.node); err != nil {
 		return nil, err
 	}
 	if key == nil {
-		v.Locks, v.Previous, v.Next, err = h.byName(ctx, position{prefix, "find " + find, after, limit}, finder(find))
+		v.Locks, v.Previous, v.Next, err = h.listByName(ctx, pageKey{prefix, "find " + find, after, limit}, lockMatcher(find))
 		return v, err
 	}
-	matches, first := finder(find), ranking{limit: limit, key: key}
-	err = h.snapshot(ctx, prefix, func(info *quorumlock.LockInfo) {
+	matches, top := lockMatcher(find), ranking{limit: limit, key: key}
+	err = h.scanLocks(ctx, prefix, func(info *quorumlock.LockInfo) {
 		if matches(info) {
-			first.add(info)
+			top.add(info)
 		}
 	})
-	v.Locks, v.More = first.view(lineLimit), first.more
+	v.Locks, v.More = top.view(maxWaitersShown), top.truncated
 	return v, err
 }
 
-// elections are the locks whose holder or a waiter publishes a value. An election without values is
-// a lock like any other: one finds it among all.
-func (h *handler) elections(ctx context.Context, r *http.Request) (any, error) {
-	prefix, after, limit, err := paging(r, "prefix")
+// loadElections lists the locks for which a holder or a waiter publishes a value. An election without values is
+// indistinguishable from any other lock, so it appears only with the "all" parameter.
+func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
+	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err
 	}
-	v := api.Elections{Stale: stale(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
-	at := position{prefix, "elections " + strconv.FormatBool(v.All), after, limit}
-	v.Elections, v.Previous, v.Next, err = h.byName(ctx, at, func(info *quorumlock.LockInfo) bool {
+	v := api.Elections{Stale: isStale(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
+	key := pageKey{prefix, "elections " + strconv.FormatBool(v.All), after, limit}
+	v.Elections, v.Previous, v.Next, err = h.listByName(ctx, key, func(info *quorumlock.LockInfo) bool {
 		return v.All || isElection(info)
 	})
 	return v, err
 }
 
-// byName returns a page of the locks that match, and the after of the pages before and behind it.
-func (h *handler) byName(ctx context.Context, at position, matches func(*quorumlock.LockInfo) bool,
+// listByName returns one page of the matching locks in name order, and the "after" cursors of the previous and next
+// pages.
+func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quorumlock.LockInfo) bool,
 ) (page []api.Lock, previous, next string, err error) {
-	done, err := h.walk(ctx)
+	done, err := h.startScan(ctx)
 	if err != nil {
 		return nil, "", "", err
 	}
 	defer done()
-	from := "" // only the earlier names tell where the page before begins
-	previous, known := h.trail.previous(at)
+	from := "" // unless the previous cursor is cached, finding it requires scanning from the start
+	previous, known := h.cursors.previous(key)
 	if known {
-		from = at.after
+		from = key.after
 	}
 	page = []api.Lock{}
-	var passed []string // the last names before the page, one more than a page has
-	for info, err := range h.node.ListAfter(ctx, at.prefix, from) {
+	var preceding []string // the last limit+1 names before the page
+	for info, err := range h.node.ListAfter(ctx, key.prefix, from) {
 		switch {
 		case err != nil:
 			return nil, "", "", err
 		case !matches(&info):
-		case info.Name <= at.after:
-			if passed = append(passed, info.Name); len(passed) > at.limit+1 {
-				passed = passed[1:]
+		case info.Name <= key.after:
+			if preceding = append(preceding, info.Name); len(preceding) > key.limit+1 {
+				preceding = preceding[1:]
 			}
-		case len(page) == at.limit:
-			next = page[at.limit-1].Name
-			h.trail.add(at, next)
-			return page, cmp.Or(previous, beforeLast(passed, at.limit)), next, nil
+		case len(page) == key.limit:
+			next = page[key.limit-1].Name
+			h.cursors.add(key, next)
+			return page, cmp.Or(previous, previousCursor(preceding, key.limit)), next, nil
 		default:
-			page = append(page, viewLock(info, 0, lineLimit))
+			page = append(page, viewLock(info, 0, maxWaitersShown))
 		}
 	}
-	return page, cmp.Or(previous, beforeLast(passed, at.limit)), "", nil
+	return page, cmp.Or(previous, previousCursor(preceding, key.limit)), "", nil
 }
 
-// beforeLast returns the name before the last ones, or "".
-func beforeLast(passed []string, limit int) string {
-	if len(passed) <= limit {
+// previousCursor returns the "after" cursor of the previous page, given the names that precede the current page. It
+// returns "" if the previous page is the first.
+func previousCursor(preceding []string, limit int) string {
+	if len(preceding) <= limit {
 		return ""
 	}
-	return passed[len(passed)-limit-1]
+	return preceding[len(preceding)-limit-1]
 }
 
-// snapshot shows every lock once, in no order: the snapshot that a watch begins with.
-// Unlike a List of all, it takes one walk over the table and no memory for its whole.
-func (h *handler) snapshot(ctx context.Context, prefix string, each func(*quorumlock.LockInfo)) error {
-	done, err := h.walk(ctx)
+// scanLocks calls visit once for every lock with the prefix, in no particular order. It reads the initial snapshot of a
+// watch, which unlike List needs only one pass over the lock table and no copy of the whole table.
+func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
+	done, err := h.startScan(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
 	if fast := quorumlock.FastPrefix; strings.HasPrefix(fast, prefix) || strings.HasPrefix(prefix, fast) {
-		for info, err := range h.node.List(ctx, max(prefix, fast)) { // to watch the tier gives each slot an owner
+		for info, err := range h.node.List(ctx, max(prefix, fast)) { // a watch of the fast tier would give every slot an owner
 			if err != nil {
 				return err
 			}
-			each(&info)
+			visit(&info)
 		}
 		if strings.HasPrefix(prefix, fast) {
 			return nil
@@ -196,16 +201,16 @@ func (h *handler) snapshot(ctx context.Context, prefix string, each func(*quorum
 	for e, err := range h.node.Watch(ctx, prefix) {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			return &failure{http.StatusServiceUnavailable, "The lock scan timed out: there are too many locks, or quorum is lost."}
+			return &httpError{http.StatusServiceUnavailable, "The lock scan timed out: there are too many locks, or quorum is lost."}
 		case err != nil:
 			return err
 		case e.Kind == quorumlock.EventSynced:
 			return nil
 		case e.Kind == quorumlock.EventMissed:
-			return &failure{http.StatusServiceUnavailable, "The locks changed faster than they could be scanned. Try again."}
+			return &httpError{http.StatusServiceUnavailable, "The locks changed faster than they could be scanned. Try again."}
 		}
 		for i := range e.Locks {
-			each(&e.Locks[i])
+			visit(&e.Locks[i])
 		}
 	}
 	return nil

@@ -11,10 +11,9 @@ import (
 	"time"
 )
 
-// hostAllowed reports whether a request may name this host. A page elsewhere whose own
-// name was made to resolve to this server's address ("DNS rebinding") is of the same
-// origin to the browser, and the server sees a connection from where the browser runs;
-// but the request still carries that other name.
+// hostAllowed reports whether a request's Host header is acceptable. The check prevents DNS rebinding, in which another
+// site resolves its own name to this server's address. The browser then treats the dashboard as same-origin, and the
+// server sees a connection from the user's machine, but the Host header still carries the other site's name.
 func (h *handler) hostAllowed(host string) bool {
 	host = strings.ToLower(strings.TrimSuffix(hostOf(host), "."))
 	if slices.ContainsFunc(h.opts.AllowedHosts, func(allowed string) bool {
@@ -23,7 +22,7 @@ func (h *handler) hostAllowed(host string) bool {
 		return true
 	}
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") {
-		return true // nobody else can have such a name resolved
+		return true // another site cannot control how these resolve
 	}
 	for _, address := range h.node.Status().Voters {
 		if strings.EqualFold(strings.TrimSuffix(hostOf(address), "."), host) {
@@ -41,53 +40,50 @@ func hostOf(address string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
 }
 
-// boundBody gives the client so long to send its body, whether this handler reads it
-// or only net/http does, which reads what is left once a request was answered. What wraps
-// the server's ResponseWriter may hide the deadline: the server's own ReadTimeout is all
-// that bounds it then.
-func boundBody(w http.ResponseWriter, most time.Duration) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(most))
+// setBodyDeadline limits the time to read the request body, both for this handler and for net/http, which drains the
+// body after the response. Middleware that wraps the ResponseWriter may not support deadlines; then only the server's
+// ReadTimeout applies.
+func setBodyDeadline(w http.ResponseWriter, timeout time.Duration) {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout))
 }
 
-// places bound how many requests of a kind are served at once, and how many of them for
-// one client.
-type places struct {
-	mu    sync.Mutex
-	taken int
-	by    map[string]int
+// A requestLimiter limits the number of concurrent requests of one kind, in total and per client.
+type requestLimiter struct {
+	mu        sync.Mutex
+	active    int
+	perClient map[string]int
 }
 
-// take takes a place for something, of most and of each client's. free gives it back. The
-// error is a *failure.
-func (p *places) take(what, client string, most, each int) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// acquire admits a request, or returns an *httpError if a limit is reached. what names the requests in the error. After
+// a successful acquire, the caller must call release.
+func (l *requestLimiter) acquire(what, client string, maxTotal, maxPerClient int) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	switch {
-	case p.taken >= most:
-		return &failure{http.StatusServiceUnavailable, fmt.Sprintf("Too many %s: the limit is %d.", what, most)}
-	case p.by[client] >= each:
-		return &failure{http.StatusTooManyRequests, fmt.Sprintf("Too many %s: the limit is %d per client.", what, each)}
+	case l.active >= maxTotal:
+		return &httpError{http.StatusServiceUnavailable, fmt.Sprintf("Too many %s: the limit is %d.", what, maxTotal)}
+	case l.perClient[client] >= maxPerClient:
+		return &httpError{http.StatusTooManyRequests, fmt.Sprintf("Too many %s: the limit is %d per client.", what, maxPerClient)}
 	}
-	if p.by == nil {
-		p.by = make(map[string]int)
+	if l.perClient == nil {
+		l.perClient = make(map[string]int)
 	}
-	p.taken++
-	p.by[client]++
+	l.active++
+	l.perClient[client]++
 	return nil
 }
 
-func (p *places) free(client string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.taken--
-	if p.by[client]--; p.by[client] == 0 {
-		delete(p.by, client)
+func (l *requestLimiter) release(client string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.active--
+	if l.perClient[client]--; l.perClient[client] == 0 {
+		delete(l.perClient, client)
 	}
 }
 
-// client tells clients apart: by who they are, if the application knows, and otherwise by
-// the address that they come from.
-func (h *handler) client(r *http.Request) string {
+// clientKey identifies the client of a request: by user name if Options.User provides one, and otherwise by IP address.
+func (h *handler) clientKey(r *http.Request) string {
 	if h.opts.User != nil {
 		if user := h.opts.User(r); user != "" {
 			return "user " + user

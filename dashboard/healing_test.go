@@ -31,7 +31,7 @@ func requireNoID(t *testing.T, h http.Handler, level quorumlock.HealthLevel, tex
 			return strings.Contains(w.Body.String(), text)
 		})
 		want := http.StatusServiceUnavailable
-		if needsNoID[name] {
+		if pagesWithoutID[name] {
 			want = http.StatusOK
 		}
 		require.Equal(t, want, w.Code, name)
@@ -81,7 +81,7 @@ func TestMemberChangesAreEscaped(t *testing.T) {
 	var p clusterPage
 	p.Groups, p.MemberChanges = []api.Group{{}}, []api.MemberChange{{Replica: 6, Address: "<b>:1", Step: "added"}}
 	w := httptest.NewRecorder()
-	(&reply{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), at: "cluster"}).
-		page(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
+	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
+		writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
 	require.Contains(t, w.Body.String(), "<bdi>&lt;b&gt;:1</bdi>")
 }

@@ -19,119 +19,120 @@ const (
 	minLease       = time.Second
 	maxLease       = 10 * time.Minute
 	maxWait        = time.Duration(math.MaxInt64)
-	requestTimeout = 10 * time.Second // for a body, or its first line
+	requestTimeout = 10 * time.Second // bounds reading a request body, or the first line of a hold request
 )
 
-// hold lets a client outside this process hold a lock for as long as its request lasts.
-// Package api has the protocol, and docs/design/clients.md says why it is safe.
-func (h *handler) hold(p *reply) {
-	p.json = true
-	p.w.Header().Set("Connection", "close") // the request may end before its body does
-	control := http.NewResponseController(p.w)
-	// Both are there in net/http; what wraps its ResponseWriter may hide them.
+// serveHold lets a client outside this process hold a lock for as long as its request lasts. Package api documents the
+// protocol, and docs/design/clients.md explains why it is safe.
+func (h *handler) serveHold(resp *responder) {
+	resp.json = true
+	resp.w.Header().Set("Connection", "close") // the request may end before its body does
+	control := http.NewResponseController(resp.w)
+	// net/http supports both calls, but middleware that wraps its ResponseWriter may not.
 	if err := errors.Join(control.EnableFullDuplex(), control.SetReadDeadline(time.Now().Add(h.bodyTimeout))); err != nil {
-		p.fail(&failure{http.StatusNotImplemented, "The server does not support full-duplex requests: " + err.Error() + "."})
+		resp.writeError(&httpError{http.StatusNotImplemented, "The server does not support full-duplex requests: " + err.Error() + "."})
 		return
 	}
-	lines := bufio.NewScanner(p.r.Body)
-	lines.Buffer(nil, maxBody) // the longest line
-	ctx, cancel := context.WithCancel(p.r.Context())
-	c := &client{h: h, w: p.w, control: control, lines: lines, said: make(chan api.HoldMessage, 1)}
-	defer c.hangUp(cancel)
-	if err := h.mayHold(p, c); err != nil {
-		p.fail(err)
+	lines := bufio.NewScanner(resp.r.Body)
+	lines.Buffer(nil, maxBody) // limits the line length
+	ctx, cancel := context.WithCancel(resp.r.Context())
+	c := &holdConn{h: h, w: resp.w, control: control, lines: lines, messages: make(chan api.HoldMessage, 1)}
+	defer c.stopReading(cancel)
+	if err := h.authorizeHold(resp, c); err != nil {
+		resp.writeError(err)
 		return
 	}
-	if err := h.clients.take("locks held or waited for through this dashboard", "", h.opts.MaxHolds, h.opts.MaxHolds); err != nil {
-		p.fail(err)
+	if err := h.holds.acquire("locks held or waited for through this dashboard", "", h.opts.MaxHolds, h.opts.MaxHolds); err != nil {
+		resp.writeError(err)
 		return
 	}
-	defer h.clients.free("")
-	p.w.Header().Set("Content-Type", api.HoldType)
-	p.w.Header().Set("X-Accel-Buffering", "no") // nginx would keep the answers back
+	defer h.holds.release("")
+	resp.w.Header().Set("Content-Type", api.HoldType)
+	resp.w.Header().Set("X-Accel-Buffering", "no") // disables buffering in nginx
 	c.serve(ctx)
 }
 
-// mayHold reads what a client asks for, if nothing speaks against it: as with any
-// action, the application's own word comes last.
-func (h *handler) mayHold(p *reply, c *client) error {
+// authorizeHold reads the client's request into c and validates it. As for every action, Options.Authorize is called
+// last.
+func (h *handler) authorizeHold(resp *responder, c *holdConn) error {
 	if h.opts.Authorize == nil || h.opts.MaxHolds <= 0 {
-		return &failure{http.StatusForbidden, "Locking through this dashboard is not enabled: the application must set Authorize and MaxHolds in dashboard.Options."}
+		return &httpError{http.StatusForbidden, "Locking through this dashboard is not enabled: the application must set Authorize and MaxHolds in dashboard.Options."}
 	}
-	if err := h.cross.Check(p.r); err != nil {
-		return &failure{http.StatusForbidden, "Cross-origin requests are not allowed."}
+	if err := h.crossOrigin.Check(resp.r); err != nil {
+		return &httpError{http.StatusForbidden, "Cross-origin requests are not allowed."}
 	}
-	if mediaType(p.r) != api.HoldType {
-		return &failure{http.StatusUnsupportedMediaType, "Content-Type must be " + api.HoldType + "."}
+	if mediaType(resp.r) != api.HoldType {
+		return &httpError{http.StatusUnsupportedMediaType, "Content-Type must be " + api.HoldType + "."}
 	}
 	if !c.lines.Scan() {
 		return badRequest("The first line cannot be read: %.256v.", c.lines.Err())
 	}
-	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.ask); err != nil {
+	if err := json.Unmarshal(typed.Text(c.lines.Bytes()), &c.req); err != nil {
 		return badRequest("The first line is not a valid request: %.256v.", err)
 	}
-	a := Action{Kind: TakeLock, Name: c.ask.Name, Audit: quorumlock.Audit{By: c.ask.By}}
-	c.owner = c.ask.By
+	a := Action{Kind: TakeLock, Name: c.req.Name, Audit: quorumlock.Audit{By: c.req.By}}
+	c.owner = c.req.By
 	if h.opts.User != nil {
-		a.By = h.opts.User(p.r)
-		c.owner = a.By + " (" + c.ask.By + ")"
+		a.By = h.opts.User(resp.r)
+		c.owner = a.By + " (" + c.req.By + ")"
 	}
-	c.lease = time.Duration(c.ask.Lease) * time.Millisecond
+	c.lease = time.Duration(c.req.Lease) * time.Millisecond
 	switch {
 	case a.Name == "":
 		return badRequest("name is required.")
 	case strings.TrimSpace(a.By) == "":
 		return badRequest("by is required: it is shown as the lock's owner.")
-	case c.ask.Lease < minLease.Milliseconds() || c.ask.Lease > maxLease.Milliseconds(): // c.lease may have overflowed
-		return badRequest("leaseMs must be %d to %d, not %d.", minLease.Milliseconds(), maxLease.Milliseconds(), c.ask.Lease)
-	case c.ask.Wait < 0:
-		return badRequest("waitMs is %d: must be positive, or 0 for no limit.", c.ask.Wait)
-	case c.ask.Wait > maxWait.Milliseconds():
-		return badRequest("waitMs is %d: must be at most %d, or 0 for no limit.", c.ask.Wait, maxWait.Milliseconds())
-	case c.ask.Shared && c.ask.Limit != 0:
-		return badRequest("shared is set and limit is %d: a lock is shared or counted, not both.", c.ask.Limit)
-	case (c.ask.Permits != 0) != (c.ask.Limit != 0):
-		return badRequest("permits is %d and limit is %d: a counted lock has both.", c.ask.Permits, c.ask.Limit)
+	case c.req.Lease < minLease.Milliseconds() || c.req.Lease > maxLease.Milliseconds(): // c.lease may have overflowed
+		return badRequest("leaseMs must be %d to %d, not %d.", minLease.Milliseconds(), maxLease.Milliseconds(), c.req.Lease)
+	case c.req.Wait < 0:
+		return badRequest("waitMs is %d: must be positive, or 0 for no limit.", c.req.Wait)
+	case c.req.Wait > maxWait.Milliseconds():
+		return badRequest("waitMs is %d: must be at most %d, or 0 for no limit.", c.req.Wait, maxWait.Milliseconds())
+	case c.req.Shared && c.req.Limit != 0:
+		return badRequest("shared is set and limit is %d: a lock is shared or counted, not both.", c.req.Limit)
+	case (c.req.Permits != 0) != (c.req.Limit != 0):
+		return badRequest("permits is %d and limit is %d: a counted lock has both.", c.req.Permits, c.req.Limit)
 	}
-	if err := h.opts.Authorize(p.r, a); err != nil {
-		return &failure{http.StatusForbidden, "Not allowed: " + err.Error()}
+	if err := h.opts.Authorize(resp.r, a); err != nil {
+		return &httpError{http.StatusForbidden, "Not allowed: " + err.Error()}
 	}
 	return nil
 }
 
-// A client is one at the other end of a request that holds a lock.
-type client struct {
+// A holdConn is the server side of one full-duplex "hold" request. It holds a lock on behalf of the remote client.
+type holdConn struct {
 	h       *handler
 	w       http.ResponseWriter
 	control *http.ResponseController
 	lines   *bufio.Scanner
-	ask     api.HoldRequest
+	req     api.HoldRequest
 	owner   string
 	lease   time.Duration
 
-	said    chan api.HoldMessage // the latest; closed when the client is gone
-	reading chan struct{}        // closed when nobody reads any more; nil if nobody has begun
-	ping    uint64               // the latest that was heard
-	hold    *quorumlock.Hold     // once it is granted
-	told    bool                 // the client may believe that it holds the lock
+	messages     chan api.HoldMessage // holds only the latest message; closed when readLoop exits
+	readDone     chan struct{}        // closed when readLoop exits; nil if it was never started
+	lastPing     uint64               // number of the latest ping received
+	hold         *quorumlock.Hold     // nil until the lock is granted
+	reportedHeld bool                 // "held" has been sent, so the client may depend on the lock
 }
 
-// hangUp ends the reading, so that the server can end the request.
-func (c *client) hangUp(cancel func()) {
+// stopReading interrupts readLoop and waits for it, so that the server can finish the request.
+func (c *holdConn) stopReading(cancel func()) {
 	cancel()
 	_ = c.control.SetReadDeadline(time.Unix(1, 0))
-	if c.reading != nil {
-		<-c.reading
+	if c.readDone != nil {
+		<-c.readDone
 	}
 }
 
-// listen notes what the client says, the latest only, until it has released the lock,
-// or is gone: silent for half a lease, or its request is over.
-func (c *client) listen(ctx context.Context) {
-	defer close(c.reading)
-	defer close(c.said)
+// readLoop passes the client's messages to c.messages, keeping only the latest. It returns when the client releases the
+// lock, is silent for half a lease, or disconnects.
+func (c *holdConn) readLoop(ctx context.Context) {
+	defer close(c.readDone)
+	defer close(c.messages)
 	for {
-		// In this order: hangUp cancels ctx before it sets a deadline.
+		// The order matters: stopReading cancels ctx before it sets the deadline, so ctx is checked after the deadline
+		// is extended.
 		_ = c.control.SetReadDeadline(time.Now().Add(c.lease / 2))
 		if ctx.Err() != nil || !c.lines.Scan() {
 			return
@@ -141,137 +142,139 @@ func (c *client) listen(ctx context.Context) {
 			return
 		}
 		select {
-		case <-c.said: // nobody has looked at it yet
+		case <-c.messages: // discard the unread message
 		default:
 		}
-		c.said <- m
+		c.messages <- m
 		if m.Release {
 			return
 		}
 	}
 }
 
-// A grant is what became of an acquire.
-type grant struct {
+// An acquireResult is the outcome of holdConn.acquire.
+type acquireResult struct {
 	session *quorumlock.Session
 	hold    *quorumlock.Hold
 	err     error
 }
 
-// acquire waits in the queue. The session is the client's own, so that it is seen by its name
-// and can be closed alone. It is remote: whatever ends the hold but a release sets a
-// LockDelay of a lease.
-func (c *client) acquire(ctx context.Context) (g grant) {
-	if c.ask.Wait > 0 {
+// acquire opens a session and acquires the lock. Each client gets its own session, so that it appears under its own
+// name and can be closed separately. The session is marked as remote: if the hold ends other than by a release, the
+// lock stays unavailable for a LockDelay of one lease.
+func (c *holdConn) acquire(ctx context.Context) (res acquireResult) {
+	if c.req.Wait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.ask.Wait)*time.Millisecond)
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.req.Wait)*time.Millisecond)
 		defer cancel()
 	}
-	if g.session, g.err = c.h.node.OpenSession(ctx, quorumlock.RemoteClient(), quorumlock.Owner(c.owner)); g.err != nil {
-		return g
+	if res.session, res.err = c.h.node.OpenSession(ctx, quorumlock.RemoteClient(), quorumlock.Owner(c.owner)); res.err != nil {
+		return res
 	}
 	opts := []quorumlock.AcquireOption{quorumlock.LockDelay(c.lease)}
-	if c.ask.Shared {
+	if c.req.Shared {
 		opts = append(opts, quorumlock.Shared())
 	}
-	if c.ask.Limit != 0 {
-		opts = append(opts, quorumlock.Limit(c.ask.Limit), quorumlock.Permits(c.ask.Permits))
+	if c.req.Limit != 0 {
+		opts = append(opts, quorumlock.Limit(c.req.Limit), quorumlock.Permits(c.req.Permits))
 	}
-	ask := g.session.Acquire
-	if c.ask.Try {
-		ask = g.session.TryAcquire
+	acquire := res.session.Acquire
+	if c.req.Try {
+		acquire = res.session.TryAcquire
 	}
-	g.hold, g.err = ask(ctx, c.ask.Name, opts...)
-	return g
+	res.hold, res.err = acquire(ctx, c.req.Name, opts...)
+	return res
 }
 
-// serve acquires the lock for the client and keeps it until the client releases it, is
-// gone, or the lock is lost.
-func (c *client) serve(ctx context.Context) {
-	c.reading = make(chan struct{})
-	go c.listen(ctx)
-	waiting, cancel := context.WithCancel(ctx)
-	granted := make(chan grant, 1)
-	go func() { granted <- c.acquire(waiting) }()
-	last := c.converse(granted, cancel)
-	if last.State != "" {
-		c.write(last)
+// serve acquires the lock for the client and holds it until the client releases it or disconnects, or the lock is lost.
+func (c *holdConn) serve(ctx context.Context) {
+	c.readDone = make(chan struct{})
+	go c.readLoop(ctx)
+	acquireCtx, cancel := context.WithCancel(ctx)
+	granted := make(chan acquireResult, 1)
+	go func() { granted <- c.acquire(acquireCtx) }()
+	final := c.run(granted, cancel)
+	if final.State != "" {
+		c.write(final)
 	}
 }
 
-// converse returns the last word, which is none if the client is gone.
-func (c *client) converse(granted chan grant, cancel func()) (last api.HoldAnswer) {
-	var g grant
+// run handles pings, the result of the acquire and the loss of the lock. It returns the final response, which is empty
+// if the client has disconnected.
+func (c *holdConn) run(granted chan acquireResult, cancel func()) (final api.HoldAnswer) {
+	var res acquireResult
 	pending := granted
 	var lost <-chan struct{}
 	defer func() {
 		cancel()
 		if pending != nil {
-			g = <-pending
+			res = <-pending
 		}
-		c.part(g)
+		c.closeSession(res)
 	}()
 	c.write(api.HoldAnswer{State: api.HoldWaiting})
 	for {
 		select {
-		case m, ok := <-c.said:
+		case m, ok := <-c.messages:
 			switch {
 			case !ok:
-				return last
+				return final
 			case m.Release:
 				return c.release()
 			}
-			c.ping = m.Ping
-			last = c.answer()
-		case g = <-pending:
+			c.lastPing = m.Ping
+			final = c.replyToPing()
+		case res = <-pending:
 			pending = nil
-			if g.err != nil {
-				return refused(g.err)
+			if res.err != nil {
+				return refusalResponse(res.err)
 			}
-			c.hold, lost = g.hold, g.hold.Done()
-			last = c.answer()
+			c.hold, lost = res.hold, res.hold.Done()
+			final = c.replyToPing()
 		case <-lost:
 			return api.HoldAnswer{State: api.HoldLost, Error: c.hold.Err().Error()}
 		}
-		if last.State != "" {
-			return last
+		if final.State != "" {
+			return final
 		}
 	}
 }
 
-func refused(err error) api.HoldAnswer {
-	again := false
-	for _, passing := range []error{quorumlock.ErrNoQuorum, quorumlock.ErrClosed, quorumlock.ErrSessionExpired, quorumlock.ErrBusy, quorumlock.ErrQuota, context.DeadlineExceeded} {
-		again = again || errors.Is(err, passing)
+// refusalResponse returns the final response for a failed acquire.
+func refusalResponse(err error) api.HoldAnswer {
+	retryable := false
+	for _, transient := range []error{quorumlock.ErrNoQuorum, quorumlock.ErrClosed, quorumlock.ErrSessionExpired, quorumlock.ErrBusy, quorumlock.ErrQuota, context.DeadlineExceeded} {
+		retryable = retryable || errors.Is(err, transient)
 	}
-	return api.HoldAnswer{State: api.HoldRefused, Held: errors.Is(err, quorumlock.ErrHeld), Again: again, Error: err.Error()}
+	return api.HoldAnswer{State: api.HoldRefused, Held: errors.Is(err, quorumlock.ErrHeld), Again: retryable, Error: err.Error()}
 }
 
-// answer answers the latest ping. What it says of the hold was true after the ping was
-// heard: the cluster is asked, and if no majority answers, neither does this page. The
-// last word is returned.
-func (c *client) answer() (last api.HoldAnswer) {
+// replyToPing responds to the latest ping. It reports "held" only after validating the hold with the cluster, so the
+// response describes a moment after the ping arrived. If no quorum responds, it sends nothing. If the lock is lost, it
+// returns the final response.
+func (c *holdConn) replyToPing() (final api.HoldAnswer) {
 	if c.hold == nil {
-		c.write(api.HoldAnswer{State: api.HoldWaiting, Ping: c.ping})
-		return last
+		c.write(api.HoldAnswer{State: api.HoldWaiting, Ping: c.lastPing})
+		return final
 	}
-	if c.ping == 0 {
-		return last // it has no time to count from yet
+	if c.lastPing == 0 {
+		return final // without a ping, the client has no start time for its lease
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.lease/4)
 	defer cancel()
 	switch err := c.hold.Validate(ctx); {
 	case err == nil:
-		c.told = true
-		c.write(api.HoldAnswer{State: api.HoldHeld, Ping: c.ping, Token: token(c.hold.Token())})
+		c.reportedHeld = true
+		c.write(api.HoldAnswer{State: api.HoldHeld, Ping: c.lastPing, Token: formatToken(c.hold.Token())})
 	case !errors.Is(err, ctx.Err()) || c.hold.Err() != nil:
 		return api.HoldAnswer{State: api.HoldLost, Error: err.Error()}
 	}
-	return last
+	return final
 }
 
-// release gives back what the client holds, or its place in the queue.
-func (c *client) release() api.HoldAnswer {
+// release releases the lock if it has been granted, and returns the final response. A pending acquire is canceled when
+// run returns.
+func (c *holdConn) release() api.HoldAnswer {
 	if c.hold != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), actionTimeout)
 		defer cancel()
@@ -282,27 +285,26 @@ func (c *client) release() api.HoldAnswer {
 	return api.HoldAnswer{State: api.HoldReleased}
 }
 
-// part ends the client's session. A hold that the client knows of and has not released is
-// lost, so that nobody else is granted the lock while the client may rely on it. part does
-// not wait for a majority.
-func (c *client) part(g grant) {
-	if g.session == nil {
+// closeSession closes the client's session without waiting for a quorum. A hold that was reported to the client and not
+// released ends as lost, so that the lock delay keeps others out while the client may still depend on the lock.
+func (c *holdConn) closeSession(res acquireResult) {
+	if res.session == nil {
 		return
 	}
-	over, cancel := context.WithCancel(context.Background())
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
-	if g.hold != nil && !c.told {
-		_ = g.hold.Release(over) // it goes on in the background, as does Close
+	if res.hold != nil && !c.reportedHeld {
+		_ = res.hold.Release(canceled) // continues in the background, as does Close
 	}
-	_ = g.session.Close(over)
+	_ = res.session.Close(canceled)
 }
 
-func (c *client) write(a api.HoldAnswer) {
+func (c *holdConn) write(a api.HoldAnswer) {
 	body, err := json.Marshal(a)
 	if err != nil {
-		panic(err) // strings and numbers: there is nothing that could fail
+		panic(err) // unreachable: only strings and numbers
 	}
-	// A client that is gone is noticed where it is read from.
+	// Write errors are ignored, because readLoop detects a disconnected client.
 	_ = c.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, _ = c.w.Write(append(body, '\n'))
 	_ = c.control.Flush()

@@ -45,7 +45,7 @@ func TestLongestWaitIsGranted(t *testing.T) {
 func TestEveryRouteBoundsTheBody(t *testing.T) {
 	h := New(nodes[0], Options{ChangeMembers: true, Authorize: allowAll})
 	large := `{"by":"` + strings.Repeat("x", 4*maxBody) + `"}`
-	routes := slices.Concat(slices.Collect(maps.Keys(kinds)), slices.Collect(maps.Keys(pages)), []string{"events", "style.css", "nothing"})
+	routes := slices.Concat(slices.Collect(maps.Keys(actionKinds)), slices.Collect(maps.Keys(pages)), []string{"events", "style.css", "nothing"})
 	for _, route := range routes {
 		for _, contentType := range []string{"application/json", form, "multipart/form-data; boundary=x"} {
 			for _, method := range []string{http.MethodPost, http.MethodHead} {
@@ -69,7 +69,7 @@ func TestErrorsDoNotEchoLongInput(t *testing.T) {
 	for _, page := range []string{"locks.json?limit=", "locks.json?order=", "locks.json?prefix=", "lock.json?name=", "session.json?id=", "clients.json?after=", "locks.json?" + long + "&"} {
 		short(page[:min(len(page), 32)], ask(h, http.MethodGet, "/"+page+long, ""))
 	}
-	for route, kind := range kinds {
+	for route, kind := range actionKinds {
 		for _, field := range map[Kind][]string{ForceRelease: {"name", "token", "reason"}, ForceClose: {"session"}, Transfer: {"replica", "group"}, ForgetJob: {"name"}}[kind] {
 			fields := map[string]string{"by": "anna", "reason": "r", "name": "a", "token": "1", "replica": "1"}
 			fields[field] = long

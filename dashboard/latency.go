@@ -10,13 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// maxTicks is how many labels fit beside the latency chart.
+// maxTicks is the maximum number of axis labels on the latency chart.
 const maxTicks = 6
 
 // buckets are the counts of a quorumlock.Histogram of microseconds.
 type buckets [len(quorumlock.Histogram{}.Counts)]uint64
 
-// minus returns what was counted after an earlier reading of the same histogram.
+// minus returns the counts added since an earlier reading of the same histogram.
 func (b buckets) minus(earlier buckets) buckets {
 	for i, n := range earlier {
 		b[i] -= n
@@ -56,32 +56,32 @@ func (b buckets) percentile(p uint64) time.Duration {
 // A latencyChart shows the median and the 99th percentile of each sample. Its scale is logarithmic, because an acquire
 // that queues takes a thousand times as long as one that does not.
 type latencyChart struct {
-	P50, P99 string        // of the last sample; empty if it has no grants
-	Interval time.Duration // of the last sample
-	Most     string        // the highest 99th percentile
+	P50, P99 string        // percentiles of the last sample; empty if it has no grants
+	Interval time.Duration // duration of the last sample
+	Max      string        // the highest 99th percentile
 	Ticks    []string      // labels of the grid lines from the top; none if no sample has grants
 
 	LineP50, LineP99, Grid string // SVG paths
 }
 
-// drawLatency draws at least one sample.
+// drawLatency builds the latency chart. samples must not be empty.
 func drawLatency(samples []sample) latencyChart {
 	p50, p99 := make([]time.Duration, len(samples)), make([]time.Duration, len(samples))
-	least, most := time.Duration(math.MaxInt64), time.Duration(0)
+	lo, hi := time.Duration(math.MaxInt64), time.Duration(0)
 	for i, s := range samples {
 		if p50[i], p99[i] = s.latency.percentile(50), s.latency.percentile(99); p50[i] > 0 {
-			least, most = min(least, p50[i]), max(most, p99[i])
+			lo, hi = min(lo, p50[i]), max(hi, p99[i])
 		}
 	}
 	last := len(samples) - 1
-	c := latencyChart{Interval: samples[last].took}
-	if most == 0 {
+	c := latencyChart{Interval: samples[last].duration}
+	if hi == 0 {
 		return c
 	}
 	if p50[last] > 0 {
 		c.P50, c.P99 = shortDuration(p50[last]), shortDuration(p99[last])
 	}
-	ticks := logTicks(least, most)
+	ticks := logTicks(lo, hi)
 	bottom, top := float64(ticks[0]), float64(ticks[len(ticks)-1])
 	y := func(d time.Duration) float64 { return chartHeight * math.Log(top/float64(d)) / math.Log(top/bottom) }
 	for i := range ticks {
@@ -89,19 +89,19 @@ func drawLatency(samples []sample) latencyChart {
 		c.Ticks = append(c.Ticks, shortDuration(tick))
 		c.Grid += fmt.Sprintf("M0 %.1fH%d", y(tick), chartWidth)
 	}
-	c.Most, c.LineP50, c.LineP99 = shortDuration(most), steps(p50, y), steps(p99, y)
+	c.Max, c.LineP50, c.LineP99 = shortDuration(hi), stepPath(p50, y), stepPath(p99, y)
 	return c
 }
 
 // logTicks returns two to maxTicks evenly spaced powers of ten that enclose a range, in ascending order.
-func logTicks(least, most time.Duration) []time.Duration {
+func logTicks(lo, hi time.Duration) []time.Duration {
 	bottom := time.Microsecond
-	for bottom*10 <= least {
+	for bottom*10 <= lo {
 		bottom *= 10
 	}
 	for factor := time.Duration(10); ; factor *= 10 {
 		ticks := []time.Duration{bottom, bottom * factor}
-		for ticks[len(ticks)-1] < most {
+		for ticks[len(ticks)-1] < hi {
 			ticks = append(ticks, ticks[len(ticks)-1]*factor)
 		}
 		if len(ticks) <= maxTicks {
@@ -110,8 +110,9 @@ func logTicks(least, most time.Duration) []time.Duration {
 	}
 }
 
-// steps draws each value across its interval, and leaves a gap for a zero: an interval without grants has no latency.
-func steps(values []time.Duration, y func(time.Duration) float64) string {
+// stepPath returns an SVG path that draws each value across its interval. It leaves a gap for a zero, because an
+// interval without grants has no latency.
+func stepPath(values []time.Duration, y func(time.Duration) float64) string {
 	var b strings.Builder
 	width := chartWidth / float64(len(values))
 	for i, v := range values {
@@ -128,7 +129,7 @@ func steps(values []time.Duration, y func(time.Duration) float64) string {
 	return b.String()
 }
 
-// shortDuration writes a duration with two significant digits: an estimate from buckets has no more.
+// shortDuration formats d with two significant digits, since an estimate from buckets is no more precise.
 func shortDuration(d time.Duration) string {
 	precision := time.Duration(1)
 	for d/precision >= 100 {

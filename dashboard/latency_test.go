@@ -60,12 +60,12 @@ func TestPercentileOfAnInterval(t *testing.T) {
 }
 
 func TestLatencyChart(t *testing.T) {
-	idle := sample{took: lookPace}
+	idle := sample{duration: pollInterval}
 	fast, slow := sample{latency: counted(98, 3*time.Millisecond)}, sample{latency: counted(2, 700*time.Millisecond)}
-	require.Equal(t, latencyChart{Interval: lookPace}, drawLatency([]sample{idle, idle}))
+	require.Equal(t, latencyChart{Interval: pollInterval}, drawLatency([]sample{idle, idle}))
 
-	c := drawLatency([]sample{fast, idle, slow, fast.and(slow)})
-	require.Equal(t, []string{"3.1 ms", "660 ms", "920 ms"}, []string{c.P50, c.P99, c.Most}, "joined samples merge their buckets")
+	c := drawLatency([]sample{fast, idle, slow, fast.merge(slow)})
+	require.Equal(t, []string{"3.1 ms", "660 ms", "920 ms"}, []string{c.P50, c.P99, c.Max}, "joined samples merge their buckets")
 	require.Equal(t, []string{"1 s", "100 ms", "10 ms", "1 ms"}, c.Ticks)
 	require.Equal(t, "M0 0.0H240M0 13.3H240M0 26.7H240M0 40.0H240", c.Grid)
 	require.Equal(t, "M0.0 33.5H60.0M120.0 2.4H180.0V33.5H240.0", c.LineP50, "the idle interval is a gap")
@@ -87,7 +87,7 @@ func TestLatencyIsShown(t *testing.T) {
 		figure, tags := regexp.MustCompile(`(?s)id="latency">(.*?)</figure>`), regexp.MustCompile(`<[^>]*>`)
 		time.Sleep(time.Second) // so that no step coincides with a sample
 		afterNextSample := func() string {
-			time.Sleep(lookPace)
+			time.Sleep(pollInterval)
 			found := figure.FindStringSubmatch(get(h, "/").Body.String())
 			require.NotNil(t, found)
 			return strings.Join(strings.Fields(tags.ReplaceAllString(found[1], "")), " ")

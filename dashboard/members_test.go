@@ -87,14 +87,14 @@ func TestMembersZonesGroupsAndWarnings(t *testing.T) {
 // The page shows who still runs an older version, and of whom it is not known.
 func TestOlderVersionIsShown(t *testing.T) {
 	s := quorumlock.Status{ReplicaID: 1, Groups: []quorumlock.GroupStatus{{Leader: 1}}}
-	p := clusterPage{Newest: 4}
+	p := clusterPage{HighestLevel: 4}
 	p.Groups = []api.Group{{Leader: 1}}
 	for id, level := range []int{4, 3, 0} {
 		p.Members = append(p.Members, viewMember(s, quorumlock.Member{ID: uint64(id + 1), Voting: true, MaxLevel: level}))
 	}
 	w := httptest.NewRecorder()
-	(&reply{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), at: "cluster"}).
-		page(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
+	(&responder{h: newHandler(nodes[0], Options{}), w: w, r: httptest.NewRequest(http.MethodGet, "/cluster", nil), pageName: "cluster"}).
+		writePage(http.StatusOK, pages["cluster"], overviewPage{clusterPage: p})
 	page := w.Body.String()
 	require.Contains(t, page, `data-label="Max level">4</td>`)
 	require.Contains(t, page, `data-label="Max level">3 <span class="badge warn">older version</span></td>`)

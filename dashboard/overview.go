@@ -13,95 +13,96 @@ import (
 )
 
 const (
-	foremost   = 6  // rows of each table of the first page
-	newsShown  = 8  // of them
-	searchRest = 20 // how many times as long as a search took there is no other one
+	overviewRows    = 6  // rows in each contention table of the overview page
+	maxEventsShown  = 8  // rows in its table of recent events
+	scanCacheFactor = 20 // a scan's result is cached for this many times the scan's duration
 )
 
-// A condition is how the cluster is: a value of api.Cluster.Health, with more to it.
-type condition struct {
+// A healthView is the cluster's health as the pages show it. Level is a value of api.Cluster.Health.
+type healthView struct {
 	Level, Text string
 	Since       time.Time // zero if unknown
 }
 
-// conditionOf returns what a replica knows of the cluster without asking the others.
-func conditionOf(s quorumlock.Status) condition {
-	return condition{string(s.Health.Level), s.Health.Summary, s.Health.Since}
+// healthOf returns the health as this replica knows it, without contacting other replicas.
+func healthOf(s quorumlock.Status) healthView {
+	return healthView{string(s.Health.Level), s.Health.Summary, s.Health.Since}
 }
 
-// looks are how the page shows each level, and its heading.
-var looks = map[string][2]string{
+// healthStyles maps each health level to its CSS class and heading.
+var healthStyles = map[string][2]string{
 	"ok": {"good", "Healthy"}, "starting": {"warn", "Starting"}, "degraded": {"warn", "Degraded"}, "critical": {"bad", "Critical"},
 	"no majority": {"bad", "No majority"}, "failed": {"bad", "Failed"},
 }
 
-func (c condition) Look() string { return looks[c.Level][0] }
-func (c condition) Word() string { return looks[c.Level][1] }
+func (v healthView) Class() string   { return healthStyles[v.Level][0] }
+func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 
 type overviewPage struct {
 	clusterPage
 	api.Overview
-	Condition condition    `json:"-"`
-	Charts    []chart      `json:"-"`
-	Latency   latencyChart `json:"-"`
-	Since     time.Time    `json:"-"` // of the charts
-	Looked    bool         `json:"-"` // for those who wait
+	Condition      healthView   `json:"-"`
+	Charts         []chart      `json:"-"`
+	Latency        latencyChart `json:"-"`
+	Since          time.Time    `json:"-"` // start of the charts
+	WaitersChecked bool         `json:"-"` // whether the page has checked for waiters
 }
 
-// overview is the page that one opens first: the cluster, and what may be wrong in it.
-func (h *handler) overview(ctx context.Context, r *http.Request) (any, error) {
-	data, err := h.cluster(ctx, r)
+// loadOverview loads the start page: the state of the cluster, lock contention, recent events and charts.
+func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error) {
+	data, err := h.loadCluster(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	s := h.node.Status()
 	v := overviewPage{
-		clusterPage: data.(clusterPage), Condition: conditionOf(s),
+		clusterPage: data.(clusterPage), Condition: healthOf(s),
 		Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}},
 	}
-	v.Looked = stale(ctx)
+	v.WaitersChecked = isStale(ctx)
 	switch v.Health {
 	case "ok", "degraded", "critical":
-		v.Looked = true
-	default: // a majority was asked, and did not answer
+		v.WaitersChecked = true
+	default: // the quorum check failed
 		v.Condition.Level, v.Condition.Text = v.Health, v.Detail
 	}
-	if v.Looked && someWait(s, v.Slots) {
-		v.Overview = h.contention.look(ctx, h)
+	if v.WaitersChecked && mayHaveWaiters(s, v.Slots) {
+		v.Overview = h.contention.get(ctx, h)
 	}
-	v.News = h.past.lately(newsShown)
-	v.Charts, v.Latency, v.Since = h.past.charts()
+	v.News = h.history.recentEvents(maxEventsShown)
+	v.Charts, v.Latency, v.Since = h.history.charts()
 	return v, nil
 }
 
-// someWait reports whether it is worth a look who waits for whom.
-func someWait(s quorumlock.Status, slots []api.Slot) bool {
-	return s.Client || // which knows no numbers
+// mayHaveWaiters reports whether any lock may have waiters, so that a contention scan is worthwhile.
+func mayHaveWaiters(s quorumlock.Status, slots []api.Slot) bool {
+	return s.Client || // a client has no waiter counts
 		slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Waiting > 0 }) ||
 		slices.ContainsFunc(slots, func(s api.Slot) bool { return s.Waits > 0 })
 }
 
-// A contention is what was found of who waits for whom. Many open pages share it, since it
-// takes a look at every lock.
-type contention struct {
-	mu    sync.Mutex
-	found api.Overview
-	until time.Time
+// A contentionCache holds the result of the latest scan for contended locks and blocking sessions. All open pages share
+// it, because the scan visits every lock.
+type contentionCache struct {
+	mu      sync.Mutex
+	result  api.Overview
+	expires time.Time
 }
 
-func (c *contention) look(ctx context.Context, h *handler) api.Overview {
+// get returns the cached result, after scanning again if it has expired.
+func (c *contentionCache) get(ctx context.Context, h *handler) api.Overview {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Now().Before(c.until) {
-		return c.found
+	if time.Now().Before(c.expires) {
+		return c.result
 	}
-	begun := time.Now()
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
 	defer cancel()
-	c.found = api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}
+	c.result = api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}
 	waits, blockers := make(map[string]int), make(map[string]*api.Blocker)
-	longest := ranking{limit: foremost, key: orders["wait"]}
-	err := h.snapshot(ctx, "", func(info *quorumlock.LockInfo) {
+	longest := ranking{limit: overviewRows, key: sortKeys["wait"]}
+	err := h.scanLocks(ctx, "", func(info *quorumlock.LockInfo) {
 		if len(info.Waiters) == 0 || isElection(info) {
 			return
 		}
@@ -109,26 +110,26 @@ func (c *contention) look(ctx context.Context, h *handler) api.Overview {
 		for _, w := range info.Waiters {
 			waits[w.Session.String()]++
 		}
-		blame(blockers, info)
+		addBlockers(blockers, info)
 	})
 	if err != nil {
-		c.found.Partial = err.Error()
+		c.result.Partial = err.Error()
 	}
-	c.found.Contended = longest.view(1)
+	c.result.Contended = longest.view(1)
 	for _, b := range blockers {
 		b.SessionWaits = waits[b.Session]
-		c.found.Blockers = append(c.found.Blockers, *b)
+		c.result.Blockers = append(c.result.Blockers, *b)
 	}
-	slices.SortFunc(c.found.Blockers, func(a, b api.Blocker) int {
+	slices.SortFunc(c.result.Blockers, func(a, b api.Blocker) int {
 		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), a.Since.Compare(b.Since), cmp.Compare(a.Session, b.Session))
 	})
-	c.found.Blockers = c.found.Blockers[:min(len(c.found.Blockers), foremost)]
-	c.until = time.Now().Add(max(time.Second, searchRest*time.Since(begun)))
-	return c.found
+	c.result.Blockers = c.result.Blockers[:min(len(c.result.Blockers), overviewRows)]
+	c.expires = time.Now().Add(max(time.Second, scanCacheFactor*time.Since(start)))
+	return c.result
 }
 
-// blame counts who waits for each holder of a lock.
-func blame(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
+// addBlockers adds the waiters of a lock to the totals of each session that holds it.
+func addBlockers(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
 	since := waitingSince(info)
 	for i, h := range info.Holders {
 		if slices.ContainsFunc(info.Holders[:i], func(other quorumlock.Holder) bool { return other.Session == h.Session }) {
@@ -147,14 +148,14 @@ func blame(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
 	}
 }
 
-// isElection reports whether a lock's holder or a waiter publishes a value, as leaders and candidates
-// of an election do: to wait there is no trouble.
+// isElection reports whether a holder or a waiter of the lock publishes a value, as the leader and the candidates of an
+// election do. Long waits are normal for such a lock.
 func isElection(info *quorumlock.LockInfo) bool {
 	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
 		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
 }
 
-// waitingSince returns since when a lock has been waited for.
+// waitingSince returns the time at which the lock's oldest waiter started to wait.
 func waitingSince(info *quorumlock.LockInfo) (since time.Time) {
 	for _, w := range info.Waiters {
 		if since.IsZero() || w.Since.Before(since) {

@@ -161,45 +161,45 @@ func TestLostLocksAreRemembered(t *testing.T) {
 
 // The last hour is drawn from its beginning on, however short it is yet, with every new leader.
 func TestCharts(t *testing.T) {
-	p := &past{span: lookPace, terms: map[int]uint64{0: 1}}
+	p := &history{sampleSpan: pollInterval, terms: map[int]uint64{0: 1}}
 	begun := time.Now()
 	status := func(term, grants uint64) quorumlock.Status {
 		return quorumlock.Status{Ready: true, Groups: []quorumlock.GroupStatus{{Leader: 2, Term: term, Grants: grants, Queued: grants / 4, Waiting: 3}}}
 	}
-	p.last, p.looked = status(1, 0), begun
+	p.lastStatus, p.lastPoll = status(1, 0), begun
 	for i := range uint64(1000) {
-		s, now := status(1+i/500, 50*(i+1)), begun.Add(time.Duration(i+1)*lookPace)
-		p.addLocked(p.compareLocked(s, now))
-		p.last, p.looked = s, now
+		s, now := status(1+i/500, 50*(i+1)), begun.Add(time.Duration(i+1)*pollInterval)
+		p.addSampleLocked(p.sampleLocked(s, now))
+		p.lastStatus, p.lastPoll = s, now
 	}
 	all, _, since := p.charts()
-	require.Len(t, p.samples, keptSamples)
+	require.Len(t, p.samples, maxSamples)
 	require.Equal(t, begun.Add((5000-3600)*time.Second), since)
 	var now []string
 	for _, c := range all {
 		now = append(now, c.Now)
 	}
 	require.Equal(t, []string{"10", "3", "25", "1"}, now)
-	require.Len(t, p.news, 1)
-	require.Equal(t, "replica 2 became leader", p.news[0].Cause)
-	for i := range 2 * newsShown {
-		p.tellLocked(api.Change{Kind: "lost", Session: quote(uint64(i)), At: begun.Add(time.Duration(1000+i) * lookPace)})
+	require.Len(t, p.clusterEvents, 1)
+	require.Equal(t, "replica 2 became leader", p.clusterEvents[0].Cause)
+	for i := range 2 * maxEventsShown {
+		p.recordEventLocked(api.Change{Kind: "lost", Session: formatUint(uint64(i)), At: begun.Add(time.Duration(1000+i) * pollInterval)})
 	}
-	news := p.lately(newsShown)
-	require.Len(t, news, newsShown)
-	require.Equal(t, "leader", news[newsShown-1].Kind, "lost locks do not push it out")
-	require.Equal(t, quote(2*newsShown-1), news[0].Session)
-	require.Equal(t, "M0.0 39.0L120.0 1.0L240.0 20.0", line([]float64{0, 2, 1}, 2))
-	require.Equal(t, "M0.0 39.0L240.0 39.0", line([]float64{0}, 0))
+	news := p.recentEvents(maxEventsShown)
+	require.Len(t, news, maxEventsShown)
+	require.Equal(t, "leader", news[maxEventsShown-1].Kind, "lost locks do not push it out")
+	require.Equal(t, formatUint(2*maxEventsShown-1), news[0].Session)
+	require.Equal(t, "M0.0 39.0L120.0 1.0L240.0 20.0", linePath([]float64{0, 2, 1}, 2))
+	require.Equal(t, "M0.0 39.0L240.0 39.0", linePath([]float64{0}, 0))
 }
 
 // Numbers are set in groups of three, and what would not be seen in a name is shown.
 func TestNumbersAndNames(t *testing.T) {
 	for n, want := range map[any]string{0: "0", 999: "999", 1000: "1 000", "254711": "254 711", uint64(1766275200000123): "1 766 275 200 000 123"} {
-		require.Equal(t, want, strings.Join(digits(n), " "))
+		require.Equal(t, want, strings.Join(digitGroups(n), " "))
 	}
 	for name, want := range map[string]string{"a b": "a b", " a": "␣a", "a  ": "a␣␣", "a  b": "a␣␣b", "a\u200b": `a\u200b`} {
-		require.Equal(t, want, show(name))
+		require.Equal(t, want, displayName(name))
 	}
 }
 

@@ -13,201 +13,205 @@ import (
 )
 
 const (
-	lookPace    = 5 * time.Second // between two looks at the status
-	longestSpan = 8 * lookPace    // that a point of a chart stands for
-	keptSamples = 90              // an hour's
-	keptChanges = 4096            // of locks; up to twice as many for a while
-	keptNews    = 100
-	// Changes of locks are followed while there are few: of a stream only an instant could
-	// be kept, and to read it costs the replica some of its time.
-	mostChanges  = 2000 // a second
-	mostFollowed = 100_000
+	pollInterval  = 5 * time.Second  // time between two polls of the node's status
+	maxSampleSpan = 8 * pollInterval // longest time that one point of a chart covers
+	maxSamples    = 90               // one hour at maxSampleSpan
+	maxChanges    = 4096             // lock changes kept; trimmed when there are twice as many
+	maxEvents     = 100              // cluster events kept, and also lost-lock events
+	// Lock changes are recorded only below these limits. At higher rates the history would cover only an instant, and
+	// the watch would slow down the replica.
+	maxChangeRate   = 2000 // per second
+	maxWatchedLocks = 100_000
 )
 
-// A past is what a replica remembers for its pages: numbers of the last hour, the latest
-// changes of locks, and what somebody who looks for a fault is told first.
-type past struct {
+// A history records recent cluster activity for the dashboard: samples of the last hour for the charts, recent lock
+// changes, and the notable events that the overview page lists.
+type history struct {
 	node *quorumlock.Node
 
-	mu        sync.Mutex
-	last      quorumlock.Status    // at the last look
-	waits     quorumlock.Histogram // Stats.Waits at the last look
-	looked    time.Time
-	terms     map[int]uint64 // of the last leader of each group
-	samples   []sample
-	span      time.Duration // of each
-	news      []api.Change  // about the cluster
-	losses    []api.Change  // of locks
-	changes   []api.Change
-	since     time.Time // from when on changes are complete; zero while they are not followed
-	owners    owners
-	following bool
-	allowance int // how many changes are followed until the next look
+	mu            sync.Mutex
+	lastStatus    quorumlock.Status    // status at the last poll
+	lastWaits     quorumlock.Histogram // Stats.Waits at the last poll
+	lastPoll      time.Time
+	terms         map[int]uint64 // term of the last known leader of each group
+	samples       []sample
+	sampleSpan    time.Duration // time that each sample should cover
+	clusterEvents []api.Change  // leader and health changes
+	losses        []api.Change  // lost locks
+	changes       []api.Change  // all lock changes
+	since         time.Time     // changes is complete from this time; zero while not watching
+	owners        ownerCache
+	watching      bool
+	changeBudget  int // changes left until the next poll; the watch stops at 0
 }
 
-// remember returns the past of a node from now on. It ends with the node.
-func remember(node *quorumlock.Node) *past {
-	p := &past{node: node, span: lookPace, terms: make(map[int]uint64), owners: make(owners)}
-	p.keep()
-	return p
+// startHistory starts recording the history of a node. Recording stops when the node closes.
+func startHistory(node *quorumlock.Node) *history {
+	h := &history{node: node, sampleSpan: pollInterval, terms: make(map[int]uint64), owners: make(ownerCache)}
+	h.pollPeriodically()
+	return h
 }
 
-// A sample is what happened in the whole cluster within some time.
+// A sample summarizes the activity of the whole cluster in one interval.
 type sample struct {
-	begun              time.Time
-	took               time.Duration
-	grants, queued     uint64
-	waiting, elections int
-	latency            buckets // of this process alone: the log does not say when others called
+	start              time.Time
+	duration           time.Duration
+	grants, queued     uint64  // locks granted, and requests that had to queue
+	waiting, elections int     // peak number of waiters, and leader changes
+	latency            buckets // this process only: the log does not record when other processes called
 }
 
-// keep looks from now on, until the node ends.
-func (p *past) keep() {
-	if p.look() {
-		time.AfterFunc(lookPace, p.keep)
+// pollPeriodically polls now, and then every pollInterval until the node stops.
+func (h *history) pollPeriodically() {
+	if h.poll() {
+		time.AfterFunc(pollInterval, h.pollPeriodically)
 	}
 }
 
-// look compares the cluster with how it was at the last look, and reports whether there will
-// be more to see.
-func (p *past) look() (goesOn bool) {
-	s, now := p.node.Status(), time.Now()
-	if s.Err != nil || s.Client { // a client knows nothing of this
+// poll records what has changed since the last poll, and starts the watch if the load is low enough. It reports whether
+// polling should continue.
+func (h *history) poll() (ok bool) {
+	s, now := h.node.Status(), time.Now()
+	if s.Err != nil || s.Client { // a client has no cluster statistics
 		return false
 	}
-	waits := p.node.Stats().Waits
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	pace := 0.0
-	if p.last.Ready { // what came before was read from the log, and happened earlier
-		if was, is := conditionOf(p.last), conditionOf(s); was.Level != is.Level {
-			p.tellLocked(api.Change{Kind: is.Level, At: now, Cause: is.Text})
+	waits := h.node.Stats().Waits
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	rate := 0.0
+	if h.lastStatus.Ready { // changes before that were replayed from the log, and happened earlier
+		if prev, cur := healthOf(h.lastStatus), healthOf(s); prev.Level != cur.Level {
+			h.recordEventLocked(api.Change{Kind: cur.Level, At: now, Cause: cur.Text})
 		}
-		d := p.compareLocked(s, now)
-		d.latency = buckets(waits.Counts).minus(p.waits.Counts)
-		pace = float64(d.grants+d.queued) / d.took.Seconds()
-		p.addLocked(d)
+		d := h.sampleLocked(s, now)
+		d.latency = buckets(waits.Counts).minus(h.lastWaits.Counts)
+		rate = float64(d.grants+d.queued) / d.duration.Seconds()
+		h.addSampleLocked(d)
 	}
-	p.last, p.waits, p.looked = s, waits, now
-	p.allowance = int(mostChanges * lookPace / time.Second)
-	if s.Ready && !p.following && pace < mostChanges/4 && locksIn(s) <= mostFollowed {
-		p.following = true
-		go p.follow()
+	h.lastStatus, h.lastWaits, h.lastPoll = s, waits, now
+	h.changeBudget = int(maxChangeRate * pollInterval / time.Second)
+	if s.Ready && !h.watching && rate < maxChangeRate/4 && countLocks(s) <= maxWatchedLocks {
+		h.watching = true
+		go h.watch()
 	}
 	return true
 }
 
-// compareLocked returns what happened since the last look.
-func (p *past) compareLocked(s quorumlock.Status, now time.Time) sample {
-	d := sample{begun: p.looked, took: max(now.Sub(p.looked), time.Millisecond)}
+// sampleLocked returns the activity since the last poll, and records leader changes. The caller must hold h.mu.
+func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
+	d := sample{start: h.lastPoll, duration: max(now.Sub(h.lastPoll), time.Millisecond)}
 	for i, g := range s.Groups {
-		was := p.last.Groups[i]
-		d.grants, d.queued, d.waiting = d.grants+g.Grants-was.Grants, d.queued+g.Queued-was.Queued, d.waiting+g.Waiting
-		if g.Leader == 0 || p.terms[i] == g.Term {
+		prev := h.lastStatus.Groups[i]
+		d.grants, d.queued, d.waiting = d.grants+g.Grants-prev.Grants, d.queued+g.Queued-prev.Queued, d.waiting+g.Waiting
+		if g.Leader == 0 || h.terms[i] == g.Term {
 			continue
 		}
-		if p.terms[i] != 0 {
+		if h.terms[i] != 0 {
 			d.elections++
 			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became leader", g.Leader)}
 			if len(s.Groups) > 1 {
 				c.Cause += fmt.Sprintf(" of group %d", i)
 			}
-			p.tellLocked(c)
+			h.recordEventLocked(c)
 		}
-		p.terms[i] = g.Term
+		h.terms[i] = g.Term
 	}
 	return d
 }
 
-// addLocked adds what happened since the last look. The first points of a chart are close to each
-// other; they are joined as time goes by.
-func (p *past) addLocked(d sample) {
-	if n := len(p.samples); n > 0 && p.samples[n-1].took < p.span {
-		p.samples[n-1] = p.samples[n-1].and(d)
+// addSampleLocked appends d, or merges it into the last sample if that covers less than sampleSpan. Samples start
+// short. When there are too many, they are merged in pairs and sampleSpan doubles, up to maxSampleSpan. The caller must
+// hold h.mu.
+func (h *history) addSampleLocked(d sample) {
+	if n := len(h.samples); n > 0 && h.samples[n-1].duration < h.sampleSpan {
+		h.samples[n-1] = h.samples[n-1].merge(d)
 		return
 	}
-	p.samples = append(p.samples, d)
-	if len(p.samples) > keptSamples && p.span < longestSpan {
-		for i := range keptSamples / 2 {
-			p.samples[i] = p.samples[2*i].and(p.samples[2*i+1])
+	h.samples = append(h.samples, d)
+	if len(h.samples) > maxSamples && h.sampleSpan < maxSampleSpan {
+		for i := range maxSamples / 2 {
+			h.samples[i] = h.samples[2*i].merge(h.samples[2*i+1])
 		}
-		p.samples = append(p.samples[:keptSamples/2], d)
-		p.span *= 2
+		h.samples = append(h.samples[:maxSamples/2], d)
+		h.sampleSpan *= 2
 	}
-	p.samples = latest(p.samples, keptSamples)
+	h.samples = lastN(h.samples, maxSamples)
 }
 
-// and joins a sample with the next one.
-func (s sample) and(next sample) sample {
+// merge combines a sample with the one that follows it.
+func (s sample) merge(next sample) sample {
 	return sample{
-		begun: s.begun, took: s.took + next.took, grants: s.grants + next.grants, queued: s.queued + next.queued,
+		start: s.start, duration: s.duration + next.duration, grants: s.grants + next.grants, queued: s.queued + next.queued,
 		waiting: max(s.waiting, next.waiting), elections: s.elections + next.elections, latency: s.latency.plus(next.latency),
 	}
 }
 
-// tellLocked adds to the news. When a session ends, all its holds are lost: that is one.
-func (p *past) tellLocked(c api.Change) {
+// recordEventLocked records a notable event. Locks that one session loses together, as when it expires, are counted as
+// a single event. The caller must hold h.mu.
+func (h *history) recordEventLocked(c api.Change) {
 	if c.Session == "" {
-		p.news = latest(append(p.news, c), keptNews)
+		h.clusterEvents = lastN(append(h.clusterEvents, c), maxEvents)
 		return
 	}
-	if n := len(p.losses); n > 0 {
-		if last := &p.losses[n-1]; last.Session == c.Session && last.Cause == c.Cause && c.At.Sub(last.At) < time.Second {
+	if n := len(h.losses); n > 0 {
+		if last := &h.losses[n-1]; last.Session == c.Session && last.Cause == c.Cause && c.At.Sub(last.At) < time.Second {
 			last.Count = max(last.Count, 1) + 1
 			return
 		}
 	}
-	p.losses = latest(append(p.losses, c), keptNews)
+	h.losses = lastN(append(h.losses, c), maxEvents)
 }
 
-// latest returns the last elements, at most so many.
-func latest[E any](all []E, most int) []E { return all[max(len(all)-most, 0):] }
+// lastN returns at most the last n elements of all.
+func lastN[E any](all []E, n int) []E { return all[max(len(all)-n, 0):] }
 
-// follow notes the changes of locks until the node ends or there are too many.
-func (p *past) follow() {
-	shown := 0
-	for e, err := range p.node.Watch(context.Background(), "") {
-		shown += len(e.Locks)
-		if err != nil || shown > mostFollowed || !p.add(e) {
+// watch records lock changes until the node stops or there are too many locks or changes.
+func (h *history) watch() {
+	locks := 0
+	for e, err := range h.node.Watch(context.Background(), "") {
+		locks += len(e.Locks)
+		if err != nil || locks > maxWatchedLocks || !h.recordChange(e) {
 			break
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.following, p.changes, p.since = false, nil, time.Time{}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.watching, h.changes, h.since = false, nil, time.Time{}
 }
 
-func (p *past) add(e quorumlock.Event) (goesOn bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// recordChange records an event of the watch, and reports whether the watch should continue.
+func (h *history) recordChange(e quorumlock.Event) (ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	switch e.Kind {
 	case quorumlock.EventSynced:
-		p.since = time.Now()
+		h.since = time.Now()
 	case quorumlock.EventMissed:
-		p.changes, p.since = nil, time.Time{}
+		h.changes, h.since = nil, time.Time{}
 	}
-	p.owners.complete(&e)
+	h.owners.fillOwner(&e)
 	if e.Name == "" {
 		return true
 	}
 	c := viewChange(e)
-	if p.changes = append(p.changes, c); len(p.changes) == 2*keptChanges {
-		p.changes = slices.Clone(latest(p.changes, keptChanges))
-		p.since = p.changes[0].At
+	if h.changes = append(h.changes, c); len(h.changes) == 2*maxChanges {
+		h.changes = slices.Clone(lastN(h.changes, maxChanges))
+		h.since = h.changes[0].At
 	}
 	if e.Kind == quorumlock.EventLost {
-		p.tellLocked(c)
+		h.recordEventLocked(c)
 	}
-	p.allowance--
-	return p.allowance > 0
+	h.changeBudget--
+	return h.changeBudget > 0
 }
 
-// Owners are those whom a watch has told of, by session: a loss is told when the session is gone.
-type owners map[sessions.ID]string
+// An ownerCache maps sessions to the owner names seen in a watch. The event for a lost lock lacks the owner if the
+// session has already ended.
+type ownerCache map[sessions.ID]string
 
-// complete learns from an event, or adds what it lacks.
-func (o owners) complete(e *quorumlock.Event) {
-	if len(o) > mostFollowed {
+// fillOwner caches the owners that e names, and sets e.Owner from the cache if it is missing.
+func (o ownerCache) fillOwner(e *quorumlock.Event) {
+	if len(o) > maxWatchedLocks {
 		clear(o)
 	}
 	for _, l := range e.Locks {
@@ -224,30 +228,30 @@ func (o owners) complete(e *quorumlock.Event) {
 	}
 }
 
-// lately returns the news, the latest first. Up to half of them are about the cluster, however many locks are lost: that
-// may be why they are.
-func (p *past) lately(most int) []api.Change {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	losses := latest(p.losses, most-min(len(p.news), most/2))
-	all := slices.Concat(losses, latest(p.news, most-len(losses)))
+// recentEvents returns up to limit notable events, newest first. Up to half of the result is reserved for cluster
+// events, however many locks were lost, because those events may explain the losses.
+func (h *history) recentEvents(limit int) []api.Change {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	losses := lastN(h.losses, limit-min(len(h.clusterEvents), limit/2))
+	all := slices.Concat(losses, lastN(h.clusterEvents, limit-len(losses)))
 	slices.SortStableFunc(all, func(a, b api.Change) int { return b.At.Compare(a.At) })
 	return all
 }
 
-// of returns the latest changes of a lock, the latest first, and since when they are all
-// there are.
-func (p *past) of(name string, most int) (changes []api.Change, since time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range slices.Backward(p.changes) {
+// lockChanges returns up to limit recent changes of a lock, newest first, and the time since which that list is
+// complete.
+func (h *history) lockChanges(name string, limit int) (changes []api.Change, since time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range slices.Backward(h.changes) {
 		if c.Name != name {
 			continue
 		}
-		if len(changes) == most {
-			return changes, changes[most-1].At
+		if len(changes) == limit {
+			return changes, changes[limit-1].At
 		}
 		changes = append(changes, c)
 	}
-	return changes, p.since
+	return changes, h.since
 }

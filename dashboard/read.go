@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	defaultLimit = 50
-	maxLimit     = 500
-	lineLimit    = 100 // waiters that the page of one lock shows
-	perSession   = 200 // locks that the page of one session shows
-	changesShown = 20  // the latest of one lock
+	defaultLimit         = 50
+	maxLimit             = 500
+	maxWaitersShown      = 100 // waiters shown per lock
+	maxSessionLocksShown = 200 // locks shown on the page of one session
+	maxChangesShown      = 20  // recent changes shown on the page of one lock
 )
 
-func quote(n uint64) string { return strconv.FormatUint(n, 10) }
+func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// query reads the parameters, and refuses those that cannot be read or are given twice.
-func query(r *http.Request) (url.Values, error) {
+// parseQuery parses the query string, and rejects malformed or repeated parameters.
+func parseQuery(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, badRequest("The query string cannot be parsed: %.256v.", err)
@@ -43,19 +43,19 @@ func query(r *http.Request) (url.Values, error) {
 	return q, nil
 }
 
-// number reads a whole number between two bounds.
-func number(q url.Values, key string, otherwise, least, most int) (int, error) {
+// intParam returns an integer parameter in the range [lo, hi], or fallback if the parameter is absent.
+func intParam(q url.Values, key string, fallback, lo, hi int) (int, error) {
 	if !q.Has(key) {
-		return otherwise, nil
+		return fallback, nil
 	}
 	n, err := strconv.Atoi(q.Get(key))
-	if err != nil || n < least || n > most {
-		return 0, badRequest("%s must be a whole number from %d to %d, not %.64q.", key, least, most, q.Get(key))
+	if err != nil || n < lo || n > hi {
+		return 0, badRequest("%s must be a whole number from %d to %d, not %.64q.", key, lo, hi, q.Get(key))
 	}
 	return n, nil
 }
 
-func text(q url.Values, key string) (string, error) {
+func stringParam(q url.Values, key string) (string, error) {
 	s := q.Get(key)
 	if len(s) > quorumlock.MaxNameLen {
 		return "", badRequest("%s is %d bytes long; the limit is %d.", key, len(s), quorumlock.MaxNameLen)
@@ -63,46 +63,49 @@ func text(q url.Values, key string) (string, error) {
 	return s, nil
 }
 
-// paging reads what all pages of lists understand.
-func paging(r *http.Request, search string) (match, after string, limit int, err error) {
-	q, err := query(r)
+// parsePaging parses the parameters that all list pages share: the filter named by search, the "after" cursor and the
+// page size.
+func parsePaging(r *http.Request, search string) (match, after string, limit int, err error) {
+	q, err := parseQuery(r)
 	if err != nil {
 		return "", "", 0, err
 	}
-	if match, err = text(q, search); err != nil {
+	if match, err = stringParam(q, search); err != nil {
 		return "", "", 0, err
 	}
-	if after, err = text(q, "after"); err != nil {
+	if after, err = stringParam(q, "after"); err != nil {
 		return "", "", 0, err
 	}
-	limit, err = number(q, "limit", defaultLimit, 1, maxLimit)
+	limit, err = intParam(q, "limit", defaultLimit, 1, maxLimit)
 	return match, after, limit, err
 }
 
-func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
-	q, err := query(r)
+// loadCluster loads the health, groups and members of the cluster. Without a quorum it falls back to the replica's
+// local status.
+func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error) {
+	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	answers := h.checkQuorum(ctx)
-	err = noMajority(answers)
+	quorumErrs := h.checkQuorum(ctx)
+	err = quorumError(quorumErrs)
 	var (
 		live    []quorumlock.SessionInfo
 		clients []quorumlock.ClientInfo
 		members []quorumlock.Member
 		slots   []api.Slot
-		names   = locksIn(h.node.Status())
+		names   = countLocks(h.node.Status())
 	)
-	if err == nil { // all at once: three of them wait for an owner of a slot that is silent
-		var asked sync.WaitGroup
+	if err == nil { // concurrently, because three of the calls block on an unresponsive slot owner
+		var wg sync.WaitGroup
 		var errs [4]error
-		asked.Go(func() { live, errs[0] = h.node.Sessions(ctx) })
-		asked.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
-		asked.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
-		asked.Go(func() { slots, names, errs[3] = inUse(ctx, h.node) })
-		asked.Wait()
+		wg.Go(func() { live, errs[0] = h.node.Sessions(ctx) })
+		wg.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
+		wg.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
+		wg.Go(func() { slots, names, errs[3] = slotUsage(ctx, h.node) })
+		wg.Wait()
 		err = cmp.Or(errs[:]...)
 	}
 	s := h.node.Status()
@@ -115,40 +118,41 @@ func (h *handler) cluster(ctx context.Context, r *http.Request) (any, error) {
 	}
 	for i, g := range s.Groups {
 		v.Groups = append(v.Groups, api.Group{
-			Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks, Token: token(g.Token), Majority: answers[i] == nil,
+			Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks, Token: formatToken(g.Token), Majority: quorumErrs[i] == nil,
 		})
 	}
 	switch {
-	case errors.Is(err, errNoID): // the summary says what it waits for
-	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // which is known here before the replica counts anyone as lost
+	case errors.Is(err, errNoID): // the health summary already explains the wait
+	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // the check fails before the replica considers any peer lost
 		v.Health, v.Detail = string(quorumlock.HealthNoMajority), err.Error()
 	case s.Health.Level == quorumlock.HealthOK:
-		v.Detail = "" // there is no more to say
+		v.Detail = "" // a healthy cluster needs no detail
 	}
-	if err != nil { // what it knows by itself
+	if err != nil { // fall back to the locally known voters
 		members = nil
 		for _, id := range slices.Sorted(maps.Keys(s.Voters)) {
 			v.Members = append(v.Members, viewMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
 		}
 	}
 	for _, member := range members {
-		v.Members = append(v.Members, countMember(viewMember(s, member), live, clients))
+		v.Members = append(v.Members, withMemberCounts(viewMember(s, member), live, clients))
 	}
 	fillDeprecated(&v, s)
-	p := clusterPage{Cluster: v, Locks: names, Done: doneTexts[q.Get("done")]}
+	p := clusterPage{Cluster: v, Locks: names, Done: confirmations[q.Get("done")]}
 	for _, m := range v.Members {
-		p.Newest = max(p.Newest, m.MaxLevel)
+		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
 	}
 	return p, nil
 }
 
-// errNoID is the answer of each group while an empty directory waits for its id.
+// errNoID is the result of the quorum check for each group while a replica with an empty directory waits for its ID.
 var errNoID = errors.New("no replica id yet")
 
-// lacksID reports whether a node is an empty directory that waits for its id. It knows no lock, and its calls would wait too.
+// lacksID reports whether the node is a replica with an empty directory that still waits for its ID. Such a replica
+// knows no locks, and its calls would block.
 func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && !s.Client && s.Err == nil }
 
-// checkQuorum returns the answer of each group.
+// checkQuorum returns one result per Raft group: nil if a quorum of that group responded.
 func (h *handler) checkQuorum(ctx context.Context) []error {
 	if s := h.node.Status(); lacksID(s) {
 		return slices.Repeat([]error{errNoID}, len(s.Groups))
@@ -156,8 +160,8 @@ func (h *handler) checkQuorum(ctx context.Context) []error {
 	return h.node.Admin().CheckQuorum(ctx)
 }
 
-// countMember fills in what a member has.
-func countMember(m api.Member, live []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) api.Member {
+// withMemberCounts returns m with its numbers of sessions, holds, waits and clients filled in.
+func withMemberCounts(m api.Member, live []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) api.Member {
 	var counts [4]int
 	for _, i := range live {
 		if i.Replica == m.Replica {
@@ -173,11 +177,11 @@ func countMember(m api.Member, live []quorumlock.SessionInfo, clients []quorumlo
 	return m
 }
 
-// noMajority says why a majority of the cluster, or of which groups of several, did not
-// answer, if it did not.
-func noMajority(answers []error) error {
+// quorumError summarizes the results of checkQuorum. It returns nil if every group has a quorum, and otherwise the
+// first error, with the list of failed groups if the cluster has several.
+func quorumError(quorumErrs []error) error {
 	var failed []int
-	for i, err := range answers {
+	for i, err := range quorumErrs {
 		if err != nil {
 			failed = append(failed, i)
 		}
@@ -185,18 +189,18 @@ func noMajority(answers []error) error {
 	if failed == nil {
 		return nil
 	}
-	err := answers[failed[0]]
+	err := quorumErrs[failed[0]]
 	if missing := (*quorumlock.NoQuorumError)(nil); errors.As(err, &missing) {
 		err = errors.New(missing.Health.Summary)
 	}
-	if len(answers) > 1 {
-		err = fmt.Errorf("groups %v of %d: %w", failed, len(answers), err)
+	if len(quorumErrs) > 1 {
+		err = fmt.Errorf("groups %v of %d: %w", failed, len(quorumErrs), err)
 	}
 	return err
 }
 
-// busiest returns the names requested most through this replica.
-func (h *handler) busiest(context.Context, *http.Request) (any, error) {
+// loadBusiest lists the names requested most often through this replica.
+func (h *handler) loadBusiest(context.Context, *http.Request) (any, error) {
 	s := h.node.Stats()
 	v := api.Busiest{Replica: h.node.Status().ReplicaID, Since: s.Since, Names: []api.BusyName{}}
 	for _, n := range s.Busiest[:min(len(s.Busiest), defaultLimit)] {
@@ -205,22 +209,22 @@ func (h *handler) busiest(context.Context, *http.Request) (any, error) {
 	return v, nil
 }
 
-// walk takes one of the few places for scans of all locks.
-func (h *handler) walk(ctx context.Context) (done func(), err error) {
+// startScan waits until fewer than maxScans scans of all locks are running. The caller must call done after its scan.
+func (h *handler) startScan(ctx context.Context) (done func(), err error) {
 	select {
-	case h.walks <- struct{}{}:
-		return func() { <-h.walks }, nil
+	case h.scanSem <- struct{}{}:
+		return func() { <-h.scanSem }, nil
 	case <-ctx.Done():
-		return nil, &failure{http.StatusServiceUnavailable, "Too many lock scans are running. Try again later."}
+		return nil, &httpError{http.StatusServiceUnavailable, "Too many lock scans are running. Try again later."}
 	}
 }
 
-func (h *handler) lock(ctx context.Context, r *http.Request) (any, error) {
-	q, err := query(r)
+func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
+	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	from, err := number(q, "from", 0, 0, 1<<30)
+	from, err := intParam(q, "from", 0, 0, 1<<30)
 	if err != nil {
 		return nil, err
 	}
@@ -228,9 +232,9 @@ func (h *handler) lock(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := lockPage{Lock: viewLock(info, from, lineLimit), Done: doneTexts[q.Get("done")]}
-	v.Stale = stale(ctx)
-	v.Changes, v.ChangesSince = h.past.of(info.Name, changesShown)
+	v := lockPage{Lock: viewLock(info, from, maxWaitersShown), Done: confirmations[q.Get("done")]}
+	v.Stale = isStale(ctx)
+	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
 	if len(v.Holders) == 0 {
 		return v, nil
 	}
@@ -248,14 +252,14 @@ func (h *handler) lock(ctx context.Context, r *http.Request) (any, error) {
 	return v, nil
 }
 
-func (h *handler) sessions(ctx context.Context, r *http.Request) (any, error) {
-	owner, after, limit, err := paging(r, "owner")
+func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error) {
+	owner, after, limit, err := parsePaging(r, "owner")
 	if err != nil {
 		return nil, err
 	}
 	var last sessions.ID
 	if after != "" {
-		if last, err = sessionID(after); err != nil {
+		if last, err = parseSessionID(after); err != nil {
 			return nil, err
 		}
 	}
@@ -263,8 +267,8 @@ func (h *handler) sessions(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := api.Sessions{Stale: stale(ctx), Owner: owner, Limit: limit, After: after, Sessions: []api.Session{}}
-	var passed []string
+	v := api.Sessions{Stale: isStale(ctx), Owner: owner, Limit: limit, After: after, Sessions: []api.Session{}}
+	var preceding []string
 	for _, i := range live {
 		if !strings.Contains(i.Owner, owner) && i.ID.String() != owner {
 			continue
@@ -272,19 +276,19 @@ func (h *handler) sessions(ctx context.Context, r *http.Request) (any, error) {
 		v.Total++
 		switch {
 		case i.ID.Compare(last) <= 0:
-			passed = append(passed, i.ID.String())
+			preceding = append(preceding, i.ID.String())
 		case len(v.Sessions) < limit:
 			v.Sessions = append(v.Sessions, viewSession(i))
 		case v.Next == "":
 			v.Next = v.Sessions[limit-1].ID
 		}
 	}
-	v.Previous = beforeLast(passed, limit)
+	v.Previous = previousCursor(preceding, limit)
 	return v, nil
 }
 
-func (h *handler) clientList(ctx context.Context, r *http.Request) (any, error) {
-	owner, after, limit, err := paging(r, "owner")
+func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error) {
+	owner, after, limit, err := parsePaging(r, "owner")
 	if err != nil {
 		return nil, err
 	}
@@ -298,8 +302,8 @@ func (h *handler) clientList(ctx context.Context, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := api.Clients{Stale: stale(ctx), Owner: owner, Limit: limit, After: after, Clients: []api.Client{}}
-	var passed []string
+	v := api.Clients{Stale: isStale(ctx), Owner: owner, Limit: limit, After: after, Clients: []api.Client{}}
+	var preceding []string
 	for _, c := range all {
 		if !strings.Contains(c.Owner, owner) {
 			continue
@@ -307,24 +311,24 @@ func (h *handler) clientList(ctx context.Context, r *http.Request) (any, error) 
 		v.Total++
 		switch {
 		case c.ID <= last:
-			passed = append(passed, quote(c.ID))
+			preceding = append(preceding, formatUint(c.ID))
 		case len(v.Clients) < limit:
 			v.Clients = append(v.Clients, api.Client{Client: c.ID, Owner: c.Owner, Replica: c.Replica, LinkedAt: c.LinkedAt, RenewedAt: c.RenewedAt,
 				TTL: c.TTL, Sessions: c.Sessions, Holds: c.Holds, Waits: c.Waits})
 		case v.Next == "":
-			v.Next = quote(v.Clients[limit-1].Client)
+			v.Next = formatUint(v.Clients[limit-1].Client)
 		}
 	}
-	v.Previous = beforeLast(passed, limit)
+	v.Previous = previousCursor(preceding, limit)
 	return v, nil
 }
 
-func (h *handler) session(ctx context.Context, r *http.Request) (any, error) {
-	q, err := query(r)
+func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error) {
+	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	id, err := sessionID(q.Get("id"))
+	id, err := parseSessionID(q.Get("id"))
 	if err != nil {
 		return nil, err
 	}
@@ -334,24 +338,24 @@ func (h *handler) session(ctx context.Context, r *http.Request) (any, error) {
 	}
 	at := slices.IndexFunc(live, func(i quorumlock.SessionInfo) bool { return i.ID == id })
 	if at < 0 {
-		return nil, &failure{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended, never existed, or no longer holds a fast-tier lock."}
+		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended, never existed, or no longer holds a fast-tier lock."}
 	}
-	v := sessionPage{OneSession: api.OneSession{Stale: stale(ctx), Session: viewSession(live[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Done: doneTexts[q.Get("done")]}
+	v := sessionPage{OneSession: api.OneSession{Stale: isStale(ctx), Session: viewSession(live[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, Done: confirmations[q.Get("done")]}
 	if v.Holds+v.Waits == 0 {
 		return v, nil
 	}
-	err = h.snapshot(ctx, "", func(info *quorumlock.LockInfo) {
+	err = h.scanLocks(ctx, "", func(info *quorumlock.LockInfo) {
 		holds := slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Session == id })
-		place := slices.IndexFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Session == id })
-		if len(v.Held)+len(v.Waited) >= perSession {
-			v.Cut = v.Cut || holds || place >= 0
+		queuePos := slices.IndexFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Session == id })
+		if len(v.Held)+len(v.Waited) >= maxSessionLocksShown {
+			v.Cut = v.Cut || holds || queuePos >= 0
 			return
 		}
 		if holds {
 			v.Held = append(v.Held, viewLock(*info, 0, 1))
 		}
-		if place >= 0 {
-			v.Waited = append(v.Waited, viewLock(*info, place, 1))
+		if queuePos >= 0 {
+			v.Waited = append(v.Waited, viewLock(*info, queuePos, 1))
 		}
 	})
 	for _, locks := range [][]api.Lock{v.Held, v.Waited} {
@@ -360,9 +364,9 @@ func (h *handler) session(ctx context.Context, r *http.Request) (any, error) {
 	return v, err
 }
 
-// jobs are those whose ticks are claimed.
-func (h *handler) jobs(ctx context.Context, r *http.Request) (any, error) {
-	prefix, after, limit, err := paging(r, "prefix")
+// loadJobs lists the jobs that have a claimed tick.
+func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
+	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err
 	}
@@ -370,13 +374,13 @@ func (h *handler) jobs(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := jobsPage{Jobs: api.Jobs{Stale: stale(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, Done: doneTexts[r.URL.Query().Get("done")]}
+	v := jobsPage{Jobs: api.Jobs{Stale: isStale(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, Done: confirmations[r.URL.Query().Get("done")]}
 	now := time.Now()
-	var passed []string
+	var preceding []string
 	for _, i := range infos {
 		switch {
 		case i.Name <= after:
-			passed = append(passed, i.Name)
+			preceding = append(preceding, i.Name)
 		case len(v.Jobs.Jobs) < limit:
 			job := api.Job{Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: i.Replica, Client: sessions.IsClient(i.Replica), ClaimedAt: i.ClaimedAt}
 			if ahead := i.Ahead(now); ahead > quorumlock.MaxTickAhead {
@@ -387,17 +391,17 @@ func (h *handler) jobs(ctx context.Context, r *http.Request) (any, error) {
 			v.Next = v.Jobs.Jobs[limit-1].Name
 		}
 	}
-	v.Previous = beforeLast(passed, limit)
+	v.Previous = previousCursor(preceding, limit)
 	return v, nil
 }
 
-func (h *handler) live(_ context.Context, r *http.Request) (any, error) {
-	f, err := filterOf(r)
+func (h *handler) loadLive(_ context.Context, r *http.Request) (any, error) {
+	f, err := parseEventFilter(r)
 	return f, err
 }
 
-// sessionID reads what sessions.ID.String writes.
-func sessionID(s string) (id sessions.ID, err error) {
+// parseSessionID parses the format of sessions.ID.String.
+func parseSessionID(s string) (id sessions.ID, err error) {
 	parts := strings.Split(s, ".")
 	if len(parts) == 3 {
 		for i, field := range []*uint64{&id.Replica, &id.Epoch, &id.Seq} {

@@ -21,44 +21,44 @@ import (
 )
 
 //go:embed templates
-var sources embed.FS
+var templateFS embed.FS
 
-// templates are the pages, each within the layout.
-var templates = parse()
+// templates maps each page name to its template, combined with the layout.
+var templates = parseTemplates()
 
-// fileTag stands for what all files are made of.
-var fileTag = tag()
+// staticETag is the ETag of all static files: a hash of their contents.
+var staticETag = hashStaticFiles()
 
-func parse() map[string]*template.Template {
-	layout := template.Must(template.New("layout.html").Funcs(functions).ParseFS(sources, "templates/layout.html", "templates/parts.html"))
+func parseTemplates() map[string]*template.Template {
+	layout := template.Must(template.New("layout.html").Funcs(templateFuncs).ParseFS(templateFS, "templates/layout.html", "templates/parts.html"))
 	names := append(slices.Collect(maps.Keys(pages)), "error")
 	all := make(map[string]*template.Template, len(names))
 	for _, name := range names {
-		all[name] = template.Must(template.Must(layout.Clone()).ParseFS(sources, "templates/"+name+".html"))
+		all[name] = template.Must(template.Must(layout.Clone()).ParseFS(templateFS, "templates/"+name+".html"))
 	}
 	return all
 }
 
-func tag() string {
+func hashStaticFiles() string {
 	sum := sha256.New()
 	for _, name := range []string{"style.css", "live.js", "renew.js", "icon.svg"} {
 		body, err := fs.ReadFile(static, "static/"+name)
 		if err != nil {
-			panic(err) // it was embedded
+			panic(err) // unreachable: the file is embedded
 		}
 		sum.Write(body)
 	}
 	return `"` + hex.EncodeToString(sum.Sum(nil)[:8]) + `"`
 }
 
-var functions = template.FuncMap{
-	"ago":    func(t time.Time) string { return span(time.Since(t)) },
-	"until":  func(t time.Time) string { return span(time.Until(t)) },
-	"show":   show,
+var templateFuncs = template.FuncMap{
+	"ago":    func(t time.Time) string { return formatDuration(time.Since(t)) },
+	"until":  func(t time.Time) string { return formatDuration(time.Until(t)) },
+	"show":   displayName,
 	"stamp":  func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
 	"clock":  func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
-	"digits": digits,
-	"span":   span,
+	"digits": digitGroups,
+	"span":   formatDuration,
 	"plus":   func(a, b int) int { return a + b },
 	"lost":   func(reachable *bool) bool { return reachable != nil && !*reachable },
 	"process": func(id uint64) string {
@@ -66,25 +66,25 @@ var functions = template.FuncMap{
 			return "a process without an id"
 		}
 		if sessions.IsClient(id) {
-			return "client " + quote(id)
+			return "client " + formatUint(id)
 		}
-		return "replica " + quote(id)
+		return "replica " + formatUint(id)
 	},
 	"less":      func(a, b uint64) uint64 { return a - b },
-	"back":      func(from int) int { return max(from-lineLimit, 0) },
+	"back":      func(from int) int { return max(from-maxWaitersShown, 0) },
 	"plain":     func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
 	"columns":   columns,
-	"link":      link,
-	"pager":     pagesOf,
-	"orderings": func() []ordering { return orderings },
+	"link":      pageURL,
+	"pager":     newPager,
+	"orderings": func() []sortOption { return sortOptions },
 }
 
 type column struct {
 	Name string
-	Num  bool // it has numbers
+	Num  bool // whether the column is numeric
 }
 
-// columns returns the columns of a table. Names of those with numbers begin with #.
+// columns returns the columns of a table. A leading # in a name marks a numeric column.
 func columns(names ...string) (all []column) {
 	for _, name := range names {
 		plain, num := strings.CutPrefix(name, "#")
@@ -93,14 +93,13 @@ func columns(names ...string) (all []column) {
 	return all
 }
 
-// An ordering is one in which the page of locks can be read.
-type ordering struct{ Key, Name string }
+// A sortOption is a sort order that the locks page offers.
+type sortOption struct{ Key, Name string }
 
-var orderings = []ordering{{"", "name"}, {"wait", "longest wait"}, {"age", "oldest hold"}, {"queue", "longest queue"}}
+var sortOptions = []sortOption{{"", "name"}, {"wait", "longest wait"}, {"age", "oldest hold"}, {"queue", "longest queue"}}
 
-// link returns the address of a page with its parameters, which are keys and values in turn.
-// What a page assumes anyway is left out.
-func link(page string, pairs ...any) string {
+// pageURL returns the relative URL of a page. pairs are alternating query keys and values. Default values are omitted.
+func pageURL(page string, pairs ...any) string {
 	q := make(url.Values)
 	for i := 0; i < len(pairs); i += 2 {
 		if v := pairs[i+1]; v != "" && v != defaultLimit {
@@ -110,57 +109,57 @@ func link(page string, pairs ...any) string {
 	return page + "?" + q.Encode()
 }
 
-// A pager leads to the pages before and behind one, if there are any.
+// A pager holds the links to the previous and next pages. A link is empty if there is no such page.
 type pager struct{ Label, Previous, Next string }
 
-func pagesOf(label, page, after, previous, next string, pairs ...any) pager {
+func newPager(label, page, after, previous, next string, pairs ...any) pager {
 	p := pager{Label: label}
 	if after != "" {
-		p.Previous = link(page, append(pairs, "after", previous)...)
+		p.Previous = pageURL(page, append(pairs, "after", previous)...)
 	}
 	if next != "" {
-		p.Next = link(page, append(pairs, "after", next)...)
+		p.Next = pageURL(page, append(pairs, "after", next)...)
 	}
 	return p
 }
 
-// A frame is what the layout shows around a page.
-type frame struct {
+// layoutData is the input of the layout template, which wraps every page.
+type layoutData struct {
 	Site    string // Options.Title
 	Title   string
-	At      string
+	At      string // name of the current page
 	Replica uint64
-	JSON    string // where this page is as JSON
+	JSON    string // URL of the page's JSON form
 	Data    any
 	Now     time.Time
-	Cluster condition
+	Cluster healthView
 	Stale   bool // Data may be out of date
 
 	CanAct  bool
-	AsksWho bool   // who acts must say who that is
-	Token   string // against forged forms
+	AskUser bool   // forms ask for the user's name
+	Token   string // CSRF token
 }
 
-func (p *reply) render(w io.Writer, which page, data any) error {
-	status := p.h.node.Status()
-	f := frame{
-		Site: p.h.opts.Title, Title: which.title, At: p.at, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: conditionOf(status),
-		Stale: p.stale, CanAct: p.h.opts.Authorize != nil, AsksWho: p.h.opts.User == nil,
+func (rs *responder) render(w io.Writer, pg page, data any) error {
+	status := rs.h.node.Status()
+	f := layoutData{
+		Site: rs.h.opts.Title, Title: pg.title, At: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
+		Stale: rs.stale, CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
-	if which.template != "error" && which.template != "live" {
-		f.JSON = which.template + ".json"
-		if q := p.r.URL.RawQuery; q != "" {
+	if pg.template != "error" && pg.template != "live" {
+		f.JSON = pg.template + ".json"
+		if q := rs.r.URL.RawQuery; q != "" {
 			f.JSON += "?" + q
 		}
 	}
-	if f.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, which.template) {
-		f.Token = p.h.formToken(p.w, p.r)
+	if f.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, pg.template) {
+		f.Token = rs.h.csrfToken(rs.w, rs.r)
 	}
-	return templates[which.template].Execute(w, f)
+	return templates[pg.template].Execute(w, f)
 }
 
-// span says how long something took, in one or two words.
-func span(d time.Duration) string {
+// formatDuration formats d as a whole number of a suitable unit, such as "5 min".
+func formatDuration(d time.Duration) string {
 	switch d = max(d, 0); {
 	case d < time.Second:
 		return strconv.Itoa(int(d/time.Millisecond)) + " ms"
@@ -175,9 +174,9 @@ func span(d time.Duration) string {
 	}
 }
 
-// digits splits a number into groups of three. The page sets them apart by a margin: copied
-// or searched for, it is a number as in a log.
-func digits(n any) (groups []string) {
+// digitGroups splits a number into groups of three digits. The page separates the groups with a CSS margin, so that
+// copying and searching see the plain number, as it appears in logs.
+func digitGroups(n any) (groups []string) {
 	if p, ok := n.(*int); ok {
 		n = *p
 	}
@@ -189,10 +188,10 @@ func digits(n any) (groups []string) {
 	return groups
 }
 
-// hidden are spaces that one would not see.
-var hidden = regexp.MustCompile(`^ +| +$| {2,}`)
+// invisibleSpaces matches leading, trailing and repeated spaces, which HTML would hide.
+var invisibleSpaces = regexp.MustCompile(`^ +| +$| {2,}`)
 
-// show makes visible what is in a name.
-func show(name string) string {
-	return hidden.ReplaceAllStringFunc(api.Printable(name), func(s string) string { return strings.Repeat("␣", len(s)) })
+// displayName makes the unprintable characters and hidden spaces in a name visible.
+func displayName(name string) string {
+	return invisibleSpaces.ReplaceAllStringFunc(api.Printable(name), func(s string) string { return strings.Repeat("␣", len(s)) })
 }

@@ -57,14 +57,14 @@ func TestSilentOwnerOfASlot(t *testing.T) {
 		sim, all := simulate(t, 1)
 		_, err := all[0].Describe(ctxOf(t), "fast/job")
 		require.NoError(t, err)
-		slots, _, err := inUse(ctxOf(t), all[0])
+		slots, _, err := slotUsage(ctxOf(t), all[0])
 		require.NoError(t, err)
 		require.Len(t, slots, 1)
 		owner := slots[0].Owner
 		sim.Cut(owner)
 		require.NoError(t, all[owner-1].Close())
 		other := all[owner%3]
-		require.NoError(t, noMajority(other.Admin().CheckQuorum(ctxOf(t))))
+		require.NoError(t, quorumError(other.Admin().CheckQuorum(ctxOf(t))))
 		v := decoded[api.Cluster](t, get(New(other, Options{}), "/cluster.json"))
 		require.NotEqual(t, "no majority", v.Health)
 		require.Len(t, v.Slots, 1)

@@ -5,47 +5,48 @@ import (
 	"sync"
 )
 
-// A position is a page of a list of locks by name.
-type position struct {
+// A pageKey identifies one page of a lock listing in name order.
+type pageKey struct {
 	prefix string
-	filter string // tells apart lists of one prefix that show different locks
-	after  string
+	filter string // distinguishes listings of the same prefix with different filters
+	after  string // cursor: the page starts after this name
 	limit  int
 }
 
-// trailLength is how many pages others may read between two pages of one reader.
-const trailLength = 256
+// cursorCacheSize is the number of cached page links. A reader's link is evicted once that many other pages have been
+// read.
+const cursorCacheSize = 256
 
-// A trail remembers which page led to which. Each page names the one before it, and to find that by reading all earlier
-// locks would make a whole list quadratic.
-type trail struct {
+// A cursorCache remembers the predecessor of recently listed pages. Every page links to the previous page, and finding
+// that page by scanning all earlier locks would make paging through a whole listing quadratic.
+type cursorCache struct {
 	mu    sync.Mutex
-	steps []step // the latest last
+	links []pageLink // oldest first
 }
 
-type step struct {
-	to   position
-	from string // the after of the page before
+type pageLink struct {
+	to   pageKey
+	from string // cursor of the previous page
 }
 
-// add notes that the page at a position is followed by the one after next.
-func (t *trail) add(at position, next string) {
-	s := step{to: at, from: at.after}
-	s.to.after = next
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.steps = append(t.steps, s); len(t.steps) > trailLength {
-		t.steps = t.steps[1:]
+// add records that the page with cursor next follows the given page.
+func (c *cursorCache) add(page pageKey, next string) {
+	link := pageLink{to: page, from: page.after}
+	link.to.after = next
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.links = append(c.links, link); len(c.links) > cursorCacheSize {
+		c.links = c.links[1:]
 	}
 }
 
-// previous returns the after of the page that last led to a position.
-func (t *trail) previous(at position) (after string, known bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, s := range slices.Backward(t.steps) {
-		if s.to == at {
-			return s.from, true
+// previous returns the cursor of the page that most recently led to the given page.
+func (c *cursorCache) previous(page pageKey) (after string, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, link := range slices.Backward(c.links) {
+		if link.to == page {
+			return link.from, true
 		}
 	}
 	return "", false

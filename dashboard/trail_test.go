@@ -25,8 +25,8 @@ func TestPagingIsLinear(t *testing.T) {
 
 	h, looked := newHandler(nodes[0], Options{}), 0
 	var all []api.Lock
-	for at, more := (position{prefix: prefix, limit: limit}), true; more; {
-		page, previous, next, err := h.byName(ctxOf(t), at, func(*quorumlock.LockInfo) bool { looked++; return true })
+	for at, more := (pageKey{prefix: prefix, limit: limit}), true; more; {
+		page, previous, next, err := h.listByName(ctxOf(t), at, func(*quorumlock.LockInfo) bool { looked++; return true })
 		require.NoError(t, err)
 		cold := decoded[api.Locks](t, get(New(nodes[0], Options{}), fmt.Sprintf("/locks.json?prefix=%s&limit=%d&after=%s", prefix, limit, at.after)))
 		require.Equal(t, []any{namesOf(cold.Locks), cold.Previous, cold.Next}, []any{namesOf(page), previous, next})
@@ -37,12 +37,12 @@ func TestPagingIsLinear(t *testing.T) {
 }
 
 func TestTrailIsBounded(t *testing.T) {
-	var tr trail
-	for i := range 2 * trailLength {
-		tr.add(position{after: strconv.Itoa(i)}, strconv.Itoa(i+1))
+	var tr cursorCache
+	for i := range 2 * cursorCacheSize {
+		tr.add(pageKey{after: strconv.Itoa(i)}, strconv.Itoa(i+1))
 	}
-	require.Len(t, tr.steps, trailLength)
-	after, known := tr.previous(position{after: strconv.Itoa(trailLength + 1)})
+	require.Len(t, tr.links, cursorCacheSize)
+	after, known := tr.previous(pageKey{after: strconv.Itoa(cursorCacheSize + 1)})
 	require.True(t, known)
-	require.Equal(t, strconv.Itoa(trailLength), after)
+	require.Equal(t, strconv.Itoa(cursorCacheSize), after)
 }

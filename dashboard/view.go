@@ -12,18 +12,18 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// What the pages show is in package api. Here is what only the HTML has, and how the
-// rest is made.
+// Package api defines the data of the pages. This file adds the fields that only the HTML templates use, and converts
+// the library's types to those of package api.
 
 type clusterPage struct {
 	api.Cluster
-	Done   string `json:"-"` // what was just done here
-	Locks  int    `json:"-"` // how many names are in use in all groups
-	Newest int    `json:"-"` // the highest feature level that any member speaks
+	Done         string `json:"-"` // confirmation of the action that was just performed
+	Locks        int    `json:"-"` // number of locks in use in all groups
+	HighestLevel int    `json:"-"` // highest feature level that any member supports
 }
 
-// Several reports whether the cluster has several groups: of one, the page shows no table.
-func (p clusterPage) Several() bool { return len(p.Groups) > 1 }
+// MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.
+func (p clusterPage) MultiGroup() bool { return len(p.Groups) > 1 }
 
 type lockPage struct {
 	api.Lock
@@ -40,17 +40,17 @@ type jobsPage struct {
 	Done string `json:"-"`
 }
 
-func locksIn(s quorumlock.Status) (n int) {
+func countLocks(s quorumlock.Status) (n int) {
 	for _, g := range s.Groups {
 		n += g.Locks
 	}
 	return n
 }
 
-// inUse returns the slots of the fast tier that have an owner, and how many names are in use in both tiers.
-func inUse(ctx context.Context, n *quorumlock.Node) (used []api.Slot, names int, err error) {
-	names = locksIn(n.Status())
-	if stale(ctx) {
+// slotUsage returns the fast-tier slots that have an owner, and the number of locks in use in both tiers.
+func slotUsage(ctx context.Context, n *quorumlock.Node) (used []api.Slot, names int, err error) {
+	names = countLocks(n.Status())
+	if isStale(ctx) {
 		return nil, names, nil
 	}
 	slots, err := n.Slots(ctx)
@@ -67,7 +67,7 @@ func inUse(ctx context.Context, n *quorumlock.Node) (used []api.Slot, names int,
 	return used, names, err
 }
 
-func token(t fencing.Token) string { return quote(uint64(t)) }
+func formatToken(t fencing.Token) string { return formatUint(uint64(t)) }
 
 func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 	m := api.Member{
@@ -79,8 +79,8 @@ func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 			m.Leads = append(m.Leads, i)
 		}
 	}
-	if trouble := s.Unreachable[member.ID]; trouble != nil {
-		m.Trouble = trouble.Error()
+	if connErr := s.Unreachable[member.ID]; connErr != nil {
+		m.Trouble = connErr.Error()
 	}
 	for _, r := range s.Health.Replicas {
 		if r.ID == member.ID {
@@ -93,7 +93,7 @@ func viewMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 	return m
 }
 
-// viewMemberChanges returns the changes with the latest first.
+// viewMemberChanges returns the membership changes, newest first.
 func viewMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
 	for _, c := range slices.Backward(s.MemberChanges) {
 		all = append(all, api.MemberChange{At: c.At, Replica: c.Replica, Address: c.Address, Step: string(c.Step)})
@@ -101,7 +101,7 @@ func viewMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
 	return all
 }
 
-// viewLock shows a lock and, of its wait queue, at most limit waiters from a place on.
+// viewLock converts a lock to its API form, with at most limit waiters starting at queue position from.
 func viewLock(info quorumlock.LockInfo, from, limit int) api.Lock {
 	v := api.Lock{
 		Name: info.Name, Tier: "strict", Limit: info.Limit, Taken: info.Taken, DelayedUntil: info.DelayedUntil,
@@ -119,7 +119,7 @@ func viewLock(info quorumlock.LockInfo, from, limit int) api.Lock {
 		blockers = append(blockers, h.Session.String())
 		v.Holders = append(v.Holders, api.Holder{
 			Session: h.Session.String(), Owner: h.Owner, Replica: h.Replica, Client: sessions.IsClient(h.Replica), Hold: h.Hold, Mode: h.Mode.String(),
-			Token: token(h.Token), Value: h.Value, Slots: h.Slots, Names: h.Names, AcquiredAt: h.AcquiredAt,
+			Token: formatToken(h.Token), Value: h.Value, Slots: h.Slots, Names: h.Names, AcquiredAt: h.AcquiredAt,
 			LeaseUntil: h.LeaseUntil, HeldUntil: h.HeldUntil, KeptUntil: h.KeptUntil, Released: h.Released, Lingers: h.Lingers,
 		})
 	}
@@ -151,7 +151,7 @@ func viewChange(e quorumlock.Event) api.Change {
 		c.Session = e.Session.String()
 	}
 	if e.Token != 0 {
-		c.Token = token(e.Token)
+		c.Token = formatToken(e.Token)
 	}
 	if e.Mode != 0 {
 		c.Mode = e.Mode.String()

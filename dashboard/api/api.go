@@ -1,42 +1,44 @@
-// Package api has the JSON types of package dashboard, and the protocol by which a client
-// holds a lock through it. Tokens are strings, since they have 64 bits and many JSON
-// parsers keep only 53 of a number. Programs in other languages read the same: within a major
-// version, a type gains fields, and loses or changes none. docs/schema.json describes them.
+// Package api defines the JSON types of package dashboard, and the protocol by which a client holds a lock through the
+// dashboard. Tokens are strings, because they have 64 bits and many JSON parsers keep only 53 bits of a number. The
+// types are stable for programs in any language: within a major version, fields may be added, but are never removed or
+// changed. docs/schema.json describes them.
 package api
 
 import "time"
 
-// BackupType is the Content-Type of the answer to a POST to "backup".
+// BackupType is the Content-Type of the response to a POST to "backup".
 const BackupType = "application/vnd.quorumlock.backup"
 
 // A Cluster is cluster.json: the cluster as one replica sees it.
 type Cluster struct {
 	Health    string    `json:"health"`               // ok, starting, degraded, critical, no majority, failed
 	Detail    string    `json:"detail,omitempty"`     // the reason in one sentence
-	Since     time.Time `json:"healthSince,omitzero"` // since when it has been no better, if that is known
-	Voters    int       `json:"voters"`               // replicas with a vote
-	Reachable int       `json:"reachable"`            // of these
-	Spare     int       `json:"spare"`                // how many more of them may be lost before nothing can be locked
-	Replica   uint64    `json:"replica"`              // 0 while an empty directory waits for an id
+	Since     time.Time `json:"healthSince,omitzero"` // since when the health has been at this level or worse; absent if unknown
+	Voters    int       `json:"voters"`               // number of voting replicas
+	Reachable int       `json:"reachable"`            // number of reachable voters
+	Spare     int       `json:"spare"`                // number of further voters that can fail before quorum is lost
+	Replica   uint64    `json:"replica"`              // ID of the serving replica; 0 while a replica with an empty directory waits for its ID
 	Epoch     uint64    `json:"epoch"`
 	Ready     bool      `json:"ready"`
-	Sessions  int       `json:"sessions"`           // of this process
-	Holds     int       `json:"holds"`              // of this process
-	Waits     int       `json:"waits"`              // of this process
-	Level     int       `json:"level"`              // the feature level in force
-	MaxLevel  int       `json:"maxLevel"`           // the highest that this replica speaks
-	Warnings  []string  `json:"warnings,omitempty"` // what does not hurt yet
-	Groups    []Group   `json:"groups"`             // of each Raft group, from 0
-	Slots     []Slot    `json:"slots,omitempty"`    // of the fast tier, those that have an owner
-	Members   []Member  `json:"members"`            // while no majority answers, the voting ones that this replica knows
-	Clients   int       `json:"clients"`            // processes without a replica
-	Client    bool      `json:"client,omitempty"`   // this process is one: of the groups, it knows the leader and the term
-	Link      uint64    `json:"link,omitempty"`     // the replica through which this client locks
+	Sessions  int       `json:"sessions"`           // sessions of this process
+	Holds     int       `json:"holds"`              // holds of this process
+	Waits     int       `json:"waits"`              // waiting requests of this process
+	Level     int       `json:"level"`              // the cluster's active feature level
+	MaxLevel  int       `json:"maxLevel"`           // the highest feature level that this replica supports
+	Warnings  []string  `json:"warnings,omitempty"` // problems that do not affect service yet
+	Groups    []Group   `json:"groups"`             // the Raft groups, indexed from 0
+	Slots     []Slot    `json:"slots,omitempty"`    // the fast-tier slots that have an owner
+	Members   []Member  `json:"members"`            // without a quorum, only the voters that this replica knows
+	Clients   int       `json:"clients"`            // number of processes without a replica
+	Client    bool      `json:"client,omitempty"`   // whether this process is a client, which knows only the leader and the term of each group
+	Link      uint64    `json:"link,omitempty"`     // the replica that this client is connected to
 
-	// The latest 32 that this replica has seen since it started, the latest first. Only a replica with Options.Peers records them.
+	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
+	// Options.Peers records them.
 	MemberChanges []MemberChange `json:"memberChanges,omitempty"`
 
-	// It differs between clusters, even those of the same name. Absent on a client, and while the replica knows none.
+	// Unique to the cluster, even among clusters of the same name. Absent on a client, and until the replica has
+	// learned it.
 	ClusterID string `json:"clusterId,omitempty"`
 
 	// Deprecated: Use Groups[0].Leader.
@@ -57,38 +59,38 @@ type Group struct {
 	Term     uint64 `json:"term"`
 	Applied  uint64 `json:"applied"`
 	Locks    int    `json:"locks"`
-	Token    string `json:"token"`    // the last one that it granted
-	Majority bool   `json:"majority"` // one answered
+	Token    string `json:"token"`    // the last fencing token that the group granted
+	Majority bool   `json:"majority"` // whether a quorum responded
 }
 
-// A Slot is a part of the fast tier, whose names one replica grants.
+// A Slot is a partition of the fast tier. One replica, the slot owner, grants its locks.
 type Slot struct {
 	Slot  int       `json:"slot"`
-	Owner uint64    `json:"owner"` // a replica
+	Owner uint64    `json:"owner"` // ID of the owning replica
 	Since time.Time `json:"since"`
-	Names int       `json:"names"` // in use, as the owner says
+	Names int       `json:"names"` // number of locks in use, as reported by the owner
 	Holds int       `json:"holds"`
 	Waits int       `json:"waits"`
-	Error string    `json:"error,omitempty"` // why the owner did not say
+	Error string    `json:"error,omitempty"` // why the owner's counts are missing
 }
 
 // A Member is a replica of the cluster.
 type Member struct {
 	Replica     uint64    `json:"replica"`
 	Address     string    `json:"address"`
-	Zone        string    `json:"zone,omitempty"`      // absent while no majority answers, too
-	Voting      bool      `json:"voting"`              // it counts for a majority
-	NonVoting   bool      `json:"nonVoting,omitempty"` // it takes no vote that comes free
-	Leads       []int     `json:"leads,omitempty"`     // the groups that it leads, from 0
-	MaxLevel    int       `json:"maxLevel,omitempty"`  // the highest feature level that it speaks; absent if unknown
+	Zone        string    `json:"zone,omitempty"`      // absent if unset, or without a quorum
+	Voting      bool      `json:"voting"`              // whether the replica counts toward the quorum
+	NonVoting   bool      `json:"nonVoting,omitempty"` // whether the replica is never promoted to voter
+	Leads       []int     `json:"leads,omitempty"`     // indexes of the groups that the replica leads
+	MaxLevel    int       `json:"maxLevel,omitempty"`  // the highest feature level that the replica supports; absent if unknown
 	Self        bool      `json:"self"`
-	Reachable   *bool     `json:"reachable,omitempty"`  // absent if unknown: it has no vote
-	LastContact time.Time `json:"lastContact,omitzero"` // when it was heard last, by this replica or by the leader
-	Trouble     string    `json:"trouble,omitempty"`    // why a connection to it failed within the last minute
-	Sessions    *int      `json:"sessions,omitempty"`   // absent while no majority answers
+	Reachable   *bool     `json:"reachable,omitempty"`  // absent for a replica without a vote, whose state is unknown
+	LastContact time.Time `json:"lastContact,omitzero"` // when the serving replica or the leader last heard from this member
+	Trouble     string    `json:"trouble,omitempty"`    // why a connection to the replica failed within the last minute
+	Sessions    *int      `json:"sessions,omitempty"`   // absent without a quorum
 	Holds       *int      `json:"holds,omitempty"`
 	Waits       *int      `json:"waits,omitempty"`
-	Clients     *int      `json:"clients,omitempty"` // that lock through it
+	Clients     *int      `json:"clients,omitempty"` // number of clients connected to the replica
 
 	// Deprecated: Use NonVoting.
 	NoVote bool `json:"noVote,omitempty"`
@@ -96,38 +98,38 @@ type Member struct {
 	Leader bool `json:"leader"`
 }
 
-// A MemberChange is a change of the members, automatic or not.
+// A MemberChange is a membership change, automatic or manual.
 type MemberChange struct {
-	At      time.Time `json:"at"` // when this replica saw it
+	At      time.Time `json:"at"` // when this replica observed the change
 	Replica uint64    `json:"replica"`
 	Address string    `json:"address"`
 	Step    string    `json:"step"` // added, removed, has vote
 }
 
-// Done is the answer to an action.
+// Done is the response to an action.
 type Done struct {
-	Done    string `json:"done,omitempty"`    // the action, if it was done
-	Waiting string `json:"waiting,omitempty"` // with status 202: what it waits for. To ask again goes on with it
+	Done    string `json:"done,omitempty"`    // the kind of the action, if it has completed
+	Waiting string `json:"waiting,omitempty"` // with status 202, what the action waits for; repeat the request to continue
 }
 
 // Locks are locks.json: a page of the locks in use, by name.
 type Locks struct {
-	Stale    bool   `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
+	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix   string `json:"prefix"`
-	Find     string `json:"find,omitempty"`  // those shown have it in their name or an owner, or it is a session of theirs
-	Order    string `json:"order,omitempty"` // by name, or wait, age or queue: one page of the longest
+	Find     string `json:"find,omitempty"`  // search text: a substring of a lock name or an owner, or a session ID
+	Order    string `json:"order,omitempty"` // empty to sort by name; wait, age or queue return a single page, longest first
 	Limit    int    `json:"limit"`
 	After    string `json:"after,omitempty"`
-	Previous string `json:"previous,omitempty"` // the after of the page before; that of the first page is empty
-	Next     string `json:"next,omitempty"`     // the after of the next page, if there is one
-	More     bool   `json:"more,omitempty"`     // in another order than by name: there are more than the limit
-	InUse    int    `json:"inUse"`              // how many there are in all, whatever they begin with
+	Previous string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
+	Next     string `json:"next,omitempty"`     // the "after" cursor of the next page, if any
+	More     bool   `json:"more,omitempty"`     // whether locks beyond the limit were omitted, when not sorted by name
+	InUse    int    `json:"inUse"`              // total number of locks in use, regardless of the prefix
 	Locks    []Lock `json:"locks"`
 }
 
-// A Lock is lock.json, and one of a list: who holds it, and its wait queue.
+// A Lock is lock.json, and an element of lock lists: a lock with its holders and its wait queue.
 type Lock struct {
-	Stale        bool      `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
+	Stale        bool      `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Name         string    `json:"name"`
 	Tier         string    `json:"tier"` // strict, or fast
 	Mode         string    `json:"mode,omitempty"`
@@ -137,11 +139,12 @@ type Lock struct {
 	Holders      []Holder  `json:"holders"`
 	Waiters      []Waiter  `json:"waiters"`
 	WaiterCount  int       `json:"waiterCount"`
-	WaitingSince time.Time `json:"waitingSince,omitzero"` // when the first of all waiters came
-	From         int       `json:"from,omitempty"`        // how many waiters stand before those shown
+	WaitingSince time.Time `json:"waitingSince,omitzero"` // when the oldest waiter started to wait
+	From         int       `json:"from,omitempty"`        // number of waiters ahead of those listed
 	NextFrom     int       `json:"nextFrom,omitempty"`
 
-	// Of lock.json alone: what this replica remembers of it, the latest first, and since when that is complete.
+	// Only in lock.json: the lock's recent changes that this replica has recorded, newest first, and the time since
+	// which that list is complete.
 	Changes      []Change  `json:"changes,omitempty"`
 	ChangesSince time.Time `json:"changesSince,omitzero"`
 }
@@ -150,8 +153,8 @@ type Lock struct {
 type Holder struct {
 	Session      string    `json:"session"`
 	Owner        string    `json:"owner"`
-	Replica      uint64    `json:"replica"`          // of a client, its number
-	Client       bool      `json:"client,omitempty"` // its process has no replica
+	Replica      uint64    `json:"replica"`          // the replica ID, or the client ID for a client
+	Client       bool      `json:"client,omitempty"` // whether the holder's process is a client, without a replica
 	Hold         uint64    `json:"hold"`
 	Mode         string    `json:"mode"`
 	Token        string    `json:"token"`
@@ -163,8 +166,8 @@ type Holder struct {
 	HeldUntil    time.Time `json:"heldUntil,omitzero"`
 	KeptUntil    time.Time `json:"keptUntil,omitzero"`
 	Released     bool      `json:"released,omitempty"`
-	Lingers      bool      `json:"lingers,omitempty"` // its process may have it idle, and gives it up when another caller asks
-	SessionWaits int       `json:"sessionWaits"`      // places that its session has in other lines
+	Lingers      bool      `json:"lingers,omitempty"` // the process may keep the lock cached while idle, and releases it when another caller requests it
+	SessionWaits int       `json:"sessionWaits"`      // number of requests that the session has waiting for other locks
 }
 
 // A Waiter waits for a lock.
@@ -179,14 +182,14 @@ type Waiter struct {
 	Value     string    `json:"value,omitempty"`
 	Names     []string  `json:"names,omitempty"`
 	Since     time.Time `json:"since,omitzero"`
-	Ahead     int       `json:"ahead"`     // how many stand before it in the queue
-	BlockedBy []string  `json:"blockedBy"` // the sessions that hold what it waits for
+	Ahead     int       `json:"ahead"`     // number of waiters ahead in the queue
+	BlockedBy []string  `json:"blockedBy"` // the sessions that hold the lock
 }
 
 // Sessions are sessions.json: a page of the live sessions.
 type Sessions struct {
-	Stale    bool      `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
-	Owner    string    `json:"owner,omitempty"` // those shown have it in their owner
+	Stale    bool      `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
+	Owner    string    `json:"owner,omitempty"` // filter: a substring of the owner
 	Limit    int       `json:"limit"`
 	After    string    `json:"after,omitempty"`
 	Total    int       `json:"total"`
@@ -211,8 +214,8 @@ type Session struct {
 
 // Clients are clients.json: a page of the processes without a replica.
 type Clients struct {
-	Stale    bool     `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
-	Owner    string   `json:"owner,omitempty"` // those shown have it in their owner
+	Stale    bool     `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
+	Owner    string   `json:"owner,omitempty"` // filter: a substring of the owner
 	Limit    int      `json:"limit"`
 	After    string   `json:"after,omitempty"`
 	Total    int      `json:"total"`
@@ -221,11 +224,11 @@ type Clients struct {
 	Clients  []Client `json:"clients"`
 }
 
-// A Client is a process without a replica, which locks through one.
+// A Client is a process without a replica. It locks through a connection to a replica.
 type Client struct {
-	Client    uint64        `json:"client"`            // its number
-	Owner     string        `json:"owner"`             // of its first session; empty without any
-	Replica   uint64        `json:"replica,omitempty"` // through which it locks; absent if unknown
+	Client    uint64        `json:"client"`            // the client ID
+	Owner     string        `json:"owner"`             // owner of the client's first session; empty if it has none
+	Replica   uint64        `json:"replica,omitempty"` // the replica that the client is connected to; absent if unknown
 	LinkedAt  time.Time     `json:"linkedAt,omitzero"`
 	RenewedAt time.Time     `json:"renewedAt,omitzero"`
 	TTL       time.Duration `json:"ttlNanoseconds"`
@@ -234,20 +237,20 @@ type Client struct {
 	Waits     int           `json:"waits"`
 }
 
-// OneSession is session.json: a session with what it holds and waits for.
+// OneSession is session.json: a session with the locks that it holds and waits for.
 type OneSession struct {
 	Session
-	Stale  bool   `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
+	Stale  bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Held   []Lock `json:"held"`
 	Waited []Lock `json:"waited"`
-	Cut    bool   `json:"cut,omitempty"` // there are more than are shown
+	Cut    bool   `json:"cut,omitempty"` // whether the lists are truncated
 }
 
 // Elections are elections.json: the locks whose holder or a waiter publishes a value.
 type Elections struct {
-	Stale     bool   `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
+	Stale     bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix    string `json:"prefix"`
-	All       bool   `json:"all,omitempty"` // other locks too: an election may publish nothing
+	All       bool   `json:"all,omitempty"` // whether all locks are listed, since an election need not publish a value
 	Limit     int    `json:"limit"`
 	After     string `json:"after,omitempty"`
 	Previous  string `json:"previous,omitempty"`
@@ -258,7 +261,7 @@ type Elections struct {
 // Busiest is busiest.json: the names requested most through one replica.
 type Busiest struct {
 	Replica uint64     `json:"replica"`
-	Since   time.Time  `json:"since"` // when it began to count
+	Since   time.Time  `json:"since"` // when counting started
 	Names   []BusyName `json:"names"`
 }
 
@@ -272,7 +275,7 @@ type BusyName struct {
 
 // Jobs are jobs.json: a page of the jobs with claimed ticks, by name.
 type Jobs struct {
-	Stale    bool   `json:"stale,omitempty"` // no majority answers: this is what the replica saw last
+	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix   string `json:"prefix"`
 	Limit    int    `json:"limit"`
 	After    string `json:"after,omitempty"`
@@ -285,16 +288,16 @@ type Jobs struct {
 type Job struct {
 	Name      string        `json:"name"`
 	Tick      string        `json:"tick"`
-	Replica   uint64        `json:"replica"` // whose call claimed it
+	Replica   uint64        `json:"replica"` // the process that claimed the tick
 	Client    bool          `json:"client,omitempty"`
 	ClaimedAt time.Time     `json:"claimedAt"`                  // by that process's clock
-	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // the tick reads as a time that is so far in the future: until then nobody can claim one
+	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // how far in the future the tick is, read as a time; no tick can be claimed until then
 }
 
-// A Change is one of the events of the stream "events", or of what a replica remembers.
+// A Change is an event in the "events" stream, or in the history that a replica records.
 type Change struct {
 	Kind    string    `json:"kind"`
-	At      time.Time `json:"at"` // when this replica saw it
+	At      time.Time `json:"at"` // when this replica observed the change
 	Name    string    `json:"name,omitempty"`
 	Session string    `json:"session,omitempty"`
 	Owner   string    `json:"owner,omitempty"`
@@ -304,5 +307,5 @@ type Change struct {
 	Limit   int       `json:"limit,omitempty"`
 	Value   string    `json:"value,omitempty"`
 	Cause   string    `json:"cause,omitempty"`
-	Count   int       `json:"count,omitempty"` // skipped: how many were left out; lost: how many locks, if several were for the same reason
+	Count   int       `json:"count,omitempty"` // for "skipped", the number of omitted events; for "lost", the number of locks if several had the same cause
 }

@@ -2,22 +2,21 @@ package api
 
 import "time"
 
-// An Overview is what cluster.json has beside the Cluster: what to look at first when
-// something is wrong. Elections are left out, since candidates wait for as long as another
-// one leads.
+// An Overview is the part of cluster.json besides the Cluster: lock contention and recent events, for troubleshooting.
+// Elections are omitted, because candidates normally wait for as long as there is a leader.
 type Overview struct {
-	Contended []Lock    `json:"contended"`         // which others have waited for longest, with their first waiter
-	Blockers  []Blocker `json:"blockers"`          // whom most others wait for
-	Partial   string    `json:"partial,omitempty"` // why not all locks were looked at
-	News      []Change  `json:"news"`              // the latest first: lost locks, new leaders, and changes of Health
+	Contended []Lock    `json:"contended"`         // the locks with the longest waits, each with its first waiter
+	Blockers  []Blocker `json:"blockers"`          // the sessions that block the most waiters
+	Partial   string    `json:"partial,omitempty"` // why the scan of the locks is incomplete
+	News      []Change  `json:"news"`              // lost locks, new leaders and health changes, newest first
 }
 
-// A Blocker is a session that holds what others wait for.
+// A Blocker is a session that holds locks that others wait for.
 type Blocker struct {
 	Session      string    `json:"session"`
 	Owner        string    `json:"owner"`
 	Locks        int       `json:"locks"`
 	Waiters      int       `json:"waiters"`
-	Since        time.Time `json:"since,omitzero"` // when the first of them began to wait
-	SessionWaits int       `json:"sessionWaits"`   // places that the session itself has in queues
+	Since        time.Time `json:"since,omitzero"` // when the oldest of the waiters started to wait
+	SessionWaits int       `json:"sessionWaits"`   // number of requests that the session itself has waiting
 }

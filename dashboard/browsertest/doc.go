@@ -1,3 +1,3 @@
-// Package browsertest looks at the dashboard with a real browser. It is a module of its
-// own, so that nobody inherits the browser's driver.
+// Package browsertest tests the dashboard in a real browser. It is a separate module, so that users of the library do
+// not depend on the browser driver.
 package browsertest
