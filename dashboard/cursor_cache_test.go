@@ -36,7 +36,7 @@ func TestPagingIsLinear(t *testing.T) {
 	require.Equal(t, locks+locks/limit, looked, "and one more for each page that has a next")
 }
 
-func TestTrailIsBounded(t *testing.T) {
+func TestCursorCacheIsBounded(t *testing.T) {
 	var tr cursorCache
 	for i := range 2 * cursorCacheSize {
 		tr.add(pageKey{after: strconv.Itoa(i)}, strconv.Itoa(i+1))

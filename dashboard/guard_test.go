@@ -71,7 +71,7 @@ func TestBodyThatIsNeverSent(t *testing.T) {
 }
 
 // One client cannot take all places for live changes from the others.
-func TestLivePlacesOfOneClient(t *testing.T) {
+func TestLiveStreamLimitOfOneClient(t *testing.T) {
 	h := newHandler(nodes[0], Options{MaxWatchers: 8, User: func(r *http.Request) string { return r.Header.Get("X-User") }})
 	server := httptest.NewServer(h)
 	defer server.Close()
