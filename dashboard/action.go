@@ -253,10 +253,10 @@ func (h *handler) readForm(r *http.Request, fields map[string]string) error {
 	if err := r.ParseForm(); err != nil {
 		return badRequest("The form cannot be read: %.256v.", err)
 	}
+	if err := checkNoRepeats(r.Form); err != nil {
+		return err
+	}
 	for key, values := range r.Form {
-		if len(values) > 1 {
-			return badRequest("%.64q is given %d times.", key, len(values))
-		}
 		fields[key] = values[0]
 	}
 	cookie, err := r.Cookie(csrfCookie)

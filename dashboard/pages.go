@@ -35,12 +35,20 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	if err != nil {
 		return nil, badRequest("The query string cannot be parsed: %.256v.", err)
 	}
-	for key, values := range q {
-		if len(values) > 1 {
-			return nil, badRequest("%.64q is given %d times.", key, len(values))
-		}
+	if err := checkNoRepeats(q); err != nil {
+		return nil, err
 	}
 	return q, nil
+}
+
+// checkNoRepeats rejects a query or a form that has several values for one key.
+func checkNoRepeats(params url.Values) error {
+	for key, values := range params {
+		if len(values) > 1 {
+			return badRequest("%.64q is given %d times.", key, len(values))
+		}
+	}
+	return nil
 }
 
 // intParam returns an integer parameter in the range [lo, hi], or fallback if the parameter is absent.
