@@ -40,7 +40,7 @@ func (c *Conn) enqueueLocked(r record) {
 		last++
 	}
 	c.frames[last] = appendRecord(c.frames[last], r)
-	c.sentSinceRecv += len(r.payload) + 4
+	c.sentSinceRecv += r.approxSize()
 	if c.isDialer() && c.window.add(r) {
 		c.enqueueLocked(ping)
 	}

@@ -32,6 +32,9 @@ type record struct {
 	payload []byte
 }
 
+// approxSize estimates the encoded size of r, assuming a header of four bytes.
+func (r record) approxSize() int { return len(r.payload) + 4 }
+
 func appendRecord(b []byte, r record) []byte {
 	b = binary.AppendUvarint(append(b, r.kind), r.id)
 	return append(binary.AppendUvarint(b, uint64(len(r.payload))), r.payload...)

@@ -17,7 +17,7 @@ type window struct {
 
 // add counts a queued record and reports whether a ping is due.
 func (w *window) add(r record) (pingDue bool) {
-	w.queued += uint64(len(r.payload)) + 4
+	w.queued += uint64(r.approxSize())
 	if r.kind == recordOpen || r.kind == recordClose {
 		w.lastAckRequest, w.pending = w.queued, append(w.pending, w.queued)
 	}
