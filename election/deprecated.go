@@ -16,8 +16,8 @@ func WithGrace(grace time.Duration) Option { return Grace(grace) }
 // WithHealth is the former name of Health.
 //
 // Deprecated: Use [Health].
-func WithHealth(check func(ctx context.Context) error, every time.Duration) Option {
-	return Health(check, every)
+func WithHealth(check func(ctx context.Context) error, interval time.Duration) Option {
+	return Health(check, interval)
 }
 
 // WithLogger is the former name of Logger.
@@ -28,7 +28,7 @@ func WithLogger(log *slog.Logger) Option { return Logger(log) }
 // WithRetry is the former name of Retry.
 //
 // Deprecated: Use [Retry].
-func WithRetry(most time.Duration) Option { return Retry(most) }
+func WithRetry(maxBackoff time.Duration) Option { return Retry(maxBackoff) }
 
 // WithValue is the former name of Value.
 //

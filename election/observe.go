@@ -16,9 +16,9 @@ import (
 // A Leader describes the current leader. The zero Leader means that there is none.
 type Leader struct {
 	Session sessions.ID
-	Owner   string // of the session; empty if the session had ended
+	Owner   string // the session's owner; empty if the session had ended
 	Replica uint64
-	Token   fencing.Token // of the term
+	Token   fencing.Token // the term's fencing token
 	Value   string        // the value that the leader publishes
 }
 
@@ -31,7 +31,7 @@ type Candidate struct {
 	Owner   string
 	Replica uint64
 	Value   string    // the value that it publishes
-	Since   time.Time // by the candidate's wall clock; for display
+	Since   time.Time // when it began to wait, by its own wall clock; for display only
 }
 
 // LeaderOf returns the leader, or an error matching ErrNoLeader. It is linearizable, but
@@ -42,17 +42,16 @@ func LeaderOf(ctx context.Context, node *quorumlock.Node, name string) (Leader, 
 	if err != nil {
 		return Leader{}, err
 	}
-	l, _ := leaderIn(info)
+	l, _ := leaderFromLock(info)
 	if l.None() {
 		return Leader{}, fmt.Errorf("%w: %q", ErrNoLeader, name)
 	}
 	return l, nil
 }
 
-// leaderIn returns who leads by what is known of the lock: whoever holds it alone. One
-// that has released it, and is only kept from others by a MinHold, leads no more. hold is
-// the number of the leader's hold.
-func leaderIn(info quorumlock.LockInfo) (l Leader, hold uint64) {
+// leaderFromLock returns the lock's exclusive holder as the leader, and the number of its hold. A holder that has
+// released the lock is not the leader, even while MinHold keeps the lock from being granted again.
+func leaderFromLock(info quorumlock.LockInfo) (l Leader, hold uint64) {
 	for _, h := range info.Holders {
 		if h.Mode == quorumlock.ModeExclusive && !h.Released {
 			return Leader{Session: h.Session, Owner: h.Owner, Replica: h.Replica, Token: h.Token, Value: h.Value}, h.Hold
@@ -77,15 +76,13 @@ func Candidates(ctx context.Context, node *quorumlock.Node, name string) ([]Cand
 	return all, nil
 }
 
-// Observe yields the current leader, and then each change in order, as this node's own
-// replica learns of it: a new leader, no leader, or another value of the same leader.
-// Between two leaders it always yields the zero Leader. A leader whose process was resumed
-// (see package remote) has a new token, and so counts as a new leader.
+// Observe yields the current leader, and then each change in order, as the local replica learns of it: a new leader, no
+// leader, or a new value from the same leader. Between two leaders it always yields the zero Leader. A leader whose
+// process was resumed (see package remote) has a new token, and so counts as a new leader.
 //
-// A reader that falls far behind, and one whose replica received a snapshot, continues with
-// the leader at that time; changes in between are left out. The sequence ends, with an
-// error as its last pair, when ctx ends or the node closes. Errors are those of
-// quorumlock.Node.Watch, and ErrInvalid.
+// If the reader falls far behind, or its replica receives a snapshot, the sequence skips the intermediate changes and
+// continues with the current leader. The sequence ends, with an error as its last pair, when ctx ends or the node
+// closes. Errors are those of quorumlock.Node.Watch, and ErrInvalid.
 func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if name == "" || len(name) > quorumlock.MaxNameLen || !utf8.ValidString(name) {
@@ -98,68 +95,71 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 				yield(Leader{}, err)
 				return
 			}
-			if o.note(e); !o.report(yield) {
+			if o.handleEvent(e); !o.maybeYield(yield) {
 				return
 			}
 		}
 	}
 }
 
-// An observer follows one lock in what Watch tells of all that begin with its name.
+// An observer derives the leader of one election from Watch events. Watch matches by prefix, so the observer skips the
+// events of other locks.
 type observer struct {
-	name   string
-	now    Leader
-	hold   uint64 // with the session, it identifies the leader's hold, whose token may change
-	synced bool
-	told   *Leader // what was yielded last
+	name        string
+	current     Leader
+	hold        uint64  // identifies the leader's hold within its session; the token cannot, since it may change
+	synced      bool    // whether the watch has delivered its initial snapshot
+	lastYielded *Leader // the last value yielded, or nil
 }
 
-func (o *observer) note(e quorumlock.Event) {
+// handleEvent updates the current leader from a watch event.
+func (o *observer) handleEvent(e quorumlock.Event) {
 	switch e.Kind {
 	case quorumlock.EventSnapshot:
 		for _, l := range e.Locks {
 			if l.Name == o.name {
-				o.now, o.hold = leaderIn(l)
+				o.current, o.hold = leaderFromLock(l)
 			}
 		}
 	case quorumlock.EventSynced:
 		o.synced = true
 	case quorumlock.EventMissed:
-		o.now, o.synced = Leader{}, false
+		o.current, o.synced = Leader{}, false
 	default:
 		if e.Name == o.name {
-			o.change(e)
+			o.applyChange(e)
 		}
 	}
 }
 
-func (o *observer) change(e quorumlock.Event) {
+// applyChange applies an event that concerns the election's own lock.
+func (o *observer) applyChange(e quorumlock.Event) {
 	if e.Kind == quorumlock.EventGranted && e.Mode == quorumlock.ModeExclusive {
-		o.now, o.hold = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}, e.Hold
+		o.current, o.hold = Leader{Session: e.Session, Owner: e.Owner, Replica: e.Session.Replica, Token: e.Token, Value: e.Value}, e.Hold
 		return
 	}
-	if e.Session != o.now.Session || e.Hold != o.hold {
+	if e.Session != o.current.Session || e.Hold != o.hold {
 		return
 	}
 	switch e.Kind {
 	case quorumlock.EventReleased, quorumlock.EventKept, quorumlock.EventLost, quorumlock.EventDowngraded:
-		o.now = Leader{}
+		o.current = Leader{}
 	case quorumlock.EventSettled:
-		o.now.Token = e.Token
+		o.current.Token = e.Token
 	case quorumlock.EventValue:
-		o.now.Value = e.Value
+		o.current.Value = e.Value
 	}
 }
 
-// report yields the leader if it has changed, and returns false once the reader has stopped.
-func (o *observer) report(yield func(Leader, error) bool) bool {
-	if !o.synced || o.told != nil && *o.told == o.now {
+// maybeYield yields the leader if it has changed. It returns false once the reader has stopped.
+func (o *observer) maybeYield(yield func(Leader, error) bool) bool {
+	if !o.synced || o.lastYielded != nil && *o.lastYielded == o.current {
 		return true
 	}
-	succeeds := o.told != nil && !o.told.None() && !o.now.None() && o.told.Token != o.now.Token
-	o.told = new(o.now)
-	if succeeds && !yield(Leader{}, nil) {
+	leaderReplaced := o.lastYielded != nil && !o.lastYielded.None() && !o.current.None() && o.lastYielded.Token != o.current.Token
+	o.lastYielded = new(o.current)
+	if leaderReplaced && !yield(Leader{}, nil) {
 		return false
 	}
-	return yield(o.now, nil)
+	return yield(o.current, nil)
 }

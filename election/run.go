@@ -15,37 +15,34 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
-// flushLimit is how long the end of Run waits for a logger that is slow.
-const flushLimit = time.Second
+// logFlushTimeout bounds how long Run waits for a slow logger before it returns.
+const logFlushTimeout = time.Second
 
-// releaseLimit is how long Run waits for the cluster to confirm that it has given up
-// the lead, whatever has become of its ctx. It goes on in the background after that.
-const releaseLimit = 5 * time.Second
+// releaseTimeout bounds how long Run waits for the cluster to confirm the release of the lock, even if ctx has ended.
+// After that the release continues in the background.
+const releaseTimeout = 5 * time.Second
 
 // Run campaigns, calls lead while this replica leads, and repeats that until ctx ends or
 // lead stops it.
 //
-// The context given to lead ends with the term: when the leadership is lost, resigned or
-// handed over, when ctx ends, or when the replica is unhealthy. Run releases the lock only
-// after lead has returned, and waits up to 5 s for the release even if ctx has ended, unless
-// its replica finds that it has no quorum. So a clean stop hands over as fast as lead returns.
-// OnIgnored reports a lead that ignores its context. If lead panics, the lock is released and
-// the panic continues.
+// The context given to lead ends with the term: when the leadership is lost, resigned or handed over, when ctx ends, or
+// when the replica is unhealthy. Run releases the lock only after lead has returned. It waits up to 5 s for the release
+// even if ctx has ended, unless its replica finds that it has no quorum. So a clean stop hands over as soon as lead
+// returns. OnIgnored reports a lead that ignores its context. If lead panics, the lock is released and the panic
+// continues.
 //
-// The result of lead decides what follows:
+// The result of lead decides what happens next:
 //
 //   - ErrStop: Run returns nil.
 //   - nil: this replica joins the end of the queue and campaigns again.
-//   - any error after the term had ended, and one that matches quorumlock.ErrLost or
-//     fencing.ErrStale: the leadership was lost, which is no error of Run. It is logged,
-//     and Run campaigns again.
-//   - another error: Run returns it, unless Retry is set.
+//   - any error after the term has ended, or an error that matches quorumlock.ErrLost or fencing.ErrStale: the
+//     leadership was lost. Run logs the error and campaigns again.
+//   - any other error: Run returns it, unless Retry is set.
 //
-// Before it campaigns again, Run pauses for some 50 ms, and for up to 2 s when terms are
-// lost in quick succession. When ctx ends, Run returns an error that matches ctx's error,
-// joined with lead's own error if that is another one. Other errors are those of Acquire
-// that a retry cannot help: ErrInvalid, also for a nil lead, ErrMode, ErrClosed, and others
-// that end a node.
+// Before it campaigns again, Run waits about 50 ms, backing off to about 2 s when terms are lost in quick succession.
+// When ctx ends, Run returns an error that matches ctx's error, joined with lead's error if that is a different one.
+// Run also returns the errors of Acquire that a retry cannot fix: ErrInvalid (also for a nil lead), ErrMode, ErrClosed,
+// and the other errors that are fatal to a node.
 func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx context.Context, term *Term) error, opts ...Option) error {
 	switch {
 	case ctx == nil:
@@ -53,63 +50,64 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	case lead == nil:
 		return errNil("fn")
 	}
-	r := &runner{node: node, name: name, lead: lead, config: configOf(opts)}
+	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
 	log := logqueue.New(r.log)
 	r.log = log.With("election", name)
-	defer func() { logqueue.Flush(r.log, flushLimit) }()
+	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
 	for {
-		begun := time.Now()
+		start := time.Now()
 		next, err := r.campaign(ctx)
-		if next == stop {
+		if next == actionStop {
 			return err
 		}
-		if err := r.pause(ctx, next == after, time.Since(begun)); err != nil {
+		if err := r.waitBackoff(ctx, next == actionBackOff, time.Since(start)); err != nil {
 			return err
 		}
 	}
 }
 
+// A runner holds the state of one call of Run.
 type runner struct {
 	node *quorumlock.Node
 	name string
 	lead func(context.Context, *Term) error
 	config
-	failures int // in a row
+	failures int // consecutive failed campaigns
 }
 
-// A verdict is what comes after a campaign.
-type verdict uint8
+// An action is what Run does after a campaign.
+type action uint8
 
 const (
-	stop  verdict = iota // Run returns
-	again                // another campaign
-	after                // another campaign, later: this one failed
+	actionStop     action = iota // return from Run
+	actionCampaign               // campaign again
+	actionBackOff                // the campaign failed: campaign again with a growing delay
 )
 
-// campaign is one campaign, and one term if it is won.
-func (r *runner) campaign(ctx context.Context) (verdict, error) {
+// campaign waits for the lock once, and runs one term if the lock is granted.
+func (r *runner) campaign(ctx context.Context) (action, error) {
 	if err := r.awaitHealth(ctx); err != nil {
-		return stop, err
+		return actionStop, err
 	}
-	life, end := context.WithCancelCause(ctx)
-	defer r.watchHealth(life, end)()
-	hold, err := r.node.Acquire(life, r.name, quorumlock.Value(r.value))
+	campaignCtx, cancel := context.WithCancelCause(ctx)
+	defer r.watchHealth(campaignCtx, cancel)()
+	hold, err := r.node.Acquire(campaignCtx, r.name, quorumlock.Value(r.value))
 	switch {
 	case err == nil:
-		return r.serve(ctx, newTerm(r.node, hold, life, end))
+		return r.runTerm(ctx, newTerm(r.node, hold, campaignCtx, cancel))
 	case ctx.Err() != nil:
-		return stop, withCtxError(ctx, err)
-	case life.Err() != nil:
-		r.log.Warn("left the wait queue", "err", context.Cause(life))
-		return again, nil
+		return actionStop, withCtxError(ctx, err)
+	case campaignCtx.Err() != nil:
+		r.log.Warn("left the wait queue", "err", context.Cause(campaignCtx))
+		return actionCampaign, nil
 	case quorumlock.Retryable(err):
 		r.log.Warn("campaign failed", "err", err)
-		return after, nil
+		return actionBackOff, nil
 	}
-	return stop, err
+	return actionStop, err
 }
 
-// withCtxError returns err with ctx's error, which it may match already.
+// withCtxError returns an error that matches both err and ctx's error.
 func withCtxError(ctx context.Context, err error) error {
 	if err == nil {
 		return fmt.Errorf("election: ctx ended while leading: %w", ctx.Err())
@@ -120,59 +118,59 @@ func withCtxError(ctx context.Context, err error) error {
 	return errors.Join(err, ctx.Err())
 }
 
-// serve is one term. Whatever becomes of the function, a panic included, the lock is
-// given up after it and not before.
-func (r *runner) serve(ctx context.Context, t *Term) (verdict, error) {
-	t.run = true
+// runTerm calls the lead function for one term. It releases the lock after the function has returned or panicked, and
+// never before.
+func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
+	t.managedByRun = true
 	returned := make(chan struct{})
-	var watched sync.WaitGroup
-	watched.Go(func() { r.watch(t, returned) })
-	if r.yield != nil {
-		watched.Go(func() { r.heed(t, returned) })
+	var watchers sync.WaitGroup
+	watchers.Go(func() { r.reportIfStuck(t, returned) })
+	if r.acceptYield != nil {
+		watchers.Go(func() { r.handleYieldRequests(t, returned) })
 	}
 	defer func() {
 		close(returned)
-		t.over(ErrResigned)
-		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
+		t.endLocally(ErrResigned)
+		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
-		detached, stop := link.WithQuorum(detached, r.node) // or the last replicas to stop would wait in vain
+		detached, stop := link.WithQuorum(detached, r.node) // the last replicas to stop have no quorum to wait for
 		defer stop()
-		err := t.giveUp(detached)
+		err := t.releaseLock(detached)
 		r.log.Info("term ended", "token", t.Token(), "cause", context.Cause(t.ctx), "release", err)
-		watched.Wait()
+		watchers.Wait()
 	}()
 	if t.Err() != nil {
-		return r.next(ctx, t, nil) // it was granted at the very moment at which it had to end
+		return r.nextAction(ctx, t, nil) // the term ended just as the lock was granted
 	}
 	r.log.Info("term began", "token", t.Token())
-	return r.next(ctx, t, r.lead(t.ctx, t))
+	return r.nextAction(ctx, t, r.lead(t.ctx, t))
 }
 
-// next decides what comes after the function has returned.
-func (r *runner) next(ctx context.Context, t *Term, err error) (verdict, error) {
-	ended := t.Err()
+// nextAction decides what Run does after the lead function has returned err.
+func (r *runner) nextAction(ctx context.Context, t *Term, err error) (action, error) {
+	termErr := t.Err()
 	switch {
 	case errors.Is(err, ErrStop):
-		return stop, nil
+		return actionStop, nil
 	case ctx.Err() != nil:
-		return stop, withCtxError(ctx, err)
-	case errors.Is(ended, ErrResigned), errors.Is(ended, ErrUnhealthy), ended == nil && err == nil:
+		return actionStop, withCtxError(ctx, err)
+	case errors.Is(termErr, ErrResigned), errors.Is(termErr, ErrUnhealthy), termErr == nil && err == nil:
 		if err != nil {
 			r.log.Info("function returned after its term ended", "err", err)
 		}
-		return again, nil
-	case ended != nil, errors.Is(err, quorumlock.ErrLost), errors.Is(err, fencing.ErrStale):
-		r.log.Warn("leadership lost", "cause", ended, "err", err)
-		return after, nil
+		return actionCampaign, nil
+	case termErr != nil, errors.Is(err, quorumlock.ErrLost), errors.Is(err, fencing.ErrStale):
+		r.log.Warn("leadership lost", "cause", termErr, "err", err)
+		return actionBackOff, nil
 	case r.retry:
 		r.log.Error("function failed", "err", err)
-		return after, nil
+		return actionBackOff, nil
 	}
-	return stop, err
+	return actionStop, err
 }
 
-// heed ends the term when someone asks for it and the function of Yield agrees.
-func (r *runner) heed(t *Term, returned <-chan struct{}) {
+// handleYieldRequests ends the term when a yield request arrives and the Yield callback accepts it.
+func (r *runner) handleYieldRequests(t *Term, returned <-chan struct{}) {
 	requests := t.YieldRequests()
 	for t.Err() == nil {
 		select {
@@ -180,15 +178,15 @@ func (r *runner) heed(t *Term, returned <-chan struct{}) {
 		case <-returned:
 			return
 		case req := <-requests:
-			if r.yield(req) {
-				t.over(fmt.Errorf("%w: asked by %q: %q", ErrResigned, req.By, req.Reason))
+			if r.acceptYield(req) {
+				t.endLocally(fmt.Errorf("%w: asked by %q: %q", ErrResigned, req.By, req.Reason))
 			}
 		}
 	}
 }
 
-// watch reports a function that ignores that its term has ended.
-func (r *runner) watch(t *Term, returned <-chan struct{}) {
+// reportIfStuck reports a lead function that is still running a grace period after its term ended.
+func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 	select {
 	case <-t.Done():
 	case <-returned:
@@ -201,26 +199,26 @@ func (r *runner) watch(t *Term, returned <-chan struct{}) {
 	case <-grace.C:
 		r.log.LogAttrs(context.Background(), slog.LevelError, "function ignores that its term has ended",
 			slog.Any("token", t.Token()), slog.Any("cause", t.Err()), slog.Duration("for", r.grace))
-		if r.stuck != nil {
-			r.stuck.Store(t, t.Name())
+		if r.stuckTerms != nil {
+			r.stuckTerms.Store(t, t.Name())
 			defer func() {
 				<-returned
-				r.stuck.Delete(t)
+				r.stuckTerms.Delete(t)
 			}()
 		}
-		if r.ignored != nil {
-			r.ignored(t)
+		if r.onIgnored != nil {
+			r.onIgnored(t)
 		}
 	}
 }
 
-// pause waits before the next campaign: the longer, the more of them failed in a row.
+// waitBackoff waits before the next campaign. The delay is jittered and grows with the number of consecutive failures.
 // It returns an error when ctx ends.
-func (r *runner) pause(ctx context.Context, failed bool, lasted time.Duration) error {
-	if !failed || lasted > r.most {
+func (r *runner) waitBackoff(ctx context.Context, failed bool, elapsed time.Duration) error {
+	if !failed || elapsed > r.maxBackoff {
 		r.failures = 0
 	}
-	d := min(leastPause<<min(r.failures, 20), r.most)
+	d := min(minBackoff<<min(r.failures, 20), r.maxBackoff)
 	if failed {
 		r.failures++
 	}
@@ -234,24 +232,24 @@ func (r *runner) pause(ctx context.Context, failed bool, lasted time.Duration) e
 	}
 }
 
-// checkHealth calls the check once. A late answer is a failure, whatever it says.
+// checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
 func (r *runner) checkHealth(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, r.every)
+	checkCtx, cancel := context.WithTimeout(ctx, r.healthInterval)
 	defer cancel()
-	if err := r.health(bounded); err != nil || bounded.Err() == nil {
+	if err := r.healthCheck(checkCtx); err != nil || checkCtx.Err() == nil {
 		return err
 	}
-	return r.errLate()
+	return r.errHealthTimeout()
 }
 
-func (r *runner) errLate() error { return fmt.Errorf("no answer within %v", r.every) }
+func (r *runner) errHealthTimeout() error { return fmt.Errorf("no answer within %v", r.healthInterval) }
 
-// awaitHealth waits until the check succeeds. It returns an error when ctx ends.
+// awaitHealth waits until the health check succeeds. It returns an error when ctx ends.
 func (r *runner) awaitHealth(ctx context.Context) error {
-	if r.health == nil {
+	if r.healthCheck == nil {
 		return nil
 	}
-	for told := false; ; told = true {
+	for logged := false; ; logged = true {
 		err := r.checkHealth(ctx)
 		if ctx.Err() != nil {
 			return withCtxError(ctx, ctx.Err())
@@ -259,37 +257,37 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if !told {
+		if !logged {
 			r.log.Warn("unhealthy, not campaigning", "err", err)
 		}
-		if sleep(ctx, r.every) != nil {
+		if sleep(ctx, r.healthInterval) != nil {
 			return withCtxError(ctx, ctx.Err())
 		}
 	}
 }
 
-// watchHealth ends a life when the check fails, or takes too long, until the function
-// that it returns is called.
-func (r *runner) watchHealth(life context.Context, end context.CancelCauseFunc) (done func()) {
-	if r.health == nil {
-		return func() { end(nil) }
+// watchHealth runs the health check periodically, and cancels campaignCtx when the check fails or times out. The
+// returned function cancels campaignCtx and waits for the checks to stop.
+func (r *runner) watchHealth(campaignCtx context.Context, cancel context.CancelCauseFunc) (stop func()) {
+	if r.healthCheck == nil {
+		return func() { cancel(nil) }
 	}
-	fail := func(err error) { end(fmt.Errorf("%w: %w", ErrUnhealthy, err)) } // the first cause stays
-	watched := make(chan struct{})
+	fail := func(err error) { cancel(fmt.Errorf("%w: %w", ErrUnhealthy, err)) } // the first cause wins
+	stopped := make(chan struct{})
 	go func() {
-		defer close(watched)
-		for sleep(life, r.every) == nil {
-			late := time.AfterFunc(r.every, func() { fail(r.errLate()) }) // the check may never return
-			err := r.checkHealth(life)
-			late.Stop()
+		defer close(stopped)
+		for sleep(campaignCtx, r.healthInterval) == nil {
+			timeout := time.AfterFunc(r.healthInterval, func() { fail(r.errHealthTimeout()) }) // the check may never return
+			err := r.checkHealth(campaignCtx)
+			timeout.Stop()
 			if err != nil {
 				fail(err)
 			}
 		}
 	}()
 	return func() {
-		end(nil)
-		<-watched
+		cancel(nil)
+		<-stopped
 	}
 }
 

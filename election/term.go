@@ -17,40 +17,40 @@ import (
 
 // A Term is the time during which a replica leads. It is safe for concurrent use.
 type Term struct {
-	node *quorumlock.Node
-	hold *quorumlock.Hold
-	ctx  context.Context         // ends with the term
-	end  context.CancelCauseFunc // ends it for this process; the lock is still held
-	run  bool                    // Run gives the lock up, when the function has returned
+	node         *quorumlock.Node
+	hold         *quorumlock.Hold
+	ctx          context.Context         // canceled when the term ends
+	cancel       context.CancelCauseFunc // ends the term locally, without releasing the lock
+	managedByRun bool                    // Run releases the lock once the lead function has returned
 
-	mu     sync.Mutex
-	heir   *sessions.ID                          // to whom Run is to hand over
-	others map[*context.CancelCauseFunc]struct{} // of the contexts that Context has made
+	mu             sync.Mutex
+	transferTarget *sessions.ID                          // the candidate chosen by HandOver, or nil
+	childCancels   map[*context.CancelCauseFunc]struct{} // cancel functions of the contexts that Context returned
 }
 
-// newTerm makes a term of a hold, that ends with life too.
-func newTerm(node *quorumlock.Node, hold *quorumlock.Hold, life context.Context, end context.CancelCauseFunc) *Term {
-	// The hold is released in the end whatever happens, which lets go of the context.
-	ctx, _ := hold.Context(life)
-	return &Term{node: node, hold: hold, ctx: ctx, end: end}
+// newTerm returns a term that ends when the hold or campaignCtx does. cancel must cancel campaignCtx.
+func newTerm(node *quorumlock.Node, hold *quorumlock.Hold, campaignCtx context.Context, cancel context.CancelCauseFunc) *Term {
+	// The cancel function is not needed: the hold is always released eventually, which frees the context.
+	ctx, _ := hold.Context(campaignCtx)
+	return &Term{node: node, hold: hold, ctx: ctx, cancel: cancel}
 }
 
-// Campaign waits in the queue for the leadership, and returns when this replica leads. The
-// caller must call Resign in the end.
+// Campaign waits in the queue for the leadership, and returns when this replica leads. The caller must eventually call
+// Resign.
 //
-// When ctx ends first, the call leaves nothing behind. ctx is for the campaign only: the
-// term continues after it. Errors are those of quorumlock.Node.Acquire.
+// If ctx ends first, the replica leaves the queue and holds nothing. ctx bounds only the campaign, not the term. Errors
+// are those of quorumlock.Node.Acquire.
 func Campaign(ctx context.Context, node *quorumlock.Node, name string, opts ...Option) (*Term, error) {
-	c := configOf(opts)
+	c := newConfig(opts)
 	hold, err := node.Acquire(ctx, name, quorumlock.Value(c.value))
 	if err != nil {
 		return nil, err
 	}
-	life, end := context.WithCancelCause(context.WithoutCancel(ctx))
-	return newTerm(node, hold, life, end), nil
+	campaignCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	return newTerm(node, hold, campaignCtx, cancel), nil
 }
 
-// Name returns the name of the election, which is that of its lock.
+// Name returns the name of the election, which is also the name of its lock.
 func (t *Term) Name() string { return t.hold.Name() }
 
 // Token returns the term's fencing token, which is larger than that of every earlier term.
@@ -61,13 +61,13 @@ func (t *Term) Token() fencing.Token { return t.hold.Token() }
 // Session returns the session that identifies this replica in Leader and Candidate.
 func (t *Term) Session() sessions.ID { return t.hold.Session().ID() }
 
-// Done returns a channel that is closed when the term ends. If the process was stopped, the
-// channel is closed soon after it resumes; Err reports the end immediately.
+// Done returns a channel that is closed when the term ends. If the process was suspended, the channel is closed soon
+// after it resumes, whereas Err reports the end immediately.
 func (t *Term) Done() <-chan struct{} { return t.ctx.Done() }
 
-// Err returns nil while this replica leads, and then why the term ended: a
-// *quorumlock.LostError, ErrResigned, ErrUnhealthy, or the cause of the end of Run's ctx.
-// It checks the clock itself, so it is right in a process that has just woken.
+// Err returns nil while this replica leads. Afterward it returns why the term ended: a *quorumlock.LostError,
+// ErrResigned, ErrUnhealthy, or the cause of the ctx passed to Run. Err reads the clock, so it is accurate in a process
+// that has just resumed from a suspension.
 func (t *Term) Err() error {
 	if t.ctx.Err() == nil {
 		return nil
@@ -75,55 +75,55 @@ func (t *Term) Err() error {
 	return context.Cause(t.ctx)
 }
 
-// Context returns a copy of parent that ends when the term does, with context.Cause
-// reporting why. Call cancel when it is no longer needed. The function of Run receives such
-// a context already. With a nil parent the copy has ended, with quorumlock.ErrInvalid as
-// its cause.
+// Context returns a copy of parent that is canceled when the term ends, with context.Cause reporting why. Call cancel
+// when the context is no longer needed. The function passed to Run already receives such a context. If parent is nil,
+// the returned context is already canceled, with cause quorumlock.ErrInvalid.
 func (t *Term) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if parent == nil {
-		return t.hold.Context(parent) // which says so
+		return t.hold.Context(parent) // returns a context canceled with ErrInvalid
 	}
-	// The end of a context asks its parent, which may be a type of the program's that
-	// blocks: there is one of ours in between, so that over waits for nobody.
-	between, letGo := context.WithCancelCause(parent)
-	ctx, end := holdctx.With(between, t)
-	context.AfterFunc(ctx, func() { letGo(context.Cause(ctx)) }) // with the cause, for holdctx.Outlast
+	// Canceling a context calls methods of its parent, which may be a user-defined type that blocks. The intermediate
+	// context keeps endLocally from blocking on it.
+	intermediate, cancelIntermediate := context.WithCancelCause(parent)
+	ctx, cancelChild := holdctx.With(intermediate, t)
+	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) }) // holdctx.Outlast needs the cause
 	t.mu.Lock()
-	if t.others == nil {
-		t.others = make(map[*context.CancelCauseFunc]struct{})
+	if t.childCancels == nil {
+		t.childCancels = make(map[*context.CancelCauseFunc]struct{})
 	}
-	t.others[&end] = struct{}{}
+	t.childCancels[&cancelChild] = struct{}{}
 	t.mu.Unlock()
 	if err := t.Err(); err != nil {
 		t.mu.Lock()
-		delete(t.others, &end)
+		delete(t.childCancels, &cancelChild)
 		t.mu.Unlock()
-		end(err)
+		cancelChild(err)
 		return ctx, func() {}
 	}
-	stop := context.AfterFunc(t.ctx, func() { end(context.Cause(t.ctx)) })
+	stop := context.AfterFunc(t.ctx, func() { cancelChild(context.Cause(t.ctx)) })
 	return ctx, func() {
 		t.mu.Lock()
-		delete(t.others, &end)
+		delete(t.childCancels, &cancelChild)
 		t.mu.Unlock()
 		stop()
-		end(context.Canceled)
+		cancelChild(context.Canceled)
 	}
 }
 
-// over ends the term for this process. Its contexts have ended when over returns.
-func (t *Term) over(cause error) {
-	t.end(cause)
+// endLocally ends the term in this process without releasing the lock. All of the term's contexts are canceled when it
+// returns.
+func (t *Term) endLocally(cause error) {
+	t.cancel(cause)
 	t.mu.Lock()
-	others := slices.Collect(maps.Keys(t.others))
+	cancels := slices.Collect(maps.Keys(t.childCancels))
 	t.mu.Unlock()
-	for _, end := range others {
-		(*end)(context.Cause(t.ctx))
+	for _, cancel := range cancels {
+		(*cancel)(context.Cause(t.ctx))
 	}
 }
 
-// YieldRequests returns a channel with the requests to resign that Admin.RequestYield
-// sends. With the Yield option, Run receives from it.
+// YieldRequests returns a channel that delivers the requests to resign sent by Admin.RequestYield. With the Yield
+// option, Run receives from this channel.
 func (t *Term) YieldRequests() <-chan quorumlock.YieldRequest { return t.hold.YieldRequests() }
 
 // SetValue changes the value that the leader publishes. It returns the error of Err if the
@@ -135,38 +135,36 @@ func (t *Term) SetValue(ctx context.Context, value string) error {
 	return t.hold.SetValue(ctx, value)
 }
 
-// Resign ends the term: its contexts end at once.
+// Resign ends the term and cancels its contexts immediately.
 //
-// After Campaign, it then releases the lock, and returns when the cluster has freed it for
-// the next candidate. It works with a ctx that has ended, as Hold.Release does. If it
-// returns an error matching ctx's error (see quorumlock.ErrNoQuorum), the release continues
-// in the background, and another call waits for it. It returns the *quorumlock.LostError if
-// the term had been lost before.
+// For a term from Campaign, Resign then releases the lock, and returns when the cluster has freed it for the next
+// candidate. Like Hold.Release, it works even if ctx has already ended. If it returns an error matching ctx's error
+// (see quorumlock.ErrNoQuorum), the release continues in the background, and another call waits for it. If the term was
+// already lost, it returns the *quorumlock.LostError.
 //
-// In a term of Run, it returns at once, and Run releases the lock when the function has
-// returned.
+// For a term from Run, Resign returns immediately, and Run releases the lock once the function has returned.
 func (t *Term) Resign(ctx context.Context) error {
 	if ctx == nil {
 		return errNil("ctx")
 	}
-	if t.run {
+	if t.managedByRun {
 		if err := t.hold.Err(); errors.Is(err, quorumlock.ErrLost) {
 			return err
 		}
-		t.over(ErrResigned)
+		t.endLocally(ErrResigned)
 		return nil
 	}
-	t.over(ErrResigned)
+	t.endLocally(ErrResigned)
 	return t.hold.Release(ctx)
 }
 
-// HandOver ends the term in favour of a candidate, ahead of those that have waited longer:
-// see Candidates. If that session does not campaign, it returns an error matching
-// quorumlock.ErrNoWaiter, and the term continues. Otherwise it works like Resign: in the
-// function of Run it returns at once, and Run hands over when the function has returned.
+// HandOver ends the term and passes the leadership to the given candidate, ahead of those that have waited longer: see
+// Candidates. If that session is not a candidate, HandOver returns an error matching quorumlock.ErrNoWaiter, and the
+// term continues. Otherwise it works like Resign: for a term from Run it returns immediately, and Run hands over once
+// the function has returned.
 //
-// If the candidate gives up meanwhile, or the cluster cannot be reached, the next candidate
-// gets the lock. After Campaign, HandOver then returns an error, and the term is over.
+// If the candidate withdraws meanwhile, or the cluster cannot be reached, the next candidate gets the lock. For a term
+// from Campaign, HandOver then returns an error, and the term has still ended.
 func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 	if ctx == nil {
 		return errNil("ctx")
@@ -182,28 +180,29 @@ func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 		return fmt.Errorf("election: hand over %q to %s: %w", t.Name(), to, quorumlock.ErrNoWaiter)
 	}
 	t.mu.Lock()
-	t.heir = &to
+	t.transferTarget = &to
 	t.mu.Unlock()
-	t.over(ErrResigned)
-	if t.run {
+	t.endLocally(ErrResigned)
+	if t.managedByRun {
 		return nil
 	}
-	return t.giveUp(ctx)
+	return t.releaseLock(ctx)
 }
 
-// giveUp gives the lock of an ended term to the heir or to the next waiter.
-func (t *Term) giveUp(ctx context.Context) error {
+// releaseLock hands the lock of an ended term to the transfer target, if there is one, or else releases it to the next
+// waiter.
+func (t *Term) releaseLock(ctx context.Context) error {
 	t.mu.Lock()
-	heir := t.heir
+	target := t.transferTarget
 	t.mu.Unlock()
-	if heir == nil {
+	if target == nil {
 		return t.hold.Release(ctx)
 	}
-	err := t.hold.HandOver(ctx, *heir)
+	err := t.hold.HandOver(ctx, *target)
 	if err == nil {
 		return nil
 	}
-	// The hold may be over for this process or not. If it is, this only waits until it
-	// is for the cluster too.
+	// The failed handover may or may not have ended the hold locally. If it has, Release only waits for the cluster to
+	// confirm that.
 	return cmp.Or(t.hold.Release(ctx), err)
 }
