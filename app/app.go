@@ -1,5 +1,5 @@
-// Package app is what a program needs around its node: options from the environment, probes, the order in which a server,
-// jobs and the node end, and statuses for errors. examples/service uses all of it.
+// Package app provides what a program needs around its node: options from environment variables, health probes, an
+// ordered shutdown of the server, jobs and node, and status codes for errors. examples/service uses all of it.
 //
 //	opts, err := app.FromEnv(os.Getenv)
 //	node, err := quorumlock.Open(opts)
@@ -21,82 +21,82 @@ import (
 )
 
 const (
-	// drainTime is how long requests and jobs may go on after they were told to end, and leaveTime how long the node may
-	// take to give back its locks. Together they are less than the 30 s that Kubernetes leaves a pod.
-	drainTime = 10 * time.Second
-	leaveTime = 15 * time.Second
+	// drainTimeout bounds how long requests and jobs may run after shutdown starts, and nodeShutdownTimeout how long
+	// the node may take to release its locks. Their sum is below Kubernetes' default termination grace period of 30 s.
+	drainTimeout        = 10 * time.Second
+	nodeShutdownTimeout = 15 * time.Second
 )
 
-// Serve runs a server and jobs until ctx ends, and then ends all in the order in which nobody loses a lock:
+// Serve runs a server and jobs until ctx ends, and then shuts down in an order in which no work loses its lock:
 //
-//  1. The server accepts no more requests, and the contexts of the jobs end. Requests and jobs under way finish, with their
-//     locks. They have 10 s for that. Then connections are closed.
-//  2. The node shuts down: it gives back its locks and hands over leadership, within 15 s. If its disk hangs, Serve returns
-//     an error then, and a later Node.Close waits for the disk.
+//  1. The server stops accepting requests, and the jobs' contexts are canceled. Requests and jobs in progress have 10 s
+//     to finish, and keep their locks meanwhile. Then the remaining connections are closed.
+//  2. The node shuts down: it releases its locks and transfers leadership, within 15 s. If its disk hangs, Serve
+//     returns an error at that point, and a later Node.Close waits for the disk.
 //
-// So the program needs 25 s between SIGTERM and SIGKILL at most. Serve returns nil after that. The same happens when the
-// server or a job fails, or the node can never become ready, and Serve returns that error. A job that returns nil has
-// done its work. server may be nil, and a server of another kind is a job.
+// So the program needs at most 25 s between SIGTERM and SIGKILL. Serve returns nil after a clean shutdown. It also
+// shuts down if the server or a job fails, or if the node can never become ready, and then returns that error. A job
+// that returns nil has finished and causes no shutdown. server may be nil. Run a non-HTTP server as a job.
 //
 // A server with a TLSConfig serves TLS only, and the configuration must provide its certificate. Serve fails if it does not.
 //
-// Do not pass a server of remote.NewHandler: close it after Serve has returned, so that its clients can say where their
-// locks are to go.
+// Do not pass a server that serves remote.NewHandler. Close that server after Serve has returned, so that its clients
+// can still release or hand over their locks.
 func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs ...func(context.Context) error) error {
-	all, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	run := func(job func(context.Context) error) {
-		all.Go(func() error {
+		group.Go(func() error {
 			if err := job(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
-			return nil // it was told to end
+			return nil // the job finished or was canceled
 		})
 	}
 	run(node.Ready)
-	run(func(ctx context.Context) error { return serve(ctx, server) })
+	run(func(ctx context.Context) error { return serveHTTP(ctx, server) })
 	for _, job := range jobs {
 		run(job)
 	}
-	err := wait(ctx, all)
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTime)
+	err := waitForJobs(ctx, group)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeShutdownTimeout)
 	defer cancel()
-	return errors.Join(err, node.Shutdown(bounded))
+	return errors.Join(err, node.Shutdown(shutdownCtx))
 }
 
-// serve runs a server until ctx ends.
-func serve(ctx context.Context, server *http.Server) error {
-	if server == nil { // the other replicas still need this one
+// serveHTTP runs server until ctx ends, and then drains it.
+func serveHTTP(ctx context.Context, server *http.Server) error {
+	if server == nil { // keep running: the other replicas still need this one
 		<-ctx.Done()
 		return nil
 	}
-	ended := make(chan error, 1)
+	drained := make(chan error, 1)
 	defer context.AfterFunc(ctx, func() {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+		drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
-		if server.Shutdown(bounded) != nil {
-			_ = server.Close() // a request that does not end
+		if server.Shutdown(drainCtx) != nil {
+			_ = server.Close() // a request outlived drainTimeout
 		}
-		ended <- nil
+		drained <- nil
 	})()
 	if err := listenAndServe(server); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
-	return <-ended
+	return <-drained
 }
 
-// wait waits until all have ended, but no longer than they may go on after ctx.
-func wait(ctx context.Context, all *errgroup.Group) error {
-	ended := make(chan error, 1)
-	go func() { ended <- all.Wait() }()
+// waitForJobs waits for all goroutines in group. Once ctx has ended, it gives up shortly after drainTimeout.
+func waitForJobs(ctx context.Context, group *errgroup.Group) error {
+	done := make(chan error, 1)
+	go func() { done <- group.Wait() }()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
-	case <-time.After(drainTime + time.Second):
+	case <-time.After(drainTimeout + time.Second):
 		return fmt.Errorf("app: a job ignores that its context has ended: %w", context.Cause(ctx))
 	}
 }

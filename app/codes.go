@@ -9,29 +9,29 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// An answer is how a server tells its client of an error.
-type answer struct {
+// A status is the pair of HTTP and gRPC codes with which a server reports an error.
+type status struct {
 	http int
 	grpc uint32
 }
 
-// As google.golang.org/grpc/codes has them, and google/rpc/code.proto their statuses.
+// The gRPC codes are those of google.golang.org/grpc/codes. The HTTP mapping follows google/rpc/code.proto.
 var (
-	ok               = answer{http.StatusOK, 0}
-	canceled         = answer{499, 1}
-	unknown          = answer{http.StatusInternalServerError, 2}
-	invalid          = answer{http.StatusBadRequest, 3}
-	deadlineExceeded = answer{http.StatusGatewayTimeout, 4}
-	exhausted        = answer{http.StatusTooManyRequests, 8}
-	aborted          = answer{http.StatusConflict, 10}
-	unavailable      = answer{http.StatusServiceUnavailable, 14}
+	ok               = status{http.StatusOK, 0}
+	canceled         = status{499, 1}
+	unknown          = status{http.StatusInternalServerError, 2}
+	invalid          = status{http.StatusBadRequest, 3}
+	deadlineExceeded = status{http.StatusGatewayTimeout, 4}
+	exhausted        = status{http.StatusTooManyRequests, 8}
+	aborted          = status{http.StatusConflict, 10}
+	unavailable      = status{http.StatusServiceUnavailable, 14}
 )
 
-// answers has errors in the order in which they count, since many match several. Another holder explains more than the
-// deadline at which the wait for it ended.
-var answers = []struct {
+// errorStatuses maps errors to statuses in order of precedence, since an error often matches several entries. For
+// example, ErrHeld says more than the deadline that ended the wait for the lock.
+var errorStatuses = []struct {
 	err error
-	answer
+	status
 }{
 	{fencing.ErrStale, aborted},
 	{quorumlock.ErrLost, aborted},
@@ -49,29 +49,30 @@ var answers = []struct {
 	{context.Canceled, canceled},
 }
 
-// HTTPStatus returns the status with which a server answers a request that failed with err:
+// HTTPStatus returns the HTTP status for a request that failed with err:
 //
-//   - 400 for an invalid argument, such as a name of a lock that is too long;
+//   - 400 for an invalid argument, such as a lock name that is too long;
 //   - 409 if another holder has the lock, or took it over during the work;
-//   - 429 if there are too many requests: a quota, a wait queue or this process is full;
-//   - 503 without a majority, or while this process ends;
-//   - 504 if the deadline passed, 499 if the client has gone;
-//   - 500 for all else, and 200 for nil.
+//   - 429 if there are too many requests for a quota, a wait queue or this process;
+//   - 503 without a quorum, or while this process shuts down;
+//   - 504 if the deadline passed, and 499 if the client canceled the request;
+//   - 500 for any other error, and 200 for nil.
 //
-// After 409, 503 and 504 the client may repeat the request if the work may be done twice, or the store knows what was done.
-func HTTPStatus(err error) int { return answerTo(err).http }
+// After 409, 503 and 504, the client may retry if the work is idempotent or the store records what was already done.
+func HTTPStatus(err error) int { return statusFor(err).http }
 
-// GRPCCode returns the same as a code of gRPC: INVALID_ARGUMENT, ABORTED, RESOURCE_EXHAUSTED, UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED,
-// UNKNOWN or OK. It is a number, so that this package links no gRPC: status.Error(codes.Code(app.GRPCCode(err)), err.Error()).
-func GRPCCode(err error) uint32 { return answerTo(err).grpc }
+// GRPCCode is like HTTPStatus, but returns a gRPC code: INVALID_ARGUMENT, ABORTED, RESOURCE_EXHAUSTED, UNAVAILABLE,
+// DEADLINE_EXCEEDED, CANCELLED, UNKNOWN or OK. The code is a plain number, so that this package does not link gRPC. Use
+// it as in status.Error(codes.Code(app.GRPCCode(err)), err.Error()).
+func GRPCCode(err error) uint32 { return statusFor(err).grpc }
 
-func answerTo(err error) answer {
+func statusFor(err error) status {
 	if err == nil {
 		return ok
 	}
-	for _, a := range answers {
+	for _, a := range errorStatuses {
 		if errors.Is(err, a.err) {
-			return a.answer
+			return a.status
 		}
 	}
 	return unknown

@@ -10,11 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// unexpanded matches a path that only a shell could read: one with an unpaired quote, ~user, or a variable at its start.
-var unexpanded = regexp.MustCompile(`^["'“‘~$%]|["”]$`)
+// unexpandedPath matches a path that needed a shell: it has an unpaired quote, or starts with ~user or a variable.
+var unexpandedPath = regexp.MustCompile(`^["'“‘~$%]|["”]$`)
 
-// expand replaces a leading ~ by the home directory. Env files, Compose and Kubernetes leave that to the program.
-func expand(path string) (string, error) {
+// expandPath replaces a leading ~ with the home directory. Env files, Compose and Kubernetes do not expand it.
+func expandPath(path string) (string, error) {
 	if path == "~" || len(path) > 1 && path[0] == '~' && os.IsPathSeparator(path[1]) {
 		home, err := os.UserHomeDir()
 		if err != nil {
@@ -22,24 +22,24 @@ func expand(path string) (string, error) {
 		}
 		return filepath.Join(home, path[1:]), nil
 	}
-	if unexpanded.MatchString(path) {
+	if unexpandedPath.MatchString(path) {
 		return "", errors.New("it has a stray quote, or a ~user or variable that no shell expanded: give an absolute path")
 	}
 	return path, nil
 }
 
-// occupied reports whether dir may hold data.
-func occupied(dir string) bool {
+// mayHoldData reports whether dir is a non-empty directory, or might be one but cannot be read.
+func mayHoldData(dir string) bool {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return errors.Is(err, fs.ErrPermission) // other errors say that there is no such name, or can be none
+		return errors.Is(err, fs.ErrPermission) // other errors mean that the name is missing or invalid
 	}
 	entries, err := os.ReadDir(dir)
 	return err != nil || len(entries) > 0
 }
 
-// replicaIn returns the id of the stopped replica in dir, or 0. It reads the whole log, so it is for rare cases.
-func replicaIn(dir string) uint64 {
-	if !occupied(dir) {
+// replicaIDInDir returns the ID of the stopped replica in dir, or 0. It reads the whole log, so use it sparingly.
+func replicaIDInDir(dir string) uint64 {
+	if !mayHoldData(dir) {
 		return 0
 	}
 	info, err := quorumlock.InspectDirectory(dir)

@@ -12,15 +12,15 @@ import (
 
 var spacedEquals = regexp.MustCompile(`\s*=\s*`)
 
-// entries splits a list of addresses, with or without ids.
-func entries(list string) []string {
+// splitEntries splits a list of addresses, with or without IDs.
+func splitEntries(list string) []string {
 	return typed.List(spacedEquals.ReplaceAllString(typed.UnwrapList(list), "="))
 }
 
-// replicas reads a list of ids and addresses. The addresses keep their case, since a cluster has stored them as they are.
-func replicas(list string) (map[uint64]string, error) {
+// parseReplicas parses a list of id=address entries. Addresses keep their case, since the cluster stores them verbatim.
+func parseReplicas(list string) (map[uint64]string, error) {
 	all := make(map[uint64]string)
-	for _, entry := range entries(list) {
+	for _, entry := range splitEntries(list) {
 		id, address, _ := strings.Cut(entry, "=")
 		address = typed.Value(address)
 		n, err := strconv.ParseUint(typed.Value(id), 10, 64)
@@ -37,26 +37,27 @@ func replicas(list string) (map[uint64]string, error) {
 	return all, nil
 }
 
-// identify returns the id of the replica at an address, or 0, and whether it is one that joined.
+// identify returns the ID of the replica at address, or 0, and whether it is a joining replica rather than an initial
+// member.
 func identify(members, joined map[uint64]string, address, dir string) (id uint64, join bool) {
 	find := func(same func(a, b string) bool) (uint64, bool) {
-		if id := at(joined, address, same); id != 0 {
+		if id := idAtAddress(joined, address, same); id != 0 {
 			return id, true
 		}
-		return at(members, address, same), false
+		return idAtAddress(members, address, same), false
 	}
 	id, join = find(hostport.Same)
-	// Earlier releases matched fewer spellings. A replica that one of them started stays what it is.
+	// Earlier releases compared addresses more strictly. A replica that such a release created keeps its ID and role.
 	for _, same := range []func(a, b string) bool{func(a, b string) bool { return a == b }, strings.EqualFold} {
-		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIn(dir) == former {
+		if former, formerJoin := find(same); former != 0 && (former != id || formerJoin != join) && replicaIDInDir(dir) == former {
 			return former, formerJoin
 		}
 	}
 	return id, join
 }
 
-// at returns who is at an address: the last to come there, or 0.
-func at(replicas map[uint64]string, address string, same func(a, b string) bool) (id uint64) {
+// idAtAddress returns the highest, and so the newest, replica ID at address, or 0 if there is none.
+func idAtAddress(replicas map[uint64]string, address string, same func(a, b string) bool) (id uint64) {
 	for n, a := range replicas {
 		if same(a, address) {
 			id = max(id, n)

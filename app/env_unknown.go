@@ -11,38 +11,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// variables are those that FromEnv reads.
-var variables = []string{
+// knownVariables lists the variables that FromEnv reads, without the prefix.
+var knownVariables = []string{
 	"ADDRESS", "CLUSTER", "DEV", "DIR", "HOST", "JOIN", "LISTEN", "MEMBERS", "OWNER", "PEERS", "RESTORE", "TLS_CA", "TLS_CERT", "TLS_KEY", "ZONE",
 }
 
-// readByOthers matches the variables that are not meant for FromEnv.
+// readByOthers matches the QUORUMLOCK_ variables that other programs of this project read.
 var readByOthers = regexp.MustCompile(`^(` +
 	`URL|HEADER|TOKEN|NAME|` + // the command-line tool
 	`(CRON|PAYOUTS|SINGLETON|TORTURE)_(MAIN|WORKER)|` + // the examples
 	`TEST_.+|BENCH_.+|SEEDS?|SOAK|HISTORY|WITHOUT|HARMED` + // the tests
 	`)$`)
 
-// serviceLink matches the NAME=value that Kubernetes injects for a Service named quorumlock or quorumlock-something. The
-// value tells its QUORUMLOCK_PORT from one that a user hopes will set the port.
+// serviceLink matches the NAME=value entries that Kubernetes injects for a Service named quorumlock or quorumlock-*.
+// The value distinguishes an injected QUORUMLOCK_PORT from one that a user set in an attempt to choose the port.
 var serviceLink = regexp.MustCompile(`^(\w+_)?(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
 
-// warnOfUnknown logs the names in environ that look like ours and that nothing reads. It skips those that getenv does not
-// have: the caller then takes its options from elsewhere.
-func warnOfUnknown(environ []string, getenv func(string) string) {
+// warnUnknownVariables logs a warning for each QUORUMLOCK_ variable in environ that nothing reads. It skips variables
+// that getenv does not return, since the caller then takes its options from another source.
+func warnUnknownVariables(environ []string, getenv func(string) string) {
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
-		if runtime.GOOS == "windows" { // where names have no case
+		if runtime.GOOS == "windows" { // names are case-insensitive there
 			name = strings.ToUpper(name)
 		}
 		if !strings.HasPrefix(strings.ToUpper(typed.Value(name)), prefix) || getenv(name) == "" {
 			continue
 		}
 		short, exact := strings.CutPrefix(name, prefix)
-		if exact && (slices.Contains(variables, short) || readByOthers.MatchString(short) || serviceLink.MatchString(short+"="+value)) {
+		if exact && (slices.Contains(knownVariables, short) || readByOthers.MatchString(short) || serviceLink.MatchString(short+"="+value)) {
 			continue
 		}
 		slog.Warn(fmt.Sprintf("quorumlock: the variable %+q is unknown and ignored: the known ones are %s followed by %s",
-			name, prefix, strings.Join(variables, ", ")))
+			name, prefix, strings.Join(knownVariables, ", ")))
 	}
 }

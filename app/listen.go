@@ -23,8 +23,8 @@ func listenAndServe(server *http.Server) error {
 		"or leave TLSConfig nil to serve plain text")
 }
 
-// configuredForHTTP2Only reports whether TLSConfig is what http2.ConfigureServer makes up for a server without one, as
-// servers of unencrypted HTTP/2 have it.
+// configuredForHTTP2Only reports whether TLSConfig holds only the defaults that http2.ConfigureServer installs on a
+// server without a TLSConfig. That is typical of servers for unencrypted HTTP/2.
 func configuredForHTTP2Only(server *http.Server) bool {
 	c := server.TLSConfig.Clone()
 	//lint:ignore SA1019 http2.ConfigureServer sets it

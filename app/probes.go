@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// Live returns the handler for a liveness probe. It answers 503 once the node can do nothing any more, or if a check
-// returns an error, such as that of election.Watchdog: a restart helps then. To have no majority is no reason to be
-// restarted, and so none for 503.
+// Live returns the handler for a liveness probe. It responds with 503 when a restart would help: once the node has
+// failed permanently, or if a check such as that of election.Watchdog returns an error. A restart does not restore a
+// lost quorum, so the probe still succeeds without one.
 func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 	return probe(func() error {
 		for _, check := range checks {
@@ -23,9 +23,10 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 	})
 }
 
-// Ready returns the handler for a readiness probe. It answers 503 while the node cannot lock: before a majority has
-// answered for the first time, and while it knows no leader. With Options.Peers, a replica that started with an empty
-// directory also answers 503 until it votes, so a rolling update waits until it has replaced its predecessor.
+// Ready returns the handler for a readiness probe. It responds with 503 while the node cannot acquire locks: until it
+// first reaches a quorum, and while it knows no leader. With Options.Peers, a replica that started with an empty
+// directory also responds with 503 until it is a voter, so a rolling update waits until it has replaced its
+// predecessor.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() error {
 		s := node.Status()
@@ -41,14 +42,14 @@ func Ready(node *quorumlock.Node) http.Handler {
 	})
 }
 
-// bodyTime is how long the body of a request to a probe may take to arrive.
-const bodyTime = time.Second
+// bodyReadTimeout bounds the wait for the body of a probe request.
+const bodyReadTimeout = time.Second
 
 func probe(check func() error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
-			// No probe reads a body, but net/http waits for up to 256 KiB of one before it answers.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTime))
+			// Probes ignore the body, but net/http reads up to 256 KiB of it before it responds.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyReadTimeout))
 		}
 		if err := check(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
