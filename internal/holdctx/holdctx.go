@@ -1,5 +1,6 @@
-// Package holdctx makes the contexts of holds. Their Err reads the clock, so it is right in a process that has just woken from a
-// suspension, before any timer has run. Modules share this package, so that holds of any kind nest.
+// Package holdctx implements the contexts that are canceled when a hold (a held lock) ends. Their Err method checks the
+// lease against the clock, so it is accurate in a process that has just resumed from a suspension, before any timer has
+// fired. All modules share this package, so that the contexts of different kinds of holds can be nested.
 package holdctx
 
 import (
@@ -9,20 +10,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// A Hold is anything that ends by the clock: a hold or a term. Err returns why it has ended.
+// A Hold is anything that expires with a lease: a held lock or an election term. Err returns nil while it is valid, and
+// afterward why it ended.
 type Hold interface{ Err() error }
 
-// With returns a copy of parent whose Err checks h, and the holds of all its ancestors. The caller calls end when h ends, so that
-// Done is closed even if nobody calls Err.
-func With(parent context.Context, h Hold) (ctx context.Context, end context.CancelCauseFunc) {
-	inner, end := context.WithCancelCause(parent)
-	return &holdContext{Context: inner, parent: parent, hold: h, end: end, outer: nearest(parent)}, end
+// With returns a copy of parent whose Err checks h and the holds of all its ancestors. The caller must call cancel when
+// h ends, so that Done is closed even if Err is never called.
+func With(parent context.Context, h Hold) (ctx context.Context, cancel context.CancelCauseFunc) {
+	inner, cancel := context.WithCancelCause(parent)
+	return &holdContext{Context: inner, parent: parent, hold: h, cancel: cancel, outer: nearest(parent)}, cancel
 }
 
-// JoinLoss returns the error of a Do whose lock was lost. ctx is the caller's, and err the function's. If the caller has not canceled
-// ctx, a context.Canceled in err comes from the loss, and does not keep the call from being retried.
+// JoinLoss returns the error for a Do call whose lock was lost. ctx is the caller's context, and err is the function's
+// result. If the caller has not canceled ctx, a context.Canceled in err was caused by the loss, so the returned error
+// stays retryable.
 func JoinLoss(ctx context.Context, err, lost error) error {
-	if errors.Is(err, lost) { // the function has returned the cause of its context
+	if errors.Is(err, lost) { // the function returned its context's cause
 		return err
 	}
 	nearest(ctx).refresh()
@@ -36,13 +39,14 @@ type holdContext struct {
 	context.Context
 	parent context.Context
 	hold   Hold
-	end    context.CancelCauseFunc
-	outer  *holdContext // the nearest ancestor, or nil
+	cancel context.CancelCauseFunc
+	outer  *holdContext // the nearest ancestor that is a holdContext, or nil
 }
 
 type key struct{}
 
-// nearest finds a holdContext by Value, since the contexts of the standard library do not pass Err on to their parents.
+// nearest returns the innermost holdContext of ctx, or nil. It uses Value, because the standard library's contexts
+// forward Value to their parents, but not Err.
 func nearest(ctx context.Context) *holdContext {
 	c, _ := ctx.Value(key{}).(*holdContext)
 	return c
@@ -60,10 +64,10 @@ func (c *holdContext) Err() error {
 		return err
 	}
 	if err := c.hold.Err(); err != nil {
-		go c.end(err) // it calls the parent afterwards, which may be a type of the program's that blocks
+		go c.cancel(err) // after closing Done it calls the parent, which may be a user-defined type that blocks
 		<-c.Done()
 	} else {
-		// The loss of the outer hold arrives by ordinary cancellation, so context.WithoutCancel still stops it.
+		// The loss of an outer hold propagates by ordinary cancellation, so context.WithoutCancel still blocks it.
 		c.outer.refresh()
 	}
 	return c.Context.Err()
@@ -72,7 +76,8 @@ func (c *holdContext) Err() error {
 // refresh cancels c and its descendants if its hold, or an outer one, has ended. c may be nil.
 func (c *holdContext) refresh() {
 	if c != nil {
-		// Unlike Err, Cause takes the mutex that a cancellation holds until it has reached all descendants.
+		// Cause calls Err. Unlike Err, it also takes the mutex that a cancellation holds until it has reached all
+		// descendants.
 		_ = context.Cause(c)
 	}
 }

@@ -6,25 +6,26 @@ import (
 	"time"
 )
 
-// Outlast runs a call that ends holds with the given cause. Its caller may pass the context of one of these holds, which must not
-// cut the call short. So the call ignores a cancellation with that cause, and goes on until the deadline or the end of that
-// context's parent.
+// Outlast runs call, an operation that ends holds with the given cause. ctx may be the context of one of those holds,
+// in which case the operation would cancel itself. So the context passed to call ignores a cancellation with that
+// cause. It ends only at ctx's deadline, or when the parent of the hold's context is canceled.
 func Outlast(ctx context.Context, cause error, call func(context.Context) error) error {
 	if ctx.Done() == nil || ctx.Err() != nil {
 		return call(ctx)
 	}
-	c := &outlasting{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
+	c := &outlastContext{Context: context.WithoutCancel(ctx), done: make(chan struct{})}
 	returned := make(chan struct{})
 	defer close(returned)
 	defer context.AfterFunc(ctx, func() {
-		c.err = awaitOtherEnd(ctx, cause, returned)
+		c.err = awaitOtherCause(ctx, cause, returned)
 		close(c.done)
 	})()
 	return call(c)
 }
 
-// awaitOtherEnd waits until a context that has ended would have done so without cause, or until returned is closed.
-func awaitOtherEnd(ctx context.Context, cause error, returned <-chan struct{}) error {
+// awaitOtherCause waits until ctx, which is already canceled, would have ended for a reason other than cause, or until
+// returned is closed. It returns the context error for that reason.
+func awaitOtherCause(ctx context.Context, cause error, returned <-chan struct{}) error {
 	var expired <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok {
 		expired = time.After(time.Until(deadline))
@@ -45,16 +46,16 @@ func awaitOtherEnd(ctx context.Context, cause error, returned <-chan struct{}) e
 	return ctx.Err()
 }
 
-// An outlasting context can end with any error, which those of package context cannot.
-type outlasting struct {
+// An outlastContext is a context whose Err can be set to any error, which package context does not allow.
+type outlastContext struct {
 	context.Context
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-func (c *outlasting) Done() <-chan struct{} { return c.done }
+func (c *outlastContext) Done() <-chan struct{} { return c.done }
 
-func (c *outlasting) Err() error {
+func (c *outlastContext) Err() error {
 	select {
 	case <-c.done:
 		return c.err
