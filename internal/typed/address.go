@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Address is Value for one host:port, which may still have the comma of the list that it was copied from.
+// Address is like Value for a single host:port. It also drops a comma left over from copying the address out of a list.
 func Address(s string) string {
 	if list := List(s); len(list) == 1 {
 		return list[0]
@@ -14,8 +14,8 @@ func Address(s string) string {
 	return Value(s)
 }
 
-// UnwrapList returns a list of addresses without the brackets in which templates print one: ["a","b"] in JSON, and [a b] in
-// Helm. It returns any other text as it is, so an IPv6 address keeps its brackets.
+// UnwrapList removes the brackets that templates print around a list of addresses: ["a","b"] in JSON, and [a b] in
+// Helm. It returns any other text unchanged, so an IPv6 address keeps its brackets.
 func UnwrapList(list string) string {
 	inner, opened := strings.CutPrefix(Value(list), "[")
 	inner, closed := strings.CutSuffix(inner, "]")
@@ -23,7 +23,7 @@ func UnwrapList(list string) string {
 		return list
 	}
 	var entries []string
-	if json.Unmarshal([]byte("["+inner+"]"), &entries) == nil { // which may have escapes
+	if json.Unmarshal([]byte("["+inner+"]"), &entries) == nil { // JSON strings may contain escapes
 		return strings.Join(entries, ",")
 	}
 	// In [::1] and in [::1]:80,[::2] the first bracket belongs to an address.

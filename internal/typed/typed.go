@@ -1,5 +1,5 @@
-// Package typed reads input as people type, paste or save it: with quotes that no shell removed, the line ends and
-// byte-order marks of Windows, or without a scheme.
+// Package typed normalizes input that people type, paste or save. It tolerates quotes that no shell removed, Windows
+// line endings and byte-order marks, and URLs without a scheme.
 //
 // Package remote imports it, so it must stay backward compatible.
 package typed
@@ -15,15 +15,16 @@ import (
 
 const byteOrderMark = "\uFEFF"
 
-// quotes are the pairs that may enclose a value. Word processors and chat programs put in the curly ones.
+// quotes lists the pairs of quotation marks that may enclose a value. Word processors and chat programs insert the
+// curly ones.
 var quotes = [][2]string{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}
 
-// Value returns s without a byte-order mark, the white space around it, and the quotes that enclose all of it.
+// Value returns s without a byte-order mark, surrounding white space and enclosing quotes.
 func Value(s string) string {
 	s = strings.TrimSpace(strings.TrimPrefix(s, byteOrderMark))
 	for _, pair := range quotes {
 		rest, opened := strings.CutPrefix(s, pair[0])
-		// In `"a","b"` the first and the last quote are no pair.
+		// In `"a","b"` the first and last quotes are not a pair.
 		if inner, after, closed := strings.Cut(rest, pair[1]); opened && closed && after == "" {
 			return Value(inner)
 		}
@@ -31,7 +32,7 @@ func Value(s string) string {
 	return s
 }
 
-// List returns the values that commas or white space separate in s. It leaves out empty ones.
+// List splits s at commas and white space, and omits empty values.
 func List(s string) (values []string) {
 	for field := range strings.FieldsFuncSeq(Value(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
 		if v := Value(field); v != "" {
@@ -41,7 +42,7 @@ func List(s string) (values []string) {
 	return values
 }
 
-// Bool reads what strconv.ParseBool does, and yes, no, on and off, in any case.
+// Bool parses a boolean, ignoring case. It accepts the values of strconv.ParseBool, and y, yes, on, n, no and off.
 func Bool(s string) (bool, error) {
 	switch strings.ToLower(Value(s)) {
 	case "1", "t", "true", "y", "yes", "on":
@@ -52,8 +53,8 @@ func Bool(s string) (bool, error) {
 	return false, fmt.Errorf("%q must be 1, true, yes or on, or 0, false, no or off", s)
 }
 
-// Text returns the content of a text file as UTF-8 without a byte-order mark. It decodes UTF-16 that has one, as Windows
-// PowerShell writes it.
+// Text returns the content of a text file as UTF-8 without a byte-order mark. It decodes UTF-16 that starts with a
+// byte-order mark, which Windows PowerShell writes.
 func Text(b []byte) []byte {
 	var order binary.ByteOrder
 	switch {
