@@ -1,4 +1,4 @@
-// Package boottime is a clock that goes on while the machine is suspended.
+// Package boottime provides a monotonic clock that, on Linux, keeps running while the machine is suspended.
 package boottime
 
 import "time"

@@ -15,7 +15,7 @@ func TestBootTimeFollowsTheClock(t *testing.T) {
 		before, ok := readBootTime()
 		got := Now()
 		after, _ := readBootTime()
-		if !ok || got < before || got > after+bootBracket { // require would take most of the time
+		if !ok || got < before || got > after+maxReadLatency { // require would take most of the time
 			t.Fatalf("%v, %v, between %v and %v", ok, got, before, after)
 		}
 	}
@@ -24,13 +24,13 @@ func TestBootTimeFollowsTheClock(t *testing.T) {
 // A suspension is seen by the next look, however soon it comes: the wall clock has
 // moved on and the monotonic one has not. So is a wall clock that was set back.
 func TestBootTimeSeesASuspension(t *testing.T) {
-	t.Cleanup(func() { lastBoot.Store(nil) })
+	t.Cleanup(func() { cachedReading.Store(nil) })
 	// Outside a bubble, a thread that is preempted within time.Now sees the two clocks diverge by that delay.
 	synctest.Test(t, func(t *testing.T) {
-		for _, d := range []time.Duration{time.Hour, 2 * bootAgree, -2 * bootAgree, -time.Hour} {
+		for _, d := range []time.Duration{time.Hour, 2 * maxClockDrift, -2 * maxClockDrift, -time.Hour} {
 			boot, _ := readBootTime()
 			now := time.Now()
-			lastBoot.Store(&bootReading{boot - d.Abs(), now.Sub(processStart), now.Add(-d).UnixNano()})
+			cachedReading.Store(&bootReading{boot - d.Abs(), now.Sub(processStart), now.Add(-d).UnixNano()})
 			require.GreaterOrEqual(t, Now(), boot)
 		}
 	})

@@ -4,7 +4,6 @@ package boottime
 
 import "time"
 
-// Now is the time since this process started, by Go's monotonic clock. Where
-// that stops while the machine is suspended, a holder that wakes from suspension
-// may trust its lock for too long; its token is refused all the same.
+// Now returns the time since this process started, by Go's monotonic clock. On systems where that clock stops during a
+// suspension, a holder that resumes may believe for too long that it holds its lock. Fencing still rejects its token.
 func Now() time.Duration { return sinceStart() }
