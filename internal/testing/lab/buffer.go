@@ -10,53 +10,54 @@ import (
 )
 
 const (
-	// bufferWrites is how many writes a connection takes that nobody has read yet.
-	bufferWrites = 64
-	// bufferLinger is how long what was written before Close may take to arrive.
-	bufferLinger = 5 * time.Second
+	// maxBufferedWrites is how many unread writes a connection accepts before Write blocks.
+	maxBufferedWrites = 64
+	// lingerTimeout bounds how long Close keeps delivering buffered writes.
+	lingerTimeout = 5 * time.Second
 )
 
-// A buffered connection takes some writes before they are read, as a socket does. Two ends of a bare pipe that write at the
-// same time, each before it reads on, wait for each other.
-type buffered struct {
+// A bufferedConn adds a write buffer to a net.Pipe, so that it behaves like a socket. Without the buffer, two ends that
+// both write before they read would deadlock.
+type bufferedConn struct {
 	net.Conn
-	queue  chan []byte
-	broken chan struct{} // closed once nothing can be written any more
-	closed chan struct{}
-	once   sync.Once
+	queue      chan []byte
+	writerDone chan struct{} // closed when writeLoop stops writing
+	closed     chan struct{}
+	once       sync.Once
 
-	mu   sync.Mutex
-	late time.Time // when writes give up
+	mu            sync.Mutex
+	writeDeadline time.Time // zero means no deadline
 }
 
-func newBuffered(pipe net.Conn) *buffered {
-	b := &buffered{Conn: pipe, queue: make(chan []byte, bufferWrites), broken: make(chan struct{}), closed: make(chan struct{})}
-	go b.pass()
+func newBufferedConn(pipe net.Conn) *bufferedConn {
+	b := &bufferedConn{Conn: pipe, queue: make(chan []byte, maxBufferedWrites), writerDone: make(chan struct{}), closed: make(chan struct{})}
+	go b.writeLoop()
 	return b
 }
 
-// pass passes on what was written, also what is left when the connection is closed, for as long as the other end is open.
-func (b *buffered) pass() {
+// writeLoop copies buffered writes to the pipe until a write fails. After Close it drains the buffer and closes the
+// pipe.
+func (b *bufferedConn) writeLoop() {
 	var err error
-	for over := false; err == nil && (!over || len(b.queue) > 0); {
+	for closing := false; err == nil && (!closing || len(b.queue) > 0); {
 		select {
 		case p := <-b.queue:
 			_, err = b.Conn.Write(p)
 		case <-b.closed:
-			over = true
+			closing = true
 		}
 	}
-	close(b.broken)
+	close(b.writerDone)
 	<-b.closed
 	_ = b.Conn.Close()
 }
 
-func (b *buffered) Write(p []byte) (int, error) {
+func (b *bufferedConn) Write(p []byte) (int, error) {
 	p = slices.Clone(p)
 	select {
 	case <-b.closed:
 		return 0, net.ErrClosed
-	case <-b.broken:
+	case <-b.writerDone:
 		return 0, net.ErrClosed
 	default:
 	}
@@ -65,10 +66,10 @@ func (b *buffered) Write(p []byte) (int, error) {
 		return len(p), nil
 	default:
 	}
-	var late <-chan time.Time
+	var timeout <-chan time.Time
 	b.mu.Lock()
-	if !b.late.IsZero() {
-		late = time.After(time.Until(b.late))
+	if !b.writeDeadline.IsZero() {
+		timeout = time.After(time.Until(b.writeDeadline))
 	}
 	b.mu.Unlock()
 	select {
@@ -76,14 +77,14 @@ func (b *buffered) Write(p []byte) (int, error) {
 		return len(p), nil
 	case <-b.closed:
 		return 0, net.ErrClosed
-	case <-b.broken:
+	case <-b.writerDone:
 		return 0, net.ErrClosed
-	case <-late:
+	case <-timeout:
 		return 0, os.ErrDeadlineExceeded
 	}
 }
 
-func (b *buffered) Read(p []byte) (int, error) {
+func (b *bufferedConn) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
 	if err != nil && err != io.EOF {
 		select {
@@ -95,24 +96,24 @@ func (b *buffered) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *buffered) Close() error {
+func (b *bufferedConn) Close() error {
 	b.once.Do(func() {
 		close(b.closed)
 		_ = b.Conn.SetReadDeadline(time.Unix(0, 1))
-		_ = b.Conn.SetWriteDeadline(time.Now().Add(bufferLinger))
+		_ = b.Conn.SetWriteDeadline(time.Now().Add(lingerTimeout))
 	})
 	return nil
 }
 
-func (b *buffered) SetDeadline(t time.Time) error {
+func (b *bufferedConn) SetDeadline(t time.Time) error {
 	_ = b.SetWriteDeadline(t)
 	return b.SetReadDeadline(t)
 }
 
-// SetWriteDeadline sets when the next writes give up.
-func (b *buffered) SetWriteDeadline(t time.Time) error {
+// SetWriteDeadline sets the deadline for future writes. It does not affect a write that is already blocked.
+func (b *bufferedConn) SetWriteDeadline(t time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.late = t
+	b.writeDeadline = t
 	return nil
 }

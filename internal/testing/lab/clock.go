@@ -5,47 +5,46 @@ import (
 	"time"
 )
 
-// A Clock is that of a machine, set ahead and going at a rate of its own. It never goes
-// back.
+// A Clock is a simulated monotonic clock. It follows the machine's clock with an adjustable offset and rate.
 type Clock struct {
-	mu    sync.Mutex
-	rate  float64
-	ahead time.Duration // of the machine's, at the moment since
-	since time.Time
-	shown time.Duration // the furthest that anyone was shown
+	mu          sync.Mutex
+	rate        float64
+	offset      time.Duration // offset from the machine's clock, as of updatedAt
+	updatedAt   time.Time
+	lastReading time.Duration // the highest reading returned so far
 }
 
-// NewClock returns one that shows what the machine's does.
-func NewClock() *Clock { return &Clock{rate: 1, since: time.Now()} }
+// NewClock returns a clock that matches the machine's clock.
+func NewClock() *Clock { return &Clock{rate: 1, updatedAt: time.Now()} }
 
-// Show returns what the clock shows when the machine's shows something.
+// Convert converts a reading of the machine's clock to a reading of c.
 func (c *Clock) Show(machine time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.count()
-	// The two are not read at the same moment: what is shown could differ by the time between.
-	c.shown = max(c.shown, machine+c.ahead)
-	return c.shown
+	c.updateOffset()
+	// machine and the offset were sampled at different moments, so their sum could go backward.
+	c.lastReading = max(c.lastReading, machine+c.offset)
+	return c.lastReading
 }
 
-// Move sets the clock ahead.
+// Advance moves the clock forward by d.
 func (c *Clock) Move(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ahead += d
+	c.offset += d
 }
 
-// SetRate has the clock go so many times as fast as the machine's: at 0 it stands still.
+// SetRate sets the clock's speed relative to the machine's clock. At 0 the clock stops.
 func (c *Clock) SetRate(rate float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.count()
+	c.updateOffset()
 	c.rate = rate
 }
 
-// count adds what the clock has gained since the last look. c.mu is held.
-func (c *Clock) count() {
+// updateOffset adds the drift since the last update to the offset. The caller must hold c.mu.
+func (c *Clock) updateOffset() {
 	now := time.Now()
-	c.ahead += time.Duration((c.rate - 1) * float64(now.Sub(c.since)))
-	c.since = now
+	c.offset += time.Duration((c.rate - 1) * float64(now.Sub(c.updatedAt)))
+	c.updatedAt = now
 }

@@ -9,67 +9,64 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A Disk is a file system in memory that keeps, when the power goes off, only what was
-// synced: of a file its content, of a directory its names. It can be stopped, slow, or
-// break.
+// A Disk is an in-memory file system that keeps only synced data across a power loss: the synced content of files and
+// the synced entries of directories. A test can also stall it, slow it down or break it.
 //
-// A broken disk returns no error. The engine would answer one by ending the process,
-// which is right in production and of no use in a test. So the operation that fails
-// waits, and nothing that it would have made durable is promised, until the owner has
-// cut the power.
+// A broken disk does not return errors, because the engine would respond by exiting the process, which is right in
+// production but useless in a test. Instead, the failing operation blocks until the disk's owner cuts the power, so its
+// data is never acknowledged as durable.
 type Disk struct {
 	*vfs.MemFS
 
-	mu      sync.Mutex
-	changed *sync.Cond
-	stopped bool
-	broken  func() // called, in a goroutine, by the operation that fails first
-	failed  bool   // one has
-	off     chan struct{}
-	isOff   bool
-	slow    time.Duration
-	turned  chan struct{} // closed when slow changes
+	mu           sync.Mutex
+	changed      *sync.Cond
+	stalled      bool
+	onFailure    func()        // set by Break; the first failing operation calls it in a new goroutine
+	failed       bool          // whether onFailure has been called
+	off          chan struct{} // closed by PowerOff
+	isOff        bool
+	syncDelay    time.Duration
+	delayChanged chan struct{} // closed and replaced when syncDelay changes
 }
 
 var _ vfs.FS = (*Disk)(nil)
 
-// NewDisk returns an empty one.
+// NewDisk returns an empty disk.
 func NewDisk() *Disk {
-	d := &Disk{MemFS: vfs.NewStrictMem(), off: make(chan struct{}), turned: make(chan struct{})}
+	d := &Disk{MemFS: vfs.NewStrictMem(), off: make(chan struct{}), delayChanged: make(chan struct{})}
 	d.changed = sync.NewCond(&d.mu)
 	return d
 }
 
-// Stop holds up every operation that changes anything, until Go or PowerOff.
-func (d *Disk) Stop() { d.set(func() { d.stopped = true }) }
+// Stall blocks all operations that modify the disk, until Resume or PowerOff.
+func (d *Disk) Stop() { d.update(func() { d.stalled = true }) }
 
-// Go ends Stop.
-func (d *Disk) Go() { d.set(func() { d.stopped = false }) }
+// Resume undoes Stall.
+func (d *Disk) Go() { d.update(func() { d.stalled = false }) }
 
-// Slow makes each sync take that much longer, also those under way, counted from when
-// they began.
-func (d *Disk) Slow(by time.Duration) {
-	d.set(func() {
-		d.slow = by
-		close(d.turned)
-		d.turned = make(chan struct{})
+// SetSyncDelay adds a delay to each sync. It also applies to syncs in progress, measured from their start.
+func (d *Disk) Slow(delay time.Duration) {
+	d.update(func() {
+		d.syncDelay = delay
+		close(d.delayChanged)
+		d.delayChanged = make(chan struct{})
 	})
 }
 
-// Break lets no operation succeed from now on. The first that fails calls told.
-func (d *Disk) Break(told func()) { d.set(func() { d.broken = told }) }
+// Break makes all later modifying operations fail. The first one to fail calls onFailure.
+func (d *Disk) Break(onFailure func()) { d.update(func() { d.onFailure = onFailure }) }
 
-// Broken tells whether Break was called since the power was last on.
+// Broken reports whether Break was called since the last PowerOn.
 func (d *Disk) Broken() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.broken != nil
+	return d.onFailure != nil
 }
 
-// PowerOff leaves what is not synced unsynced forever. What waits goes on, so that its
-// owner can end.
+// PowerOff makes all later syncs no-ops, so unsynced data never becomes durable. It unblocks waiting operations, so
+// that the disk's owner can shut down.
 func (d *Disk) PowerOff() {
-	d.set(func() {
+	d.update(func() {
 		if !d.isOff {
 			d.SetIgnoreSyncs(true)
 			d.isOff = true
@@ -78,45 +75,45 @@ func (d *Disk) PowerOff() {
 	})
 }
 
-// PowerOn is a new start after PowerOff, with what was synced, on a disk that works. The
-// former owner must have ended.
+// PowerOn restarts the disk: it clears a stall or failure and, after PowerOff, discards unsynced data. The previous
+// owner must have shut down.
 func (d *Disk) PowerOn() {
-	d.set(func() {
+	d.update(func() {
 		if d.isOff {
 			d.ResetToSyncedState()
 			d.SetIgnoreSyncs(false)
 			d.isOff, d.off = false, make(chan struct{})
 		}
-		d.stopped, d.broken, d.failed = false, nil, false
+		d.stalled, d.onFailure, d.failed = false, nil, false
 	})
 }
 
-func (d *Disk) set(f func()) {
+func (d *Disk) update(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f()
 	d.changed.Broadcast()
 }
 
-// pass waits until an operation may go on.
-func (d *Disk) pass() {
+// waitWritable blocks while the disk is stalled or broken, until the power is cut.
+func (d *Disk) waitWritable() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for !d.isOff && (d.stopped || d.broken != nil) {
-		if !d.stopped && !d.failed {
+	for !d.isOff && (d.stalled || d.onFailure != nil) {
+		if !d.stalled && !d.failed {
 			d.failed = true
-			go d.broken()
+			go d.onFailure()
 		}
 		d.changed.Wait()
 	}
 }
 
-// delay is how long a sync takes.
-func (d *Disk) delay() {
-	began := time.Now()
+// waitSyncDelay sleeps for the sync delay, or until the power is cut.
+func (d *Disk) waitSyncDelay() {
+	start := time.Now()
 	for {
 		d.mu.Lock()
-		left, turned, off := d.slow-time.Since(began), d.turned, d.off
+		left, delayChanged, off := d.syncDelay-time.Since(start), d.delayChanged, d.off
 		d.mu.Unlock()
 		if left <= 0 {
 			return
@@ -124,7 +121,7 @@ func (d *Disk) delay() {
 		t := time.NewTimer(left)
 		select {
 		case <-t.C:
-		case <-turned:
+		case <-delayChanged:
 		case <-off:
 			return
 		}
@@ -141,7 +138,7 @@ func (d *Disk) wrap(f vfs.File, err error) (vfs.File, error) {
 
 // Create implements vfs.FS.
 func (d *Disk) Create(name string) (vfs.File, error) {
-	d.pass()
+	d.waitWritable()
 	return d.wrap(d.MemFS.Create(name))
 }
 
@@ -160,33 +157,33 @@ func (d *Disk) OpenForAppend(name string) (vfs.File, error) {
 
 // ReuseForWrite implements vfs.FS.
 func (d *Disk) ReuseForWrite(from, to string) (vfs.File, error) {
-	d.pass()
+	d.waitWritable()
 	return d.wrap(d.MemFS.ReuseForWrite(from, to))
 }
 
 // Rename implements vfs.FS.
 func (d *Disk) Rename(from, to string) error {
-	d.pass()
+	d.waitWritable()
 	return d.MemFS.Rename(from, to)
 }
 
 // Remove implements vfs.FS.
 func (d *Disk) Remove(name string) error {
-	d.pass()
+	d.waitWritable()
 	return d.MemFS.Remove(name)
 }
 
-// MkdirAll implements vfs.FS. The directories that lead to the new one are durable, as
-// those of a real machine were before any replica ran on it; its own name is not.
+// MkdirAll implements vfs.FS. It makes the ancestors of the new directory durable, as they would be on a real machine
+// before any replica ran there. The new directory's own entry is not synced.
 func (d *Disk) MkdirAll(name string, perm os.FileMode) error {
-	d.pass()
+	d.waitWritable()
 	parent := d.PathDir(name)
 	if err := d.MemFS.MkdirAll(parent, perm); err != nil {
 		return err
 	}
-	for above := parent; above != d.PathDir(above); {
-		above = d.PathDir(above)
-		dir, err := d.MemFS.OpenDir(above)
+	for ancestor := parent; ancestor != d.PathDir(ancestor); {
+		ancestor = d.PathDir(ancestor)
+		dir, err := d.MemFS.OpenDir(ancestor)
 		if err != nil {
 			return err
 		}
@@ -203,17 +200,17 @@ type diskFile struct {
 }
 
 func (f *diskFile) Write(b []byte) (int, error) {
-	f.disk.pass()
+	f.disk.waitWritable()
 	return f.File.Write(b)
 }
 
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
-	f.disk.pass()
+	f.disk.waitWritable()
 	return f.File.WriteAt(b, at)
 }
 
 func (f *diskFile) Sync() error {
-	f.disk.delay()
-	f.disk.pass()
+	f.disk.waitSyncDelay()
+	f.disk.waitWritable()
 	return f.File.Sync()
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/lni/vfs"
 )
 
-// Hardware is the network, disk and clock of one replica. A nil field stands for the operating system's.
+// Hardware is the network, disk and clock of one replica. A nil field selects the operating system's implementation.
 type Hardware struct {
 	Listen func(address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error) // see peer.Network
@@ -22,6 +22,6 @@ type Hardware struct {
 	// Clock converts a reading of the machine's clock to one of the replica's lease clock.
 	Clock func(machine time.Duration) time.Duration
 
-	// Closing is replica.Platform.OnClose. It may cut the disk's power.
+	// OnClose is installed as replica.Platform.OnClose. It may cut the disk's power.
 	Closing func()
 }

@@ -10,178 +10,180 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
-// Links join clients with replicas within the process. What is sent over a link arrives whole and in order,
-// or late, or not at all.
+// Links is an in-process transport for links, the connections between clients and replicas. A link delivers frames
+// intact and in order, but faults can delay or drop them.
 type Links struct {
-	node  func(replica uint64) any // a *quorumlock.Node, or nil if it is down
-	ended func(error)              // is told why a replica ended a link; may be nil
+	node    func(replica uint64) any // returns the replica's *quorumlock.Node, or nil if it is down
+	onClose func(error)              // called with the reason when a replica closes a link; may be nil
 
-	Caller link.Caller    // as replicas know all clients; it is not to change while one connects
-	Served sync.WaitGroup // links that replicas serve
+	Caller link.Caller    // the identity of every client; must not change while a client connects
+	Served sync.WaitGroup // counts the links that replicas are serving
 
-	mu     sync.Mutex
-	held   map[uint64]bool // replicas that say and hear nothing for now
-	change chan struct{}   // closed, and made anew, when something else may pass
+	mu      sync.Mutex
+	paused  map[uint64]bool // replicas whose traffic is held back
+	changed chan struct{}   // closed and replaced when the faults change
 }
 
-// NewLinks returns links to the replicas that node returns. If ended is set, it is told why a replica ended a link.
-func NewLinks(node func(replica uint64) any, ended func(error)) *Links {
-	return &Links{node: node, ended: ended, held: make(map[uint64]bool), change: make(chan struct{})}
+// NewLinks returns a transport to the replicas that node returns. If onClose is not nil, it is called with the reason
+// whenever a replica closes a link.
+func NewLinks(node func(replica uint64) any, onClose func(error)) *Links {
+	return &Links{node: node, onClose: onClose, paused: make(map[uint64]bool), changed: make(chan struct{})}
 }
 
-// Hold holds back what a replica and its clients say to each other, as while its process is stopped.
-func (l *Links) Hold(replica uint64, yes bool) { l.alter(func() { l.held[replica] = yes }) }
+// SetPaused sets whether the traffic between a replica and its clients is held back, as if its process were suspended.
+func (l *Links) Hold(replica uint64, paused bool) { l.update(func() { l.paused[replica] = paused }) }
 
-func (l *Links) alter(f func()) {
+// update calls f with l.mu held, and wakes all blocked receivers.
+func (l *Links) update(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f()
-	close(l.change)
-	l.change = make(chan struct{})
+	close(l.changed)
+	l.changed = make(chan struct{})
 }
 
-// A Way is that of one client to the replicas.
+// A Route is one client's network path to the replicas. Faults are injected per route.
 type Way struct {
 	l *Links
 
-	// All is guarded by l.mu.
-	to    []uint64 // replicas that can be reached, the next one first
-	held  bool
-	is    Faults
-	links [][2]*end
+	// The fields below are guarded by l.mu.
+	reachable []uint64 // reachable replicas, in dial order
+	paused    bool
+	faults    Faults
+	links     [][2]*endpoint
 }
 
-// Faults are what befalls a way. The first of two is about what the client says, the second about what
-// it is told.
+// Faults are the faults of a route. Index 0 applies to frames from the client, and index 1 to frames to the client.
 type Faults struct {
-	Hold  [2]bool          // it arrives once this is over, even if the link has ended since
-	Lose  [2]bool          // it gets lost, as all that follows over the same link
-	Delay [2]time.Duration // it is late
+	Hold  [2]bool          // hold frames back until cleared, even if the sender closes the link meanwhile
+	Lose  [2]bool          // drop frames; after one drop, the link drops all later frames in that direction
+	Delay [2]time.Duration // delay each frame
 }
 
-// NewWay returns a way without faults.
-func (l *Links) NewWay(replicas ...uint64) *Way { return &Way{l: l, to: replicas} }
+// NewRoute returns a route to the given replicas, without faults.
+func (l *Links) NewWay(replicas ...uint64) *Way { return &Way{l: l, reachable: replicas} }
 
-// Is sets what befalls the way.
-func (w *Way) Is(f Faults) { w.l.alter(func() { w.is = f }) }
+// SetFaults replaces the route's faults.
+func (r *Way) Is(f Faults) { r.l.update(func() { r.faults = f }) }
 
-// Hold holds back everything, as while the client's process is stopped.
-func (w *Way) Hold(yes bool) { w.l.alter(func() { w.held = yes }) }
+// SetPaused sets whether all traffic is held back, as if the client's process were suspended.
+func (r *Way) Hold(paused bool) { r.l.update(func() { r.paused = paused }) }
 
-// Reach says which replicas the client can reach with its next links.
-func (w *Way) Reach(replicas ...uint64) { w.l.alter(func() { w.to = slices.Clone(replicas) }) }
+// SetReachable sets the replicas that the client can reach with new links.
+func (r *Way) Reach(replicas ...uint64) { r.l.update(func() { r.reachable = slices.Clone(replicas) }) }
 
-// Cut ends all links. What is under way in them is lost.
-func (w *Way) Cut() {
-	w.l.alter(func() {
-		for _, ends := range w.links {
-			ends[0].end()
-			ends[1].end()
+// Cut closes all of the route's links. Frames in flight are lost.
+func (r *Way) Cut() {
+	r.l.update(func() {
+		for _, ends := range r.links {
+			ends[0].markClosed()
+			ends[1].markClosed()
 		}
-		w.links = nil
+		r.links = nil
 	})
 }
 
-// Dial makes a link to the next replica.
-func (w *Way) Dial(context.Context) (link.Stream, error) {
-	l := w.l
+// Dial opens a link to the next reachable replica, in round-robin order.
+func (r *Way) Dial(context.Context) (link.Stream, error) {
+	l := r.l
 	l.mu.Lock()
-	if len(w.to) == 0 {
+	if len(r.reachable) == 0 {
 		l.mu.Unlock()
 		return nil, errors.New("lab: no replica can be reached")
 	}
-	replica := w.to[0]
-	w.to = append(w.to[1:], replica)
+	replica := r.reachable[0]
+	r.reachable = append(r.reachable[1:], replica)
 	l.mu.Unlock()
 	node := l.node(replica)
 	if node == nil {
 		return nil, errors.New("lab: connection refused")
 	}
-	up, down := newPipe(w, replica, 0), newPipe(w, replica, 1)
-	mine, theirs := newEnd(down, up), newEnd(up, down)
+	up, down := newPipe(r, replica, 0), newPipe(r, replica, 1)
+	clientEnd, replicaEnd := newEndpoint(down, up), newEndpoint(up, down)
 	l.mu.Lock()
-	w.links = append(slices.DeleteFunc(w.links, func(ends [2]*end) bool { return ends[0].over() && ends[1].over() }), [2]*end{mine, theirs})
+	r.links = append(slices.DeleteFunc(r.links, func(ends [2]*endpoint) bool { return ends[0].isClosed() && ends[1].isClosed() }), [2]*endpoint{clientEnd, replicaEnd})
 	l.mu.Unlock()
 	caller := l.Caller
 	if caller.MaxClients == 0 {
 		caller.MaxClients = 1000
 	}
 	l.Served.Go(func() {
-		err := link.Serve(context.Background(), node, &caller, theirs)
-		if l.ended != nil {
-			l.ended(err)
+		err := link.Serve(context.Background(), node, &caller, replicaEnd)
+		if l.onClose != nil {
+			l.onClose(err)
 		}
 	})
-	return mine, nil
+	return clientEnd, nil
 }
 
 // A pipe is one direction of a link.
 type pipe struct {
-	way     *Way
+	route   *Way
 	replica uint64
-	which   int           // of Faults
-	more    chan struct{} // has a token when there may be more
+	dir     int           // index into the arrays of Faults
+	wake    chan struct{} // signaled when a frame is queued
 
-	// Guarded by the mu of all links.
-	frames []frame
-	lost   bool // what was sent, and so all that follows
+	// The fields below are guarded by Links.mu.
+	frames   []frame
+	dropping bool // a frame was dropped, so all later frames are too
 }
 
 type frame struct {
-	bytes []byte
-	last  bool // the link ends here
-	due   time.Time
+	bytes     []byte
+	eof       bool // marks the end of the stream
+	deliverAt time.Time
 }
 
-func newPipe(w *Way, replica uint64, which int) *pipe {
-	return &pipe{way: w, replica: replica, which: which, more: make(chan struct{}, 1)}
+func newPipe(r *Way, replica uint64, dir int) *pipe {
+	return &pipe{route: r, replica: replica, dir: dir, wake: make(chan struct{}, 1)}
 }
 
-func (p *pipe) put(f frame) {
-	l := p.way.l
+func (p *pipe) enqueue(f frame) {
+	l := p.route.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p.lost = p.lost || p.way.is.Lose[p.which]; p.lost {
+	if p.dropping = p.dropping || p.route.faults.Lose[p.dir]; p.dropping {
 		return
 	}
-	f.due = time.Now().Add(p.way.is.Delay[p.which])
+	f.deliverAt = time.Now().Add(p.route.faults.Delay[p.dir])
 	p.frames = append(p.frames, f)
 	select {
-	case p.more <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default:
 	}
 }
 
-// take returns the next frame if it has arrived, and otherwise what to wait for.
-func (p *pipe) take() (f frame, ok bool, late time.Duration, change <-chan struct{}) {
-	l := p.way.l
+// dequeue returns the next frame if it is deliverable. Otherwise it returns the frame's remaining delay, if any, and a
+// channel that is closed when the faults change.
+func (p *pipe) dequeue() (f frame, ok bool, delay time.Duration, changed <-chan struct{}) {
+	l := p.route.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(p.frames) == 0 || p.way.is.Hold[p.which] || p.way.held || l.held[p.replica] {
-		return f, false, 0, l.change
+	if len(p.frames) == 0 || p.route.faults.Hold[p.dir] || p.route.paused || l.paused[p.replica] {
+		return f, false, 0, l.changed
 	}
 	f = p.frames[0]
-	if late = time.Until(f.due); late > 0 {
-		return f, false, late, l.change
+	if delay = time.Until(f.deliverAt); delay > 0 {
+		return f, false, delay, l.changed
 	}
 	p.frames = p.frames[1:]
 	return f, true, 0, nil
 }
 
-// An end is that of a client or a replica.
-type end struct {
-	in, out *pipe
-	closed  chan struct{}
-	end     func()
+// An endpoint is the client's or the replica's side of a link. It implements link.Stream.
+type endpoint struct {
+	in, out    *pipe
+	closed     chan struct{}
+	markClosed func()
 }
 
-func newEnd(in, out *pipe) *end {
-	e := &end{in: in, out: out, closed: make(chan struct{})}
-	e.end = sync.OnceFunc(func() { close(e.closed) })
+func newEndpoint(in, out *pipe) *endpoint {
+	e := &endpoint{in: in, out: out, closed: make(chan struct{})}
+	e.markClosed = sync.OnceFunc(func() { close(e.closed) })
 	return e
 }
 
-func (e *end) over() bool {
+func (e *endpoint) isClosed() bool {
 	select {
 	case <-e.closed:
 		return true
@@ -192,31 +194,31 @@ func (e *end) over() bool {
 
 var errClosed = errors.New("lab: link closed")
 
-// Send implements link.Stream, as all of the methods below.
-func (e *end) Send(b []byte) error {
-	if e.over() {
+// Send queues a copy of b for the other endpoint.
+func (e *endpoint) Send(b []byte) error {
+	if e.isClosed() {
 		return errClosed
 	}
-	e.out.put(frame{bytes: slices.Clone(b)})
+	e.out.enqueue(frame{bytes: slices.Clone(b)})
 	return nil
 }
 
-func (e *end) Receive() ([]byte, error) {
-	for !e.over() {
-		f, ok, late, change := e.in.take()
+func (e *endpoint) Receive() ([]byte, error) {
+	for !e.isClosed() {
+		f, ok, delay, changed := e.in.dequeue()
 		if ok {
-			if f.last {
+			if f.eof {
 				break
 			}
 			return f.bytes, nil
 		}
 		var due <-chan time.Time
-		if late > 0 {
-			due = time.After(late)
+		if delay > 0 {
+			due = time.After(delay)
 		}
 		select {
-		case <-e.in.more:
-		case <-change:
+		case <-e.in.wake:
+		case <-changed:
 		case <-due:
 		case <-e.closed:
 		}
@@ -224,10 +226,10 @@ func (e *end) Receive() ([]byte, error) {
 	return nil, errClosed
 }
 
-// Close also tells the other end, once it has what was sent before.
-func (e *end) Close() {
-	if !e.over() {
-		e.out.put(frame{last: true})
+// Close closes the endpoint. The other endpoint sees the close after the frames that were sent before it.
+func (e *endpoint) Close() {
+	if !e.isClosed() {
+		e.out.enqueue(frame{eof: true})
 	}
-	e.end()
+	e.markClosed()
 }

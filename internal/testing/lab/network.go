@@ -7,8 +7,7 @@ import (
 	"sync"
 )
 
-// A Network joins replicas within the process. Connections are pipes; what the faults
-// take, they take from whole messages.
+// A Network connects replicas within one process. Connections are in-memory pipes, and faults apply to whole messages.
 type Network struct {
 	*PeerFaults
 
@@ -16,13 +15,13 @@ type Network struct {
 	listeners map[string]*listener
 }
 
-// NewNetwork returns one without faults. The seed fixes the dice of the faults, not
-// their order between goroutines.
+// NewNetwork returns a network without faults. The seed determines the random numbers for faults, but not the order in
+// which goroutines draw them.
 func NewNetwork(seed uint64) *Network {
 	return &Network{PeerFaults: NewPeerFaults(seed), listeners: make(map[string]*listener)}
 }
 
-// Listen takes an address, which must be free.
+// Listen listens on address, which must not be in use.
 func (n *Network) Listen(address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -34,7 +33,7 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects to whoever listens at address.
+// Dial connects to the listener at address.
 func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.listeners[address]
@@ -42,10 +41,10 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("lab: nobody listens at %s", address)
 	}
-	here, there := net.Pipe()
+	client, server := net.Pipe()
 	select {
-	case l.queue <- there:
-		return newBuffered(here), nil
+	case l.queue <- server:
+		return newBufferedConn(client), nil
 	case <-l.closed:
 		return nil, fmt.Errorf("lab: nobody listens at %s", address)
 	case <-ctx.Done():
@@ -64,7 +63,7 @@ type listener struct {
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.queue:
-		return newBuffered(c), nil
+		return newBufferedConn(c), nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}

@@ -12,25 +12,25 @@ import (
 // PeerFaults drops, delays and duplicates the messages between replicas. It implements peer.FaultInjector, and all
 // replicas of a test share one. It is safe for concurrent use.
 type PeerFaults struct {
-	mu       sync.Mutex
-	rng      *rand.Rand
-	cut      map[direction]bool
-	isolated map[uint64]bool
-	paused   map[uint64][]func() // what is to be sent when a replica goes on
-	drop     float64
-	dup      float64
-	maxDelay time.Duration
-	meetTime time.Duration
+	mu           sync.Mutex
+	rng          *rand.Rand
+	cut          map[direction]bool
+	isolated     map[uint64]bool
+	paused       map[uint64][]func() // by paused replica, the sends deferred until Resume
+	drop         float64
+	dup          float64
+	maxDelay     time.Duration
+	announceTime time.Duration
 }
 
 // A direction is an ordered pair of replicas.
 type direction struct{ from, to uint64 }
 
-// ErrCut is the error of a connection or stream that a fault has hit.
+// ErrCut is returned for a connection or stream that an injected fault blocks.
 var ErrCut = errors.New("peer: link is cut by a test")
 
-// NewPeerFaults returns a network without faults. The seed fixes the dice, not
-// their order between goroutines.
+// NewPeerFaults returns an injector with no faults enabled. The seed determines the random numbers, but not the order
+// in which goroutines draw them.
 func NewPeerFaults(seed uint64) *PeerFaults {
 	return &PeerFaults{
 		rng:      rand.New(rand.NewPCG(seed, 0x9e3779b97f4a7c15)),
@@ -40,47 +40,47 @@ func NewPeerFaults(seed uint64) *PeerFaults {
 	}
 }
 
-// SetMeetTime caps peer.MeetTime for replicas that are opened from now on. It also caps the pause
-// before a replica that has refused a connection is dialed again.
+// SetAnnounceTime caps peer.AnnounceTime, the wait for handshakes from all running peers, for replicas opened from now on. It
+// also caps the delay before redialing a replica that rejected a connection.
 func (f *PeerFaults) SetMeetTime(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.meetTime = d
+	f.announceTime = d
 }
 
 // Shorten implements peer.FaultInjector.
 func (f *PeerFaults) Shorten(wait time.Duration) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return min(wait, cmp.Or(f.meetTime, wait))
+	return min(wait, cmp.Or(f.announceTime, wait))
 }
 
-// Cut loses everything between a and b, in both directions.
+// Cut drops all messages between a and b, in both directions.
 func (f *PeerFaults) Cut(a, b uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cut[direction{a, b}], f.cut[direction{b, a}] = true, true
 }
 
-// CutOneWay loses what from sends to to; the other direction works.
+// CutOneWay drops the messages from one replica to another. The opposite direction still works.
 func (f *PeerFaults) CutOneWay(from, to uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cut[direction{from, to}] = true
 }
 
-// Isolate loses everything that replica sends or is sent.
+// Isolate drops all messages to and from replica.
 func (f *PeerFaults) Isolate(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.isolated[replica] = true
 }
 
-// maxHeld bounds what is kept for a paused replica; more is lost.
-const maxHeld = 4096
+// maxDeferred bounds the number of messages buffered for a paused replica. Further messages are dropped.
+const maxDeferred = 4096
 
-// Pause holds back whatever replica sends and is sent, as if its process were
-// stopped, and lets no connection be made with it. Resume must follow.
+// Pause holds back all messages to and from replica, as if its process were suspended, and fails new connections with
+// it. The caller must eventually call Resume.
 func (f *PeerFaults) Pause(replica uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -89,7 +89,7 @@ func (f *PeerFaults) Pause(replica uint64) {
 	}
 }
 
-// Resume ends Pause. What was held back is sent now, if the network lets it pass.
+// Resume undoes Pause. The messages that were held back are sent now, subject to the current faults.
 func (f *PeerFaults) Resume(replica uint64) {
 	f.mu.Lock()
 	held := f.paused[replica]
@@ -100,14 +100,15 @@ func (f *PeerFaults) Resume(replica uint64) {
 	}
 }
 
-// hold keeps a message if one of the two is paused.
-func (f *PeerFaults) hold(from, to uint64, message func() (send func())) bool {
+// deferIfPaused reports whether from or to is paused. If so, and the buffer has room, it saves the function that
+// makeSend returns for Resume to call.
+func (f *PeerFaults) deferIfPaused(from, to uint64, makeSend func() (send func())) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, replica := range []uint64{from, to} {
 		if held, ok := f.paused[replica]; ok {
-			if len(held) < maxHeld {
-				f.paused[replica] = append(held, message())
+			if len(held) < maxDeferred {
+				f.paused[replica] = append(held, makeSend())
 			}
 			return true
 		}
@@ -117,21 +118,21 @@ func (f *PeerFaults) hold(from, to uint64, message func() (send func())) bool {
 
 // Send implements peer.FaultInjector.
 func (f *PeerFaults) Send(from, to uint64, payload []byte, write func([]byte) error) error {
-	if f.hold(from, to, func() func() {
-		late := slices.Clone(payload)
-		return func() { _ = f.Send(from, to, late, write) }
+	if f.deferIfPaused(from, to, func() func() {
+		payloadCopy := slices.Clone(payload)
+		return func() { _ = f.Send(from, to, payloadCopy, write) }
 	}) {
 		return nil
 	}
-	for _, delay := range f.judge(from, to) {
+	for _, delay := range f.deliveryDelays(from, to) {
 		if delay == 0 {
 			if err := write(payload); err != nil {
 				return err
 			}
 			continue
 		}
-		late := slices.Clone(payload)
-		time.AfterFunc(delay, func() { _ = write(late) })
+		payloadCopy := slices.Clone(payload)
+		time.AfterFunc(delay, func() { _ = write(payloadCopy) })
 	}
 	return nil
 }
@@ -139,29 +140,29 @@ func (f *PeerFaults) Send(from, to uint64, payload []byte, write func([]byte) er
 // SendStream implements peer.FaultInjector.
 func (f *PeerFaults) SendStream(from, to uint64) error {
 	f.mu.Lock()
-	paused := f.idle(from) || f.idle(to)
+	paused := f.isPaused(from) || f.isPaused(to)
 	f.mu.Unlock()
-	if paused || len(f.judge(from, to)) == 0 {
+	if paused || len(f.deliveryDelays(from, to)) == 0 {
 		return ErrCut
 	}
 	return nil
 }
 
-// idle wants f.mu held.
-func (f *PeerFaults) idle(replica uint64) bool {
+// isPaused reports whether replica is paused. The caller must hold f.mu.
+func (f *PeerFaults) isPaused(replica uint64) bool {
 	_, ok := f.paused[replica]
 	return ok
 }
 
-// Chaos drops and duplicates messages with the given probabilities and delays
-// each by up to maxDelay, which puts them out of order.
+// Chaos drops and duplicates messages with the given probabilities, and delays each by up to maxDelay, which reorders
+// them.
 func (f *PeerFaults) Chaos(drop, dup float64, maxDelay time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.drop, f.dup, f.maxDelay = drop, dup, maxDelay
 }
 
-// Heal ends every cut, isolation and chaos. What is delayed still arrives late.
+// Heal undoes all cuts, isolations and Chaos. Messages that are already delayed still arrive late.
 func (f *PeerFaults) Heal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -170,7 +171,7 @@ func (f *PeerFaults) Heal() {
 	f.drop, f.dup, f.maxDelay = 0, 0, 0
 }
 
-// Join ends every cut and isolation.
+// Reconnect undoes all cuts and isolations.
 func (f *PeerFaults) Join() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -178,17 +179,17 @@ func (f *PeerFaults) Join() {
 	clear(f.isolated)
 }
 
-// judge decides one message: how late each of its copies is delivered. No copy
-// means that it is lost.
-func (f *PeerFaults) judge(from, to uint64) []time.Duration {
+// deliveryDelays applies the faults to one message, and returns the delay of each copy to deliver. An empty result
+// means that the message is dropped.
+func (f *PeerFaults) deliveryDelays(from, to uint64) []time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.severed(from, to) || f.rng.Float64() < f.drop {
+	if f.isCut(from, to) || f.rng.Float64() < f.drop {
 		return nil
 	}
-	delays := []time.Duration{f.delay()}
+	delays := []time.Duration{f.randomDelay()}
 	if f.rng.Float64() < f.dup {
-		delays = append(delays, f.delay())
+		delays = append(delays, f.randomDelay())
 	}
 	return delays
 }
@@ -197,19 +198,19 @@ func (f *PeerFaults) judge(from, to uint64) []time.Duration {
 func (f *PeerFaults) Dial(from, to uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.severed(from, to) || f.severed(to, from) || f.idle(from) || f.idle(to) {
+	if f.isCut(from, to) || f.isCut(to, from) || f.isPaused(from) || f.isPaused(to) {
 		return ErrCut
 	}
 	return nil
 }
 
-// severed wants f.mu held.
-func (f *PeerFaults) severed(from, to uint64) bool {
+// isCut reports whether a cut or an isolation blocks this direction. The caller must hold f.mu.
+func (f *PeerFaults) isCut(from, to uint64) bool {
 	return f.cut[direction{from, to}] || f.isolated[from] || f.isolated[to]
 }
 
-// delay wants f.mu held.
-func (f *PeerFaults) delay() time.Duration {
+// randomDelay returns a random delay below f.maxDelay. The caller must hold f.mu.
+func (f *PeerFaults) randomDelay() time.Duration {
 	if f.maxDelay <= 0 {
 		return 0
 	}

@@ -8,11 +8,12 @@ import (
 
 // A PowerSwitch keeps a replica's snapshot files from being removed after a simulated power loss.
 //
-// The engine runs on until it is closed, and may finish a snapshot whose record the log has lost. A dead process could
-// not have removed the previous snapshot or the new one's flag file. The next start removes what is left over.
+// After the simulated loss the engine keeps running until it is closed, and may finish a snapshot whose record the log
+// has lost. It would then remove the previous snapshot and the new one's flag file, which a dead process could not do.
+// The next start cleans up the leftover files.
 type PowerSwitch struct{ off atomic.Bool }
 
-// Off makes all later removals do nothing.
+// Off turns all later removals into no-ops.
 func (p *PowerSwitch) Off() { p.off.Store(true) }
 
 // Wrap turns the power on, and returns fs with its removals under the control of p.

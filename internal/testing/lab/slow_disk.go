@@ -7,22 +7,22 @@ import (
 	"github.com/lni/vfs"
 )
 
-// MachineDisk is the machine's own file system.
+// MachineDisk is the operating system's file system.
 var MachineDisk = vfs.Default
 
-// A SlowDisk is the machine's own file system, with syncs that can be made to take longer.
+// A SlowDisk is the operating system's file system with an adjustable sync delay.
 type SlowDisk struct {
 	vfs.FS
-	extra atomic.Int64
+	syncDelay atomic.Int64
 }
 
-// NewSlowDisk returns a disk that is not slow yet.
+// NewSlowDisk returns a disk with no sync delay.
 func NewSlowDisk() *SlowDisk { return &SlowDisk{FS: vfs.Default} }
 
-// Slow makes each later sync of a file take that much longer.
-func (d *SlowDisk) Slow(by time.Duration) { d.extra.Store(int64(by)) }
+// SetSyncDelay adds a delay to each later file sync.
+func (d *SlowDisk) Slow(delay time.Duration) { d.syncDelay.Store(int64(delay)) }
 
-// ReuseForWrite implements vfs.FS. The log opens all that it appends to this way.
+// ReuseForWrite implements vfs.FS. The log uses it to open every file that it appends to.
 func (d *SlowDisk) ReuseForWrite(from, to string) (vfs.File, error) {
 	f, err := d.FS.ReuseForWrite(from, to)
 	if err != nil {
@@ -37,6 +37,6 @@ type slowFile struct {
 }
 
 func (f slowFile) Sync() error {
-	time.Sleep(time.Duration(f.disk.extra.Load()))
+	time.Sleep(time.Duration(f.disk.syncDelay.Load()))
 	return f.File.Sync()
 }
