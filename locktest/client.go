@@ -12,40 +12,40 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-// A Client is a process without a replica, as package remote connects it. It has a link to one replica at a time, and
-// the test can break the way to the replicas.
+// A Client is a node without a replica, like one that package remote connects. It has a link (a connection) to one
+// replica at a time, and the test can inject faults into that link.
 type Client struct {
 	*quorumlock.Node
 
-	all   []uint64
-	way   *lab.Way
-	clock *lab.Clock
+	replicas []uint64
+	route    *lab.Way
+	clock    *lab.Clock
 }
 
-// Client connects a client. Of the options, those count that remote.Options has too; none is required. The client ends
-// with the cluster, or earlier by its Shutdown or Close. If ctx ends before a replica answers, the error matches
-// ctx's error.
+// Client connects a new client. Only the options that also exist in remote.Options apply, and none is required. The
+// client is closed with the cluster, or earlier by its Shutdown or Close. If ctx ends before a replica responds, the
+// error matches ctx's error.
 func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, error) {
 	if ctx == nil {
 		return nil, &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
 	}
-	client := &Client{all: c.Replicas(), clock: lab.NewClock()}
-	client.way = c.links.NewWay(client.all...)
+	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
+	client.route = c.links.NewWay(client.replicas...)
 	probe.Install(&o, &lab.Hardware{Clock: client.clock.Show})
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}
 	if o.Owner == "" {
-		o.Owner = "client-" + strconv.FormatUint(c.connected.Add(1), 10)
+		o.Owner = "client-" + strconv.FormatUint(c.clientCount.Add(1), 10)
 	}
-	node, err := link.Open(ctx, &o, nil, client.way.Dial)
+	node, err := link.Open(ctx, &o, nil, client.route.Dial)
 	if err != nil {
 		return nil, err
 	}
 	client.Node = node.(*quorumlock.Node)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.clientsClosed {
 		return nil, errors.Join(quorumlock.ErrClosed, client.Close())
 	}
 	c.clients = append(c.clients, client)
@@ -55,34 +55,34 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 func (c *Cluster) closeClients() (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ended = true
+	c.clientsClosed = true
 	for _, client := range c.clients {
 		err = errors.Join(err, client.Close())
 	}
 	return err
 }
 
-// Cut breaks the client's link. From then on the client reaches only these replicas, and without any, none.
-func (c *Client) Cut(reaches ...uint64) {
-	c.way.Reach(reaches...)
-	c.way.Cut()
+// Cut breaks the client's link. From then on the client can reach only the given replicas, or none if none is given.
+func (c *Client) Cut(reachable ...uint64) {
+	c.route.Reach(reachable...)
+	c.route.Cut()
 }
 
-// Swallow loses everything that the client and its replica send, in new links too. Neither is told.
-func (c *Client) Swallow() { c.way.Is(lab.Faults{Lose: [2]bool{true, true}}) }
+// Swallow silently drops all traffic between the client and its replica, on new links too. Neither side gets an error.
+func (c *Client) Swallow() { c.route.Is(lab.Faults{Lose: [2]bool{true, true}}) }
 
-// Delay delays everything that the client and its replica send.
-func (c *Client) Delay(d time.Duration) { c.way.Is(lab.Faults{Delay: [2]time.Duration{d, d}}) }
+// Delay delays all traffic between the client and its replica by d.
+func (c *Client) Delay(d time.Duration) { c.route.Is(lab.Faults{Delay: [2]time.Duration{d, d}}) }
 
-// Pause holds back what the client sends and is sent, as if its process were stopped. Its clock continues. Unlike in a
-// stopped process, its timers and callers continue too.
-func (c *Client) Pause() { c.way.Hold(true) }
+// Pause holds back all traffic to and from the client, as if its process were suspended. Its clock keeps running.
+// Unlike in a suspended process, its timers and callers keep running too.
+func (c *Client) Pause() { c.route.Hold(true) }
 
-// Heal ends Cut, Swallow, Delay and Pause. What Pause held back arrives.
+// Heal undoes Cut, Swallow, Delay and Pause. Traffic that Pause held back is delivered.
 func (c *Client) Heal() {
-	c.way.Is(lab.Faults{})
-	c.way.Reach(c.all...)
-	c.way.Hold(false)
+	c.route.Is(lab.Faults{})
+	c.route.Reach(c.replicas...)
+	c.route.Hold(false)
 }
 
 // MoveClock is Cluster.MoveClock for the client's own leases.

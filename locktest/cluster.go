@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// DefaultElectionTimeout and DefaultSessionTTL are used unless Config.Options sets
-	// others. They are shorter than those of production, so that a test need not wait.
+	// DefaultElectionTimeout and DefaultSessionTTL are used unless Config.Options overrides them. They are shorter than
+	// the production defaults, to keep tests fast.
 	DefaultElectionTimeout = 300 * time.Millisecond
 	DefaultSessionTTL      = 3 * time.Second
 
@@ -32,11 +32,11 @@ const (
 type Config struct {
 	// Replicas is the number of replicas. Default: 5.
 	Replicas int
-	// Options, if set, may change the options of each replica before each of its starts. It
-	// must not change the ids, addresses and directories.
+	// Options, if set, is called before each start of a replica and may change its options. It must not change IDs,
+	// addresses or directories.
 	Options func(o *quorumlock.Options)
-	// Seed is the random seed of Drop, Duplicate and Delay. The order of messages still
-	// varies. Default: a random one, which New logs.
+	// Seed is the random seed for Drop, Duplicate and Delay. The order of messages still varies between runs. Default:
+	// a random seed, which New logs.
 	Seed uint64
 }
 
@@ -47,15 +47,15 @@ type Cluster struct {
 	machines map[uint64]*machine
 	dir      string
 
-	links     *lab.Links
-	connected atomic.Uint64 // clients, ever
+	links       *lab.Links
+	clientCount atomic.Uint64 // number of clients ever created, for their default owner names
 
 	mu              sync.Mutex
 	clients         []*Client
-	ended           bool // no client may come any more
+	clientsClosed   bool // set by Close; new clients are rejected
 	drop, duplicate float64
 	delay           time.Duration
-	closing         sync.Once
+	closeOnce       sync.Once
 	closed          chan struct{}
 	closeErr        error
 }
@@ -107,7 +107,7 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 		dir:      dir,
 		closed:   make(chan struct{}),
 	}
-	c.links = lab.NewLinks(c.server, nil)
+	c.links = lab.NewLinks(c.runningNode, nil)
 	members := make(map[uint64]string)
 	for id := range uint64(conf.Replicas) {
 		members[id+1] = "replica-" + strconv.FormatUint(id+1, 10) + ":7000"
@@ -120,11 +120,11 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 				ElectionTimeout: DefaultElectionTimeout,
 				SessionTTL:      DefaultSessionTTL,
 			},
-			change: conf.Options,
-			net:    c.network,
-			links:  c.links,
-			disk:   lab.NewDisk(),
-			clock:  lab.NewClock(),
+			configure: conf.Options,
+			net:       c.network,
+			links:     c.links,
+			disk:      lab.NewDisk(),
+			clock:     lab.NewClock(),
 		}
 	}
 	if err := c.start(ctx); err != nil {
@@ -134,20 +134,20 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 }
 
 func (c *Cluster) start(ctx context.Context) error {
-	err := each(c.Replicas(), func(id uint64) error { return c.machines[id].start() })
+	err := forEachReplica(c.Replicas(), func(id uint64) error { return c.machines[id].start() })
 	if err != nil {
 		return err
 	}
-	return each(c.Replicas(), func(id uint64) error { return c.Node(id).Ready(ctx) })
+	return forEachReplica(c.Replicas(), func(id uint64) error { return c.Node(id).Ready(ctx) })
 }
 
 // Close closes all clients and replicas and removes their files. It is idempotent.
 func (c *Cluster) Close() error {
-	c.closing.Do(func() {
+	c.closeOnce.Do(func() {
 		defer close(c.closed)
-		c.Heal() // a replica whose disk stands still cannot end
+		c.Heal() // a replica cannot close while its disk is stalled
 		err := c.closeClients()
-		err = errors.Join(err, each(c.Replicas(), func(id uint64) error { return c.machines[id].stop(false) }))
+		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.machines[id].stop(false) }))
 		c.links.Served.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
 	})
@@ -155,12 +155,11 @@ func (c *Cluster) Close() error {
 	return c.closeErr
 }
 
-// Replicas returns the numbers of all replicas, in order, those that are down included.
+// Replicas returns the IDs of all replicas in ascending order, including those that are down.
 func (c *Cluster) Replicas() []uint64 { return slices.Sorted(maps.Keys(c.machines)) }
 
-// Node returns the present Node of a replica. Restart makes a new one. The Node of a
-// replica that is down is closed. Like all methods that take a replica, it panics if there
-// is none with that number.
+// Node returns a replica's current Node. Restart creates a new one. The Node of a replica that is down is closed. Like
+// all methods that take a replica ID, Node panics if there is no such replica.
 func (c *Cluster) Node(replica uint64) *quorumlock.Node {
 	m := c.machine(replica)
 	m.mu.Lock()
@@ -168,9 +167,9 @@ func (c *Cluster) Node(replica uint64) *quorumlock.Node {
 	return m.node
 }
 
-// server returns the Node to which a client gets a link, if the replica runs.
-func (c *Cluster) server(replica uint64) any {
-	if m := c.machine(replica); m.up() {
+// runningNode returns the Node that serves a replica's clients, or nil if the replica is down.
+func (c *Cluster) runningNode(replica uint64) any {
+	if m := c.machine(replica); m.isRunning() {
 		return c.Node(replica)
 	}
 	return nil
@@ -184,48 +183,47 @@ func (c *Cluster) machine(replica uint64) *machine {
 	return m
 }
 
-// Leader waits until a majority of all replicas agree on a leader, and returns it. With
-// several groups (quorumlock.Options.Groups), it returns that of the first. It returns an
-// error matching ctx's error if ctx ends first.
+// Leader waits until a quorum of replicas agrees on a leader, and returns its ID. With several groups
+// (quorumlock.Options.Groups), it returns the leader of the first group. It returns an error matching ctx's error if
+// ctx ends first.
 func (c *Cluster) Leader(ctx context.Context) (uint64, error) {
-	leaders, err := c.await(ctx, 1)
+	leaders, err := c.awaitLeaders(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
 	return leaders[0], nil
 }
 
-// Leaders is Leader of each group, in order.
+// Leaders is like Leader, but returns the leader of each group, in group order.
 func (c *Cluster) Leaders(ctx context.Context) ([]uint64, error) {
-	return c.await(ctx, quorumlock.MaxGroups)
+	return c.awaitLeaders(ctx, quorumlock.MaxGroups)
 }
 
-// await waits until a majority of all replicas agree on a leader of each of the first
-// groups, and all these leaders run.
-func (c *Cluster) await(ctx context.Context, groups int) ([]uint64, error) {
+// awaitLeaders waits until a quorum agrees on a running leader for each of the first numGroups groups.
+func (c *Cluster) awaitLeaders(ctx context.Context, numGroups int) ([]uint64, error) {
 	if ctx == nil {
 		return nil, &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
 	}
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
+	ticker := time.NewTicker(5 * time.Millisecond)
+	defer ticker.Stop()
 	for {
-		if leaders := c.elected(groups); leaders != nil && !slices.Contains(leaders, 0) {
+		if leaders := c.agreedLeaders(numGroups); leaders != nil && !slices.Contains(leaders, 0) {
 			return leaders, nil
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("locktest: no leader: %w", ctx.Err())
 		}
 	}
 }
 
-// elected returns the leader of each group on which a majority agrees, or 0.
-func (c *Cluster) elected(groups int) (leaders []uint64) {
-	votes := make(map[int]map[uint64]int) // by group and replica
-	for _, id := range c.up() {
+// agreedLeaders returns, for each of the first numGroups groups, the running leader that a quorum agrees on, or 0.
+func (c *Cluster) agreedLeaders(numGroups int) (leaders []uint64) {
+	votes := make(map[int]map[uint64]int) // by group, then by reported leader
+	for _, id := range c.runningReplicas() {
 		all := c.Node(id).Status().Groups
-		for i, g := range all[:min(groups, len(all))] {
+		for i, g := range all[:min(numGroups, len(all))] {
 			if votes[i] == nil {
 				votes[i] = make(map[uint64]int)
 			}
@@ -235,7 +233,7 @@ func (c *Cluster) elected(groups int) (leaders []uint64) {
 	for i := range len(votes) {
 		elected := uint64(0)
 		for id, n := range votes[i] {
-			if id != 0 && n > len(c.machines)/2 && c.machine(id).up() {
+			if id != 0 && n > len(c.machines)/2 && c.machine(id).isRunning() {
 				elected = id
 			}
 		}
@@ -244,18 +242,18 @@ func (c *Cluster) elected(groups int) (leaders []uint64) {
 	return leaders
 }
 
-// up are the replicas that run.
-func (c *Cluster) up() []uint64 {
-	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.machines[id].up() })
+// runningReplicas returns the IDs of the replicas that are running.
+func (c *Cluster) runningReplicas() []uint64 {
+	return slices.DeleteFunc(c.Replicas(), func(id uint64) bool { return !c.machines[id].isRunning() })
 }
 
-// each does something for all replicas at once.
-func each(replicas []uint64, do func(replica uint64) error) error {
+// forEachReplica calls fn concurrently for each replica, and joins the errors.
+func forEachReplica(replicas []uint64, fn func(replica uint64) error) error {
 	errs := make([]error, len(replicas))
 	var wg sync.WaitGroup
 	for i, id := range replicas {
 		wg.Go(func() {
-			if err := do(id); err != nil {
+			if err := fn(id); err != nil {
 				errs[i] = fmt.Errorf("locktest: replica %d: %w", id, err)
 			}
 		})

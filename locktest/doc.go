@@ -1,6 +1,5 @@
-// Package locktest runs a whole cluster inside one test, on simulated hardware that the
-// test can break. Use it to test how your own code behaves when a leader dies, the network
-// is partitioned or a disk fails.
+// Package locktest runs a whole cluster inside one test, on simulated hardware with fault injection. Use it to test how
+// your own code behaves when a leader dies, the network is partitioned or a disk fails.
 //
 //	func TestPayoutsSurviveTheLeader(t *testing.T) {
 //		c := locktest.New(t, locktest.Config{})
@@ -34,37 +33,32 @@
 // # Faults
 //
 //   - The network: Partition, Isolate, CutOneWay, Drop, Duplicate, Delay and Heal.
-//   - The replicas: Pause, Resume, Crash (a power loss: what was not synced is gone),
-//     Restart and KillLeader.
+//   - The replicas: Pause, Resume, Crash (a power loss that discards unsynced data), Restart and KillLeader.
 //   - The disk: SlowDisk and FailDisk.
 //   - The clock: MoveClock and ClockRate.
-//   - A client and its link: see Client. The faults of the network are between replicas alone.
+//   - A client and its link (its connection to a replica): see Client. The network faults apply only between replicas.
 //
 // A cluster starts in about 0.2 s.
 //
 // # What is real
 //
-// Everything except the hardware is real. Node returns the *quorumlock.Node of production,
-// with the same engine, protocol and log format. Time is real too. The default timeouts are
-// shorter than in production, so a lease ends after three seconds. No node counts as starved
-// of CPU, so a loaded test machine moves no leader by itself.
+// Everything except the hardware is real. Node returns the production *quorumlock.Node, with the same engine, protocol
+// and log format. Time is real too. The default timeouts are shorter than in production, so a lease expires after three
+// seconds. Detection of CPU starvation is disabled, so a loaded test machine does not trigger a leadership transfer.
 //
 // # What is simulated
 //
-//   - The network. Connections are pipes in memory. Faults affect whole messages between
-//     replicas, as in a datagram network. Replicas tolerate lost messages, which TCP would
-//     repeat.
-//   - The disk with the log: the terms, votes and entries on which every promise rests. It
-//     is in memory, and only synced data survives a Crash. The marker of the directory, the
-//     records of peers, and snapshots, which begin after 100,000 entries, are in a
-//     temporary directory and survive a Crash, synced or not.
-//   - The clock for a holder's own lease. MoveClock sets it ahead, and ClockRate makes it
-//     faster, slower or stand still.
+//   - The network. Connections are in-memory pipes. Faults affect whole messages between replicas, as in a datagram
+//     network. Replicas tolerate lost messages, which TCP would retransmit.
+//   - The disk that holds the log: the terms, votes and entries on which all guarantees depend. It is in memory, and
+//     only synced data survives a Crash. The directory's marker file, the peer records and snapshots (first taken after
+//     100,000 entries) are in a temporary directory and survive a Crash, synced or not.
+//   - The clock for a holder's local lease. MoveClock advances it, and ClockRate speeds it up, slows it down or stops
+//     it.
 //
-// # What is not
+// # Limitations
 //
-// The replicas share the process of the test, so a fault cannot stop your own goroutines.
-// Pause stops a replica's messages and writes, while its timers and your code continue.
-// Crash closes a replica's Node, where in production your code would die with it. A failed
-// disk ends the replica and not the process: see FailDisk.
+// The replicas share the test's process, so a fault cannot stop your own goroutines. Pause stops a replica's messages
+// and writes, while its timers and your code keep running. Crash closes a replica's Node, whereas in production your
+// code would die with it. A failed disk stops the replica, not the process: see FailDisk.
 package locktest

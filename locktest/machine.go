@@ -8,41 +8,41 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-// A machine is the simulated hardware of one replica, across its restarts.
+// A machine is the simulated hardware of one replica. It persists across the replica's restarts.
 type machine struct {
-	options quorumlock.Options
-	change  func(*quorumlock.Options)
-	net     *lab.Network
-	links   *lab.Links
-	disk    *lab.Disk
-	clock   *lab.Clock
+	options   quorumlock.Options
+	configure func(*quorumlock.Options)
+	net       *lab.Network
+	links     *lab.Links
+	disk      *lab.Disk
+	clock     *lab.Clock
 
-	turning sync.Mutex // one start or stop at a time
+	lifecycleMu sync.Mutex // serializes start and stop
 
-	mu      sync.Mutex
-	node    *quorumlock.Node
-	running bool
-	dies    bool          // the present stop is a loss of power
-	ended   chan struct{} // closed when the present life is over
+	mu       sync.Mutex
+	node     *quorumlock.Node
+	running  bool
+	crashing bool          // the current stop simulates a power loss
+	stopped  chan struct{} // closed when the current node has stopped
 }
 
-func (m *machine) up() bool {
+func (m *machine) isRunning() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.running
 }
 
-// start opens the replica with the data on its disk. It first closes one that runs.
+// start opens the replica from the data on its disk. If the replica is running, start closes it first.
 func (m *machine) start() error {
-	m.turning.Lock()
-	defer m.turning.Unlock()
-	if err := m.end(false); err != nil {
+	m.lifecycleMu.Lock()
+	defer m.lifecycleMu.Unlock()
+	if err := m.stopLocked(false); err != nil {
 		return err
 	}
 	m.disk.PowerOn()
 	o := m.options
-	if m.change != nil {
-		m.change(&o)
+	if m.configure != nil {
+		m.configure(&o)
 	}
 	probe.Install(&o, &lab.Hardware{
 		Listen:  m.net.Listen,
@@ -50,7 +50,7 @@ func (m *machine) start() error {
 		Faults:  m.net.PeerFaults,
 		Disk:    m.disk,
 		Clock:   m.clock.Show,
-		Closing: m.closing,
+		Closing: m.onClose,
 	})
 	n, err := quorumlock.Open(o)
 	if err != nil {
@@ -58,67 +58,66 @@ func (m *machine) start() error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.node, m.running, m.dies, m.ended = n, true, false, make(chan struct{})
+	m.node, m.running, m.crashing, m.stopped = n, true, false, make(chan struct{})
 	m.links.Hold(o.ReplicaID, false)
 	return nil
 }
 
-// stop closes the replica, or simulates a power loss.
-func (m *machine) stop(dies bool) error {
-	m.turning.Lock()
-	defer m.turning.Unlock()
-	return m.end(dies)
+// stop closes the replica, simulating a power loss if crash is set.
+func (m *machine) stop(crash bool) error {
+	m.lifecycleMu.Lock()
+	defer m.lifecycleMu.Unlock()
+	return m.stopLocked(crash)
 }
 
-// end wants m.turning held.
-func (m *machine) end(dies bool) error {
+// stopLocked implements stop. The caller must hold m.lifecycleMu.
+func (m *machine) stopLocked(crash bool) error {
 	m.mu.Lock()
-	n, running, ended := m.node, m.running, m.ended
-	m.running, m.dies = false, dies
+	n, running, stopped := m.node, m.running, m.stopped
+	m.running, m.crashing = false, crash
 	m.mu.Unlock()
 	if !running {
 		return nil
 	}
-	defer close(ended)
-	m.links.Hold(m.options.ReplicaID, dies) // nobody tells its clients
+	defer close(stopped)
+	m.links.Hold(m.options.ReplicaID, crash) // a crashed replica does not notify its clients
 	err := n.Close()
-	m.net.Resume(m.options.ReplicaID) // what is held back for it finds nobody
+	m.net.Resume(m.options.ReplicaID) // discards the held-back messages, since the node is closed
 	return err
 }
 
-// failDisk makes the next write end the present Node, and returns a channel that is closed
-// then.
+// failDisk makes the next write crash the current node. It returns a channel that is closed when that node has stopped.
 func (m *machine) failDisk() <-chan struct{} {
-	m.turning.Lock()
-	defer m.turning.Unlock()
+	m.lifecycleMu.Lock()
+	defer m.lifecycleMu.Unlock()
 	m.mu.Lock()
-	n, running, ended := m.node, m.running, m.ended
+	n, running, stopped := m.node, m.running, m.stopped
 	m.mu.Unlock()
 	if running {
-		m.disk.Break(func() { m.died(n) })
+		m.disk.Break(func() { m.handleDiskFailure(n) })
 	}
-	return ended
+	return stopped
 }
 
-// died closes the Node of a replica whose disk failed.
-func (m *machine) died(life *quorumlock.Node) {
-	m.turning.Lock()
-	defer m.turning.Unlock()
+// handleDiskFailure crashes the node whose disk failed, unless a restart has already replaced it.
+func (m *machine) handleDiskFailure(node *quorumlock.Node) {
+	m.lifecycleMu.Lock()
+	defer m.lifecycleMu.Unlock()
 	m.mu.Lock()
-	present := m.node == life
+	isCurrent := m.node == node
 	m.mu.Unlock()
-	if present {
-		_ = m.end(true) // it says how the engine ended, which is of no interest
+	if isCurrent {
+		_ = m.stopLocked(true) // the engine's exit error is irrelevant after a crash
 	}
 }
 
-// closing is called once the replica sends nothing any more. The test may also have closed
-// the Node itself.
-func (m *machine) closing() {
+// onClose is called while the node closes, once it has stopped sending. It cuts the disk's power after a crash or a
+// disk failure, and otherwise resumes the disk. It also runs if the test closes the Node directly.
+func (m *machine) onClose() {
 	m.mu.Lock()
-	dies := m.dies
+	crashing := m.crashing
 	m.mu.Unlock()
-	if dies || m.disk.Broken() {
+	if crashing || m.disk.Broken() {
 		m.disk.PowerOff()
 		return
 	}
