@@ -10,34 +10,32 @@ var (
 	// the resource: its holder lost the lock, and must stop. A retry cannot
 	// succeed. The error is a *StaleError.
 	ErrStale = errors.New("fencing: stale token")
-	// ErrToken is returned for the zero token, for text that is not a token,
-	// and by a guard for a token that it cannot store.
+	// ErrToken is returned for the zero token, for text that is not a token, and by a guard for a token that it cannot
+	// store.
 	ErrToken = errors.New("fencing: not a token")
 	// ErrResource is returned for a resource name that is empty or longer than
 	// MaxResourceLen bytes.
 	ErrResource = errors.New("fencing: bad resource name")
 )
 
-// StaleError has the refused token and the newer one that was admitted. It
-// matches ErrStale.
+// StaleError reports the rejected token and the newer one that was admitted. It matches ErrStale.
 type StaleError struct {
 	Resource  string
 	Presented Token
-	// Admitted is the highest token admitted so far, or zero if the guard could
-	// not tell.
+	// Admitted is the highest token admitted so far, or zero if the guard could not determine it.
 	Admitted Token
 }
 
-// farBelow is a distance between two tokens, of four thousand million grants. A
-// token that is further below the admitted one is hardly of the same cluster.
-const farBelow = 1 << 32
+// implausibleGap is a distance of about four billion grants. Two tokens that are further apart probably come from
+// different clusters.
+const implausibleGap = 1 << 32
 
 func (e *StaleError) Error() string {
 	if e.Admitted.IsZero() {
-		return fmt.Sprintf("%v %d for %s: a newer one was admitted", ErrStale, e.Presented, abridge(e.Resource))
+		return fmt.Sprintf("%v %d for %s: a newer one was admitted", ErrStale, e.Presented, quoteTruncated(e.Resource))
 	}
-	text := fmt.Sprintf("%v %d for %s: %d was admitted", ErrStale, e.Presented, abridge(e.Resource), e.Admitted)
-	if e.Admitted > e.Presented && e.Admitted-e.Presented > farBelow {
+	text := fmt.Sprintf("%v %d for %s: %d was admitted", ErrStale, e.Presented, quoteTruncated(e.Resource), e.Admitted)
+	if e.Admitted > e.Presented && e.Admitted-e.Presented > implausibleGap {
 		text += ". It is so far below that one of the two may be of another cluster: was this one bootstrapped anew, by a clock that was behind " +
 			"or by an older version, or does something else write this resource?"
 	}

@@ -6,48 +6,43 @@ import (
 	"sync"
 )
 
-// MemGuard is a [Guard] in memory, for a store that lives in this process and
-// dies with it. The zero value is ready. It is safe for concurrent use, and must
-// not be copied after first use.
+// MemGuard is an in-memory [Guard], for a store that lives and dies with this process. The zero value is ready to use.
+// It is safe for concurrent use, and must not be copied after first use.
 //
-// It keeps one token per resource for as long as it lives. A store that outlives
-// the process needs a guard that does too, such as fencing/sqlfence.
+// It keeps one token per resource and never evicts any. A store that outlives the process needs a durable guard, such
+// as fencing/sqlfence.
 type MemGuard struct {
 	mu       sync.Mutex
 	admitted map[string]Token
-	writing  map[string]chan struct{} // closed when the Do under way ends
+	writing  map[string]chan struct{} // by resource; closed when the Do in progress returns
 }
 
 var _ Guard = (*MemGuard)(nil)
 
-// Admit implements [Guard]. It says whether t may write at this moment. A newer
-// token may be admitted before the caller's write is done. Use Do where that
-// matters.
+// Admit implements [Guard]. It checks whether t may write at this moment. A newer token may be admitted before the
+// caller's write is done. Use Do where that matters.
 //
-// While a Do is under way for the resource, Admit waits for it to end, or refuses
-// t at once if t is older. When ctx ends first, t is not remembered.
+// While a Do is in progress for the resource, Admit waits for it to return, or rejects t immediately if t is older. If
+// ctx ends first, t is not recorded.
 func (g *MemGuard) Admit(ctx context.Context, resource string, t Token) error {
-	if err := g.lockAdmitted(ctx, resource, t); err != nil {
+	if err := g.admitAndLock(ctx, resource, t); err != nil {
 		return err
 	}
 	g.mu.Unlock()
 	return nil
 }
 
-// Do admits t and runs write as one step: until write returns, no other token is
-// admitted for the resource, equal ones included. It returns the error of Admit,
-// in which case write was not run, or that of write. Without a write it returns an error,
-// and admits nothing.
+// Do admits t and runs write atomically: until write returns, no other call is admitted for the resource, even with an
+// equal token. It returns the error of Admit, in which case write was not run, or the error of write. If write is nil,
+// Do returns an error and admits nothing.
 //
-// The token stays admitted when write fails or panics, since it may have had
-// effects. ctx bounds the wait for earlier writes, not write itself. A write
-// must not call Admit or Do for its own resource: it would wait for itself
-// until ctx ends.
+// The token stays admitted if write fails or panics, since write may have had effects. ctx bounds the wait for earlier
+// writes, not write itself. write must not call Admit or Do for its own resource: that call would block until ctx ends.
 func (g *MemGuard) Do(ctx context.Context, resource string, t Token, write func() error) error {
 	if write == nil {
 		return errors.New("fencing: nil function")
 	}
-	if err := g.lockAdmitted(ctx, resource, t); err != nil {
+	if err := g.admitAndLock(ctx, resource, t); err != nil {
 		return err
 	}
 	done := make(chan struct{})
@@ -66,9 +61,9 @@ func (g *MemGuard) Do(ctx context.Context, resource string, t Token, write func(
 	return write()
 }
 
-// lockAdmitted returns nil with t remembered, no write under way and g.mu held,
-// or an error with g.mu free.
-func (g *MemGuard) lockAdmitted(ctx context.Context, resource string, t Token) error {
+// admitAndLock waits until no write to the resource is in progress, and records t. On success it returns with g.mu
+// held, and on error with g.mu released.
+func (g *MemGuard) admitAndLock(ctx context.Context, resource string, t Token) error {
 	if err := Check(ctx, resource, t); err != nil {
 		return err
 	}
@@ -91,7 +86,7 @@ func (g *MemGuard) lockAdmitted(ctx context.Context, resource string, t Token) e
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return unchecked(ctx, resource, t)
+			return errNotChecked(ctx, resource, t)
 		}
 	}
 }

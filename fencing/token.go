@@ -5,29 +5,27 @@ import (
 	"strconv"
 )
 
-// Token numbers a grant of a lock. For one name each exclusive grant has a
-// higher token than every grant before it, whatever happened to the cluster in
-// between. Tokens have gaps, and say nothing about time. Zero is no token.
+// Token is a fencing token: a number that identifies a grant of a lock. Each exclusive grant of a name has a higher
+// token than all earlier grants of that name, whatever happened to the cluster in between. Tokens have gaps, and are
+// not timestamps. Zero means no token.
 //
-// The tokens of a new cluster begin at the number of microseconds since 1970,
-// so stores that know an earlier cluster accept them, unless the fast tier or
-// Linger had taken that cluster's tokens ahead of the clock: see
-// docs/design/tokens-and-backup.md. They have 16 digits, and fit a signed 64-bit column, and a
-// float64 until the year 2255.
+// A new cluster's tokens start at the number of microseconds since 1970, so stores that have seen an earlier cluster
+// accept them, unless the fast tier or Linger pushed that cluster's tokens ahead of the clock: see
+// docs/design/tokens-and-backup.md. Tokens have 16 digits. They fit a signed 64-bit column, and a float64 until the
+// year 2255.
 //
 // In JSON a Token is a string, since many JSON parsers round numbers above
 // 2^53.
 type Token uint64
 
-// ParseToken is the inverse of [Token.String]. It takes that form only: decimal
-// digits with no sign, space or leading zero. Anything else, and a number above
-// 64 bits, is an error that matches [ErrToken]. "0" parses, as the zero Token,
-// which every [Guard] refuses.
+// ParseToken is the inverse of [Token.String]. It accepts only decimal digits with no sign, space or leading zero. For
+// any other text, or a number that overflows 64 bits, it returns an error that matches [ErrToken]. "0" parses as the
+// zero Token, which every [Guard] rejects.
 func ParseToken(s string) (Token, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
-	// Two spellings of one token would be two tokens to whoever compares text.
+	// Accept only the canonical form, so that tokens can also be compared for equality as text.
 	if err != nil || strconv.FormatUint(n, 10) != s {
-		return 0, fmt.Errorf("%w: %s", ErrToken, abridge(s))
+		return 0, fmt.Errorf("%w: %s", ErrToken, quoteTruncated(s))
 	}
 	return Token(n), nil
 }
@@ -35,16 +33,15 @@ func ParseToken(s string) (Token, error) {
 // String returns the token in decimal.
 func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
 
-// IsZero reports whether t is no token at all.
+// IsZero reports whether t is the zero Token, which no grant has.
 func (t Token) IsZero() bool { return t == 0 }
 
-// MarshalText returns what String does. It never fails.
+// MarshalText returns the token in decimal, like String. It never fails.
 func (t Token) MarshalText() ([]byte, error) {
 	return strconv.AppendUint(nil, uint64(t), 10), nil
 }
 
-// UnmarshalText reads what MarshalText wrote, with the errors of [ParseToken].
-// On an error *t is unchanged.
+// UnmarshalText parses text like [ParseToken]. On error, *t is unchanged.
 func (t *Token) UnmarshalText(text []byte) error {
 	parsed, err := ParseToken(string(text))
 	if err != nil {
@@ -54,11 +51,11 @@ func (t *Token) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// abridge quotes text of unknown origin for an error, which must not grow with it.
-func abridge(s string) string {
-	const most = 64
-	if len(s) <= most {
+// quoteTruncated quotes untrusted text for an error message, and truncates it to bound the message's length.
+func quoteTruncated(s string) string {
+	const maxLen = 64
+	if len(s) <= maxLen {
 		return strconv.Quote(s)
 	}
-	return fmt.Sprintf("%q and %d bytes more", s[:most], len(s)-most)
+	return fmt.Sprintf("%q and %d bytes more", s[:maxLen], len(s)-maxLen)
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Transport adds the token in a request's context (see [NewContext]) to the
-// request, and leaves other requests alone. It does not check responses: call
-// [Check].
+// Transport is an http.RoundTripper that copies the token in a request's context (see [NewContext]) to the request's
+// headers. It sends other requests unchanged. It does not check responses: call [Check].
 type Transport struct {
 	// Base sends the requests. Default: http.DefaultTransport.
 	Base http.RoundTripper
@@ -30,15 +29,14 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// Check returns a *fencing.StaleError, which matches fencing.ErrStale, if the
-// response is a refusal of the request's token by [Handler]: the caller lost
-// its lock and must stop. It returns nil for any other response, failed or not.
-// The caller closes the body in either case.
+// Check returns a *fencing.StaleError, which matches fencing.ErrStale, if the response says that [Handler] rejected the
+// request's token as stale: the caller lost its lock and must stop. It returns nil for any other response, successful
+// or not. The caller must close the body in either case.
 func Check(resp *http.Response) error {
 	if resp.StatusCode != http.StatusPreconditionFailed || len(resp.Header.Values(AdmittedHeader)) == 0 {
 		return nil
 	}
-	// The refusal counts even if its details are garbled.
+	// Report the rejection even if its details are malformed.
 	stale := &fencing.StaleError{}
 	stale.Admitted, _ = fencing.ParseToken(resp.Header.Get(AdmittedHeader))
 	stale.Resource, _ = url.PathUnescape(resp.Header.Get(ResourceHeader))

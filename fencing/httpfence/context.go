@@ -19,9 +19,8 @@ func NewContext(ctx context.Context, resource string, t fencing.Token) context.C
 	return context.WithValue(ctx, contextKey{}, grant{resource, t})
 }
 
-// FromContext returns the values of [NewContext]. Behind [Handler], that is the
-// admitted token. A Transport passes it on to the next service if you use the
-// request's context.
+// FromContext returns the resource and token that [NewContext] stored. In a handler wrapped by [Handler], that is the
+// admitted token. A Transport forwards it to the next service if you use the request's context.
 func FromContext(ctx context.Context) (resource string, t fencing.Token, ok bool) {
 	g, ok := ctx.Value(contextKey{}).(grant)
 	return g.resource, g.token, ok

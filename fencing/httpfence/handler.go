@@ -8,12 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Handler passes a request to next if the guard admits its token, with the
-// token in the request's context (see [FromContext]). The package documentation
-// says what it cannot promise.
+// Handler passes a request to next if the guard admits its token, with the token in the request's context (see
+// [FromContext]). See the package documentation for what it does not guarantee.
 //
-// resource names what the request is about to change; it must not return "". A
-// request is refused, in plain text, with
+// resource returns the name of the resource that the request modifies, which must not be empty. Handler rejects a
+// request with a plain-text body and one of these statuses:
 //
 //   - 428 Precondition Required: it carries no token;
 //   - 400 Bad Request: the token or the resource's name is malformed or too long;
@@ -43,8 +42,8 @@ func Handler(guard fencing.Guard, resource func(*http.Request) string, next http
 	})
 }
 
-// Refuse answers a request with the status that [Handler] uses for an error of
-// a guard. It is for a handler that admits the token itself, where it writes.
+// Refuse responds with the status that [Handler] uses for a guard's error. Use it in a handler that admits the token
+// itself, together with its write.
 func Refuse(w http.ResponseWriter, err error) {
 	status := http.StatusServiceUnavailable
 	switch {
@@ -52,7 +51,7 @@ func Refuse(w http.ResponseWriter, err error) {
 		status = http.StatusPreconditionRequired
 	case errors.Is(err, fencing.ErrStale):
 		status = http.StatusPreconditionFailed
-		// A guard may return a bare ErrStale. The header is set nevertheless.
+		// A guard may return a bare ErrStale. Set the headers anyway, since Check looks for AdmittedHeader.
 		stale := new(fencing.StaleError)
 		errors.As(err, &stale)
 		w.Header().Set(AdmittedHeader, stale.Admitted.String())

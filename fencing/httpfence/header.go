@@ -10,14 +10,12 @@ import (
 )
 
 const (
-	// TokenHeader of a request has the token, in decimal.
+	// TokenHeader is the request header that carries the token, in decimal.
 	TokenHeader = "Quorumlock-Fencing-Token"
-	// ResourceHeader of a request, and of a refusal, has the resource's name,
-	// percent-encoded like a segment of a path.
+	// ResourceHeader carries the resource's name in a request and in a rejection, percent-encoded like a path segment.
 	ResourceHeader = "Quorumlock-Fencing-Resource"
-	// AdmittedHeader of a refusal has the newer token that was admitted, or 0
-	// if the guard does not know it. It distinguishes a stale token from other
-	// failed preconditions.
+	// AdmittedHeader carries, in a rejection, the newer token that was admitted, or 0 if the guard does not know it. It
+	// distinguishes a stale token from other failed preconditions.
 	AdmittedHeader = "Quorumlock-Fencing-Admitted"
 )
 
@@ -58,10 +56,9 @@ func Token(h http.Header) (fencing.Token, error) {
 	return t, err
 }
 
-// Resource reads the resource's name from the header of a request: a resource
-// function for [Handler] where clients can be trusted to name what they change.
-// It returns "", which Handler refuses, if the name is missing, malformed or
-// repeated.
+// Resource reads the resource's name from the header of a request. It can serve as the resource function of [Handler]
+// if clients are trusted to name what they modify. It returns "", which Handler rejects, if the name is missing,
+// malformed or repeated.
 func Resource(r *http.Request) string {
 	values := r.Header.Values(ResourceHeader)
 	if len(values) != 1 {

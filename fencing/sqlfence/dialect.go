@@ -9,11 +9,11 @@ import (
 type Dialect int
 
 const (
-	// PostgreSQL needs version 9.5.
+	// PostgreSQL requires version 9.5 or later.
 	PostgreSQL Dialect = iota + 1
-	// MySQL is MariaDB too. It needs InnoDB, as every version has.
+	// MySQL also covers MariaDB. It requires InnoDB, which every version includes.
 	MySQL
-	// SQLite needs version 3.24.
+	// SQLite requires version 3.24 or later.
 	SQLite
 )
 
@@ -30,25 +30,24 @@ func (d Dialect) String() string {
 	return fmt.Sprintf("Dialect(%d)", int(d))
 }
 
-// statements are the texts of one dialect for one table.
+// statements holds the SQL statements for one dialect and table.
 type statements struct {
 	schema string
-	exists string // finds no row, and fails without the table
-	upsert string // raises the token unless it is higher; locks the row either way
-	read   string // the token as it stands, under that lock
+	exists string // returns no rows; fails if the table is missing
+	upsert string // stores the token unless the stored one is higher; locks the row either way
+	read   string // reads the current token, under the upsert's row lock
 	lock   string // MySQL: locks the rows of a resource without changing them
-	state  string // MySQL: those rows as the snapshot has them
-	count  string // MySQL: sets the counter of repeats
+	state  string // MySQL: reads those rows from the transaction's snapshot
+	count  string // MySQL: sets the repeat counter (see state)
 }
 
-// Resource names are stored as bytes in every dialect. A text column would fold
-// case or trailing spaces in some collations, and refuse U+0000 or invalid UTF-8
-// in others, and two resources would share a token or one would have none.
+// Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or
+// trailing spaces, so that two resources share a token, or rejects U+0000 or invalid UTF-8, so that a resource cannot
+// be stored.
 //
-// The conditional upsert of PostgreSQL and SQLite touches one row when the
-// token is admitted and none when it is refused. The row is locked in both
-// cases, and PostgreSQL compares with its newest version, not with the snapshot
-// of the statement.
+// The conditional upsert of PostgreSQL and SQLite affects one row if the token is admitted, and none if it is rejected.
+// The row is locked in both cases, and PostgreSQL compares with the row's newest version, not with the statement's
+// snapshot.
 const (
 	conditionalPostgreSQL = `INSERT INTO %s AS held (resource, token) VALUES ($1, $2)
 ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= EXCLUDED.token`
@@ -56,15 +55,13 @@ ON CONFLICT (resource) DO UPDATE SET token = EXCLUDED.token WHERE held.token <= 
 ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE held.token <= excluded.token`
 )
 
-// MySQL's upsert has no condition, and its row count does not distinguish the
-// cases: for an equal or refused token it is 0 or 1, depending on the client's
-// clientFoundRows flag, and 1 also means a new row. So the upsert keeps the
-// higher of the two tokens, and a read of the row shows which one.
+// MySQL's upsert has no condition, and its row count is ambiguous: for an equal or rejected token it is 0 or 1,
+// depending on the client's clientFoundRows flag, and 1 also means a new row. So the upsert keeps the higher of the two
+// tokens, and a read of the row shows which one it kept.
 //
-// The read needs FOR UPDATE. A plain SELECT sees the transaction's snapshot at
-// repeatable read, the default, and may find there the older token that a newer
-// one has long replaced. The token is passed twice, since MySQL deprecates
-// VALUES(token) and MariaDB lacks the row alias that replaces it.
+// The read needs FOR UPDATE. At repeatable read, the default, a plain SELECT reads the transaction's snapshot, which
+// may hold a token that has since been replaced. The token is passed twice, since MySQL deprecates VALUES(token) and
+// MariaDB lacks the row alias that replaces it.
 const (
 	raiseMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?)
 ON DUPLICATE KEY UPDATE token = GREATEST(token, ?)`

@@ -1,33 +1,31 @@
-// Package sqlfence lets a SQL database refuse a holder that lost its lock. It
-// admits a fencing token inside the transaction that writes.
+// Package sqlfence lets a SQL database reject writes from a holder that lost its lock. It admits a fencing token inside
+// the transaction that writes.
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	...
 //	defer tx.Rollback()
 //	if err := fence.Admit(ctx, tx, "invoice/4711", token); err != nil {
-//		return err // matches fencing.ErrStale if a newer holder was here
+//		return err // matches fencing.ErrStale if a newer token was admitted
 //	}
 //	// read, decide and write in tx
 //	return tx.Commit()
 //
-// One table holds the highest admitted token per resource. Admit raises it, and
-// locks the resource's row until tx ends. Three things follow:
+// One table holds the highest admitted token per resource. Admit raises that token, and locks the resource's row until
+// tx ends. As a result:
 //
 //   - The token and the writes of tx are committed or rolled back together.
-//   - Between the check and the end of tx no transaction can admit a newer
-//     token: it waits. So once a newer token was admitted, no transaction with
-//     an older one can commit, however early it began.
+//   - Between the check and the end of tx, a transaction that tries to admit a newer token waits. So once a newer token
+//     has been admitted, no transaction with an older one can commit, however early it began.
 //   - Transactions for different resources do not wait for each other.
 //
 // # Admit first
 //
-// Call Admit before tx reads anything that its writes depend on. No older
-// holder can change what tx reads after Admit: it either committed before, and
-// tx sees it, or it is refused. If tx reads from a snapshot that is older than
-// such a commit, Admit fails. A value read before Admit may be out of date,
-// and a decision based on it is not protected.
+// Call Admit before tx reads anything that its writes depend on. No older holder can change what tx reads after Admit:
+// either that holder has already committed, and tx sees its writes, or it is rejected. If tx reads from a snapshot that
+// is older than such a commit, Admit fails. A value read before Admit may be out of date, and a decision based on it is
+// not protected.
 //
-// Every write to the resource must do this. Other writes are not fenced.
+// Every transaction that writes to the resource must call Admit. Other writes are not fenced.
 //
 // # Isolation levels, waiting and deadlocks
 //
@@ -40,44 +38,37 @@
 //     its newest version. Repeatable read and serializable: SQLSTATE 40001 when
 //     the row changed after tx's snapshot was taken. Serializable may also
 //     report 40001 at Commit: only a Commit that returned nil has written.
-//   - MySQL and MariaDB: Admit checks the newest row at every level. At
-//     repeatable read, the default, ErrOutdatedSnapshot when another transaction
-//     was admitted for the resource and committed after tx's snapshot was taken.
-//     Error 1205 after innodb_lock_wait_timeout (50 s unless
-//     set), error 1213 for a deadlock, which two first admissions of one name
-//     can meet too, and in MariaDB with innodb_snapshot_isolation 1020 in place
-//     of PostgreSQL's 40001. After 1205 the server keeps the transaction open:
-//     roll it back yourself.
+//   - MySQL and MariaDB: Admit checks the newest row at every level. At repeatable read, the default,
+//     ErrOutdatedSnapshot when another transaction was admitted for the resource and committed after tx's snapshot was
+//     taken. Error 1205 after innodb_lock_wait_timeout (50 s by default). Error 1213 for a deadlock, which can also
+//     occur between the first two admissions of one name. In MariaDB with innodb_snapshot_isolation, error 1020 where
+//     PostgreSQL reports 40001. After 1205 the server keeps the transaction open: roll it back yourself.
 //   - SQLite has one writer at a time. Admit waits for it until the busy
 //     timeout ends, then fails with SQLITE_BUSY. It fails at once if tx has
 //     read before and another transaction wrote since, so begin with Admit.
 //
-// In PostgreSQL the first statement of tx takes its snapshot. A transaction that
-// admits for several resources can therefore meet a conflict at the second,
-// although it has read nothing. Read committed has no such conflicts.
+// In PostgreSQL the first statement of tx takes its snapshot. A transaction that admits tokens for several resources
+// can therefore get a conflict on the second Admit, although it has read nothing. Read committed has no such conflicts.
 //
-// In MySQL and MariaDB at repeatable read, the Admits with which tx begins take no
-// snapshot, so the first plain SELECT still does. An Admit takes it, once it has
-// the resource's row, if tx has used a table before its first Admit (also by a
-// write or SELECT FOR UPDATE), or has run any statement between two Admits. A plain
-// SELECT then misses what was committed after that Admit, even under a row lock
-// that tx takes later, and a further Admit can meet a conflict. Call all Admits
-// first, or take those locks before Admit, or read with FOR UPDATE, or use read
-// committed. Admit tells these cases apart by SHOW SESSION STATUS and a savepoint
-// named quorumlock_sqlfence. Where the server does not report Handler_savepoint,
-// every Admit takes the snapshot. No other goroutine may use tx during Admit.
+// In MySQL and MariaDB at repeatable read, the Admit calls at the start of tx take no snapshot, so the first plain
+// SELECT still takes it. Admit does take the snapshot, after locking the resource's row, if tx used a table before its
+// first Admit (including by a write or SELECT FOR UPDATE), or ran any statement between two Admit calls. A plain SELECT
+// then misses what was committed after that Admit, even under a row lock that tx takes later, and a further Admit can
+// get a conflict. To avoid that, make all Admit calls first, or take those row locks before Admit, or read with FOR
+// UPDATE, or use read committed. Admit distinguishes these cases with SHOW SESSION STATUS and a savepoint named
+// quorumlock_sqlfence. If the server does not report Handler_savepoint, every Admit takes the snapshot. No other
+// goroutine may use tx during Admit.
 //
-// To avoid deadlocks, transactions that admit for several resources must use
-// the same order, such as that of the names. Only the database's timeout and
-// ctx bound the wait. An open transaction makes the next holder wait.
+// To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
+// by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
 //
 // # After any error from Admit, roll back
 //
-// In some databases tx remains usable after a refusal. Do not write with it:
-// that is the mistake that this package prevents. A rollback to a savepoint
-// before Admit undoes the admission. Call Admit again after it.
+// In some databases tx remains usable after a rejection. Do not write with it: that is the stale write that this
+// package exists to prevent. A rollback to a savepoint set before Admit undoes the admission, so call Admit again after
+// it.
 //
-// # What it does not cover
+// # Limitations
 //
 // The row lock and the token must outlive the write, so the database must keep
 // its committed transactions and lock rows for all writers. A failover that
@@ -86,20 +77,16 @@
 // fenced writes to one node. In MySQL and MariaDB the table must be InnoDB, as
 // [Fence.Schema] makes it.
 //
-// In MySQL and MariaDB, releases up to cee3eef do not check their own snapshot,
-// and leave no trace when they admit a token for the second time, so Admit cannot
-// tell that a snapshot lacks such a transaction. While one of them writes, use
-// read committed, or begin each transaction with its only Admit.
+// In MySQL and MariaDB, release cee3eef and earlier do not check their own snapshot, and record nothing when they admit
+// a token for the second time, so Admit cannot detect that a snapshot lacks such a transaction. While such a release
+// writes to the database, use read committed, or call Admit exactly once, at the start of each transaction.
 //
 // # The table
 //
-// The table has one small row per resource. In MySQL and MariaDB a second row,
-// named CONCAT('sqlfence:', SHA2(resource, 256)), counts the admissions that did
-// not raise the token. Do not give a resource such a name. The count starts at the
-// token, so deleting all rows below some token does no harm to the resources that
-// remain.
+// The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,
+// 256)), counts the admissions that did not raise the token. Do not give a resource such a name. The count starts at
+// the token's value, so deleting all rows below some token is safe for the resources that remain.
 //
-// The package never deletes a row. You may delete those of a resource, and so
-// forget its token, once no transaction for it is open and none with an older
-// token can still arrive.
+// The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
+// it is open and none with an older token can still arrive.
 package sqlfence

@@ -14,7 +14,7 @@ import (
 // MaxToken is the largest token that fits the table's signed 64-bit column.
 const MaxToken fencing.Token = math.MaxInt64
 
-// DefaultTable is the name of the table unless Table says otherwise.
+// DefaultTable is the table's name unless the Table option overrides it.
 const DefaultTable = "quorumlock_fencing"
 
 // Fence admits tokens into one table of a database. It holds no connection, and
@@ -36,8 +36,8 @@ func Table(name string) Option {
 	return func(f *Fence) { f.table = name }
 }
 
-// New returns a Fence, or an error for an unknown dialect or a table's name that
-// is not an identifier. It does not touch a database.
+// New returns a Fence, or an error if the dialect is unknown or the table name is not an identifier. It does not access
+// a database.
 func New(dialect Dialect, opts ...Option) (*Fence, error) {
 	f := &Fence{dialect: dialect, table: DefaultTable}
 	for _, opt := range opts {
@@ -57,19 +57,19 @@ func New(dialect Dialect, opts ...Option) (*Fence, error) {
 	return f, nil
 }
 
-// 63 bytes is the limit of PostgreSQL, which silently truncates a longer name.
+// identifier matches a valid table name. The limit of 63 bytes is PostgreSQL's, which silently truncates longer names.
 var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?$`)
 
-// noTable finds what drivers say of a missing table: they have no error in common.
-var noTable = regexp.MustCompile(`42P01|relation .+ does not exist|Table .+ doesn't exist|no such table`)
+// missingTable matches the drivers' messages for a missing table, since they share no error type.
+var missingTable = regexp.MustCompile(`42P01|relation .+ does not exist|Table .+ doesn't exist|no such table`)
 
 // Schema returns the CREATE TABLE IF NOT EXISTS statement, for use in
 // migrations.
 func (f *Fence) Schema() string { return f.sql.schema }
 
-// CreateTable creates the table if it does not exist. Many processes may call
-// it at once, and it succeeds on an existing table without the right to create
-// tables. Any other failure is the driver's error, also when ctx ended.
+// CreateTable creates the table if it does not exist. Many processes may call it concurrently. If the table exists, it
+// succeeds even without the privilege to create tables. Any other failure wraps the driver's error, also when ctx
+// ended.
 func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 	if ctx == nil || db == nil {
 		return errors.New("sqlfence: create table: nil context or database")
@@ -90,8 +90,7 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 // Admit admits t for the resource as part of tx, and returns nil when tx may
 // write. The package documentation says when to call it and what it guarantees.
 //
-// It waits for other transactions that admitted for the same resource to end.
-// The errors are:
+// It waits until other transactions that called Admit for the same resource have ended. The errors are:
 //
 //   - one that matches fencing.ErrStale, a *fencing.StaleError, when a newer token
 //     was admitted and committed, or was admitted in tx itself;
@@ -99,20 +98,19 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 //     not see the writes of a transaction that was admitted before it;
 //   - fencing.ErrToken for the zero token and for one above MaxToken, and
 //     fencing.ErrResource for a bad name, without touching the database;
-//   - the driver's own, wrapped, when the token could not be checked. It says so if
-//     the table is missing: see CreateTable. If ctx
-//     ended, the error depends on the driver, and the connection is usually
-//     lost.
+//   - the driver's own error, wrapped, when the token could not be checked. If the table is missing, the message says
+//     so: see CreateTable. If ctx ended, the error depends on the driver, and the connection is usually lost.
 //
 // Roll tx back after any of them.
 func (f *Fence) Admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
-	return f.admit(ctx, tx, resource, t, f.admitIfCurrent)
+	return f.admit(ctx, tx, resource, t, f.admitWithSnapshotCheck)
 }
 
-// An admission is one way to admit a valid token.
-type admission func(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error
+// An admitFunc is a strategy for admitting a token that has already been validated.
+type admitFunc func(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error
 
-func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token, inMySQL admission) error {
+// admit validates the arguments, admits the token and wraps any error. mysqlAdmit is the strategy to use for MySQL.
+func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token, mysqlAdmit admitFunc) error {
 	if err := fencing.Check(ctx, resource, t); err != nil {
 		return err
 	}
@@ -122,9 +120,9 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 	if t > MaxToken {
 		return fmt.Errorf("%w that fits SQL: %d is above %d", fencing.ErrToken, t, MaxToken)
 	}
-	admit := f.admitOrNothing
+	admit := f.admitByConditionalUpsert
 	if f.dialect == MySQL {
-		admit = inMySQL
+		admit = mysqlAdmit
 	}
 	err := admit(ctx, tx, resource, t)
 	switch {
@@ -132,41 +130,40 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 		return err
 	case errors.Is(err, ErrOutdatedSnapshot):
 		return fmt.Errorf("sqlfence: token %d for %q not admitted: %w", t, resource, err)
-	case noTable.MatchString(err.Error()):
+	case missingTable.MatchString(err.Error()):
 		return fmt.Errorf("sqlfence: the database has no table %s: call CreateTable once, or run what Schema returns: %w", f.table, err)
 	}
 	return fmt.Errorf("sqlfence: token %d for %q not checked: %w", t, resource, err)
 }
 
-// admitOrNothing tells from the number of affected rows whether the token was
-// admitted.
-func (f *Fence) admitOrNothing(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitByConditionalUpsert admits t in PostgreSQL and SQLite. The number of affected rows shows whether t was admitted.
+func (f *Fence) admitByConditionalUpsert(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	result, err := tx.ExecContext(ctx, f.sql.upsert, []byte(resource), int64(t))
 	if err != nil {
 		return err
 	}
-	touched, err := result.RowsAffected()
+	affected, err := result.RowsAffected()
 	if err != nil {
 		return err
 	}
-	if touched > 0 {
+	if affected > 0 {
 		return nil
 	}
-	// The refusal is certain even if the admitted token cannot be read.
-	admitted, err := f.admitted(ctx, tx, resource)
+	// The token is stale even if the admitted token cannot be read.
+	admitted, err := f.readToken(ctx, tx, resource)
 	if err != nil {
 		admitted = 0
 	}
 	return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
 }
 
-// admitByRaising tells from the row after the upsert whether the token was
-// admitted.
-func (f *Fence) admitByRaising(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitByUpsertAndRead admits t in MySQL. The upsert keeps the higher token, and reading the row back shows whether t
+// was admitted.
+func (f *Fence) admitByUpsertAndRead(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	if _, err := tx.ExecContext(ctx, f.sql.upsert, []byte(resource), int64(t), int64(t)); err != nil {
 		return err
 	}
-	admitted, err := f.admitted(ctx, tx, resource)
+	admitted, err := f.readToken(ctx, tx, resource)
 	switch {
 	case err != nil:
 		return err
@@ -178,7 +175,7 @@ func (f *Fence) admitByRaising(ctx context.Context, tx *sql.Tx, resource string,
 	return nil
 }
 
-func (f *Fence) admitted(ctx context.Context, tx *sql.Tx, resource string) (fencing.Token, error) {
+func (f *Fence) readToken(ctx context.Context, tx *sql.Tx, resource string) (fencing.Token, error) {
 	var token int64
 	err := tx.QueryRowContext(ctx, f.sql.read, []byte(resource)).Scan(&token)
 	return fencing.Token(token), err

@@ -9,13 +9,11 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Guard returns a fencing.Guard that admits each token in a short transaction
-// of its own. Its tokens outlive the process. Use it for a check before a
-// request is handled, as in httpfence.Handler.
+// Guard returns a fencing.Guard that admits each token in a separate short transaction, so the tokens outlive the
+// process. Use it for a check before a request is handled, as in httpfence.Handler.
 //
-// The check ends before anything is written, so a newer token may be admitted
-// in between. To protect a write to the same database, call Admit again in its
-// transaction.
+// The check commits before anything is written, so a newer token may be admitted in between. To protect a write to the
+// same database, call Admit again in the writing transaction.
 func (f *Fence) Guard(db *sql.DB) fencing.Guard { return guard{f, db} }
 
 type guard struct {
@@ -24,7 +22,7 @@ type guard struct {
 }
 
 func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err error) {
-	// Before a connection is taken for what cannot succeed.
+	// Validate first, to avoid taking a connection for a call that cannot succeed.
 	if err := fencing.Check(ctx, resource, t); err != nil {
 		return err
 	}
@@ -35,10 +33,10 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
 	}
-	// This transaction reads and writes nothing else: its snapshot does not
-	// matter, and others have nothing of it to miss.
-	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByRaising); err != nil {
-		_ = tx.Rollback() // there is nothing in it, and err says more
+	// Skip the snapshot check: this transaction reads nothing else, and has no other writes that a later snapshot could
+	// miss.
+	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitByUpsertAndRead); err != nil {
+		_ = tx.Rollback() // nothing was written, and err is the more useful error
 		return err
 	}
 	if err := tx.Commit(); err != nil {

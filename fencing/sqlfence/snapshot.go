@@ -16,17 +16,16 @@ import (
 // back, and run the whole transaction again while you hold the lock.
 var ErrOutdatedSnapshot = errors.New("the transaction's snapshot is older than the last admission: roll back and retry")
 
-// At repeatable read, InnoDB lets a transaction lock and change a row that is
-// newer than its snapshot, while its plain reads stay in the past. So Admit reads
-// the resource's state twice, with a lock and without, and compares.
+// At repeatable read, InnoDB lets a transaction lock and change a row that is newer than its snapshot, while its plain
+// reads still use the snapshot. To detect that, Admit reads the resource's state twice, with and without a lock, and
+// compares the results.
 //
-// That needs every admission to change the state, and an equal token changes
-// nothing. Those admissions are counted. The count is a second row and not a
-// column, so that existing tables need no migration.
+// This requires every admission to change the state, but an equal token leaves the token unchanged. Such repeat
+// admissions are therefore counted. The counter is a second row rather than a column, so that existing tables need no
+// migration.
 //
-// Locking must not change a row, since a transaction sees its own changes
-// whatever its snapshot. The join makes two lookups by primary key. With IN, the
-// server may scan a small table, and lock the rows of other resources.
+// Locking must not change a row, since a transaction sees its own changes regardless of its snapshot. The join does two
+// lookups by primary key. With IN, the server may scan a small table and lock the rows of other resources.
 const (
 	lockMySQL = `INSERT INTO %s (resource, token) VALUES (?, ?), (?, 0)
 ON DUPLICATE KEY UPDATE token = token`
@@ -35,15 +34,15 @@ WHERE held.resource = ? AND counter.resource = ?`
 	countMySQL = `UPDATE %s SET token = ? WHERE resource = ?`
 )
 
-// state is what every committed admission for a resource changes.
+// state is a resource's token and repeat counter. Every committed admission changes one of them.
 type state struct {
 	token   int64
 	repeats int64 // changes with each admission that does not raise the token
 }
 
-// nextRepeat counts from the token up, so that a cleanup of the rows below some token
-// cannot erase a repeat while it keeps the resource. Near MaxToken the count wraps,
-// which is still a change.
+// nextRepeat returns the next value of the repeat counter. The counter starts at the token, so that deleting the rows
+// below some token cannot remove the counter while keeping the resource. Near MaxToken the counter wraps, which is
+// still a change.
 func (s state) nextRepeat() int64 {
 	if 0 <= s.repeats && s.repeats < s.token {
 		return s.token
@@ -51,18 +50,18 @@ func (s state) nextRepeat() int64 {
 	return s.repeats + 1
 }
 
-// counterOf returns the key of the row that counts a resource's repeats. It is a
-// hash because the name itself may fill the column.
-func counterOf(resource string) []byte {
+// counterKey returns the key of the row that holds a resource's repeat counter. It is a hash because the name alone may
+// fill the column.
+func counterKey(resource string) []byte {
 	sum := sha256.Sum256([]byte(resource))
 	return hex.AppendEncode([]byte("sqlfence:"), sum[:])
 }
 
-// admitIfCurrent admits the token only if tx's plain reads see every transaction
-// that was admitted before it.
-func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
-	name, counter := []byte(resource), counterOf(resource)
-	untouched, err := lockUntouched(ctx, tx, func() error {
+// admitWithSnapshotCheck admits t in MySQL, but only if tx's plain reads see every transaction that was admitted before
+// it.
+func (f *Fence) admitWithSnapshotCheck(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+	name, counter := []byte(resource), counterKey(resource)
+	noSnapshot, err := lockAndCheckNoSnapshot(ctx, tx, func() error {
 		_, err := tx.ExecContext(ctx, f.sql.lock, name, int64(t), counter)
 		return err
 	})
@@ -76,9 +75,8 @@ func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string,
 	if admitted := fencing.Token(newest.token); admitted > t {
 		return &fencing.StaleError{Resource: resource, Presented: t, Admitted: admitted}
 	}
-	if !untouched {
-		// If tx has no snapshot after all, this read takes it, and so must follow
-		// the wait for the lock.
+	if !noSnapshot {
+		// If tx has no snapshot after all, this read takes one, so it must come after the wait for the row lock.
 		err := tx.QueryRowContext(ctx, f.sql.state, name, counter).Scan(&seen.token, &seen.repeats)
 		switch {
 		case errors.Is(err, sql.ErrNoRows), err == nil && seen != newest:
@@ -88,12 +86,12 @@ func (f *Fence) admitIfCurrent(ctx context.Context, tx *sql.Tx, resource string,
 		}
 	}
 	if newest.token < int64(t) {
-		err = f.admitByRaising(ctx, tx, resource, t)
+		err = f.admitByUpsertAndRead(ctx, tx, resource, t)
 	} else {
 		_, err = tx.ExecContext(ctx, f.sql.count, newest.nextRepeat(), counter)
 	}
-	if err != nil || !untouched {
+	if err != nil || !noSnapshot {
 		return err
 	}
-	return leaveUntouched(ctx, tx)
+	return markNoSnapshot(ctx, tx)
 }

@@ -1,10 +1,9 @@
-// Package dbtest holds the tests of fencing/sqlfence on real databases. It is a
-// module of its own so that nobody who imports the library inherits the drivers.
+// Package dbtest tests fencing/sqlfence against real databases. It is a separate module so that users of the library do
+// not depend on the drivers.
 //
-// SQLite always runs. PostgreSQL and MariaDB run where the environment variables
-// QUORUMLOCK_TEST_POSTGRES (a URL) and QUORUMLOCK_TEST_MYSQL (a DSN) say, and
-// otherwise where services.sh starts them by default; without a server there,
-// their tests are skipped.
+// The SQLite tests always run. The PostgreSQL and MariaDB tests connect to QUORUMLOCK_TEST_POSTGRES (a URL) and
+// QUORUMLOCK_TEST_MYSQL (a DSN), or else to the default addresses of services.sh. They are skipped if no server runs at
+// those defaults.
 //
 //	eval "$(./services.sh)" && go test ./...
 package dbtest

@@ -15,10 +15,10 @@ func TestServerThatDoesNotCountProvesNothing(t *testing.T) {
 	}
 	defer tx.Rollback()
 	for _, counter := range []string{"savepoints", "statements"} {
-		if untouched, err := lockUntouched(t.Context(), tx, func() error { return nil }); untouched || err != nil {
-			t.Errorf("by %s: %v, %v", counter, untouched, err)
+		if noSnapshot, err := lockAndCheckNoSnapshot(t.Context(), tx, func() error { return nil }); noSnapshot || err != nil {
+			t.Errorf("by %s: %v, %v", counter, noSnapshot, err)
 		}
-		if err := leaveUntouched(t.Context(), tx); err != nil {
+		if err := markNoSnapshot(t.Context(), tx); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,0 +1,91 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"runtime"
+	"sync"
+	"weak"
+)
+
+// This file detects MySQL transactions that have not taken a snapshot yet.
+//
+// A plain read takes a snapshot if the transaction has none, and the caller may depend on there being none: a
+// transaction that locks a row before its first read sees everything that the row's earlier owners wrote. So Admit
+// skips its snapshot check if the transaction is known to have no snapshot. That is safe, because any snapshot taken
+// later is newer than the lock on the resource's row.
+//
+// MySQL and MariaDB do not tell an unprivileged user whether a snapshot exists, but two session counters can prove that
+// none does. Without that proof, Admit runs the check.
+const (
+	// A SAVEPOINT increments this counter once per storage engine in the transaction. InnoDB joins the transaction at
+	// the first use of one of its tables.
+	countSavepoints = `SHOW SESSION STATUS LIKE 'Handler_savepoint'`
+	// Each client statement increments this counter.
+	countStatements = `SHOW SESSION STATUS LIKE 'Questions'`
+
+	setSavepoint = `SAVEPOINT quorumlock_sqlfence`
+)
+
+// noSnapshotTxs maps each transaction that had no snapshot at the end of its last Admit to the statement count at that
+// time. It is global because several Fences may share a transaction. The keys are weak because database/sql does not
+// report the end of a transaction.
+var noSnapshotTxs sync.Map // weak.Pointer[sql.Tx] to int64
+
+// lockAndCheckNoSnapshot calls lock, and reports whether tx is known to have no snapshot.
+func lockAndCheckNoSnapshot(ctx context.Context, tx *sql.Tx, lock func() error) (bool, error) {
+	if previous, ok := noSnapshotTxs.LoadAndDelete(weak.Make(tx)); ok {
+		now, err := sessionCounter(ctx, tx, countStatements)
+		if err != nil {
+			return false, err
+		}
+		return now == previous.(int64)+1, lock() // the query counts itself
+	}
+	before, err := sessionCounter(ctx, tx, countSavepoints)
+	if err != nil {
+		return false, err
+	}
+	after, err := countAfterSavepoint(ctx, tx)
+	if err != nil {
+		return false, err
+	}
+	if err := lock(); err != nil || after != before {
+		return false, err
+	}
+	if after == 0 {
+		// A zero may mean that the server or proxy does not count, which proves nothing. If it does count, another
+		// savepoint is counted now, since the lock made InnoDB join the transaction.
+		after, err = countAfterSavepoint(ctx, tx)
+	}
+	return after > 0, err
+}
+
+// markNoSnapshot records for the next Admit that tx has no snapshot. The record is valid only if no statement runs in
+// between.
+func markNoSnapshot(ctx context.Context, tx *sql.Tx) error {
+	now, err := sessionCounter(ctx, tx, countStatements)
+	if err != nil {
+		return err
+	}
+	key := weak.Make(tx)
+	noSnapshotTxs.Store(key, now)
+	runtime.AddCleanup(tx, func(key weak.Pointer[sql.Tx]) { noSnapshotTxs.Delete(key) }, key)
+	return nil
+}
+
+func countAfterSavepoint(ctx context.Context, tx *sql.Tx) (int64, error) {
+	if _, err := tx.ExecContext(ctx, setSavepoint); err != nil {
+		return 0, err
+	}
+	return sessionCounter(ctx, tx, countSavepoints)
+}
+
+// sessionCounter reads a session status counter. It returns 0 if the server does not have the counter.
+func sessionCounter(ctx context.Context, tx *sql.Tx, query string) (n int64, err error) {
+	var name string
+	if err = tx.QueryRowContext(ctx, query).Scan(&name, &n); errors.Is(err, sql.ErrNoRows) {
+		return 0, nil
+	}
+	return n, err
+}
