@@ -5,10 +5,10 @@ package metrics
 // Deprecated: Use [ByName].
 func WithNames() Option { return ByName() }
 
-// Dashboards and alerts written for earlier releases query these.
+// These metrics remain because dashboards and alerts written for earlier releases query them.
 var (
 	deprecatedClaims = gauge("claims", "Deprecated: use quorumlock_holds + quorumlock_waits.",
-		func(r *reading) float64 { return float64(r.Status.Holds + r.Status.Waits) })
-	deprecatedMembers = ofReplicas(gauge("members", "Deprecated: use quorumlock_voters.",
-		func(r *reading) float64 { return float64(r.Health.Voters) }))
+		func(r *sample) float64 { return float64(r.Status.Holds + r.Status.Waits) })
+	deprecatedMembers = replicaOnly(gauge("members", "Deprecated: use quorumlock_voters.",
+		func(r *sample) float64 { return float64(r.Health.Voters) }))
 )

@@ -1,19 +1,18 @@
-// Package metrics exports a node's numbers to Prometheus.
+// Package metrics exports a node's statistics to Prometheus.
 //
 //	prometheus.MustRegister(metrics.New(node))
 //
-// It is a module of its own, so that only programs that import it link Prometheus. The
-// numbers are those of quorumlock.Stats. docs/MONITORING.md explains each, and grafana.json
-// beside this file is a dashboard.
+// It is a separate module, so that only programs that import it link Prometheus. The values come from quorumlock.Stats.
+// docs/MONITORING.md explains each metric, and grafana.json in this directory is a Grafana dashboard.
 //
 // # Labels
 //
-// The number of series depends on the kinds of refusals and losses, the quotas and the Raft
-// groups, and not on the locks. No label is a lock's name, except with ByName.
+// The number of series depends on the reasons for rejections and losses, the quotas and the Raft groups, but not on the
+// number of locks. No label contains a lock name, except with ByName.
 //
-// With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term,
-// applied_index and locks have a series for each group, with the label "group" from "0" on,
-// as in quorumlock.Status.Groups. A single group has no such label, so a query "by (group)"
-// is right for both. All other metrics cover all groups of the process. members is that of
-// the first group. Others differ only while the members change.
+// With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term, applied_index,
+// entries_since_snapshot, snapshot_age_seconds and locks have one series per group, with a "group" label that counts
+// from "0" as in quorumlock.Status.Groups. With a single group the label is omitted, and a query "by (group)" works in
+// both cases. The voter counts are those of the first group; the other groups differ only during a membership change.
+// All other metrics cover all groups of the process.
 package metrics

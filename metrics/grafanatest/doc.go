@@ -1,4 +1,3 @@
-// Package grafanatest holds metrics/grafana.json against the schema that Grafana
-// publishes, and asks its queries of Prometheus' own engine. It is a module of its own,
-// so that nobody else needs either.
+// Package grafanatest validates metrics/grafana.json against Grafana's published schema, and runs its queries on the
+// Prometheus query engine. It is a separate module, so that no other module depends on either.
 package grafanatest
