@@ -5,11 +5,10 @@
 //		...
 //	}
 //
-// The span "quorumlock acquire" lasts from a call to its answer, and so shows the wait for
-// the lock. It is a child of the span in the caller's ctx. Its child "quorumlock hold"
-// lasts from the grant until the lock is released or lost. Spans that are not recorded cost
-// next to nothing. docs/MONITORING.md lists the attributes.
+// The span "quorumlock acquire" covers an acquire call, and so shows the wait for the lock. It is a child of the span
+// in the caller's ctx. Its child "quorumlock hold" lasts from the grant until the lock is released or lost. Spans that
+// are not recorded have negligible cost. docs/MONITORING.md lists the attributes.
 //
-// It is a module of its own, so that only programs that import it link OpenTelemetry. It
-// uses only the API, and the program chooses the SDK.
+// It is a separate module, so that only programs that import it link OpenTelemetry. It uses only the API, and the
+// program chooses the SDK.
 package tracing

@@ -36,16 +36,16 @@ type Option func(*tracer)
 // OmitHolds omits the spans of holds. Use it if holds last for days, since a span appears
 // only once it has ended.
 func OmitHolds() Option {
-	return func(t *tracer) { t.holds = false }
+	return func(t *tracer) { t.traceHolds = false }
 }
 
-// New returns a tracer for quorumlock.Options.Tracer that creates its spans with a
-// provider. With a nil provider it creates none.
+// New returns a tracer for quorumlock.Options.Tracer that creates spans with provider. If provider is nil, it records
+// nothing.
 func New(provider trace.TracerProvider, opts ...Option) quorumlock.Tracer {
 	if provider == nil {
 		provider = noop.NewTracerProvider()
 	}
-	t := &tracer{spans: provider.Tracer("github.com/quorumlock/quorumlock/tracing"), holds: true}
+	t := &tracer{spans: provider.Tracer("github.com/quorumlock/quorumlock/tracing"), traceHolds: true}
 	for _, o := range opts {
 		if o != nil {
 			o(t)
@@ -55,8 +55,8 @@ func New(provider trace.TracerProvider, opts ...Option) quorumlock.Tracer {
 }
 
 type tracer struct {
-	spans trace.Tracer
-	holds bool
+	spans      trace.Tracer
+	traceHolds bool
 }
 
 // AcquireStart implements quorumlock.Tracer.
@@ -77,47 +77,46 @@ func (t *tracer) AcquireEnd(ctx context.Context, a quorumlock.AcquireEnd) {
 	}
 	span.SetAttributes(attribute.Bool(keyQueued, a.Queued))
 	if a.Err != nil {
-		why := outcome(a.Err)
-		span.SetAttributes(attribute.String(keyOutcome, why.String()))
-		if why != quorumlock.RefusalHeld { // which is an answer, and no failure
+		reason := refusalFor(a.Err)
+		span.SetAttributes(attribute.String(keyOutcome, reason.String()))
+		if reason != quorumlock.RefusalHeld { // a held lock is a normal result, not a failure
 			span.SetStatus(codes.Error, a.Err.Error())
 		}
 		return
 	}
-	span.SetAttributes(append(about(a.Hold), attribute.String(keyOutcome, outcomeGranted))...)
-	if t.holds {
-		t.follow(ctx, a.Hold)
+	span.SetAttributes(append(holdAttributes(a.Hold), attribute.String(keyOutcome, outcomeGranted))...)
+	if t.traceHolds {
+		t.traceHold(ctx, a.Hold)
 	}
 }
 
-func about(h *quorumlock.Hold) []attribute.KeyValue {
+func holdAttributes(h *quorumlock.Hold) []attribute.KeyValue {
 	kvs := []attribute.KeyValue{attribute.String(keySession, h.Session().ID().String())}
-	if t := h.Token(); !t.IsZero() { // as that of a hold in several groups is
+	if t := h.Token(); !t.IsZero() { // a hold that spans several groups has no single token
 		kvs = append(kvs, attribute.Int64(keyToken, int64(t)))
 	}
 	return kvs
 }
 
-// follow makes the span of a hold. No goroutine waits for its end.
-func (t *tracer) follow(ctx context.Context, h *quorumlock.Hold) {
-	_, span := t.spans.Start(ctx, "quorumlock hold", trace.WithAttributes(about(h)...),
+// traceHold starts the span of a hold, and ends it when the hold ends. It keeps no goroutine waiting meanwhile.
+func (t *tracer) traceHold(ctx context.Context, h *quorumlock.Hold) {
+	_, span := t.spans.Start(ctx, "quorumlock hold", trace.WithAttributes(holdAttributes(h)...),
 		trace.WithAttributes(attribute.StringSlice(keyNames, h.Names())))
 	held, cancel := h.Context(context.Background())
 	context.AfterFunc(held, func() {
 		cancel()
-		how := outcomeReleased
+		result := outcomeReleased
 		if err := context.Cause(held); !errors.Is(err, quorumlock.ErrNotHeld) {
-			how = outcomeLost
+			result = outcomeLost
 			span.SetStatus(codes.Error, err.Error())
 		}
-		span.SetAttributes(attribute.String(keyOutcome, how))
+		span.SetAttributes(attribute.String(keyOutcome, result))
 		span.End()
 	})
 }
 
-// outcomes are those of acquires that were not granted, by the names that Stats has for
-// them.
-var outcomes = []struct {
+// refusals maps the errors of failed acquires to the reasons that quorumlock.Stats uses.
+var refusals = []struct {
 	err  error
 	name quorumlock.Refusal
 }{
@@ -132,8 +131,8 @@ var outcomes = []struct {
 	{quorumlock.ErrDenied, quorumlock.RefusalDenied},
 }
 
-func outcome(err error) quorumlock.Refusal {
-	for _, o := range outcomes {
+func refusalFor(err error) quorumlock.Refusal {
+	for _, o := range refusals {
 		if errors.Is(err, o.err) {
 			return o.name
 		}
