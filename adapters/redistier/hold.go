@@ -14,18 +14,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/holdctx"
 )
 
-// A hold is a lock that is held, or a claim to it.
+// A hold is one lock request and, once Redis grants it, the held lock. It implements Hold.
 type hold struct {
 	shard *shard
 	name  string
-	id    string        // unique: what Redis has as the lock's value, or in its queue
-	wake  chan struct{} // has one when the claim should ask again
+	id    string        // unique request ID: the lock key's value, or the member of its wait queue
+	wake  chan struct{} // signaled when the waiting request should retry
 
-	token fencing.Token
-	until atomic.Int64 // when trust ends, by boottime
-	ctx   context.Context
-	end   context.CancelCauseFunc
-	timer *time.Timer // guarded by shard.mu
+	token       fencing.Token
+	leaseExpiry atomic.Int64 // when the local lease expires, by boottime.Now
+	ctx         context.Context
+	cancel      context.CancelCauseFunc
+	timer       *time.Timer // guarded by shard.mu
 }
 
 func (h *hold) Name() string          { return h.name }
@@ -33,8 +33,8 @@ func (h *hold) Token() fencing.Token  { return h.token }
 func (h *hold) Done() <-chan struct{} { return h.ctx.Done() }
 
 func (h *hold) Err() error {
-	if h.ctx.Err() == nil && h.left() <= 0 {
-		h.lose(h.shard.expired())
+	if h.ctx.Err() == nil && h.leaseLeft() <= 0 {
+		h.markLost(h.shard.expiryError())
 	}
 	return context.Cause(h.ctx)
 }
@@ -43,10 +43,10 @@ func (h *hold) Remaining() time.Duration {
 	if h.Err() != nil {
 		return 0
 	}
-	return max(h.left(), 0)
+	return max(h.leaseLeft(), 0)
 }
 
-func (h *hold) left() time.Duration { return time.Duration(h.until.Load()) - boottime.Now() }
+func (h *hold) leaseLeft() time.Duration { return time.Duration(h.leaseExpiry.Load()) - boottime.Now() }
 
 func (h *hold) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, end := holdctx.With(parent, h)
@@ -61,54 +61,56 @@ func (h *hold) Release(ctx context.Context) error {
 	if err := h.Err(); errors.Is(err, quorumlock.ErrLost) {
 		return err
 	}
-	first := h.over(quorumlock.ErrNotHeld)
+	first := h.endLocally(quorumlock.ErrNotHeld)
 	if ctx.Err() != nil { // a deferred release after a cancellation
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), quorumlock.DefaultElectionTimeout)
 		defer cancel()
 	}
-	freed, err := h.free(ctx)
+	freed, err := h.sendRelease(ctx)
 	if err != nil {
 		h.abandon()
 		return err
 	}
 	if first && !freed {
-		return h.lost(errGone) // or the script ran twice, since its first answer was lost
+		return h.lostError(errNotInRedis) // or the script was retried after its first reply was lost
 	}
 	return nil
 }
 
-// errGone is why a lock is lost that Redis no longer has, or has given to another.
-var errGone = fmt.Errorf("%w: Redis no longer has it", quorumlock.ErrSessionExpired)
+// errNotInRedis is the cause of a loss when the lock's key is missing or belongs to another holder.
+var errNotInRedis = fmt.Errorf("%w: Redis no longer has it", quorumlock.ErrSessionExpired)
 
-func (h *hold) lost(cause error) error {
+func (h *hold) lostError(cause error) error {
 	return &quorumlock.LostError{Name: h.name, Token: h.token, Cause: cause, At: time.Now()}
 }
 
-func (h *hold) lose(cause error) { h.over(h.lost(cause)) }
+func (h *hold) markLost(cause error) { h.endLocally(h.lostError(cause)) }
 
-// over ends the hold for this process. It reports whether it had not ended before: the first
-// cause stays.
-func (h *hold) over(cause error) bool {
+// endLocally ends the hold in this process, without contacting Redis. It reports whether the hold was still active. The
+// first cause wins.
+func (h *hold) endLocally(cause error) bool {
 	s := h.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, held := s.holds[h]
 	delete(s.holds, h)
 	h.timer.Stop()
-	h.end(cause)
+	h.cancel(cause)
 	return held
 }
 
-// trust lets the holder rely on a lease that Redis began at sent or later.
-func (h *hold) trust(sent time.Duration) { h.until.Store(int64(sent + h.shard.TTL/8*7)) }
+// extendLease sets the local lease to 7/8 of the TTL from sent, the time at which the request was sent. Redis started
+// its own lease no earlier than that.
+func (h *hold) extendLease(sent time.Duration) { h.leaseExpiry.Store(int64(sent + h.shard.TTL/8*7)) }
 
-// begin makes a hold of a claim that was granted, unless its time is over already.
-func (h *hold) begin(a answer) bool {
-	h.token = a.token
-	h.ctx, h.end = context.WithCancelCause(context.Background())
-	h.trust(a.sent)
-	left := h.left()
+// activate turns a granted request into a held lock. It returns false if the local lease has already expired or the
+// shard is closed.
+func (h *hold) activate(res acquireResult) bool {
+	h.token = res.token
+	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	h.extendLease(res.sent)
+	left := h.leaseLeft()
 	s := h.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,50 +118,51 @@ func (h *hold) begin(a answer) bool {
 		return false
 	}
 	s.holds[h] = struct{}{}
-	h.timer = time.AfterFunc(left, h.watch)
+	h.timer = time.AfterFunc(left, h.checkExpiry)
 	return true
 }
 
-// watch closes Done when the time is over.
-func (h *hold) watch() {
+// checkExpiry runs when the timer fires. It ends the hold if the local lease has expired, and otherwise resets the
+// timer.
+func (h *hold) checkExpiry() {
 	if h.Err() != nil {
 		return
 	}
 	h.shard.mu.Lock()
 	defer h.shard.mu.Unlock()
 	if _, held := h.shard.holds[h]; held {
-		h.timer.Reset(h.left())
+		h.timer.Reset(h.leaseLeft())
 	}
 }
 
-// An answer is what Redis says to a claim.
-type answer struct {
+// An acquireResult is the result of the acquire script.
+type acquireResult struct {
 	token fencing.Token // 0 if the lock was not granted
-	sent  time.Duration // when it was asked, by boottime
-	left  time.Duration // after which the present holder's lease may be over
-	owner string        // of the present holder
+	sent  time.Duration // when the request was sent, by boottime.Now
+	left  time.Duration // time until the current holder's lease may expire
+	owner string        // the current holder's Options.Owner
 }
 
-// refusal is the error of a call that did not get the lock.
-func (a answer) refusal(name string, ctxErr error) error {
-	e := &failure{fmt.Sprintf("redistier: %q is held by %q", name, a.owner), []error{quorumlock.ErrHeld}}
+// heldError returns the error for a call that did not get the lock. It matches ErrHeld, and ctxErr if that is not nil.
+func (r acquireResult) heldError(name string, ctxErr error) error {
+	e := &multiError{fmt.Sprintf("redistier: %q is held by %q", name, r.owner), []error{quorumlock.ErrHeld}}
 	if ctxErr != nil {
 		e.text += ": " + ctxErr.Error()
-		e.is = append(e.is, ctxErr)
+		e.errs = append(e.errs, ctxErr)
 	}
 	return e
 }
 
-// A failure matches errors that its text need not repeat.
-type failure struct {
+// A multiError matches several errors without including their text in its message.
+type multiError struct {
 	text string
-	is   []error
+	errs []error
 }
 
-func (e *failure) Error() string   { return e.text }
-func (e *failure) Unwrap() []error { return e.is }
+func (e *multiError) Error() string   { return e.text }
+func (e *multiError) Unwrap() []error { return e.errs }
 
-// ownerOf returns who made the claim with an id.
+// ownerOf extracts the owner from a request ID.
 func ownerOf(id string) string {
 	_, owner, _ := strings.Cut(id, " ")
 	return owner

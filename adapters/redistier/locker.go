@@ -23,31 +23,30 @@ import (
 
 const minTTL = 100 * time.Millisecond
 
-// Options configure a Locker. The zero value is the default. All processes need the same TTL and Prefix.
+// Options configure a Locker. The zero value selects the defaults. All processes must use the same TTL and Prefix.
 type Options struct {
-	// TTL is the time within which a lock is free if its holder has died. At least 100 ms.
-	// Default: 10 s.
+	// TTL bounds how long a lock stays held after its holder has died. At least 100 ms. Default: 10 s.
 	TTL time.Duration
-	// Prefix is what all keys and channels in Redis begin with. Default: "quorumlock:".
+	// Prefix is the prefix of all keys and channels in Redis. Default: "quorumlock:".
 	Prefix string
-	// Owner is who others see as the holder. Default: hostname/pid.
+	// Owner identifies this process to others as the holder. Default: hostname/pid.
 	Owner string
 }
 
 // A Locker takes locks in Redis. It is safe for concurrent use.
 type Locker struct {
-	shards  []*shard // ordered by name
-	ctx     context.Context
-	end     context.CancelFunc
-	process string // unique, and the beginning of every claim's id
-	owner   string
-	claims  atomic.Uint64
+	shards     []*shard // ordered by name
+	ctx        context.Context
+	cancel     context.CancelFunc
+	processID  string // random; the prefix of every request ID
+	owner      string
+	requestSeq atomic.Uint64
 }
 
-// New returns a Locker over the primaries in shards, by name. Their names decide which lock is
-// where, so they must be the same in all processes, and stay when an address changes. The clients
-// remain the caller's: close them after Shutdown. A client of a Redis Cluster is refused with
-// quorumlock.ErrInvalid, unless Prefix has a hash tag.
+// New returns a Locker that uses the primaries in shards, keyed by shard name. The names determine which shard stores a
+// lock, so they must be the same in all processes, and must not change when an address does. The caller still owns the
+// clients, and closes them after Shutdown. A Redis Cluster client is rejected with quorumlock.ErrInvalid, unless Prefix
+// has a hash tag.
 func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 	host, _ := os.Hostname()
 	o.TTL = cmp.Or(o.TTL, quorumlock.DefaultSessionTTL)
@@ -64,20 +63,21 @@ func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 			return nil, err
 		}
 	}
-	l := &Locker{process: rand.Text(), owner: o.Owner}
-	l.ctx, l.end = context.WithCancel(context.Background())
+	l := &Locker{processID: rand.Text(), owner: o.Owner}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for name, client := range shards {
-		l.shards = append(l.shards, newShard(name, client, l.process, o))
+		l.shards = append(l.shards, newShard(name, client, l.processID, o))
 	}
 	slices.SortFunc(l.shards, func(a, b *shard) int { return cmp.Compare(a.name, b.name) })
 	for _, s := range l.shards {
 		go s.listen(l.ctx)
-		go s.renewUntil(l.ctx)
+		go s.renewLoop(l.ctx)
 	}
 	return l, nil
 }
 
-// checkClient refuses a Redis Cluster unless all keys have one slot: rueidis panics on a script with keys of several.
+// checkClient rejects a nil client, and a Redis Cluster unless all keys hash to one slot: rueidis panics on a script
+// whose keys span slots.
 func checkClient(shard string, client rueidis.Client, prefix string) error {
 	_, rest, _ := strings.Cut(prefix, "{")
 	hashTag := strings.Index(rest, "}") > 0
@@ -91,9 +91,9 @@ func checkClient(shard string, client rueidis.Client, prefix string) error {
 	return nil
 }
 
-// Shutdown releases all locks and ends all waits. Later calls fail with quorumlock.ErrClosed.
+// Shutdown releases all locks and cancels all waiting calls. Later calls fail with quorumlock.ErrClosed.
 func (l *Locker) Shutdown(ctx context.Context) error {
-	l.end()
+	l.cancel()
 	errs := make([]error, len(l.shards))
 	for i, s := range l.shards {
 		errs[i] = s.close(ctx)
@@ -136,43 +136,43 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 			Rule: fmt.Sprintf("must be 1 to %d bytes of UTF-8", quorumlock.MaxNameLen)}
 	}
 	s := l.shardOf(name)
-	h := &hold{shard: s, name: name, id: fmt.Sprintf("%s.%d %s", l.process, l.claims.Add(1), l.owner)}
+	h := &hold{shard: s, name: name, id: fmt.Sprintf("%s.%d %s", l.processID, l.requestSeq.Add(1), l.owner)}
 	if wait {
-		s.expect(h)
-		defer s.forget(h)
+		s.addWaiter(h)
+		defer s.removeWaiter(h)
 	}
 	for {
 		if l.ctx.Err() != nil {
 			h.abandon()
 			return nil, quorumlock.ErrClosed
 		}
-		a, err := h.ask(ctx, wait)
+		res, err := h.sendAcquire(ctx, wait)
 		switch {
 		case err != nil:
 			h.abandon()
 			return nil, err
-		case a.token > 0:
-			if h.begin(a) {
+		case res.token > 0:
+			if h.activate(res) {
 				return h, nil
 			}
-			continue // the answer took longer than the lease, or Shutdown has begun
+			continue // the reply took longer than the lease, or Shutdown has started
 		case !wait:
-			return nil, a.refusal(name, nil)
+			return nil, res.heldError(name, nil)
 		}
-		expiry := time.NewTimer(a.left)
+		expiry := time.NewTimer(res.left)
 		select {
 		case <-h.wake:
 		case <-expiry.C: // the holder may have died
 		case <-l.ctx.Done():
 		case <-ctx.Done():
 			h.abandon()
-			return nil, a.refusal(name, ctx.Err())
+			return nil, res.heldError(name, ctx.Err())
 		}
 		expiry.Stop()
 	}
 }
 
-// shardOf returns where a name is at home.
+// shardOf returns the shard that stores a lock, by rendezvous hashing.
 func (l *Locker) shardOf(name string) *shard {
 	return slices.MaxFunc(l.shards, func(a, b *shard) int { return cmp.Compare(a.weight(name), b.weight(name)) })
 }

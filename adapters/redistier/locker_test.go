@@ -230,7 +230,7 @@ func TestAHolderThatDies(t *testing.T) {
 	one, two := redis.locker(t, short), redis.locker(t, short)
 	first, err := one.Acquire(ctx, "name")
 	require.NoError(t, err)
-	one.end()
+	one.cancel()
 	next, err := two.Acquire(ctx, "name")
 	require.NoError(t, err)
 	require.ErrorIs(t, first.Err(), quorumlock.ErrLost)
@@ -244,7 +244,7 @@ func TestAHolderThatDies(t *testing.T) {
 func TestRenewal(t *testing.T) {
 	redis, ctx := start(t), soon(t)
 	admin, l := redis.connect(t), redis.locker(t, slow)
-	holds := make([]Hold, together+10)
+	holds := make([]Hold, renewBatchSize+10)
 	for i := range holds {
 		var err error
 		holds[i], err = l.TryAcquire(ctx, fmt.Sprint(i))
@@ -255,9 +255,9 @@ func TestRenewal(t *testing.T) {
 	do(t, admin, "SET", "quorumlock:lock:8", "another's")
 	held, cancel := holds[7].Context(ctx)
 	defer cancel()
-	before := holds[0].(*hold).until.Load()
+	before := holds[0].(*hold).leaseExpiry.Load()
 	l.shards[0].renewAll(ctx)
-	require.Greater(t, holds[0].(*hold).until.Load(), before)
+	require.Greater(t, holds[0].(*hold).leaseExpiry.Load(), before)
 	for i, h := range holds {
 		if i == 7 || i == 8 {
 			require.ErrorIs(t, h.Err(), quorumlock.ErrLost)
@@ -285,8 +285,8 @@ func TestRenewalGoesOn(t *testing.T) {
 	l := redis.locker(t, Options{TTL: 4 * time.Second}) // a busy machine may stand still for half of it
 	h, err := l.Acquire(ctx, "name")
 	require.NoError(t, err)
-	first := h.(*hold).until.Load()
-	require.Eventually(t, func() bool { return h.(*hold).until.Load() > first }, patience, time.Millisecond)
+	first := h.(*hold).leaseExpiry.Load()
+	require.Eventually(t, func() bool { return h.(*hold).leaseExpiry.Load() > first }, patience, time.Millisecond)
 	require.NoError(t, h.Err())
 }
 

@@ -8,30 +8,28 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Locks are the verbs that quorumlock and Redis have in common. The options of quorumlock's own are
-// not among them.
+// Locks is the set of lock operations that quorumlock and Redis have in common. It omits quorumlock's per-call options.
 type Locks interface {
-	// Acquire takes the lock of a name, and waits in the order of arrival until it is free. If ctx
-	// ends first, the error matches ctx's and quorumlock.ErrHeld.
+	// Acquire takes the named lock, waiting in arrival order until it is free. If ctx ends first, the error matches
+	// both ctx's error and quorumlock.ErrHeld.
 	Acquire(ctx context.Context, name string) (Hold, error)
-	// TryAcquire takes the lock if it is free and nobody waits for it. Otherwise its error
-	// matches quorumlock.ErrHeld.
+	// TryAcquire takes the lock if it is free and has no waiters. Otherwise its error matches quorumlock.ErrHeld.
 	TryAcquire(ctx context.Context, name string) (Hold, error)
 	// Do runs fn while it holds the lock. The context given to fn ends if the lock is lost, and the
 	// error then matches quorumlock.ErrLost, even if fn returned nil.
 	Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error) error
 }
 
-// A Hold is a lock that is held. A *quorumlock.Hold is one.
+// A Hold is a held lock. *quorumlock.Hold implements it.
 type Hold interface {
 	Name() string
 	Token() fencing.Token
 	// Done returns a channel that is closed when the lock is released or lost.
 	Done() <-chan struct{}
-	// Err returns nil while the lock is held, a *quorumlock.LostError after a loss, and
-	// quorumlock.ErrNotHeld after Release. It asks the clock and not the network.
+	// Err returns nil while the lock is held, a *quorumlock.LostError after a loss, and quorumlock.ErrNotHeld after
+	// Release. It checks the local clock and does not use the network.
 	Err() error
-	// Remaining returns for how long the lock is held even if it is not renewed again.
+	// Remaining returns how long the lock stays held without another renewal.
 	Remaining() time.Duration
 	// Context returns a copy of parent that ends when the hold does. Call cancel when it is no
 	// longer needed.
@@ -46,8 +44,8 @@ var (
 	_ Hold  = (*quorumlock.Hold)(nil)
 )
 
-// FromNode returns the locks of a quorumlock cluster, which never have two holders. The node is a
-// replica, or a client of package remote.
+// FromNode returns Locks backed by a quorumlock cluster, which never has two holders. The node may be a replica or a
+// client from package remote.
 func FromNode(node *quorumlock.Node) Locks { return nodeLocks{node} }
 
 type nodeLocks struct{ node *quorumlock.Node }
@@ -66,7 +64,7 @@ func (l nodeLocks) Do(ctx context.Context, name string, fn func(ctx context.Cont
 
 func asHold(h *quorumlock.Hold, err error) (Hold, error) {
 	if err != nil {
-		return nil, err // and no Hold that has a nil inside
+		return nil, err // avoid a non-nil interface that holds a nil pointer
 	}
 	return h, nil
 }

@@ -19,7 +19,7 @@ func outlive(l *Locker, name string) {
 	defer s.mu.Unlock()
 	for h := range s.holds {
 		if h.name == name {
-			h.until.Store(int64(boottime.Now()))
+			h.leaseExpiry.Store(int64(boottime.Now()))
 		}
 	}
 }

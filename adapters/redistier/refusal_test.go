@@ -51,9 +51,9 @@ func TestCluster(t *testing.T) {
 	require.NoError(t, err)
 	_, err = tagged.TryAcquire(ctx, "one")
 	require.ErrorIs(t, err, quorumlock.ErrHeld)
-	before := one.(*hold).until.Load()
+	before := one.(*hold).leaseExpiry.Load()
 	tagged.shards[0].renewAll(ctx)
-	require.Greater(t, one.(*hold).until.Load(), before)
+	require.Greater(t, one.(*hold).leaseExpiry.Load(), before)
 	require.NoError(t, tagged.Shutdown(ctx))
 }
 
@@ -62,7 +62,7 @@ func restricted(t *testing.T, redis *primary, o Options, rules ...string) *Locke
 	do(t, redis.connect(t), append([]string{"ACL", "SETUSER", "app", "reset", "resetchannels", "on", ">test", "~*", "+@all"}, rules...)...)
 	l, err := New(map[string]rueidis.Client{"a": dial(t, redis.server.Load(), rueidis.ClientOption{Username: "app", Password: "test"})}, o)
 	require.NoError(t, err)
-	t.Cleanup(l.end)
+	t.Cleanup(l.cancel)
 	return l
 }
 
@@ -131,7 +131,7 @@ func TestALossNamesTheRefusedRenewal(t *testing.T) {
 	h, err := l.TryAcquire(ctx, "name")
 	require.NoError(t, err)
 	l.shards[0].renewAll(ctx)
-	h.(*hold).until.Store(0)
+	h.(*hold).leaseExpiry.Store(0)
 	require.ErrorIs(t, h.Err(), quorumlock.ErrSessionExpired)
 	require.ErrorContains(t, h.Err(), "NOPERM")
 }

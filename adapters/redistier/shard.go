@@ -18,11 +18,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
-// The scripts. KEYS are the lock, which has its holder's id and expires, and the queue of those who wait for it,
-// by time. ARGV are the id of the claim, the TTL and the Prefix. Each may be sent again if its answer was lost.
+// The Lua scripts. KEYS are the lock, an expiring key that holds the holder's request ID, and its wait queue, a set
+// sorted by arrival time. ARGV are the request ID, the TTL and the Prefix. Each script is safe to resend if its reply
+// was lost.
 var (
-	// acquire returns the token, or for how long the lock is held and by whom.
-	acquire = rueidis.NewLuaScriptRetryable(serve + `
+	// acquireScript returns the token if it grants the lock, and otherwise the lock's remaining TTL and its holder.
+	acquireScript = rueidis.NewLuaScriptRetryable(luaHelpers + `
 local holder = redis.call('GET', KEYS[1]) or serve()
 if not holder or holder == ARGV[1] then
 	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
@@ -35,8 +36,8 @@ if ARGV[4] == 'wait' then
 end
 return {left, holder}`)
 
-	// release also ends a wait.
-	release = rueidis.NewLuaScriptRetryable(serve + `
+	// releaseScript releases the lock, or removes the request from the wait queue.
+	releaseScript = rueidis.NewLuaScriptRetryable(luaHelpers + `
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
 	redis.call('ZREM', KEYS[2], ARGV[1])
 	return 0
@@ -46,8 +47,8 @@ if not serve() then
 end
 return 1`)
 
-	// renew has any number of locks as its KEYS, and after the TTL as many ids.
-	renew = rueidis.NewLuaScriptRetryable(`
+	// renewScript takes any number of locks as KEYS. ARGV are the TTL and then one request ID per lock.
+	renewScript = rueidis.NewLuaScriptRetryable(`
 local held = {}
 for i, lock in ipairs(KEYS) do
 	held[i] = redis.call('GET', lock) == ARGV[i + 1] and redis.call('PEXPIRE', lock, ARGV[1]) or 0
@@ -55,9 +56,10 @@ end
 return held`)
 )
 
-// serve gives the lock to the first waiter whose process hears of it. If this user may not publish, the first waiter
-// gets it unannounced, and finds it when the former lease would have ended. now is in microseconds.
-const serve = `
+// luaHelpers defines two functions for the scripts. serve grants the lock to the first waiter whose process receives
+// the notification. If the Redis user may not publish, the first waiter gets the lock without a notification, and finds
+// out when the previous lease would have expired. now returns the time in microseconds.
+const luaHelpers = `
 local function serve()
 	while true do
 		local first = redis.call('ZPOPMIN', KEYS[2])[1]
@@ -76,139 +78,141 @@ local function now()
 end`
 
 const (
-	renewals = 4   // in a TTL
-	together = 256 // locks that are renewed by one script, for which Redis does nothing else
+	renewalsPerTTL = 4   // renewal rounds per TTL
+	renewBatchSize = 256 // locks per script call; bounded because a script blocks Redis
 )
 
-// A shard is one Redis, and what this process has there.
+// A shard is one Redis primary, with this process's holds and waiters on it.
 type shard struct {
 	Options
 	name    string
 	seed    uint64
 	client  rueidis.Client
 	ttl     string // in milliseconds
-	channel string // on which this process hears what it was granted
+	channel string // the Pub/Sub channel for this process's grant notifications
 
-	settled chan struct{} // closed by settle, after the first attempt to subscribe
-	settle  func()
+	attempted     chan struct{} // closed by markAttempted after the first attempt to subscribe
+	markAttempted func()
 
-	mu        sync.Mutex
-	holds     map[*hold]struct{}
-	waiting   map[string]*hold // by id
-	closed    bool
-	refusal   error // of the latest attempt to subscribe
-	unrenewed error // why the latest renewal failed
+	mu           sync.Mutex
+	holds        map[*hold]struct{}
+	waiting      map[string]*hold // by request ID
+	closed       bool
+	subscribeErr error // why Redis denied the latest attempt to subscribe, or nil
+	renewErr     error // why the latest renewal failed, or nil
 }
 
 func newShard(name string, client rueidis.Client, process string, o Options) *shard {
-	settled := make(chan struct{})
+	attempted := make(chan struct{})
 	return &shard{Options: o, name: name, seed: xxhash.Sum64String(name), client: client,
 		ttl: strconv.FormatInt(o.TTL.Milliseconds(), 10), channel: o.Prefix + process,
-		settled: settled, settle: sync.OnceFunc(func() { close(settled) }),
+		attempted: attempted, markAttempted: sync.OnceFunc(func() { close(attempted) }),
 		holds: make(map[*hold]struct{}), waiting: make(map[string]*hold)}
 }
 
-// weight is how much a name belongs here: its home is where that is greatest.
+// weight returns the shard's rendezvous hash for a lock name. The shard with the highest weight stores the lock.
 func (s *shard) weight(name string) uint64 {
 	d := xxhash.NewWithSeed(s.seed)
 	_, _ = d.WriteString(name)
 	return d.Sum64()
 }
 
-func (s *shard) lock(name string) string { return s.Prefix + "lock:" + name }
+func (s *shard) lockKey(name string) string { return s.Prefix + "lock:" + name }
 
 func (s *shard) keys(name string) []string {
-	return []string{s.lock(name), s.Prefix + "queue:" + name}
+	return []string{s.lockKey(name), s.Prefix + "queue:" + name}
 }
 
-func (s *shard) failed(err error) error {
-	return &failure{fmt.Sprintf("redistier: %s: %v", s.name, err), []error{quorumlock.ErrNoQuorum, err}}
+func (s *shard) wrapError(err error) error {
+	return &multiError{fmt.Sprintf("redistier: %s: %v", s.name, err), []error{quorumlock.ErrNoQuorum, err}}
 }
 
-// expired is why a lock is lost whose lease has run out.
-func (s *shard) expired() error {
+// expiryError returns the cause of a loss by lease expiry.
+func (s *shard) expiryError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.unrenewed != nil {
-		return fmt.Errorf("%w: Redis did not renew it in time: %v", quorumlock.ErrSessionExpired, s.unrenewed)
+	if s.renewErr != nil {
+		return fmt.Errorf("%w: Redis did not renew it in time: %v", quorumlock.ErrSessionExpired, s.renewErr)
 	}
 	return fmt.Errorf("%w: Redis did not renew it in time", quorumlock.ErrSessionExpired)
 }
 
-// ask asks for the lock, or whether it was given to this claim. A claim that waits keeps its place.
-func (h *hold) ask(ctx context.Context, wait bool) (a answer, err error) {
+// sendAcquire requests the lock, or confirms that a release has granted it to this request. A request that is already
+// waiting keeps its place in the queue.
+func (h *hold) sendAcquire(ctx context.Context, wait bool) (res acquireResult, err error) {
 	s := h.shard
 	args := h.args()
 	if wait {
-		if err := s.canWait(ctx); err != nil {
-			return a, err
+		if err := s.checkSubscribed(ctx); err != nil {
+			return res, err
 		}
 		args = append(args, "wait")
 	}
-	a.sent = boottime.Now()
-	reply, err := acquire.Exec(ctx, s.client, s.keys(h.name), args).ToMessage()
+	res.sent = boottime.Now()
+	reply, err := acquireScript.Exec(ctx, s.client, s.keys(h.name), args).ToMessage()
 	if err != nil {
-		return a, s.failed(err)
+		return res, s.wrapError(err)
 	}
 	if reply.IsInt64() {
 		token, err := reply.AsUint64()
-		a.token = fencing.Token(token)
-		return a, err
+		res.token = fencing.Token(token)
+		return res, err
 	}
-	refused, err := reply.ToArray()
-	if err != nil || len(refused) != 2 {
-		return a, s.failed(fmt.Errorf("unexpected answer %v", reply))
+	fields, err := reply.ToArray()
+	if err != nil || len(fields) != 2 {
+		return res, s.wrapError(fmt.Errorf("unexpected answer %v", reply))
 	}
-	left, _ := refused[0].AsInt64()
-	holder, _ := refused[1].ToString()
-	a.owner = ownerOf(holder)
-	if a.left = time.Duration(left+1) * time.Millisecond; left < 0 { // somebody's own key, which does not expire
-		a.left = s.TTL
+	left, _ := fields[0].AsInt64()
+	holder, _ := fields[1].ToString()
+	res.owner = ownerOf(holder)
+	if res.left = time.Duration(left+1) * time.Millisecond; left < 0 { // a key without expiry, which another program wrote
+		res.left = s.TTL
 	}
-	return a, nil
+	return res, nil
 }
 
 func (h *hold) args() []string { return []string{h.id, h.shard.ttl, h.shard.Prefix} }
 
-// free gives the lock or the place in its queue back. It reports whether Redis had the lock.
-func (h *hold) free(ctx context.Context) (bool, error) {
-	n, err := release.Exec(ctx, h.shard.client, h.shard.keys(h.name), h.args()).AsInt64()
+// sendRelease releases the lock, or leaves its wait queue. It reports whether this request held the lock in Redis.
+func (h *hold) sendRelease(ctx context.Context) (bool, error) {
+	n, err := releaseScript.Exec(ctx, h.shard.client, h.shard.keys(h.name), h.args()).AsInt64()
 	if err != nil {
-		return false, h.shard.failed(err)
+		return false, h.shard.wrapError(err)
 	}
 	return n == 1, nil
 }
 
-// abandon frees in the background what the claim may have in Redis. After the TTL, it has nothing.
+// abandon calls sendRelease in the background. It gives up after the TTL, by when the request's state in Redis has
+// expired.
 func (h *hold) abandon() {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), h.shard.TTL)
 		defer cancel()
-		_, _ = h.free(ctx)
+		_, _ = h.sendRelease(ctx)
 	}()
 }
 
-// expect has the claim hear of its grant, until forget.
-func (s *shard) expect(h *hold) {
+// addWaiter registers h for grant notifications, until removeWaiter.
+func (s *shard) addWaiter(h *hold) {
 	h.wake = make(chan struct{}, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting[h.id] = h
 }
 
-func (s *shard) forget(h *hold) {
+func (s *shard) removeWaiter(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.waiting, h.id)
 }
 
-// listen hears which claims were granted. Each new connection has missed what was said
-// before, so all who wait ask again.
+// listen receives grant notifications until ctx ends, and wakes the granted waiters. Notifications are lost while there
+// is no subscription, so each new subscription makes all waiters retry.
 func (s *shard) listen(ctx context.Context) {
-	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.subscribed(nil) })
-	pause := time.NewTicker(s.TTL / renewals)
-	defer pause.Stop()
-	defer s.settle()
+	hooked := rueidis.WithOnSubscriptionHook(ctx, func(rueidis.PubSubSubscription) { s.onSubscribe(nil) })
+	retry := time.NewTicker(s.TTL / renewalsPerTTL)
+	defer retry.Stop()
+	defer s.markAttempted()
 	for ctx.Err() == nil {
 		err := s.client.Receive(hooked, s.client.B().Subscribe().Channel(s.channel).Build(), func(m rueidis.PubSubMessage) {
 			s.mu.Lock()
@@ -217,12 +221,12 @@ func (s *shard) listen(ctx context.Context) {
 				h.wakeUp()
 			}
 		})
-		if isRefusal(err) {
-			s.subscribed(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (its user needs &%s* and +@pubsub): %w", s.Prefix, err))
+		if isDenied(err) {
+			s.onSubscribe(fmt.Errorf("waiting needs SUBSCRIBE, which Redis refused (its user needs &%s* and +@pubsub): %w", s.Prefix, err))
 		}
-		s.settle()
+		s.markAttempted()
 		select {
-		case <-pause.C:
+		case <-retry.C:
 		case <-ctx.Done():
 		}
 	}
@@ -235,8 +239,8 @@ func (h *hold) wakeUp() {
 	}
 }
 
-func (s *shard) renewUntil(ctx context.Context) {
-	round := time.NewTicker(s.TTL / renewals)
+func (s *shard) renewLoop(ctx context.Context) {
+	round := time.NewTicker(s.TTL / renewalsPerTTL)
 	defer round.Stop()
 	for {
 		select {
@@ -248,18 +252,18 @@ func (s *shard) renewUntil(ctx context.Context) {
 	}
 }
 
-// renewAll renews all locks in one pipeline. Those for which no answer comes have the next round.
+// renewAll renews all locks in one pipeline. Locks that get no reply are retried in the next round.
 func (s *shard) renewAll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, s.TTL/renewals)
+	ctx, cancel := context.WithTimeout(ctx, s.TTL/renewalsPerTTL)
 	defer cancel()
 	s.mu.Lock()
-	parts := slices.Collect(slices.Chunk(slices.Collect(maps.Keys(s.holds)), together))
+	batches := slices.Collect(slices.Chunk(slices.Collect(maps.Keys(s.holds)), renewBatchSize))
 	s.mu.Unlock()
-	calls := make([]rueidis.LuaExec, len(parts))
-	for i, part := range parts {
+	calls := make([]rueidis.LuaExec, len(batches))
+	for i, batch := range batches {
 		calls[i].Args = []string{s.ttl}
-		for _, h := range part {
-			calls[i].Keys = append(calls[i].Keys, s.lock(h.name))
+		for _, h := range batch {
+			calls[i].Keys = append(calls[i].Keys, s.lockKey(h.name))
 			calls[i].Args = append(calls[i].Args, h.id)
 		}
 	}
@@ -267,19 +271,19 @@ func (s *shard) renewAll(ctx context.Context) {
 		return
 	}
 	sent := boottime.Now()
-	for i, reply := range renew.ExecMulti(ctx, s.client, calls...) {
+	for i, reply := range renewScript.ExecMulti(ctx, s.client, calls...) {
 		held, err := reply.AsIntSlice()
 		s.mu.Lock()
-		s.unrenewed = err
+		s.renewErr = err
 		s.mu.Unlock()
-		if err != nil || len(held) != len(parts[i]) {
+		if err != nil || len(held) != len(batches[i]) {
 			continue
 		}
-		for j, h := range parts[i] {
+		for j, h := range batches[i] {
 			if held[j] == 1 {
-				h.trust(sent)
+				h.extendLease(sent)
 			} else {
-				h.lose(errGone)
+				h.markLost(errNotInRedis)
 			}
 		}
 	}
@@ -293,20 +297,20 @@ func (s *shard) close(ctx context.Context) error {
 	s.mu.Unlock()
 	calls := make([]rueidis.LuaExec, len(holds))
 	for i, h := range holds {
-		h.lose(quorumlock.ErrClosed)
+		h.markLost(quorumlock.ErrClosed)
 		calls[i] = rueidis.LuaExec{Keys: s.keys(h.name), Args: h.args()}
 	}
 	var errs []error
-	if err := s.client.Do(ctx, s.client.B().Unsubscribe().Channel(s.channel).Build()).Error(); !isRefusal(err) {
+	if err := s.client.Do(ctx, s.client.B().Unsubscribe().Channel(s.channel).Build()).Error(); !isDenied(err) {
 		errs = append(errs, err)
 	}
 	if len(calls) > 0 {
-		for _, reply := range release.ExecMulti(ctx, s.client, calls...) {
+		for _, reply := range releaseScript.ExecMulti(ctx, s.client, calls...) {
 			errs = append(errs, reply.Error())
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return s.failed(err)
+		return s.wrapError(err)
 	}
 	return nil
 }

@@ -7,35 +7,36 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// subscribed records a subscription, or its refusal, and has all who wait ask again.
-func (s *shard) subscribed(refusal error) {
+// onSubscribe records the result of an attempt to subscribe, and wakes all waiters to retry. err is nil unless Redis
+// denied the subscription.
+func (s *shard) onSubscribe(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refusal = refusal
-	s.settle()
+	s.subscribeErr = err
+	s.markAttempted()
 	for _, h := range s.waiting {
 		h.wakeUp()
 	}
 }
 
-// isRefusal tells a denied or disabled command from a broken connection or a busy server.
-func isRefusal(err error) bool {
+// isDenied reports whether err means a denied or disabled command, as opposed to a broken connection or a busy server.
+func isDenied(err error) bool {
 	reply, ok := rueidis.IsRedisErr(err)
 	return ok && (strings.HasPrefix(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "unknown command"))
 }
 
-// canWait returns why a waiter would not hear of its grant. It waits for the first attempt to subscribe, before
-// which a release would pass over the waiter. Shutdown ends that attempt.
-func (s *shard) canWait(ctx context.Context) error {
+// checkSubscribed returns an error if a waiter could not receive its grant notification. It waits for the first attempt
+// to subscribe, because until then a release would skip the waiter. Shutdown ends that attempt.
+func (s *shard) checkSubscribed(ctx context.Context) error {
 	select {
-	case <-s.settled:
+	case <-s.attempted:
 	case <-ctx.Done():
-		return s.failed(ctx.Err())
+		return s.wrapError(ctx.Err())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.refusal != nil {
-		return s.failed(s.refusal)
+	if s.subscribeErr != nil {
+		return s.wrapError(s.subscribeErr)
 	}
 	return nil
 }
