@@ -56,8 +56,8 @@ func TestOneTaskPerPlannedTime(t *testing.T) {
 	jobs := map[string]time.Duration{"one": time.Second, "two": 2 * time.Second}
 	var led [five.Replicas]atomic.Bool
 	for i, clock := range five.Clocks(speed) {
-		lead := func(began func()) *once.Leader {
-			return once.Lead(nodes.Node(i), "scheduler", func() { led[i].Store(true); began() })
+		lead := func(onElected func()) *once.Leader {
+			return once.Lead(nodes.Node(i), "scheduler", func() { led[i].Store(true); onElected() })
 		}
 		o := Options{Clock: clock.Now, Scheduler: asynq.SchedulerOpts{LogLevel: asynq.FatalLevel}}
 		s := newScheduler(killer.Register(i), redis, o, lead)

@@ -9,21 +9,20 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// pause is how long Redis is left alone after it did not take a task.
-const pause = 50 * time.Millisecond
+// retryDelay is the delay before retrying an enqueue that failed.
+const retryDelay = 50 * time.Millisecond
 
-// fired is called when asynq would enqueue a task.
-func (s *Scheduler) fired(standIn *asynq.Task) {
+// onDue is asynq's PreEnqueueFunc. It is called when a placeholder task is due.
+func (s *Scheduler) onDue(placeholder *asynq.Task) {
 	s.mu.Lock()
-	e := s.entries[standIn]
+	e := s.entries[placeholder]
 	s.mu.Unlock()
 	if e != nil {
-		s.work(e)
+		s.trigger(e)
 	}
 }
 
-// catchUp goes through all tasks when this replica begins to lead: what the leader
-// before it did not come to, nobody did.
+// catchUp runs when this replica becomes the leader. It enqueues the due tasks that the previous leader missed.
 func (s *Scheduler) catchUp() {
 	s.mu.Lock()
 	var entries []*entry
@@ -32,24 +31,25 @@ func (s *Scheduler) catchUp() {
 	}
 	s.mu.Unlock()
 	for _, e := range entries {
-		s.work(e)
+		s.trigger(e)
 	}
 }
 
-// work enqueues what has come for a task, if this replica leads. Otherwise the times
-// stay in the diary, for when it does.
-func (s *Scheduler) work(e *entry) {
-	if e.wanted.Add(1) > 1 {
-		return // whoever is at it looks once more
+// trigger runs enqueueDue for e. Concurrent calls are coalesced: the first caller loops until no trigger is pending.
+func (s *Scheduler) trigger(e *entry) {
+	if e.pendingTriggers.Add(1) > 1 {
+		return // the goroutine that is already running will loop again
 	}
-	for seen := int64(1); seen > 0; seen = e.wanted.Add(-seen) {
-		seen = e.wanted.Load()
+	for seen := int64(1); seen > 0; seen = e.pendingTriggers.Add(-seen) {
+		seen = e.pendingTriggers.Load()
 		s.enqueueDue(e)
 	}
 }
 
+// enqueueDue claims and enqueues each planned time of e that is due, if this replica leads. Otherwise the times stay
+// pending in e.diary until it does.
 func (s *Scheduler) enqueueDue(e *entry) {
-	if s.leading() != nil {
+	if s.checkLeader() != nil {
 		return
 	}
 	for _, planned := range e.diary.Due(s.now()) {
@@ -64,14 +64,14 @@ func (s *Scheduler) enqueueDue(e *entry) {
 		if err == nil {
 			info, err = s.enqueue(e, planned)
 		}
-		if f := s.o.Scheduler.PostEnqueueFunc; f != nil {
+		if f := s.opts.Scheduler.PostEnqueueFunc; f != nil {
 			f(info, err)
 		}
 	}
 }
 
-// leading returns nil if this replica leads now.
-func (s *Scheduler) leading() error {
+// checkLeader returns nil if this replica is the leader now.
+func (s *Scheduler) checkLeader() error {
 	s.mu.Lock()
 	leader := s.leader
 	s.mu.Unlock()
@@ -81,10 +81,10 @@ func (s *Scheduler) leading() error {
 	return leader.Err()
 }
 
-// enqueue enqueues the task for a planned time that was claimed. All tries share a
-// receipt, so one whose answer was lost does no harm when it is repeated.
+// enqueue enqueues the task for a claimed planned time, retrying for up to Options.Patience. All attempts share a
+// receipt, so a retry after a lost reply creates no duplicate.
 func (s *Scheduler) enqueue(e *entry, planned time.Time) (*asynq.TaskInfo, error) {
-	ctx, cancel := context.WithTimeout(withReceipt(s.ctx), s.o.Patience)
+	ctx, cancel := context.WithTimeout(withReceipt(s.ctx), s.opts.Patience)
 	defer cancel()
 	opts := append(slices.Clone(e.opts), asynq.TaskID(TaskID(e.name, planned)))
 	for {
@@ -96,7 +96,7 @@ func (s *Scheduler) enqueue(e *entry, planned time.Time) (*asynq.TaskInfo, error
 			return nil, err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 			return nil, err
 		}

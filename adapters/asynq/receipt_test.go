@@ -113,7 +113,7 @@ func TestReceiptsShareTheSlotAndExpire(t *testing.T) {
 	receipts, err := client.Keys(t.Context(), "asynq:{default}:receipt:*").Result()
 	require.NoError(t, err)
 	require.Len(t, receipts, 1)
-	require.Greater(t, client.PTTL(t.Context(), receipts[0]).Val(), straggling)
+	require.Greater(t, client.PTTL(t.Context(), receipts[0]).Val(), maxRequestDelay)
 
 	_, err = s.enqueue(e, planned.Add(time.Second))
 	require.ErrorIs(t, err, asynq.ErrDuplicateTask, "asynq's refusals pass through")

@@ -25,22 +25,22 @@ const (
 // ErrSameName is returned by Register for a name that is already registered.
 var ErrSameName = errors.New("asynqlock: another task has this name")
 
-// Options configure NewScheduler. The zero value has the defaults.
+// Options configure NewScheduler. The zero value selects the defaults.
 type Options struct {
-	// Scheduler has asynq's own options. PostEnqueueFunc is called for each task that
-	// this replica enqueues or gives up. The other functions are not called.
+	// Scheduler holds asynq's own options. PostEnqueueFunc is called for each task that this replica enqueues or fails
+	// to enqueue. The other callbacks are not called.
 	Scheduler asynq.SchedulerOpts
 	// Leader is the name of the lock that the leader holds. Default:
 	// "asynq/scheduler".
 	Leader string
 	// Clock is the replica's clock. Default: time.Now, which is asynq's.
 	Clock func() time.Time
-	// Patience bounds the wait for the answer to a claim, and for Redis. It should be
-	// long enough for the election of a new leader. Default: 10 s.
+	// Patience is the timeout for claiming a planned time, and for enqueuing the task in Redis. It should be long
+	// enough for the election of a new leader. Default: 10 s.
 	Patience time.Duration
-	// CatchUp is how far back a new leader enqueues missed tasks. Set it above the
-	// nodes' SessionTTL. Of older times, only the latest is enqueued, if it came
-	// while this replica was up. Default: 1 min.
+	// CatchUp is how far back a new leader enqueues missed tasks. Set it above the nodes' SessionTTL. If all missed
+	// times are older, only the latest is enqueued, provided that it became due while this replica was up. Default: 1
+	// min.
 	CatchUp time.Duration
 }
 
@@ -51,26 +51,26 @@ type Scheduler struct {
 	client   *asynq.Client
 	redis    receiptClient // the client's connections
 	register once.Register
-	o        Options
-	lead     func(began func()) *once.Leader
+	opts     Options
+	campaign func(began func()) *once.Leader
 
-	ctx    context.Context // ends with Shutdown
+	ctx    context.Context // canceled by Shutdown
 	cancel context.CancelFunc
-	leader *once.Leader // from Start on
+	leader *once.Leader // set by Start
 
 	mu      sync.Mutex
-	entries map[*asynq.Task]*entry // by their stand-ins
+	entries map[*asynq.Task]*entry // keyed by the placeholder task that is registered with asynq
 }
 
-// An entry is a task and when it is to be enqueued.
+// An entry is a registered task and its schedule.
 type entry struct {
-	id     string // asynq's
-	name   string
-	task   *asynq.Task
-	opts   []asynq.Option
-	diary  *once.Diary
-	claims *once.Claims
-	wanted atomic.Int64 // how often it was asked to look since a caller began to
+	id              string // asynq's entry ID
+	name            string
+	task            *asynq.Task
+	opts            []asynq.Option
+	diary           *once.Diary
+	claims          *once.Claims
+	pendingTriggers atomic.Int64 // calls of trigger that enqueueDue has not served yet
 }
 
 // NewScheduler returns a scheduler that enqueues in the Redis of r. Call Shutdown
@@ -79,10 +79,10 @@ func NewScheduler(node *quorumlock.Node, r asynq.RedisConnOpt, o Options) *Sched
 	if o.Leader == "" {
 		o.Leader = "asynq/scheduler"
 	}
-	return newScheduler(node, r, o, func(began func()) *once.Leader { return once.Lead(node, o.Leader, began) })
+	return newScheduler(node, r, o, func(onElected func()) *once.Leader { return once.Lead(node, o.Leader, onElected) })
 }
 
-func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead func(began func()) *once.Leader) *Scheduler {
+func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead func(onElected func()) *once.Leader) *Scheduler {
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
@@ -95,26 +95,25 @@ func newScheduler(register once.Register, r asynq.RedisConnOpt, o Options, lead 
 	if o.CatchUp <= 0 {
 		o.CatchUp = DefaultCatchUp
 	}
-	s := &Scheduler{register: register, o: o, lead: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
+	s := &Scheduler{register: register, opts: o, campaign: lead, redis: newReceiptClient(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
 	s.client = asynq.NewClientFromRedisClient(s.redis)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	// The user's functions are omitted, since asynq would call them for the
-	// stand-ins.
+	// The user's callbacks are omitted, since asynq would call them for the placeholders.
 	s.asynq = asynq.NewScheduler(r, &asynq.SchedulerOpts{
 		HeartbeatInterval: o.Scheduler.HeartbeatInterval, Logger: o.Scheduler.Logger,
 		LogLevel: o.Scheduler.LogLevel, Location: o.Scheduler.Location,
-		PreEnqueueFunc: func(standIn *asynq.Task, _ []asynq.Option) { s.fired(standIn) },
+		PreEnqueueFunc: func(placeholder *asynq.Task, _ []asynq.Option) { s.onDue(placeholder) },
 	})
 	return s
 }
 
-// TaskID returns the id of the task for a planned time.
+// TaskID returns the ID of the task for a planned time.
 func TaskID(name string, planned time.Time) string {
 	return fmt.Sprintf("%s@%s", name, planned.UTC().Format(time.RFC3339Nano))
 }
 
-// standIn is the option with which asynq refuses to enqueue a task.
-func standIn() asynq.Option { return asynq.TaskID(" ") }
+// blankTaskID returns the option that makes a task a placeholder: asynq schedules it, but refuses to enqueue it.
+func blankTaskID() asynq.Option { return asynq.TaskID(" ") }
 
 // Register registers a task to be enqueued at the times of a cronspec, like asynq's
 // Register. The name identifies the job in the cluster, and must not be used for
@@ -123,12 +122,12 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	if task == nil {
 		return "", errors.New("asynqlock: nil task")
 	}
-	times, err := parse(cronspec)
+	times, err := parseSchedule(cronspec)
 	if err != nil {
 		return "", err
 	}
-	e := &entry{name: name, task: task, opts: opts, claims: once.NewClaims(s.register, name, s.o.Patience),
-		diary: once.NewDiary(times, s.now(), s.o.CatchUp)}
+	e := &entry{name: name, task: task, opts: opts, claims: once.NewClaims(s.register, name, s.opts.Patience),
+		diary: once.NewDiary(times, s.now(), s.opts.CatchUp)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.entries {
@@ -136,16 +135,16 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 			return "", fmt.Errorf("%w: %q", ErrSameName, name)
 		}
 	}
-	mark := asynq.NewTask(task.Type(), task.Payload())
-	if e.id, err = s.asynq.Register(cronspec, mark, standIn()); err != nil {
+	placeholder := asynq.NewTask(task.Type(), task.Payload())
+	if e.id, err = s.asynq.Register(cronspec, placeholder, blankTaskID()); err != nil {
 		return "", err
 	}
-	s.entries[mark] = e
+	s.entries[placeholder] = e
 	return e.id, nil
 }
 
-// parse reads a cronspec as asynq does.
-func parse(cronspec string) (once.Schedule, error) {
+// parseSchedule parses a cronspec as asynq does, but aligns "@every" to multiples of the interval since 1970.
+func parseSchedule(cronspec string) (once.Schedule, error) {
 	schedule, err := cron.ParseStandard(cronspec)
 	if err != nil {
 		return nil, err
@@ -160,9 +159,9 @@ func parse(cronspec string) (once.Schedule, error) {
 func (s *Scheduler) Unregister(entryID string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for mark, e := range s.entries {
+	for placeholder, e := range s.entries {
 		if e.id == entryID {
-			delete(s.entries, mark)
+			delete(s.entries, placeholder)
 		}
 	}
 	return s.asynq.Unregister(entryID)
@@ -175,7 +174,7 @@ func (s *Scheduler) Start() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.leader = s.lead(s.catchUp)
+	s.leader = s.campaign(s.catchUp)
 	return nil
 }
 
@@ -193,4 +192,4 @@ func (s *Scheduler) Shutdown() error {
 	return s.redis.Close()
 }
 
-func (s *Scheduler) now() time.Time { return s.o.Clock().In(s.o.Scheduler.Location) }
+func (s *Scheduler) now() time.Time { return s.opts.Clock().In(s.opts.Scheduler.Location) }

@@ -17,7 +17,7 @@ const (
 	account, accountKey = "acme/*/users/*/*.json", "acme/*/users/*/*.key"
 )
 
-// maxRewrites bounds how often a pair is written again. Once is enough unless the other writer is still at work.
+// maxRewrites bounds how often a pair is rewritten. Once is enough unless the other writer is still active.
 const maxRewrites = 4
 
 // A file is the first half of a pair, kept until certmagic stores the second.
@@ -31,23 +31,24 @@ func matches(pattern, key string) bool {
 	return ok
 }
 
-// Store puts value at key. If that completes a pair, it reads the first half back, and writes both again if another
-// writer has replaced it.
+// Store puts value at key. If that completes a pair (a private key and its certificate, or an account and its key),
+// Store reads the first half back, and rewrites both if another writer has replaced it.
 //
-// A check of the lock could not do that, since a write that passed it may arrive after the loss. Here the last of all
-// writes to a pair is a second half, and its writer has read its own first half after it.
+// Checking the lock would not be enough, since a write that passed the check may arrive after the lock is lost. With
+// the read-back, the last write to a pair is always a second half, and its writer has afterward verified its own first
+// half.
 func (s Storage) Store(ctx context.Context, key string, value []byte) error {
-	first, completes := s.takeFirst(key, value)
+	first, completes := s.takeFirstHalf(key, value)
 	if err := s.Storage.Store(ctx, key, value); err != nil {
 		return err
 	}
 	if !completes {
-		s.keepFirst(key, value)
+		s.recordFirstHalf(key, value)
 		return nil
 	}
 	for rewrites := 0; ; rewrites++ {
-		now, err := s.Load(ctx, first.key)
-		if err == nil && bytes.Equal(now, first.value) {
+		stored, err := s.Load(ctx, first.key)
+		if err == nil && bytes.Equal(stored, first.value) {
 			return nil
 		}
 		if rewrites == maxRewrites {
@@ -62,25 +63,26 @@ func (s Storage) Store(ctx context.Context, key string, value []byte) error {
 	}
 }
 
-// keepFirst remembers a file if it begins a pair. What is stored outside any lock, such as an import, begins none.
-func (s *Storage) keepFirst(key string, value []byte) {
+// recordFirstHalf remembers a file if it is the first half of a pair. It ignores files stored while no lock is held,
+// such as imports.
+func (s *Storage) recordFirstHalf(key string, value []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch dir := path.Dir(key); {
 	case len(s.holds) == 0:
 	case matches(siteKey, key):
-		s.firsts[dir] = append(s.firsts[dir], file{key, bytes.Clone(value)})
-	case matches(account, key): // only the latest, since nothing in an account tells which key is its own
-		s.firsts[dir] = []file{{key, bytes.Clone(value)}}
+		s.firstHalves[dir] = append(s.firstHalves[dir], file{key, bytes.Clone(value)})
+	case matches(account, key): // keep only the latest, since an account does not identify its key
+		s.firstHalves[dir] = []file{{key, bytes.Clone(value)}}
 	}
 }
 
-// takeFirst forgets and returns the first half of the pair that a file completes.
-func (s *Storage) takeFirst(key string, value []byte) (file, bool) {
+// takeFirstHalf removes and returns the first half of the pair that a file completes, if any.
+func (s *Storage) takeFirstHalf(key string, value []byte) (file, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	dir := path.Dir(key)
-	i := slices.IndexFunc(s.firsts[dir], func(first file) bool {
+	i := slices.IndexFunc(s.firstHalves[dir], func(first file) bool {
 		if !matches(siteCert, key) {
 			return matches(accountKey, key)
 		}
@@ -90,9 +92,9 @@ func (s *Storage) takeFirst(key string, value []byte) (file, bool) {
 	if i < 0 {
 		return file{}, false
 	}
-	first := s.firsts[dir][i]
-	if s.firsts[dir] = slices.Delete(s.firsts[dir], i, i+1); len(s.firsts[dir]) == 0 {
-		delete(s.firsts, dir)
+	first := s.firstHalves[dir][i]
+	if s.firstHalves[dir] = slices.Delete(s.firstHalves[dir], i, i+1); len(s.firstHalves[dir]) == 0 {
+		delete(s.firstHalves, dir)
 	}
 	return first, true
 }

@@ -25,57 +25,58 @@ var (
 )
 
 const (
-	// early is by how much a clock that was set back may fall behind a timer that
-	// was started before: the run is then the planned one all the same.
-	early = 5 * time.Second
-	// nearer is how many times nearer than the last planned time the next one must be
-	// for a run to count as early and not as late.
-	nearer = 10
-	// ahead is how many planned times are looked at first.
-	ahead = 4
-	// longestList bounds the work after a clock has jumped. The run is then skipped,
-	// and gocron plans anew.
-	longestList = 1 << 20
+	// maxEarly is how far before its planned time a timer may fire and still count as that run. A timer appears early
+	// if the clock was set back after it was started.
+	maxEarly = 5 * time.Second
+	// earlyRatio is how many times closer the next planned time must be than the previous one for a run to count as
+	// early rather than late.
+	earlyRatio = 10
+	// initialLookahead is how many planned times are fetched from gocron at first.
+	initialLookahead = 4
+	// maxLookahead bounds the planned times fetched after a clock jump. Beyond it the run is skipped, and gocron
+	// reschedules the job.
+	maxLookahead = 1 << 20
 )
 
-// A locker is the gocron.Locker of a scheduler.
+// A locker is a scheduler's gocron.Locker. It lets a run proceed only on the replica that claims the run's planned time
+// in the cluster.
 type locker struct {
 	register once.Register
 	node     *quorumlock.Node // for the locks of singleton jobs
 	clock    clockwork.Clock
-	patience time.Duration
+	timeout  time.Duration
 	elector  *Elector // or nil
 	onError  func(job string, err error)
 
 	mu      sync.Mutex
-	jobs    map[string]*plan // by name
+	jobs    map[string]*jobState // by name
 	running bool
-	started time.Time // when the scheduler last began to run
+	started time.Time // when the scheduler was last started
 }
 
-// A plan is what is known of a job.
-type plan struct {
-	job    job
-	every  time.Duration // of a gocron.DurationJob or "@every"; otherwise 0
-	once   bool          // a gocron.OneTimeJob
-	claims *once.Claims
+// A jobState holds the locker's state for one job.
+type jobState struct {
+	job      job
+	interval time.Duration // for a gocron.DurationJob or "@every"; otherwise 0
+	oneTime  bool          // whether the job is a gocron.OneTimeJob
+	claims   *once.Claims
 
-	overlap   overlap
+	overlap   overlapPolicy
 	singleton *once.Singleton
 
-	mu        sync.Mutex
-	asked     time.Time // the last planned time for which a claim was begun
-	inAdvance bool      // whether that time had yet to come
+	mu             sync.Mutex
+	lastAttempted  time.Time // the last planned time that this replica tried to claim
+	attemptedEarly bool      // whether that time was still in the future
 }
 
-// A job is what of a gocron.Job is needed.
+// job is the subset of gocron.Job that the locker uses.
 type job interface {
 	ID() uuid.UUID
 	NextRuns(count int) ([]time.Time, error)
 }
 
-// Lock claims the run that is due. gocron calls it to decide whether to run. A claim
-// is permanent, so only the lock of a singleton job has something to unlock.
+// Lock claims the run that is due. gocron calls it to decide whether to run a job. A claim is permanent, so Unlock on
+// the result does nothing unless the job is a singleton.
 func (l *locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	lock, err := l.lock(ctx, name)
 	if err == nil {
@@ -100,33 +101,33 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 		}
 	}
 	l.mu.Lock()
-	p, started := l.jobs[name], l.started
+	js, started := l.jobs[name], l.started
 	l.mu.Unlock()
-	if p == nil {
+	if js == nil {
 		return nil, fmt.Errorf("%w: %q", ErrNotPlanned, name)
 	}
-	planned, err := p.due(l.clock.Now(), started)
+	planned, err := js.dueTime(l.clock.Now(), started)
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w", name, err)
 	}
-	won, err := p.claims.Claim(ctx, planned)
+	won, err := js.claims.Claim(ctx, planned)
 	if err != nil {
 		return nil, err
 	}
 	if !won {
 		return nil, fmt.Errorf("%w: %q", ErrTaken, name)
 	}
-	lock, err := p.begin(ctx, name)
+	lock, err := js.beginRun(ctx, name)
 	if errors.Is(err, quorumlock.ErrDenied) || errors.Is(err, quorumlock.ErrQuota) {
-		// A process may be allowed to claim but not to lock. The run is its own by
-		// now, so to skip it would stop the job for good, on every replica.
+		// A process may be allowed to claim but not to lock. It has already claimed the run, so skipping here would
+		// keep the job from ever running on any replica.
 		l.report(name, fmt.Errorf("gocronlock: running without the singleton lock: %w", err))
-		return claimed{}, nil
+		return noopLock{}, nil
 	}
 	return lock, err
 }
 
-// setRunning notes that the scheduler starts or stops. gocron ignores a second start.
+// setRunning records that the scheduler starts or stops. Like gocron, it ignores a second start.
 func (l *locker) setRunning(running bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,56 +137,55 @@ func (l *locker) setRunning(running bool) {
 	l.running = running
 }
 
-// due returns the planned time of the run that gocron asks for: the latest that has
-// come, unless it was asked for before or lies before the scheduler's start. gocron's
-// list may begin with earlier ones, since it keeps the times that it skipped while it
-// was stopped or at a limit.
-func (p *plan) due(now, started time.Time) (time.Time, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	times, err := p.timesPast(now)
+// dueTime returns the planned time of the run that gocron is starting: the latest time that is due, unless it was
+// already attempted or precedes the scheduler's start. gocron's list may begin with older times, since it keeps those
+// that it skipped while it was stopped or at a limit.
+func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	times, err := js.plannedTimes(now)
 	if err != nil {
 		return time.Time{}, err
 	}
-	var come, next time.Time
+	var latestDue, next time.Time
 	for _, t := range times {
 		switch {
-		case !t.After(p.asked), t.Before(started):
+		case !t.After(js.lastAttempted), t.Before(started):
 		case t.After(now):
 			if next.IsZero() || t.Before(next) {
 				next = t
 			}
-		case t.After(come):
-			come = t
+		case t.After(latestDue):
+			latestDue = t
 		}
 	}
-	// The timer may be early by the clock. But the run may also be a late one, or the
-	// timer of a time that was taken in advance, so the next time must be far nearer.
-	t, last := come, come
-	if last.IsZero() && p.inAdvance {
-		last = p.asked
+	// The timer may have fired early by the clock. But this may also be a late run, or the timer for a time that was
+	// already claimed early, so choose the next time only if it is much closer than the previous one.
+	t, last := latestDue, latestDue
+	if last.IsZero() && js.attemptedEarly {
+		last = js.lastAttempted
 	}
-	if wait := next.Sub(now); !next.IsZero() && wait <= early && wait < now.Sub(last)/nearer {
+	if wait := next.Sub(now); !next.IsZero() && wait <= maxEarly && wait < now.Sub(last)/earlyRatio {
 		t = next
 	}
 	if t.IsZero() {
 		return time.Time{}, ErrNotPlanned
 	}
-	p.asked, p.inAdvance = t, t.After(now)
+	js.lastAttempted, js.attemptedEarly = t, t.After(now)
 	switch {
-	case p.every > 0:
-		return once.Floor(t, p.every), nil
-	case p.once || t.Nanosecond() == 0:
+	case js.interval > 0:
+		return once.Floor(t, js.interval), nil
+	case js.oneTime || t.Nanosecond() == 0:
 		return t, nil
 	}
 	return time.Time{}, ErrNotPlanned
 }
 
-// timesPast returns gocron's list for the job, continued until it passes now or the
-// schedule ends.
-func (p *plan) timesPast(now time.Time) ([]time.Time, error) {
-	for count := ahead; count <= longestList; count *= 4 {
-		times, err := p.job.NextRuns(count)
+// plannedTimes returns gocron's planned times for the job, fetching more until they extend past now or the schedule
+// ends.
+func (js *jobState) plannedTimes(now time.Time) ([]time.Time, error) {
+	for count := initialLookahead; count <= maxLookahead; count *= 4 {
+		times, err := js.job.NextRuns(count)
 		if err != nil || len(times) < count || times[count-1].After(now) || slices.ContainsFunc(times, time.Time.IsZero) {
 			return times, err
 		}
@@ -193,6 +193,7 @@ func (p *plan) timesPast(now time.Time) ([]time.Time, error) {
 	return nil, ErrNotPlanned
 }
 
-type claimed struct{}
+// noopLock is the gocron.Lock of a claimed run that holds no singleton lock.
+type noopLock struct{}
 
-func (claimed) Unlock(context.Context) error { return nil }
+func (noopLock) Unlock(context.Context) error { return nil }

@@ -85,9 +85,9 @@ func second(s float64) time.Time {
 
 func TestDueIsWhatGocronPlanned(t *testing.T) {
 	var list planned
-	p := &plan{job: &list}
+	p := &jobState{job: &list}
 	due := func(now float64) any {
-		got, err := p.due(second(now), time.Time{})
+		got, err := p.dueTime(second(now), time.Time{})
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func TestDueIsWhatGocronPlanned(t *testing.T) {
 	require.Equal(t, 240.0, due(245), "so late that gocron will not ask for the later one")
 	list.set(300.25, 360)
 	require.Equal(t, ErrNotPlanned, due(300.3), "started at once, for no time that others have too")
-	p.every = time.Minute
+	p.interval = time.Minute
 	list.set(425.5, 485.5)
 	require.Equal(t, 400.0, due(425.6), "the minute, which does not begin with 0 in this test")
 }
@@ -159,7 +159,7 @@ func TestElector(t *testing.T) {
 	}
 	first := one()
 	for i := range electors {
-		l := &locker{register: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*plan{}}
+		l := &locker{register: register{}, clock: clockwork.NewRealClock(), elector: electors[i], jobs: map[string]*jobState{}}
 		_, err := l.Lock(t.Context(), "no such job")
 		require.Equal(t, i == first, errors.Is(err, ErrNotPlanned), "only the leader gets so far")
 	}

@@ -77,7 +77,7 @@ func TestTimesOfAPauseAreNotClaimed(t *testing.T) {
 				r := &journal{start: time.Now()}
 				s, j := r.replica(t, d, func() {})
 				r.after(30 * time.Minute)
-				for range 2 * ahead { // each start adds to gocron's list
+				for range 2 * initialLookahead { // each start adds to gocron's list
 					require.NoError(t, s.StopJobs())
 					r.after(time.Hour)
 					s.Start()
@@ -108,9 +108,9 @@ func TestTimesSkippedAtALimitAreNotClaimed(t *testing.T) {
 
 func TestDueTellsEarlyFromLate(t *testing.T) {
 	var list planned
-	p := &plan{job: &list}
+	p := &jobState{job: &list}
 	due := func(now float64) any {
-		got, err := p.due(second(now), time.Time{})
+		got, err := p.dueTime(second(now), time.Time{})
 		if err != nil {
 			return err
 		}

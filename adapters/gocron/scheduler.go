@@ -24,30 +24,25 @@ var (
 	// ErrSchedule is returned by NewJob for a job whose planned times would differ
 	// between replicas.
 	ErrSchedule = errors.New("gocronlock: replicas would not have the same planned times")
-	// ErrSameName is returned by NewJob for a name that another job of the scheduler
-	// has. Ticks are claimed under the job's name.
+	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. Runs are claimed under the
+	// job's name.
 	ErrSameName = errors.New("gocronlock: another job has this name")
 )
 
-// Options configure NewScheduler. The zero value has the defaults.
+// Options configure NewScheduler. The zero value selects the defaults.
 type Options struct {
-	// Clock is the scheduler's clock. Default: the real one. Do not use
-	// gocron.WithClock beside it.
+	// Clock is the scheduler's clock. Use it instead of gocron.WithClock. Default: the real clock.
 	Clock clockwork.Clock
-	// Patience bounds the wait for the answer to a claim. Without an answer, the run
-	// is given up. It should be long enough for the election of a new leader.
-	// Default: 10 s.
+	// Patience is the timeout for claiming a run, after which the run is abandoned. It should be long enough for the
+	// election of a new leader. Default: 10 s.
 	Patience time.Duration
-	// Elector, if set, lets only the leader claim runs. Runs that are planned while
-	// nobody leads are then missed.
+	// Elector, if set, lets only the leader claim runs. Runs that are planned while there is no leader are then missed.
 	Elector *Elector
-	// OnError is called when a run is skipped although no other replica is known to
-	// have claimed it, for example without a majority. Default: gocron's own
-	// AfterLockError.
+	// OnError is called when a run is skipped although no other replica is known to have claimed it, for example
+	// without a quorum. Default: only gocron's own AfterLockError is called.
 	//
-	// It is also called for a run of a singleton job that goes on without its lock:
-	// the error matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's
-	// AfterLockError is not called for these.
+	// It is also called when a run of a singleton job continues without its lock: the error matches quorumlock.ErrLost,
+	// ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
 	OnError func(job string, err error)
 }
 
@@ -55,8 +50,8 @@ type Options struct {
 // whole cluster. Create it on every replica with the same jobs, under the same names
 // (gocron.WithName; the default is the function's name). It accepts gocron's own
 // options, except gocron.WithDistributedLocker and gocron.WithDistributedElector.
-func NewScheduler(node *quorumlock.Node, o Options, more ...gocron.SchedulerOption) (gocron.Scheduler, error) {
-	s, err := newScheduler(node, o, more...)
+func NewScheduler(node *quorumlock.Node, o Options, opts ...gocron.SchedulerOption) (gocron.Scheduler, error) {
+	s, err := newScheduler(node, o, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +59,7 @@ func NewScheduler(node *quorumlock.Node, o Options, more ...gocron.SchedulerOpti
 	return s, nil
 }
 
-func newScheduler(node once.Register, o Options, more ...gocron.SchedulerOption) (*scheduler, error) {
+func newScheduler(node once.Register, o Options, opts ...gocron.SchedulerOption) (*scheduler, error) {
 	if o.Clock == nil {
 		o.Clock = clockwork.NewRealClock()
 	}
@@ -72,93 +67,93 @@ func newScheduler(node once.Register, o Options, more ...gocron.SchedulerOption)
 		o.Patience = DefaultPatience
 	}
 	l := &locker{
-		register: node, clock: o.Clock, patience: o.Patience, elector: o.Elector, onError: o.OnError,
-		jobs: make(map[string]*plan),
+		register: node, clock: o.Clock, timeout: o.Patience, elector: o.Elector, onError: o.OnError,
+		jobs: make(map[string]*jobState),
 	}
-	more = append(more[:len(more):len(more)], gocron.WithClock(o.Clock), gocron.WithDistributedLocker(l))
-	s, err := gocron.NewScheduler(more...)
+	opts = append(opts[:len(opts):len(opts)], gocron.WithClock(o.Clock), gocron.WithDistributedLocker(l))
+	s, err := gocron.NewScheduler(opts...)
 	if err != nil {
 		return nil, err
 	}
 	return &scheduler{Scheduler: s, locker: l}, nil
 }
 
-// A scheduler is a gocron.Scheduler that remembers its jobs for its locker.
+// A scheduler is a gocron.Scheduler that registers its jobs with its locker.
 type scheduler struct {
 	gocron.Scheduler
 	locker *locker
 }
 
-// Start is like gocron's. Times that passed before it are not run.
+// Start implements gocron.Scheduler. Planned times that passed before the start are not run.
 func (s *scheduler) Start() {
 	s.locker.setRunning(true)
 	s.Scheduler.Start()
 }
 
-// StopJobs is like gocron's.
+// StopJobs implements gocron.Scheduler.
 func (s *scheduler) StopJobs() error {
 	s.locker.setRunning(false)
 	return s.Scheduler.StopJobs()
 }
 
-// StopJobsWithContext is like gocron's.
+// StopJobsWithContext implements gocron.Scheduler.
 func (s *scheduler) StopJobsWithContext(ctx context.Context) error {
 	s.locker.setRunning(false)
 	return s.Scheduler.StopJobsWithContext(ctx)
 }
 
-// NewJob is like gocron's, and can also return ErrSchedule and ErrSameName.
+// NewJob implements gocron.Scheduler. It can also return ErrSchedule and ErrSameName.
 func (s *scheduler) NewJob(d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	var o overlap
-	j, err := s.Scheduler.NewJob(d, t, append(slices.Clip(options), noteOverlap(&o))...)
-	return s.add(j, o, err)
+	var o overlapPolicy
+	j, err := s.Scheduler.NewJob(d, t, append(slices.Clip(options), detectOverlapPolicy(&o))...)
+	return s.registerOrRemove(j, o, err)
 }
 
-// Update is like gocron's, and can also return ErrSchedule and ErrSameName. It then
-// removes the job.
+// Update implements gocron.Scheduler. It can also return ErrSchedule and ErrSameName, in which case it removes the job.
 func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	var o overlap
-	j, err := s.Scheduler.Update(id, d, t, append(slices.Clip(options), noteOverlap(&o))...)
-	return s.add(j, o, err)
+	var o overlapPolicy
+	j, err := s.Scheduler.Update(id, d, t, append(slices.Clip(options), detectOverlapPolicy(&o))...)
+	return s.registerOrRemove(j, o, err)
 }
 
-// add remembers a job that gocron has, or takes it away again.
-func (s *scheduler) add(j gocron.Job, o overlap, err error) (gocron.Job, error) {
+// registerOrRemove registers a job that gocron has accepted with the locker, and removes it from gocron if that fails.
+func (s *scheduler) registerOrRemove(j gocron.Job, o overlapPolicy, err error) (gocron.Job, error) {
 	if err != nil || j == nil {
 		return j, err
 	}
-	if err := s.locker.remember(j, o); err != nil {
+	if err := s.locker.addJob(j, o); err != nil {
 		return nil, errors.Join(fmt.Errorf("job %q: %w", j.Name(), err), s.RemoveJob(j.ID()))
 	}
 	return j, nil
 }
 
-func (l *locker) remember(j gocron.Job, o overlap) error {
-	p := &plan{job: j, claims: once.NewClaims(l.register, j.Name(), l.patience),
-		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.patience, func(err error) { l.report(j.Name(), err) })}
+// addJob checks that j's schedule gives all replicas the same planned times, and creates the job's state.
+func (l *locker) addJob(j gocron.Job, o overlapPolicy) error {
+	js := &jobState{job: j, claims: once.NewClaims(l.register, j.Name(), l.timeout),
+		overlap: o, singleton: once.NewSingleton(l.node, j.Name(), l.timeout, func(err error) { l.report(j.Name(), err) })}
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
-		p.every = intervalOf(d.Crontab)
+		js.interval = intervalOf(d.Crontab)
 	case gocron.OneTimeJobSchedule:
-		p.once = true
+		js.oneTime = true
 		if len(d.StartAt) == 0 {
 			return fmt.Errorf("%w: it starts immediately", ErrSchedule)
 		}
 	case gocron.DurationJobSchedule:
-		p.every = d.Duration
+		js.interval = d.Duration
 		if d.Duration < time.Millisecond {
 			return fmt.Errorf("%w: an interval of less than a millisecond", ErrSchedule)
 		}
 	case gocron.DailyJobSchedule:
-		return l.keep(p, j.Name(), d.Interval)
+		return l.storeJob(js, j.Name(), d.Interval)
 	case gocron.WeeklyJobSchedule:
-		return l.keep(p, j.Name(), d.Interval)
+		return l.storeJob(js, j.Name(), d.Interval)
 	case gocron.MonthlyJobSchedule:
-		return l.keep(p, j.Name(), d.Interval)
+		return l.storeJob(js, j.Name(), d.Interval)
 	default:
 		return fmt.Errorf("%w: %T", ErrSchedule, d)
 	}
-	return l.keep(p, j.Name(), 1)
+	return l.storeJob(js, j.Name(), 1)
 }
 
 // intervalOf returns the interval of an "@every" crontab, as gocron's parser rounds
@@ -173,19 +168,19 @@ func intervalOf(crontab string) time.Duration {
 	return every.Delay
 }
 
-// keep keeps the plan of a job that runs in every interval of its kind. Were some
-// left out, they would be others on a replica that started on another day.
-func (l *locker) keep(p *plan, name string, interval uint) error {
+// storeJob stores a job's state under its name. It rejects an interval of more than one day, week or month, because
+// replicas that started on different days would skip different ones.
+func (l *locker) storeJob(js *jobState, name string, interval uint) error {
 	if interval != 1 {
 		return fmt.Errorf("%w: %d days, weeks or months are counted from each replica's own start; use a CronJob", ErrSchedule, interval)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if other := l.jobs[name]; other != nil && other.job.ID() != p.job.ID() {
+	if other := l.jobs[name]; other != nil && other.job.ID() != js.job.ID() {
 		if _, err := other.job.NextRuns(1); !errors.Is(err, gocron.ErrJobNotFound) {
 			return ErrSameName
 		}
 	}
-	l.jobs[name] = p
+	l.jobs[name] = js
 	return nil
 }

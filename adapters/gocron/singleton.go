@@ -12,25 +12,25 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// overlap is what happens to a run while another of its job is under way.
-type overlap int
+// overlapPolicy says what happens to a run while another run of the same job is in progress.
+type overlapPolicy int
 
 const (
-	overlapAllowed overlap = iota
+	overlapAllowed overlapPolicy = iota
 	overlapSkips
 	overlapWaits
 )
 
-// noteOverlap returns an option that changes nothing. Given last, it notes the
-// singleton mode that the others have set, the scheduler's global ones included.
-func noteOverlap(o *overlap) gocron.JobOption {
-	// With no limit mode, the option sets only that the job is a singleton.
+// detectOverlapPolicy returns a job option that changes nothing. Passed last, it stores in o the singleton mode that
+// the other options have set, including the scheduler's global options.
+func detectOverlapPolicy(o *overlapPolicy) gocron.JobOption {
+	// With limit mode 0, the option only marks the job as a singleton.
 	return overlapOption(o, gocron.WithSingletonMode(0), gocron.WithSingletonMode(gocron.LimitModeReschedule))
 }
 
-// overlapOption is generic because gocron does not export the type that its options
-// change.
-func overlapOption[J any](o *overlap, singleton, reschedule func(*J, time.Time) error) func(*J, time.Time) error {
+// overlapOption implements detectOverlapPolicy. It is generic because gocron does not export the type that its options
+// modify.
+func overlapOption[J any](o *overlapPolicy, singleton, reschedule func(*J, time.Time) error) func(*J, time.Time) error {
 	return func(j *J, _ time.Time) error {
 		switch {
 		case hasOption(j, reschedule):
@@ -42,9 +42,8 @@ func overlapOption[J any](o *overlap, singleton, reschedule func(*J, time.Time) 
 	}
 }
 
-// hasOption reports whether j has all that the option sets in an empty job. gocron
-// has no way to ask for a job's mode, and this one does not depend on the names of its
-// private fields.
+// hasOption reports whether j has all the field values that option sets on an empty job. gocron has no API for reading
+// a job's mode, and this comparison does not depend on the names of its private fields.
 func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
 	var example J
 	if option(&example, time.Time{}) != nil {
@@ -59,26 +58,26 @@ func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
 	return true
 }
 
-// begin returns the lock that gocron holds during a run that was claimed.
-func (p *plan) begin(ctx context.Context, name string) (gocron.Lock, error) {
-	if p.overlap == overlapAllowed {
-		return claimed{}, nil
+// beginRun returns the lock that gocron holds during a claimed run. For a singleton job it acquires a cluster lock.
+func (js *jobState) beginRun(ctx context.Context, name string) (gocron.Lock, error) {
+	if js.overlap == overlapAllowed {
+		return noopLock{}, nil
 	}
-	begin := p.singleton.TryBegin
-	if p.overlap == overlapWaits {
-		begin = p.singleton.Begin
+	begin := js.singleton.TryBegin
+	if js.overlap == overlapWaits {
+		begin = js.singleton.Begin
 	}
 	end, err := begin(ctx)
 	switch {
 	case err == nil:
-		return running(end), nil
-	case p.overlap == overlapSkips && errors.Is(err, quorumlock.ErrHeld):
+		return singletonLock(end), nil
+	case js.overlap == overlapSkips && errors.Is(err, quorumlock.ErrHeld):
 		return nil, fmt.Errorf("%w: %q: %w", ErrTaken, name, err)
 	}
 	return nil, fmt.Errorf("%q: %w", name, err)
 }
 
-// running is the lock of a singleton job.
-type running func(context.Context) error
+// singletonLock is the gocron.Lock of a singleton job. Calling it releases the cluster lock.
+type singletonLock func(context.Context) error
 
-func (end running) Unlock(ctx context.Context) error { return end(ctx) }
+func (end singletonLock) Unlock(ctx context.Context) error { return end(ctx) }

@@ -5,31 +5,31 @@
 //	provider, err := gooselock.NewProvider(node, "migrations/billing", store, db, files)
 //	results, err := provider.Up(ctx)
 //
-// The lock works with every database that goose knows, and behind a connection pooler, which breaks the
-// advisory locks of PostgreSQL. Every method that looks at the database takes it, except HasPending and
-// GetVersions: so Status waits until a migration under way has ended.
+// The lock works with every database that goose supports, and behind a connection pooler, which breaks PostgreSQL's
+// advisory locks. Every method that accesses the database takes the lock, except HasPending and GetVersions. So Status
+// waits for a migration in progress to finish.
 //
-// # What happens when
+// # Failure handling
 //
-//   - ctx ends in the wait queue: the call returns an error that matches ctx's, and nothing was run.
-//   - The lock is lost while a migration runs: the migration is rolled back, and the error matches
-//     quorumlock.ErrLost. Those before it remain applied.
+//   - ctx ends while waiting for the lock: the call returns an error that matches ctx's error, and runs nothing.
+//   - The lock is lost while a migration runs: the migration is rolled back, and the error matches quorumlock.ErrLost.
+//     Earlier migrations remain applied.
 //   - The process dies: the database rolls the migration back, and another replica gets the lock within the
 //     session's TTL.
 //
-// # What is not promised
+// # Limitations
 //
-// A migration marked NO TRANSACTION, or any in MySQL, which commits at each change of a table, cannot be
-// rolled back. If the lock is lost meanwhile, it runs to its end without being recorded. For long ones, call
-// Up of a plain goose.Provider within quorumlock.Node.Do, whose context cancels the statement under way.
+// A migration marked NO TRANSACTION cannot be rolled back, nor can one in MySQL, which commits at each schema change.
+// If the lock is lost during such a migration, it runs to completion without being recorded. For long migrations, call
+// Up on a plain goose.Provider inside quorumlock.Node.Do, whose context cancels the statement in progress.
 //
-// With goose.WithDisableVersioning, goose offers no hook before a commit, so the migration under way at a
-// loss is not rolled back. The provider's connection is closed as soon as the loss is noticed, after which no
-// transaction or SQL statement begins on it, and the error matches quorumlock.ErrLost. Go migrations without a
-// transaction do not use that connection, and still run. For a rollback, use a plain goose.Provider within
+// With goose.WithDisableVersioning, goose offers no hook before a commit, so a migration in progress when the lock is
+// lost is not rolled back. The provider's connection is closed as soon as the loss is detected, after which no
+// transaction or SQL statement starts on it, and the error matches quorumlock.ErrLost. Go migrations without a
+// transaction do not use that connection, and still run. For a rollback, use a plain goose.Provider inside
 // quorumlock.Node.Do.
 //
-// The lock is checked just before a migration is committed, and the database does not check a token. A
-// process that is stopped between the two, for longer than its lease, may commit a migration that another
+// The lock is checked just before a migration is committed, and the database does not check a fencing token. A process
+// that is suspended between the check and the commit for longer than its lease may commit a migration that another
 // replica has run meanwhile.
 package gooselock

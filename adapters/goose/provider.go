@@ -15,18 +15,18 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// unlockWait bounds how long a provider waits until its release is confirmed.
-const unlockWait = 5 * time.Second
+// unlockTimeout bounds how long a provider waits for its release to be confirmed.
+const unlockTimeout = 5 * time.Second
 
-// NewProvider is goose.NewProvider with a lock, whose name must be the same on all replicas and another one
-// for each database. The store has the dialect and the name of goose's table: see database.NewStore. The
-// options may not include goose.WithStore, WithLocker and WithSessionLocker.
+// NewProvider is like goose.NewProvider, but the provider migrates under the named lock. The name must be the same on
+// all replicas and different for each database. store determines the dialect and the name of goose's table: see
+// database.NewStore. opts must not include goose.WithStore, WithLocker or WithSessionLocker.
 func NewProvider(node *quorumlock.Node, name string, store database.Store, db *sql.DB, files fs.FS, opts ...goose.ProviderOption) (*goose.Provider, error) {
 	if store == nil {
 		return nil, errors.New("gooselock: store must not be nil")
 	}
 	l := &locker{node: node, name: name}
-	p, err := goose.NewProvider(goose.DialectCustom, db, files, append([]goose.ProviderOption{goose.WithSessionLocker(l), goose.WithStore(guarded{store, l})}, opts...)...)
+	p, err := goose.NewProvider(goose.DialectCustom, db, files, append([]goose.ProviderOption{goose.WithSessionLocker(l), goose.WithStore(guardedStore{store, l})}, opts...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +34,8 @@ func NewProvider(node *quorumlock.Node, name string, store database.Store, db *s
 	return p, nil
 }
 
-// isUnversioned reports whether p has goose.WithDisableVersioning. Options are opaque, but such a provider refuses
-// GetDBVersion before it looks at ctx. Any other stops at the canceled ctx, before it connects.
+// isUnversioned reports whether p has goose.WithDisableVersioning. Options are opaque, but such a provider fails
+// GetDBVersion before it checks ctx. Any other provider fails on the canceled ctx, before it connects.
 func isUnversioned(p *goose.Provider) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -45,43 +45,47 @@ func isUnversioned(p *goose.Provider) bool {
 
 var _ lock.SessionLocker = (*locker)(nil)
 
-// A locker is the lock of one provider.
+// A locker is one provider's lock.SessionLocker.
 type locker struct {
 	node *quorumlock.Node
 	name string
-	// unversioned says that goose never calls the store, which therefore cannot check the lock.
+	// unversioned is set if versioning is disabled. goose then never calls the store, so guardedStore cannot check the
+	// lock.
 	unversioned bool
-	// turn is held from SessionLock to SessionUnlock: a provider begins its next call before it has unlocked after the last.
-	turn sync.Mutex
-	hold *quorumlock.Hold // guarded by turn
+	// mu is held from SessionLock to SessionUnlock, because a provider can start its next call before the previous one
+	// has unlocked.
+	mu   sync.Mutex
+	hold *quorumlock.Hold // guarded by mu
 }
 
-// SessionLock is given the connection on which goose migrates, and takes no lock in the database.
+// SessionLock acquires the cluster lock. conn is the connection on which goose migrates; no database lock is taken on
+// it.
 func (l *locker) SessionLock(ctx context.Context, conn *sql.Conn) (err error) {
-	l.turn.Lock()
+	l.mu.Lock()
 	if l.hold, err = l.node.Acquire(ctx, l.name); err != nil {
-		l.turn.Unlock()
+		l.mu.Unlock()
 		return err
 	}
 	if l.unversioned {
-		go closeAtLoss(l.hold, conn)
+		go closeOnLoss(l.hold, conn)
 	}
 	return nil
 }
 
-// closeAtLoss makes all later transactions and statements on conn fail. Close cannot end the one under way.
-func closeAtLoss(hold *quorumlock.Hold, conn *sql.Conn) {
+// closeOnLoss closes conn if the lock is lost, so that all later transactions and statements fail. Close cannot
+// interrupt one that is in progress.
+func closeOnLoss(hold *quorumlock.Hold, conn *sql.Conn) {
 	<-hold.Done()
 	if errors.Is(hold.Err(), quorumlock.ErrLost) {
 		_ = conn.Close()
 	}
 }
 
-// SessionUnlock reports a loss only without versioning: with it, the store has refused every later migration. A
-// release that is not confirmed continues in the background.
+// SessionUnlock releases the cluster lock. It reports a lost lock only if versioning is disabled, since otherwise
+// guardedStore has already rejected every later migration. An unconfirmed release continues in the background.
 func (l *locker) SessionUnlock(ctx context.Context, _ *sql.Conn) error {
-	defer l.turn.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, unlockWait)
+	defer l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, unlockTimeout)
 	defer cancel()
 	if err := l.hold.Release(ctx); l.unversioned && errors.Is(err, quorumlock.ErrLost) {
 		return err
@@ -89,14 +93,15 @@ func (l *locker) SessionUnlock(ctx context.Context, _ *sql.Conn) error {
 	return nil
 }
 
-// A guarded store records no version without the lock. The error rolls the migration back, whose transaction this is.
-type guarded struct {
+// A guardedStore records or deletes a version only while the lock is held. goose calls it in the migration's
+// transaction, so its error rolls the migration back.
+type guardedStore struct {
 	database.Store
 	locker *locker
 }
 
-func (s guarded) Insert(ctx context.Context, db database.DBTxConn, r database.InsertRequest) error {
-	if r.Version != 0 { // which comes with the table: HasPending makes it too, without the lock
+func (s guardedStore) Insert(ctx context.Context, db database.DBTxConn, r database.InsertRequest) error {
+	if r.Version != 0 { // version 0 is inserted with the table, which HasPending creates without the lock
 		if err := s.locker.hold.Err(); err != nil {
 			return err
 		}
@@ -104,15 +109,15 @@ func (s guarded) Insert(ctx context.Context, db database.DBTxConn, r database.In
 	return s.Store.Insert(ctx, db, r)
 }
 
-func (s guarded) Delete(ctx context.Context, db database.DBTxConn, version int64) error {
+func (s guardedStore) Delete(ctx context.Context, db database.DBTxConn, version int64) error {
 	if err := s.locker.hold.Err(); err != nil {
 		return err
 	}
 	return s.Store.Delete(ctx, db, version)
 }
 
-// TableExists saves goose a query that fails. It looks for this method beside those of a database.Store.
-func (s guarded) TableExists(ctx context.Context, db database.DBTxConn) (bool, error) {
+// TableExists forwards an optional method that goose looks for on a database.Store. It saves goose a failing query.
+func (s guardedStore) TableExists(ctx context.Context, db database.DBTxConn) (bool, error) {
 	if store, ok := s.Store.(database.StoreExtender); ok {
 		return store.TableExists(ctx, db)
 	}

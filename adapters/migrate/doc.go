@@ -9,16 +9,15 @@
 //		return m.Up()
 //	})
 //
-// The lock works with every database, also with those for whose drivers migrate has no lock between
-// processes, such as SQLite. It replaces the driver's own lock, and is waited for as long as ctx allows.
-// Migrate.LockTimeout does not apply to it.
+// The lock works with every database, including those such as SQLite whose migrate drivers have no lock between
+// processes. It replaces the driver's own lock. Do waits for it until ctx ends, and Migrate.LockTimeout does not apply.
 //
 // # Behind a connection pooler
 //
-// Do takes no advisory lock, so it works behind PgBouncer in transaction mode. But migrate's drivers for
-// PostgreSQL take one while they are opened, which Do cannot prevent. Behind such a pooler it may stay held,
-// and the next replica then hangs in Open or WithInstance. Of these drivers, only database/pgx can do without:
-// give it x-lock-strategy=table. That lock fails instead of waiting, so open the driver under this one:
+// Do takes no advisory lock, so it works behind PgBouncer in transaction mode. But migrate's PostgreSQL drivers take
+// one while they are being opened, which Do cannot prevent. Behind such a pooler that lock may stay held, and the next
+// replica then hangs in Open or WithInstance. Of these drivers, only database/pgx can avoid it, with
+// x-lock-strategy=table. The table lock fails instead of waiting, so open the driver under the cluster lock:
 //
 //	url := "pgx4://billing@pgbouncer:6432/billing?x-lock-strategy=table&prefer_simple_protocol=true"
 //	err = node.Do(ctx, "migrations/billing", func(context.Context, fencing.Token) (err error) {
@@ -30,24 +29,24 @@
 // database.ErrLocked until you delete it. Connect database/postgres and database/pgx/v5 directly, or through
 // a pool in session mode.
 //
-// # What happens when
+// # Failure handling
 //
-//   - ctx ends in the wait queue: Do returns an error that matches ctx's, and nothing was run.
-//   - ctx ends, or the lock is lost, while migrations run: the one under way runs to its end and is
-//     recorded. No other begins. The error matches ctx's, or quorumlock.ErrLost.
-//   - The process dies: another replica gets the lock within the session's TTL. If a migration was under
-//     way, the database is marked dirty, and every replica gets migrate.ErrDirty until a person has
-//     looked at it and called Migrate.Force.
+//   - ctx ends while waiting for the lock: Do returns an error that matches ctx's error, and runs nothing.
+//   - ctx ends, or the lock is lost, while migrations run: the migration in progress completes and is recorded, and no
+//     other starts. The error matches ctx's error or quorumlock.ErrLost.
+//   - The process dies: another replica gets the lock within the session's TTL. If a migration was in progress, the
+//     database is marked dirty, and every replica gets migrate.ErrDirty until an operator has inspected it and called
+//     Migrate.Force.
 //
-// The same mark protects a migration that outlives its lock: other replicas refuse to go on while it runs.
+// The dirty flag also protects a migration that outlives its lock: other replicas refuse to proceed while it runs.
 //
-// # What is not promised
+// # Limitations
 //
-// The lock is checked before each migration, and the database does not check a token. A process that is
-// stopped just between that check and the mark, for longer than its lease, may run a migration again that
+// The lock is checked before each migration, and the database does not check a fencing token. A process that is
+// suspended between that check and setting the dirty flag, for longer than its lease, may repeat a migration that
 // another replica has run meanwhile.
 //
-// Whoever migrates without Do, such as migrate's own command, is not kept out. On a direct connection, fn can
-// call Lock and Unlock of the original driver around its work. That keeps them out, and covers the stopped
-// process too.
+// Programs that migrate without Do, such as migrate's own command, are not excluded. On a direct connection, fn can
+// call Lock and Unlock on the original driver around its work. That excludes them, and also protects against the
+// suspended process.
 package migratelock

@@ -12,34 +12,34 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Do runs fn while it holds the lock of a name, which must be the same on all replicas and another one for
-// each database. fn makes a migrate.Migrate of the driver that it is given, and calls its methods. That
-// driver begins no migration once the lock is lost or ctx has ended. Do not keep it. Its Lock and
-// Unlock do not reach the database: this lock replaces the driver's own.
+// Do runs fn while it holds the named lock. The name must be the same on all replicas and different for each database.
+// fn should build a migrate.Migrate from the driver that it receives, and must not retain that driver. The driver
+// starts no migration once the lock is lost or ctx has ended. Its Lock and Unlock do not reach the database, because
+// the cluster lock replaces the driver's own.
 //
-// Do returns fn's error, except that migrate.ErrNoChange is none: another replica was first. For the errors
-// of the lock see quorumlock.Node.Do. It does not close the driver.
+// Do returns fn's error, except that it returns nil for migrate.ErrNoChange, which means that another replica migrated
+// first. For the lock's errors, see quorumlock.Node.Do. Do does not close the driver.
 func Do(ctx context.Context, node *quorumlock.Node, name string, driver database.Driver, fn func(database.Driver) error) error {
 	return node.Do(ctx, name, func(ctx context.Context, _ fencing.Token) error {
-		if err := fn(&guarded{Driver: driver, held: ctx}); !errors.Is(err, migrate.ErrNoChange) {
+		if err := fn(&guardedDriver{Driver: driver, holdCtx: ctx}); !errors.Is(err, migrate.ErrNoChange) {
 			return err
 		}
 		return nil
 	})
 }
 
-// A guarded driver asks whether the lock is held before anything begins.
-type guarded struct {
+// A guardedDriver checks that the cluster lock is still held before it starts an operation.
+type guardedDriver struct {
 	database.Driver
-	held   context.Context
-	locked atomic.Bool
+	holdCtx context.Context
+	locked  atomic.Bool
 }
 
-// Lock leaves out the driver's own lock. That of PostgreSQL belongs to a session, so behind a pooler Unlock may reach
-// another session and leave it held.
-func (d *guarded) Lock() error {
-	if d.held.Err() != nil {
-		return context.Cause(d.held)
+// Lock skips the driver's own lock. PostgreSQL's advisory lock belongs to a session, so behind a pooler Unlock may
+// reach a different session and leave the lock held.
+func (d *guardedDriver) Lock() error {
+	if d.holdCtx.Err() != nil {
+		return context.Cause(d.holdCtx)
 	}
 	if !d.locked.CompareAndSwap(false, true) {
 		return database.ErrLocked
@@ -47,25 +47,25 @@ func (d *guarded) Lock() error {
 	return nil
 }
 
-func (d *guarded) Unlock() error {
+func (d *guardedDriver) Unlock() error {
 	if !d.locked.CompareAndSwap(true, false) {
 		return database.ErrNotLocked
 	}
 	return nil
 }
 
-// SetVersion is called with dirty before each migration, and without it afterwards: what has been run is
-// recorded in any case.
-func (d *guarded) SetVersion(version int, dirty bool) error {
-	if dirty && d.held.Err() != nil {
-		return context.Cause(d.held)
+// SetVersion is called with dirty set before each migration, and with it cleared afterward. Only the first call checks
+// the lock, so that a completed migration is always recorded.
+func (d *guardedDriver) SetVersion(version int, dirty bool) error {
+	if dirty && d.holdCtx.Err() != nil {
+		return context.Cause(d.holdCtx)
 	}
 	return d.Driver.SetVersion(version, dirty)
 }
 
-func (d *guarded) Drop() error {
-	if d.held.Err() != nil {
-		return context.Cause(d.held)
+func (d *guardedDriver) Drop() error {
+	if d.holdCtx.Err() != nil {
+		return context.Cause(d.holdCtx)
 	}
 	return d.Driver.Drop()
 }

@@ -67,7 +67,7 @@ func TestOneRunPerPlannedTime(t *testing.T) {
 			for name, schedule := range jobs {
 				s := &skewed{schedule: schedule, clock: clock, planned: make(map[time.Time]time.Time)}
 				id := make(chan cron.EntryID, 1)
-				claimed := wrapper(killer.Register(i), name, schedule, Options{Clock: clock.Now, Location: time.UTC})
+				claimed := claimWrapper(killer.Register(i), name, schedule, Options{Clock: clock.Now, Location: time.UTC})
 				turn := make(chan struct{}, 1) // guards planned; a mutex would stop the simulated clock
 				var planned time.Time
 				job := claimed(cron.FuncJob(func() { ledger.Ran(name, planned, i) }))

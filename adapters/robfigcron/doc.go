@@ -8,50 +8,42 @@
 // replica whose clock reaches the planned time claims the run, and the others skip
 // it.
 //
-// # What is promised
+// # Guarantees
 //
-// There is at most one run for each job and planned time in the whole cluster, ever:
-// with clocks that differ by more than a job takes, if the leader dies, and after
-// restarts. No run is missed as long as a majority of the replicas lives and one
+// There is at most one run for each job and planned time in the whole cluster, even if the clock skew exceeds the job's
+// duration, if the leader dies, and across restarts. No run is missed as long as a quorum of replicas is up and one
 // running replica reaches the planned time.
 //
-// # What is not
+// # Limitations
 //
-// If a replica claims a run and dies, no replica runs it. If no majority answers
-// within Options.Patience, the replica gives the run up, and it may be lost. A claim
-// covers all earlier planned times. So if the clock of a replica is ahead of the
-// others' by more than the time between two runs, the runs before its first claim
-// after a start are lost. If it was ahead by more than five minutes, Options.OnError
-// gets quorumlock.ErrTickAhead for each run: correct that clock, then call
-// quorumlock.Admin.ForgetJob. The wrapped job does not receive its planned time.
+// If a replica claims a run and dies, no replica runs it. If no quorum responds within Options.Patience, the replica
+// abandons the run, and it may be lost. A claim covers all earlier planned times. So if a replica's clock is ahead of
+// the others by more than the time between two runs, the runs before its first claim after a start are lost. If it was
+// ahead by more than five minutes, Options.OnError gets quorumlock.ErrTickAhead for each run: correct that clock, then
+// call quorumlock.Admin.ForgetJob. The wrapped job does not receive its planned time.
 //
-// # Runs that overlap
+// # Overlapping runs
 //
-// A run that lasts beyond the next planned time overlaps the next run, which may be on
-// another replica, where cron.SkipIfStillRunning and cron.DelayIfStillRunning do not
-// see it. With Options.Singleton, a run holds the lock name + "#singleton", and is
-// skipped if that is held. The lock of a replica that died is free when its lease ends.
-// A replica that is cut off for longer than its lease loses the lock while its job runs
-// on. A job that must exclude that, or should wait, takes a lock itself, with
-// quorumlock.Node.Do, and passes the token to what it writes.
+// A run that lasts beyond the next planned time overlaps the next run, which may be on another replica, where
+// cron.SkipIfStillRunning and cron.DelayIfStillRunning do not see it. With Options.Singleton, a run holds the lock name
+// + "#singleton", and is skipped if that lock is already held. The lock of a replica that died is freed when its lease
+// expires. A replica that is partitioned for longer than its lease loses the lock while its job keeps running. A job
+// that cannot tolerate that, or should wait rather than skip, should take its own lock with quorumlock.Node.Do, and
+// pass the token to the store that it writes.
 //
-// Options.OnError is told when the lock is lost during a run, and when a run is skipped
-// because the lock is denied or exceeds a quota. A very long name is cut and gets a
-// hash. So that the lock is a strict one, that of a job under "fast/" or "fast tier/"
-// begins with "singleton-job/".
+// Options.OnError is called when the lock is lost during a run, and when a run is skipped because the lock is denied or
+// exceeds a quota. A very long name is truncated and gets a hash suffix. If the job's name begins with "fast/" or "fast
+// tier/", the lock's name gets the prefix "singleton-job/", which keeps it in the strict tier.
 //
-// # How the planned time is known
+// # How the planned time is determined
 //
-// A Cron does not pass the planned time to its jobs. So Once has the schedule too,
-// and asks it at each run which times have come since the last one. The claimed time
-// comes from the schedule. The clock only decides whether it is past. If a Cron fires
-// twice for one time, as it does when its timer is early, or if you run a job by
-// hand, no time has come and the job does not run. If a Cron fires so late that the
-// next time has come too, the job runs for both, one after the other. Times that came
-// more than two seconds ago are left to others, except the latest.
+// A Cron does not pass the planned time to its jobs. So Once takes the schedule too, and at each run computes which
+// times have become due since the previous run. The claimed time comes from the schedule, and the clock only decides
+// whether it has passed. If a Cron fires twice for one time, as it does when its timer is early, or if you run a job
+// manually, no time is due and the job does not run. If a Cron fires so late that the next time is due too, the job
+// runs for both, in order. Times more than two seconds in the past are left to other replicas, except for the latest.
 //
-// The times of cron.Every and "@every" count from each Cron's own start. Their tick
-// is the latest multiple of the interval since 1970. A Cron fires once between two of
-// them, so there is one run per interval in the cluster. A cron.Schedule of your own
-// must give all replicas the same times.
+// A Cron counts the intervals of cron.Every and "@every" from its own start. Such a run claims the latest multiple of
+// the interval since 1970. A Cron fires once between two consecutive multiples, so there is one run per interval in the
+// cluster. A custom cron.Schedule must give all replicas the same times.
 package robfigcron

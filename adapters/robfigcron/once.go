@@ -14,11 +14,12 @@ import (
 const (
 	// DefaultPatience is the default of Options.Patience.
 	DefaultPatience = 10 * time.Second
-	// recent is how long a time may have passed that the Cron came to late.
-	recent = 2 * time.Second
+	// maxLateness is how far in the past a planned time may be and still run when the Cron fires late. The latest due
+	// time always runs.
+	maxLateness = 2 * time.Second
 )
 
-// Options configure Add and Once. The zero value has the defaults.
+// Options configure Add and Once. The zero value selects the defaults.
 type Options struct {
 	// Clock is the replica's clock. Default: time.Now, which is the Cron's.
 	Clock func() time.Time
@@ -26,20 +27,16 @@ type Options struct {
 	// time zone of their own. It must be the same on every replica. Add uses the
 	// Cron's. Default: time.Local, like the Cron's.
 	Location *time.Location
-	// Patience bounds the wait for the answer to a claim. Without an answer, the run
-	// is given up. It should be long enough for the election of a new leader.
-	// Default: 10 s.
+	// Patience is the timeout for claiming a run, after which the run is abandoned. It should be long enough for the
+	// election of a new leader. Default: 10 s.
 	Patience time.Duration
-	// OnError is called when a run is given up although no other replica is known to
-	// have claimed it, for example without a majority. Default: the run is skipped
-	// silently.
+	// OnError is called when a run is abandoned although no other replica is known to have claimed it, for example
+	// without a quorum. Default: the run is skipped silently.
 	//
-	// With Singleton, it is also called when a run loses its lock and goes on: the
-	// error matches quorumlock.ErrLost.
+	// With Singleton, it is also called when a run loses its lock and continues: the error matches quorumlock.ErrLost.
 	OnError func(job string, err error)
-	// Singleton skips a run while another run of the job is under way on any replica.
-	// cron.SkipIfStillRunning sees only those of its own. Set it on every replica.
-	// Default: runs may overlap.
+	// Singleton skips a run while another run of the job is in progress on any replica, whereas cron.SkipIfStillRunning
+	// sees only local runs. Set it on every replica. Default: runs may overlap.
 	Singleton bool
 }
 
@@ -56,15 +53,15 @@ func Add(c *cron.Cron, node *quorumlock.Node, name string, schedule cron.Schedul
 // claimed it. The schedule must be that of the job. Once panics if the schedule is
 // nil, and the wrapper panics if the job is nil.
 func Once(node *quorumlock.Node, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
-	claim := wrapper(node, name, schedule, o)
+	claim := claimWrapper(node, name, schedule, o)
 	if !o.Singleton {
 		return claim
 	}
-	return func(j cron.Job) cron.Job { return claim(alone(node, name, j, o)) }
+	return func(j cron.Job) cron.Job { return claim(singletonJob(node, name, j, o)) }
 }
 
-// alone returns a job that runs j unless it is running somewhere in the cluster.
-func alone(node *quorumlock.Node, name string, j cron.Job, o Options) cron.Job {
+// singletonJob returns a job that runs j unless j is already running somewhere in the cluster.
+func singletonJob(node *quorumlock.Node, name string, j cron.Job, o Options) cron.Job {
 	if j == nil {
 		panic("robfigcron: nil job")
 	}
@@ -89,7 +86,8 @@ func alone(node *quorumlock.Node, name string, j cron.Job, o Options) cron.Job {
 	})
 }
 
-func wrapper(node once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
+// claimWrapper returns a wrapper that runs a job once for each due planned time that this replica claims.
+func claimWrapper(node once.Register, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
 	if schedule == nil {
 		panic("robfigcron: nil schedule")
 	}
@@ -115,7 +113,7 @@ func wrapper(node once.Register, name string, schedule cron.Schedule, o Options)
 		if j == nil {
 			panic("robfigcron: nil job")
 		}
-		diary := once.NewDiary(times, now(), recent)
+		diary := once.NewDiary(times, now(), maxLateness)
 		return cron.FuncJob(func() {
 			for _, planned := range diary.Due(now()) {
 				won, err := claims.Claim(context.Background(), planned)

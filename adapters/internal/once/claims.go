@@ -6,40 +6,39 @@ import (
 	"time"
 )
 
-// A Register is what of a node claims need.
+// A Register records claims of planned times in the cluster. *quorumlock.Node implements it.
 type Register interface {
 	ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error)
 }
 
-// Claims claims the ticks of one job, one after the other: since once a tick was
-// claimed so were all before it, a replica must have its answer for one before it
-// asks for the next. It is safe for concurrent use.
+// Claims claims the ticks (planned times) of one job, so that only one replica runs each. It sends one claim at a time:
+// claiming a tick also claims all earlier ticks, so a replica must get the result for one before it claims the next. It
+// is safe for concurrent use.
 type Claims struct {
 	register Register
 	job      string
-	patience time.Duration
-	turn     chan struct{} // holds one while nobody claims; receivers are served in order
+	timeout  time.Duration
+	sem      chan struct{} // FIFO semaphore: holds a value while no claim is in flight
 }
 
-// NewClaims makes the claims of a job. A claim without an answer is given up after
-// patience.
-func NewClaims(r Register, job string, patience time.Duration) *Claims {
-	c := &Claims{register: r, job: job, patience: patience, turn: make(chan struct{}, 1)}
-	c.turn <- struct{}{}
+// NewClaims returns the Claims for a job. Each claim is abandoned after timeout.
+func NewClaims(r Register, job string, timeout time.Duration) *Claims {
+	c := &Claims{register: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
+	c.sem <- struct{}{}
 	return c
 }
 
-// Claim reports whether the run that was planned for a time is the caller's. Only
-// true without an error allows it to run: after an error the tick may be anyone's, or
-// claimed for nobody. The error matches quorumlock.ErrTickAhead if a clock is, or was, ahead.
+// Claim reports whether the caller won the run planned for the given time. Run the job only if it returns true and no
+// error: after an error the tick may belong to another replica, or be claimed with no replica running it. The error
+// matches quorumlock.ErrTickAhead if a clock is, or was, ahead.
 func (c *Claims) Claim(ctx context.Context, planned time.Time) (bool, error) {
 	select {
-	case <-c.turn:
+	case <-c.sem:
 	case <-ctx.Done():
 		return false, fmt.Errorf("claim of %q for %s: %w", c.job, planned.UTC().Format(time.RFC3339Nano), ctx.Err())
 	}
-	defer func() { c.turn <- struct{}{} }()
-	ctx, cancel := context.WithTimeout(ctx, c.patience)
+	defer func() { c.sem <- struct{}{} }()
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	won, err := c.register.ClaimTime(ctx, c.job, planned)
 	return won && err == nil, err

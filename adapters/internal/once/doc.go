@@ -1,3 +1,3 @@
-// Package once is what the adapters for schedulers have in common: which ticks of a
-// schedule are due, who gets one, and who leads. It knows no scheduler.
+// Package once holds the code that the scheduler adapters share: finding the ticks (planned times) that are due,
+// claiming each for one replica, electing a leader, and keeping runs from overlapping. It depends on no scheduler.
 package once

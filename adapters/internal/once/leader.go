@@ -13,38 +13,38 @@ import (
 // ErrNotLeading is returned to a replica that does not lead.
 var ErrNotLeading = errors.New("another replica leads, or none")
 
-// A hold is what a leader has.
+// hold is the subset of *quorumlock.Hold that a Leader uses.
 type hold interface {
 	Err() error
 	Done() <-chan struct{}
 	Release(ctx context.Context) error
 }
 
-// A Leader takes part in who leads: in the background it waits for the lock of a
-// name, holds it for as long as it can, and waits again.
+// A Leader is one replica's participation in a leader election. In the background it waits for the named lock, holds it
+// for as long as it can, and then waits again.
 type Leader struct {
-	name    string
-	acquire func(ctx context.Context) (hold, error)
-	began   func() // called when this replica begins to lead
-	pause   time.Duration
+	name       string
+	acquire    func(ctx context.Context) (hold, error)
+	onElected  func() // called when this replica becomes the leader
+	retryDelay time.Duration
 
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	mu  sync.Mutex
-	now hold  // the last one that was had; it may be lost
-	err error // why there is none
+	mu      sync.Mutex
+	current hold  // the result of the latest acquire; may be nil or lost
+	err     error // the error of the latest acquire
 }
 
-// Lead takes part in who leads, until Stop. began, if it is not nil, is called
-// each time this replica begins to.
-func Lead(node *quorumlock.Node, name string, began func()) *Leader {
+// Lead campaigns for the named lock until Stop. If onElected is not nil, it is called each time this replica becomes
+// the leader.
+func Lead(node *quorumlock.Node, name string, onElected func()) *Leader {
 	l := &Leader{
-		name: name, began: began, pause: 100 * time.Millisecond, done: make(chan struct{}),
+		name: name, onElected: onElected, retryDelay: 100 * time.Millisecond, done: make(chan struct{}),
 		acquire: func(ctx context.Context) (hold, error) {
 			h, err := node.Acquire(ctx, name)
 			if err != nil {
-				return nil, err // and not a nil *Hold, which would be no nil hold
+				return nil, err // avoid a non-nil interface that holds a nil pointer
 			}
 			return h, nil
 		},
@@ -55,25 +55,25 @@ func Lead(node *quorumlock.Node, name string, began func()) *Leader {
 	return l
 }
 
-// Err returns nil if this replica leads now. It asks the hold and the hold asks the
-// clock, so it is right in a process that has just woken from a long stop.
+// Err returns nil if this replica is the leader now. It checks the hold's lease against the clock, so it is accurate in
+// a process that has just resumed from a long suspension.
 func (l *Leader) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	why := l.err
-	if l.now != nil {
-		why = l.now.Err()
-		if why == nil {
+	cause := l.err
+	if l.current != nil {
+		cause = l.current.Err()
+		if cause == nil {
 			return nil
 		}
 	}
-	if why == nil {
+	if cause == nil {
 		return fmt.Errorf("%q: %w", l.name, ErrNotLeading)
 	}
-	return fmt.Errorf("%q: %w: %w", l.name, ErrNotLeading, why)
+	return fmt.Errorf("%q: %w: %w", l.name, ErrNotLeading, cause)
 }
 
-// Stop gives up the leadership and takes no more part.
+// Stop gives up the leadership and stops campaigning.
 func (l *Leader) Stop() {
 	l.cancel()
 	<-l.done
@@ -86,22 +86,22 @@ func (l *Leader) run(ctx context.Context) {
 		l.set(h, err)
 		switch {
 		case errors.Is(err, quorumlock.ErrClosed):
-			return // the node will never have another
+			return // a closed node never acquires a lock again
 		case err != nil:
 			select {
-			case <-time.After(l.pause):
+			case <-time.After(l.retryDelay):
 			case <-ctx.Done():
 			}
 			continue
 		}
-		if l.began != nil {
-			l.began()
+		if l.onElected != nil {
+			l.onElected()
 		}
 		select {
 		case <-h.Done():
 		case <-ctx.Done():
-			// It is over for this process at once. The cluster learns of it now, in
-			// the background, or when the session ends.
+			// The hold ends locally at once. The cluster frees the lock now, after a retry in the background, or when
+			// the session ends.
 			_ = h.Release(ctx)
 		}
 	}
@@ -110,5 +110,5 @@ func (l *Leader) run(ctx context.Context) {
 func (l *Leader) set(h hold, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.now, l.err = h, err
+	l.current, l.err = h, err
 }

@@ -141,7 +141,7 @@ func TestLeaderAsksTheHold(t *testing.T) {
 		holds := make(chan *held, 2)
 		fail := make(chan error)
 		began := 0
-		l := &Leader{name: "lead", began: func() { began++ }, pause: time.Second, done: make(chan struct{})}
+		l := &Leader{name: "lead", onElected: func() { began++ }, retryDelay: time.Second, done: make(chan struct{})}
 		l.acquire = func(ctx context.Context) (hold, error) {
 			select {
 			case h := <-holds:

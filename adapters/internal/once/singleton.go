@@ -11,30 +11,28 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// A Singleton keeps the runs of one job from overlapping in the cluster, by a lock
-// that is held during each. Begin a run only after its time was claimed: replicas
-// that would lose the claim must not make the winner find the lock held.
+// A Singleton keeps the runs of one job from overlapping in the cluster, by holding a lock during each run. Begin a run
+// only after claiming its planned time. Otherwise a replica that loses the claim could hold the lock when the winner
+// needs it.
 type Singleton struct {
-	node     *quorumlock.Node
-	lock     string
-	patience time.Duration
-	onLost   func(error)
+	node    *quorumlock.Node
+	lock    string
+	timeout time.Duration
+	onLost  func(error)
 }
 
-// NewSingleton makes the Singleton of a job. A request that does not wait for
-// another run is given up after patience. If the lock is lost during a run, onLost is
-// called at once, from another goroutine, with an error that matches quorumlock.ErrLost.
-func NewSingleton(node *quorumlock.Node, job string, patience time.Duration, onLost func(error)) *Singleton {
-	return &Singleton{node: node, lock: singletonLock(job), patience: patience, onLost: onLost}
+// NewSingleton returns the Singleton for a job. timeout bounds TryBegin and the wait for a release. If the lock is lost
+// during a run, onLost is called immediately, from another goroutine, with an error that matches quorumlock.ErrLost.
+func NewSingleton(node *quorumlock.Node, job string, timeout time.Duration, onLost func(error)) *Singleton {
+	return &Singleton{node: node, lock: singletonLock(job), timeout: timeout, onLost: onLost}
 }
 
-// singletonLock returns the name of a job's lock. It begins as the job's does, since
-// permissions and quotas go by prefix. The job's own name is left to the job, which may
-// well take a lock of that name.
+// singletonLock returns the name of a job's lock. It starts with the job's name, since permissions and quotas apply by
+// prefix. It differs from the job's name, since the job may take a lock of that name itself.
 func singletonLock(job string) string {
 	const suffix = "#singleton" // without a slash, which would turn "fast" into "fast/"
 	head := job
-	// The lock must be a strict one, and the fast tier keeps "fast tier/" for itself.
+	// The lock must be in the strict tier, and the prefix "fast tier/" is reserved for the fast tier.
 	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
 		head = "singleton-job/" + job
 	} else if len(job+suffix) <= quorumlock.MaxNameLen {
@@ -42,41 +40,42 @@ func singletonLock(job string) string {
 	}
 	tail := fmt.Sprintf("%s-%x", suffix, sha256.Sum256([]byte(job)))
 	head = head[:min(len(head), quorumlock.MaxNameLen-len(tail))]
-	return strings.ToValidUTF8(head, "") + tail // the cut may have split a character
+	return strings.ToValidUTF8(head, "") + tail // truncation may have split a character
 }
 
-// TryBegin begins a run, which lasts until end is called. The error matches
-// quorumlock.ErrHeld if another is under way.
+// TryBegin begins a run, which lasts until end is called. The error matches quorumlock.ErrHeld if another run is in
+// progress.
 func (s *Singleton) TryBegin(ctx context.Context) (end func(context.Context) error, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.patience)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	return s.begun(s.node.TryAcquire(ctx, s.lock))
+	return s.watchHold(s.node.TryAcquire(ctx, s.lock))
 }
 
 // Begin is like TryBegin, but waits for the other runs until ctx ends.
 func (s *Singleton) Begin(ctx context.Context) (end func(context.Context) error, err error) {
-	return s.begun(s.node.Acquire(ctx, s.lock))
+	return s.watchHold(s.node.Acquire(ctx, s.lock))
 }
 
-func (s *Singleton) begun(hold *quorumlock.Hold, err error) (func(context.Context) error, error) {
+// watchHold takes the result of an acquire, watches the hold for a loss, and returns the function that ends the run.
+func (s *Singleton) watchHold(hold *quorumlock.Hold, err error) (func(context.Context) error, error) {
 	if err != nil {
 		return nil, err
 	}
-	ending, watched := make(chan struct{}), make(chan struct{})
+	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(watched)
+		defer close(stopped)
 		select {
 		case <-hold.Done():
-		case <-ending:
+		case <-stop:
 		}
 		if err := hold.Err(); errors.Is(err, quorumlock.ErrLost) {
 			s.onLost(fmt.Errorf("another run may overlap this one: %w", err))
 		}
 	}()
 	return func(ctx context.Context) error {
-		close(ending)
-		<-watched
-		ctx, cancel := context.WithTimeout(ctx, s.patience) // the release then goes on in the background
+		close(stop)
+		<-stopped
+		ctx, cancel := context.WithTimeout(ctx, s.timeout) // after that the release continues in the background
 		defer cancel()
 		return hold.Release(ctx)
 	}, nil

@@ -1,0 +1,70 @@
+package once
+
+import (
+	"sync"
+	"time"
+)
+
+// A Schedule's Next returns a job's first planned time after t, or the zero time if there is none. It must give every
+// replica the same times.
+type Schedule interface {
+	Next(t time.Time) time.Time
+}
+
+// Every is the schedule of all multiples of an interval since 1970. Schedulers count an interval from their own start,
+// which differs between replicas, but each of them still fires once between two consecutive multiples.
+type Every time.Duration
+
+// Next returns the first multiple after t.
+func (e Every) Next(t time.Time) time.Time { return Floor(t, time.Duration(e)).Add(time.Duration(e)) }
+
+// Floor returns the last multiple of d since 1970 that is not after t.
+func Floor(t time.Time, d time.Duration) time.Time {
+	rest := t.UnixNano() % int64(d)
+	if rest < 0 {
+		rest += int64(d)
+	}
+	return time.Unix(0, t.UnixNano()-rest).In(t.Location())
+}
+
+// A Diary is a cursor over a schedule: it returns each planned time once, when the time is due. The times come from the
+// schedule, and the clock only decides which have passed, so replicas with skewed clocks get the same times. It is safe
+// for concurrent use.
+type Diary struct {
+	schedule Schedule
+	maxAge   time.Duration
+
+	mu   sync.Mutex
+	last time.Time // all times up to this one were returned, were skipped, or precede the start
+}
+
+// NewDiary returns a Diary of the planned times after start. Due skips times that are more than maxAge in the past,
+// except for the latest due time.
+func NewDiary(s Schedule, start time.Time, maxAge time.Duration) *Diary {
+	return &Diary{schedule: s, maxAge: maxAge, last: start}
+}
+
+// Due returns the planned times that have become due since the previous call. There are several if the caller is late.
+func (d *Diary) Due(now time.Time) (due []time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isDue := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
+	t := d.schedule.Next(d.last)
+	if !isDue(t) {
+		return nil
+	}
+	if cutoff := now.Add(-d.maxAge); !t.After(cutoff) {
+		if r := d.schedule.Next(cutoff); isDue(r) {
+			t = r
+		} else {
+			for n := d.schedule.Next(t); isDue(n); n = d.schedule.Next(t) {
+				t = n
+			}
+		}
+	}
+	for ; isDue(t); t = d.schedule.Next(t) {
+		due = append(due, t)
+		d.last = t
+	}
+	return due
+}
