@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
@@ -51,6 +52,7 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 		return errNil("fn")
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
+	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
 	log := logqueue.New(r.log)
 	r.log = log.With("election", name)
 	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
@@ -72,7 +74,7 @@ type runner struct {
 	name string
 	lead func(context.Context, *Term) error
 	config
-	failures int // consecutive failed campaigns
+	backoff backoff.Exponential // delays after consecutive failed campaigns
 }
 
 // An action is what Run does after a campaign.
@@ -216,20 +218,16 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 // It returns an error when ctx ends.
 func (r *runner) waitBackoff(ctx context.Context, failed bool, elapsed time.Duration) error {
 	if !failed || elapsed > r.maxBackoff {
-		r.failures = 0
+		r.backoff.Reset()
 	}
-	d := min(minBackoff<<min(r.failures, 20), r.maxBackoff)
+	d := minBackoff
 	if failed {
-		r.failures++
+		d = r.backoff.Next()
 	}
-	timer := time.NewTimer(d/2 + rand.N(d))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return withCtxError(ctx, ctx.Err())
+	if err := sleep(ctx, d/2+rand.N(d)); err != nil {
+		return withCtxError(ctx, err)
 	}
+	return nil
 }
 
 // checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
