@@ -83,16 +83,21 @@ func second(s float64) time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(s * float64(time.Second)))
 }
 
-func TestDueIsWhatGocronPlanned(t *testing.T) {
-	var list planned
-	p := &jobState{job: &list}
-	due := func(now float64) any {
-		got, err := p.dueTime(second(now), time.Time{})
+// dueSeconds wraps js.dueTime for times given in seconds. The function returns the due time as a float64, or the error.
+func dueSeconds(js *jobState) func(now float64) any {
+	return func(now float64) any {
+		got, err := js.dueTime(second(now), time.Time{})
 		if err != nil {
 			return err
 		}
 		return got.Sub(second(0)).Seconds()
 	}
+}
+
+func TestDueIsWhatGocronPlanned(t *testing.T) {
+	var list planned
+	p := &jobState{job: &list}
+	due := dueSeconds(p)
 	list.set(60, 120)
 	require.Equal(t, 60.0, due(60.7), "and not what the clock shows")
 	require.Equal(t, ErrNotPlanned, due(60.8), "once; the next is by hand, long before its time")

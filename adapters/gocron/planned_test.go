@@ -109,13 +109,7 @@ func TestTimesSkippedAtALimitAreNotClaimed(t *testing.T) {
 func TestDueTellsEarlyFromLate(t *testing.T) {
 	var list planned
 	p := &jobState{job: &list}
-	due := func(now float64) any {
-		got, err := p.dueTime(second(now), time.Time{})
-		if err != nil {
-			return err
-		}
-		return got.Sub(second(0)).Seconds()
-	}
+	due := dueSeconds(p)
 	list.set(60, 120, 180)
 	require.Equal(t, 120.0, due(119.9), "60 was skipped, and the timer is early")
 	list.set(200, 201, 202)
