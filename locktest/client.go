@@ -27,7 +27,7 @@ type Client struct {
 // error matches ctx's error.
 func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, error) {
 	if ctx == nil {
-		return nil, &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
+		return nil, errNilContext()
 	}
 	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
 	client.route = c.links.NewWay(client.replicas...)

@@ -86,7 +86,7 @@ func New(t testing.TB, conf Config) *Cluster {
 // replica cannot be opened, or is not ready when ctx ends.
 func Open(ctx context.Context, conf Config) (*Cluster, error) {
 	if ctx == nil {
-		return nil, &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
+		return nil, errNilContext()
 	}
 	if conf.Replicas == 0 {
 		conf.Replicas = 5
@@ -202,7 +202,7 @@ func (c *Cluster) Leaders(ctx context.Context) ([]uint64, error) {
 // awaitLeaders waits until a quorum agrees on a running leader for each of the first numGroups groups.
 func (c *Cluster) awaitLeaders(ctx context.Context, numGroups int) ([]uint64, error) {
 	if ctx == nil {
-		return nil, &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
+		return nil, errNilContext()
 	}
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
@@ -260,4 +260,8 @@ func forEachReplica(replicas []uint64, fn func(replica uint64) error) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+func errNilContext() error {
+	return &quorumlock.InvalidError{What: "ctx", Value: "nil", Rule: "must not be nil"}
 }
