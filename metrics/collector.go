@@ -153,7 +153,7 @@ func (c *Collector) busiestDesc() *prometheus.Desc {
 	if c.labelByName {
 		label = "name"
 	}
-	return desc("busiest_calls", "Acquires of the names that are asked for most here; what was long ago counts for less.", label)
+	return desc("busiest_calls", "Acquires of the most requested lock names in this process; older calls count for less.", label)
 }
 
 // A sample is a node's statistics and status at one scrape.
@@ -175,16 +175,16 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	refusals = desc("refusals_total", "Acquires of this process that were not granted, by reason.", "reason")
-	lost     = desc("holds_lost_total", "Holds of this process that ended without their holder's doing, by cause.", "cause")
+	lost     = desc("holds_lost_total", "Holds of this process that were lost rather than released, by cause.", "cause")
 
-	lastContact = desc("last_contact_seconds", "For how long a replica with a vote was not heard, by this one or by the leader.", "replica")
-	certificate = desc("certificate_expiry_timestamp_seconds", "Until when the TLS certificate of this replica is valid.")
-	build       = desc("build_info", "1, with the version of quorumlock that this process links.", "version")
+	lastContact = desc("last_contact_seconds", "Time since this replica or the leader last heard from a voter.", "replica")
+	certificate = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
+	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process links.", "version")
 
-	memberChanges = desc("member_changes_total", "Changes of the members that this replica has seen, by step. Only counted with Options.Peers.", "step")
+	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by step. Only counted with Options.Peers.", "step")
 
-	quotaUsed     = desc("quota_used", "How much of a quota is used; per session, by the session that uses most.", "prefix", "per_session", "bound")
-	quotaLimit    = desc("quota_most", "How much of a quota there is.", "prefix", "per_session", "bound")
+	quotaUsed     = desc("quota_used", "Usage of a quota; for a per-session quota, the highest usage of any session.", "prefix", "per_session", "bound")
+	quotaLimit    = desc("quota_most", "Limit of a quota.", "prefix", "per_session", "bound")
 	quotaRefusals = desc("quota_refusals_total", "Acquires that a quota refused.", "prefix", "per_session", "bound")
 )
 
@@ -194,17 +194,17 @@ var stepLabels = map[quorumlock.Step]string{quorumlock.StepAdded: "added", quoru
 
 var metrics = []metric{
 	counter("grants_total", "Acquires of this process that were granted.", func(r *sample) uint64 { return r.Grants }),
-	counter("regrants_total", "Of those, grants of locks that this process had kept: see Linger.", func(r *sample) uint64 { return r.Regrants }),
-	counter("fast_grants_total", "Of the grants, those of names of the fast tier.", func(r *sample) uint64 { return r.FastGrants }),
-	counter("fast_holds_lost_total", "Of the lost holds, those of names of the fast tier.", func(r *sample) uint64 { return r.FastLost }),
+	counter("regrants_total", "Grants of locks that this process had cached: see Linger.", func(r *sample) uint64 { return r.Regrants }),
+	counter("fast_grants_total", "Grants of locks in the fast tier.", func(r *sample) uint64 { return r.FastGrants }),
+	counter("fast_holds_lost_total", "Lost holds of locks in the fast tier.", func(r *sample) uint64 { return r.FastLost }),
 	counter("late_renewals_total", "Times that a session of this process was in jeopardy.", func(r *sample) uint64 { return r.LateRenewals }),
 	counter("expiries_total", "Sessions of any process that ended because they were not renewed.", func(r *sample) uint64 { return r.Expiries }),
-	counter("leader_changes_total", "Times that another replica was found to lead.", func(r *sample) uint64 { return r.LeaderChanges }),
+	counter("leader_changes_total", "Leader changes that this replica has seen.", func(r *sample) uint64 { return r.LeaderChanges }),
 
 	durationHistogram("wait_seconds", "Time from an acquire of this process to its grant.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Waits }),
 	durationHistogram("hold_seconds", "Time from a grant to this process until the lock was free again.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Holds }),
-	durationHistogram("proposal_seconds", "Time from a batch's making until it was applied here.", func(r *sample) *quorumlock.Histogram { return &r.Proposals }),
-	durationHistogram("apply_seconds", "Time that it took to apply what the engine gave at once.", func(r *sample) *quorumlock.Histogram { return &r.Applies }),
+	durationHistogram("proposal_seconds", "Time from proposing a batch until it was applied here.", func(r *sample) *quorumlock.Histogram { return &r.Proposals }),
+	durationHistogram("apply_seconds", "Time to apply the entries that the Raft engine delivered together.", func(r *sample) *quorumlock.Histogram { return &r.Applies }),
 	replicaOnly(durationHistogram("log_sync_seconds", "Time from a write to the log on this replica's disk until it was durable.", func(r *sample) *quorumlock.Histogram { return &r.Syncs })),
 	sizeHistogram("batch_commands", "Commands in one batch, which is one log entry.", func(r *sample) *quorumlock.Histogram { return &r.Batches }),
 
@@ -212,27 +212,27 @@ var metrics = []metric{
 	gauge("waiting_acquires", "Acquires of this process that wait in the queue.", func(r *sample) float64 { return float64(r.Waiting) }),
 	gauge("batches_under_way", "Batches that were sent and not yet applied.", func(r *sample) float64 { return float64(r.UnderWay) }),
 	gauge("holds", "Holds of this process.", func(r *sample) float64 { return float64(r.Status.Holds) }),
-	gauge("lingering", "Locks that this process keeps, in use or idle: see Linger.", func(r *sample) float64 { return float64(r.Lingering) }),
-	gauge("waits", "Acquires of this process that have no answer yet.", func(r *sample) float64 { return float64(r.Status.Waits) }),
+	gauge("lingering", "Locks that this process has cached, in use or idle: see Linger.", func(r *sample) float64 { return float64(r.Lingering) }),
+	gauge("waits", "Pending acquires of this process.", func(r *sample) float64 { return float64(r.Status.Waits) }),
 	gauge("sessions", "Sessions of this process.", func(r *sample) float64 { return float64(r.Sessions) }),
 
-	gauge("ready", "1 if this replica can lock: it has begun, and a majority answers.", func(r *sample) float64 { return boolToFloat(r.Ready) }),
+	gauge("ready", "1 if this replica can acquire locks: it has started and reaches a quorum.", func(r *sample) float64 { return boolToFloat(r.Ready) }),
 	gauge("scheduling_delay_seconds", "How long a goroutine of this process waits for a processor.", func(r *sample) float64 { return r.SchedulingDelay.Seconds() }),
-	gauge("failed", "1 if this node can do nothing any more.", func(r *sample) float64 { return boolToFloat(r.Err != nil) }),
-	replicaOnly(gauge("voters", "Replicas with a vote; of several groups, those of the first.", func(r *sample) float64 { return float64(r.Health.Voters) })),
-	replicaOnly(gauge("voters_reachable", "Of these, those that can be reached.", func(r *sample) float64 { return float64(r.Health.Reachable) })),
+	gauge("failed", "1 if this node has stopped permanently.", func(r *sample) float64 { return boolToFloat(r.Err != nil) }),
+	replicaOnly(gauge("voters", "Voting replicas; with several groups, those of the first.", func(r *sample) float64 { return float64(r.Health.Voters) })),
+	replicaOnly(gauge("voters_reachable", "Voting replicas that are reachable.", func(r *sample) float64 { return float64(r.Health.Reachable) })),
 
 	gauge("level", "Feature level in force.", func(r *sample) float64 { return float64(r.Level) }),
 	gauge("max_level", "Highest feature level that this version supports.", func(r *sample) float64 { return float64(r.MaxLevel) }),
 
 	replicaOnly(gauge("slots_owned", "Slots of the fast tier that this replica owns.", func(r *sample) float64 { return float64(r.SlotsOwned) })),
 
-	gauge("links", "Links between clients and this replica; of a client, 1 while it has its link.", func(r *sample) float64 { return float64(r.Links) }),
-	counter("links_broken_total", "Links that ended while the client had sessions.", func(r *sample) uint64 { return r.LinksBroken }),
+	gauge("links", "Client connections to this replica; on a client, 1 while it is connected.", func(r *sample) float64 { return float64(r.Links) }),
+	counter("links_broken_total", "Client connections that closed while the client had sessions.", func(r *sample) uint64 { return r.LinksBroken }),
 	counter("renewals_passed_on_total", "Renewals of clients that this replica put into the log.", func(r *sample) uint64 { return r.PassedOn }),
-	counter("link_received_bytes_total", "Bytes that came over links.", func(r *sample) uint64 { return r.LinkReceived }),
-	counter("link_sent_bytes_total", "Bytes that were sent over links.", func(r *sample) uint64 { return r.LinkSent }),
-	gauge("hosted_sessions", "Sessions of processes in other languages that were opened through this replica.", func(r *sample) float64 { return float64(r.Hosted) }),
+	counter("link_received_bytes_total", "Bytes received over client connections.", func(r *sample) uint64 { return r.LinkReceived }),
+	counter("link_sent_bytes_total", "Bytes sent over client connections.", func(r *sample) uint64 { return r.LinkSent }),
+	gauge("hosted_sessions", "Lock-service sessions that were opened through this replica.", func(r *sample) float64 { return float64(r.Hosted) }),
 
 	deprecatedClaims,
 	deprecatedMembers,
@@ -255,9 +255,9 @@ func groupMetrics(multiGroup bool) []groupMetric {
 	return []groupMetric{
 		{desc("locks", "Names that have a holder or a waiter in the cluster.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return float64(g.Locks) }, true},
-		{desc("has_leader", "1 if this replica knows who leads.", labels...),
+		{desc("has_leader", "1 if this replica knows a leader.", labels...),
 			func(g *quorumlock.GroupStatus, _ uint64) float64 { return boolToFloat(g.Leader != 0) }, false},
-		{desc("is_leader", "1 if this replica leads, as it believes.", labels...),
+		{desc("is_leader", "1 if this replica considers itself the leader.", labels...),
 			func(g *quorumlock.GroupStatus, self uint64) float64 {
 				return boolToFloat(self != 0 && g.Leader == self)
 			}, true},

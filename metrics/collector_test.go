@@ -55,14 +55,14 @@ func TestCollectorShowsWhatHappened(t *testing.T) {
 	}
 	require.NoError(t, held.Release(ctx))
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_busiest_calls Acquires of the names that are asked for most here; what was long ago counts for less.
+# HELP quorumlock_busiest_calls Acquires of the most requested lock names in this process; older calls count for less.
 # TYPE quorumlock_busiest_calls gauge
 quorumlock_busiest_calls{name="a"} 4
 quorumlock_busiest_calls{name="b"} 2
 # HELP quorumlock_grants_total Acquires of this process that were granted.
 # TYPE quorumlock_grants_total counter
 quorumlock_grants_total 4
-# HELP quorumlock_is_leader 1 if this replica leads, as it believes.
+# HELP quorumlock_is_leader 1 if this replica considers itself the leader.
 # TYPE quorumlock_is_leader gauge
 quorumlock_is_leader 1
 # HELP quorumlock_refusals_total Acquires of this process that were not granted, by reason.
@@ -104,7 +104,7 @@ func TestCollectorShowsQuotas(t *testing.T) {
 		require.ErrorIs(t, err, want)
 	}
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_quota_most How much of a quota there is.
+# HELP quorumlock_quota_most Limit of a quota.
 # TYPE quorumlock_quota_most gauge
 quorumlock_quota_most{bound="holds",per_session="false",prefix="team/"} 2
 quorumlock_quota_most{bound="waiters",per_session="true",prefix=""} 5
@@ -116,7 +116,7 @@ quorumlock_quota_refusals_total{bound="rate",per_session="false",prefix="team/"}
 quorumlock_quota_refusals_total{bound="rate",per_session="true",prefix=""} 0
 quorumlock_quota_refusals_total{bound="waiters",per_session="false",prefix="team/"} 0
 quorumlock_quota_refusals_total{bound="waiters",per_session="true",prefix=""} 0
-# HELP quorumlock_quota_used How much of a quota is used; per session, by the session that uses most.
+# HELP quorumlock_quota_used Usage of a quota; for a per-session quota, the highest usage of any session.
 # TYPE quorumlock_quota_used gauge
 quorumlock_quota_used{bound="holds",per_session="false",prefix="team/"} 2
 quorumlock_quota_used{bound="waiters",per_session="true",prefix=""} 0
@@ -133,20 +133,20 @@ func TestCollectorShowsEachGroup(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_has_leader 1 if this replica knows who leads.
+# HELP quorumlock_has_leader 1 if this replica knows a leader.
 # TYPE quorumlock_has_leader gauge
 quorumlock_has_leader{group="0"} 1
 quorumlock_has_leader{group="1"} 1
 quorumlock_has_leader{group="2"} 1
-# HELP quorumlock_is_leader 1 if this replica leads, as it believes.
+# HELP quorumlock_is_leader 1 if this replica considers itself the leader.
 # TYPE quorumlock_is_leader gauge
 quorumlock_is_leader{group="0"} 1
 quorumlock_is_leader{group="1"} 1
 quorumlock_is_leader{group="2"} 1
-# HELP quorumlock_voters Replicas with a vote; of several groups, those of the first.
+# HELP quorumlock_voters Voting replicas; with several groups, those of the first.
 # TYPE quorumlock_voters gauge
 quorumlock_voters 1
-# HELP quorumlock_voters_reachable Of these, those that can be reached.
+# HELP quorumlock_voters_reachable Voting replicas that are reachable.
 # TYPE quorumlock_voters_reachable gauge
 quorumlock_voters_reachable 1
 `), "quorumlock_has_leader", "quorumlock_is_leader", "quorumlock_voters", "quorumlock_voters_reachable"))
@@ -182,13 +182,13 @@ func TestClosedNodeLeadsNothing(t *testing.T) {
 	r := gather(t, metrics.New(n))
 	require.NoError(t, n.Close())
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_failed 1 if this node can do nothing any more.
+# HELP quorumlock_failed 1 if this node has stopped permanently.
 # TYPE quorumlock_failed gauge
 quorumlock_failed 1
-# HELP quorumlock_has_leader 1 if this replica knows who leads.
+# HELP quorumlock_has_leader 1 if this replica knows a leader.
 # TYPE quorumlock_has_leader gauge
 quorumlock_has_leader 0
-# HELP quorumlock_is_leader 1 if this replica leads, as it believes.
+# HELP quorumlock_is_leader 1 if this replica considers itself the leader.
 # TYPE quorumlock_is_leader gauge
 quorumlock_is_leader 0
 `), "quorumlock_failed", "quorumlock_has_leader", "quorumlock_is_leader"))

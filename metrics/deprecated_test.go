@@ -25,7 +25,7 @@ func TestDeprecatedMetrics(t *testing.T) {
 	waiter.Go(func() { _, _ = n.Acquire(t.Context(), "a") }) // waits until the test ends
 	testenv.Eventually(t, "the second acquire waits", func() bool { return n.Status().Groups[0].Waiting == 1 })
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_busiest_calls Acquires of the names that are asked for most here; what was long ago counts for less.
+# HELP quorumlock_busiest_calls Acquires of the most requested lock names in this process; older calls count for less.
 # TYPE quorumlock_busiest_calls gauge
 quorumlock_busiest_calls{name="a"} 2
 # HELP quorumlock_claims Deprecated: use quorumlock_holds + quorumlock_waits.

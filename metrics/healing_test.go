@@ -15,7 +15,7 @@ import (
 
 func memberChanges(each int) *strings.Reader {
 	return strings.NewReader(fmt.Sprintf(`
-# HELP quorumlock_member_changes_total Changes of the members that this replica has seen, by step. Only counted with Options.Peers.
+# HELP quorumlock_member_changes_total Membership changes that this replica has seen, by step. Only counted with Options.Peers.
 # TYPE quorumlock_member_changes_total counter
 quorumlock_member_changes_total{step="added"} %[1]d
 quorumlock_member_changes_total{step="has_vote"} %[1]d
@@ -31,7 +31,7 @@ func TestHealingIsCounted(t *testing.T) {
 	require.Zero(t, c.Nodes[0].Status().ReplicaID)
 	require.NoError(t, testutil.GatherAndCompare(r, memberChanges(0), "quorumlock_member_changes_total"))
 	require.NoError(t, testutil.GatherAndCompare(r, strings.NewReader(`
-# HELP quorumlock_is_leader 1 if this replica leads, as it believes.
+# HELP quorumlock_is_leader 1 if this replica considers itself the leader.
 # TYPE quorumlock_is_leader gauge
 quorumlock_is_leader 0
 `), "quorumlock_is_leader"), "its id and the leader's are both 0")
