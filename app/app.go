@@ -97,6 +97,6 @@ func waitForJobs(ctx context.Context, group *errgroup.Group) error {
 	case err := <-done:
 		return err
 	case <-time.After(drainTimeout + time.Second):
-		return fmt.Errorf("app: a job ignores that its context has ended: %w", context.Cause(ctx))
+		return fmt.Errorf("app: a job is still running after its context ended: %w", context.Cause(ctx))
 	}
 }

@@ -85,7 +85,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		case err != nil:
 			return o, fmt.Errorf("QUORUMLOCK_DEV: %w", err)
 		case on && address != "":
-			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica of a cluster is not one by itself")
+			return o, errors.New("QUORUMLOCK_DEV and QUORUMLOCK_ADDRESS are both set: a replica cannot be both standalone and part of a cluster")
 		case on:
 			warnSingleReplica("QUORUMLOCK_DEV is set")
 			return quorumlock.Dev(), nil
@@ -202,7 +202,7 @@ func (env environment) directory() (string, error) {
 			return "", fmt.Errorf("QUORUMLOCK_DIR is ambiguous: both %q, its literal reading, and %q hold data: "+
 				"set it to the absolute path of the one that the replica last ran in", literal, expanded)
 		}
-		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, with its quotes, ~ or variable, because data lies under that name: " +
+		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, with its quotes, ~ or variable, because a directory of that name holds data: " +
 			"set it to the absolute path of that directory")
 		return literal, nil
 	}
