@@ -14,23 +14,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// parse returns the URLs of replicas. conf decides on the scheme of those that have none.
-func parse(replicas []string, conf *tls.Config) (urls []*url.URL, err error) {
+// parseReplicas parses the entries of Options.Replicas into URLs. An address without a scheme gets https if conf is not
+// nil, and http otherwise.
+func parseReplicas(replicas []string, conf *tls.Config) (urls []*url.URL, err error) {
 	scheme := "http"
 	if conf != nil {
 		scheme = "https"
 	}
 	for _, entry := range replicas {
-		for _, address := range addressesIn(entry) {
+		for _, address := range splitAddresses(entry) {
 			u, err := typed.URL(address, scheme)
 			if err != nil {
 				return nil, fmt.Errorf("%w: Replicas: %w", quorumlock.ErrOptions, err)
 			}
-			// A list that was not split. Its later credentials would be sent, and logged, as a path.
+			// Reject a list that splitAddresses left unsplit. The credentials of its later URLs would be sent, and
+			// logged, as part of a path.
 			if strings.Contains(u.Host, ",") || strings.Contains(u.Path, "@") && strings.ContainsAny(u.Path, ", \t\r\n") {
 				return nil, fmt.Errorf("%w: Replicas: the entry with %q is a list: give each URL with credentials an entry of its own", quorumlock.ErrOptions, u.Host)
 			}
-			u.Path = cmp.Or(u.Path, "/") // or a joined path would not begin with it
+			u.Path = cmp.Or(u.Path, "/") // otherwise JoinPath would return a path without a leading slash
 			urls = append(urls, u)
 		}
 	}
@@ -40,8 +42,9 @@ func parse(replicas []string, conf *tls.Config) (urls []*url.URL, err error) {
 	return urls, nil
 }
 
-// addressesIn splits an entry that is a list. A comma in a password or in the path of a URL separates nothing.
-func addressesIn(entry string) []string {
+// splitAddresses splits an entry that lists several addresses. A comma in a password or in the path of a URL is not a
+// separator.
+func splitAddresses(entry string) []string {
 	list, whole := typed.List(entry), strings.Trim(typed.Value(entry), ", \t\r\n")
 	_, rest, _ := strings.Cut(whole, "://")
 	host, _, _ := strings.Cut(rest, "/")
@@ -53,15 +56,19 @@ func addressesIn(entry string) []string {
 	return list
 }
 
-// public returns a URL for errors and logs. A user name or a query may be a token too.
-func public(u *url.URL) string {
+// redactURL formats a URL for errors and logs. It omits the user info and the query, since even a user name or a query
+// may be a secret.
+func redactURL(u *url.URL) string {
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path}).String()
 }
 
-// addressAt returns where to dial a URL, given one of the addresses of its host.
-func addressAt(u *url.URL, ip string) string { return net.JoinHostPort(ip, cmp.Or(u.Port(), u.Scheme)) }
+// dialAddress returns the host:port to dial for u, given one of the IP addresses of u's host.
+func dialAddress(u *url.URL, ip string) string {
+	return net.JoinHostPort(ip, cmp.Or(u.Port(), u.Scheme))
+}
 
-// setBasicAuth sends the credentials of a request's URL, which http.Client does and http.Transport does not.
+// setBasicAuth copies the credentials in the request's URL to its Authorization header. http.Client does this
+// automatically, but http.Transport does not.
 func setBasicAuth(r *http.Request) {
 	if user := r.URL.User; user != nil {
 		password, _ := user.Password()
@@ -69,7 +76,7 @@ func setBasicAuth(r *http.Request) {
 	}
 }
 
-// cloneTLS returns a copy for one http.Transport, which edits NextProtos in place.
+// cloneTLS copies conf for use by a single http.Transport, which modifies NextProtos in place.
 func cloneTLS(conf *tls.Config) *tls.Config {
 	if conf = conf.Clone(); conf != nil {
 		conf.NextProtos = slices.Clone(conf.NextProtos)

@@ -19,7 +19,7 @@ func TestAddressesAsTyped(t *testing.T) {
 		{[]string{"http://u:p@a,http://u:p@b"}, []string{"http://u:p@a/", "http://u:p@b/"}},
 		{[]string{"http://u:p,w@a,", "http://a/x,y"}, []string{"http://u:p,w@a/", "http://a/x,y"}},
 	} {
-		urls, err := parse(c.typed, nil)
+		urls, err := parseReplicas(c.typed, nil)
 		require.NoError(t, err, "%q", c.typed)
 		var got []string
 		for _, u := range urls {
@@ -27,7 +27,7 @@ func TestAddressesAsTyped(t *testing.T) {
 		}
 		require.Equal(t, c.want, got)
 	}
-	urls, err := parse([]string{"a:1", "http://b"}, new(tls.Config))
+	urls, err := parseReplicas([]string{"a:1", "http://b"}, new(tls.Config))
 	require.NoError(t, err)
 	require.Equal(t, []string{"https", "http"}, []string{urls[0].Scheme, urls[1].Scheme})
 }

@@ -15,32 +15,38 @@ import (
 // Options configure a client. Only Replicas is required. The fields after Identity are those of
 // quorumlock.Options, with the same defaults.
 type Options struct {
-	// Replicas are the URLs of servers with the handler of NewHandler, such as "http://10.0.0.1:7100" or
-	// "https://locks.example.com/prefix". Name as many as you can: the client needs one that answers. One is enough if
-	// its host name has the addresses of all replicas, as that of a headless Service in Kubernetes. It is looked up for
-	// each new link, and its addresses are tried in turn.
+	// Replicas lists the URLs of servers that run the handler from NewHandler, such as "http://10.0.0.1:7100" or
+	// "https://locks.example.com/prefix". List as many as you can: the client needs one that responds. A single URL is
+	// enough if its host name resolves to all replicas, as a headless Service in Kubernetes does. The name is resolved
+	// for each new link (the client's connection to a replica), and its addresses are tried in turn.
 	//
-	// An address without a scheme gets https if TLS is set, and http otherwise. An entry may be a list with commas. Empty
-	// entries, and white space and quotes around one, are ignored. A user and password in a URL are sent as basic authentication.
+	// An address without a scheme gets https if TLS is set, and http otherwise. An entry may be a comma-separated list.
+	// Empty entries are ignored, as are white space and quotes around an entry. A user and password in a URL are sent
+	// as basic authentication.
 	Replicas []string
-	// Cluster is the name that the cluster must have (quorumlock.Options.Cluster). Replicas of other clusters are skipped like
-	// dead ones. Default: the client belongs to the first cluster that answers, and follows one that takes its place under any
-	// name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
+	// Cluster is the required name of the cluster (quorumlock.Options.Cluster). Replicas of other clusters are skipped
+	// as if they were down. By default the client binds to the first cluster that responds, and follows a cluster that
+	// replaces it, whatever the new name. See docs/CLIENTS.md#which-cluster-a-client-belongs-to.
 	Cluster string
-	// TLS is for URLs with https. Default: the authorities of the system, and no client certificate. It is not changed.
+	// TLS configures connections to https URLs. Connect does not modify it. Default: the system's root CAs and no
+	// client certificate.
 	TLS *tls.Config
-	// Token returns the bearer token for the Authorization header. It is called for each new link, from several goroutines at
-	// once, so the token can rotate. It must return when ctx ends, and may close the client. After an error the client tries
-	// again. It excludes credentials in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
+	// Token returns the bearer token for the Authorization header. It is called for each new link, so the token can
+	// rotate, and may be called concurrently. It must return when ctx is done, and it may close the client. If it
+	// fails, the client retries. Token cannot be combined with credentials in Replicas. See
+	// docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
-	// IdentityFile makes the client resumable: if its process ends without Shutdown, the next one with the same file takes
-	// over the locks that it held. They get new tokens, except that a shared hold keeps the token of its readers.
-	// quorumlock.Node.Resumed has them. Connect creates the file
-	// if it is not there, and notes its cluster in a file with the suffix ".cluster". Keep it on a disk that outlives the
-	// process, and give each process a file of its own. A final newline or CRLF does not count. See docs/CLIENTS.md#resume-a-client.
+	// IdentityFile makes the client resumable: if its process exits without Shutdown, the next process with the same
+	// file takes over its locks, and quorumlock.Node.Resumed returns them. They get new fencing tokens, except that a
+	// shared hold keeps the token of its readers.
+	//
+	// Connect creates the file if it does not exist, and records the cluster in a second file with the suffix
+	// ".cluster". Keep the file on a disk that outlives the process, and give each process its own. A trailing newline
+	// or CRLF is ignored. See docs/CLIENTS.md#resume-a-client.
 	IdentityFile string
-	// Identity does the same for applications that store it themselves: at least 16 random bytes, which are a secret.
+	// Identity is an alternative to IdentityFile for applications that store the identity themselves. It must be at
+	// least 16 random bytes, and must be kept secret.
 	Identity []byte
 
 	Owner      string
@@ -51,42 +57,42 @@ type Options struct {
 	Tracer     quorumlock.Tracer
 }
 
-// Connect returns a client once a replica has answered. End it with Shutdown, which frees its locks at once,
-// or Close.
+// Connect returns a client once a replica has responded. Stop the client with Shutdown, which releases its locks
+// immediately, or with Close.
 //
-// If ctx ends first, the error matches ctx's error and quorumlock.ErrNoQuorum, and has the reason of the
-// last failure. Invalid options are an error matching quorumlock.ErrOptions. If an address answers 401 or 403 and no
-// other one takes the link, the error matches quorumlock.ErrDenied.
+// If ctx is done first, the error matches both ctx's error and quorumlock.ErrNoQuorum, and includes the reason for the
+// last failure. Invalid options return an error matching quorumlock.ErrOptions. If an address responds with 401 or 403
+// and no other address accepts the connection, the error matches quorumlock.ErrDenied.
 //
-// With an identity whose former process still held locks, Connect waits until that process cannot rely on them any more,
-// which takes up to their TTL. It does not wait if that process ended with Detach. If ctx ends earlier, the next attempt waits
-// anew, and meanwhile nobody else gets the locks.
+// If the previous process with the same identity still held locks, Connect waits until that process can no longer
+// depend on them, which takes up to their TTL. It does not wait if that process called Detach. If ctx is done earlier,
+// the next attempt starts the wait over, and the locks are not granted to anyone else in the meantime.
 func Connect(ctx context.Context, o Options) (*quorumlock.Node, error) {
-	urls, err := parse(o.Replicas, o.TLS)
+	urls, err := parseReplicas(o.Replicas, o.TLS)
 	if err != nil {
 		return nil, err
 	}
 	for _, u := range urls {
 		if u.User != nil && o.Token != nil {
-			return nil, fmt.Errorf("%w: Token is set, and Replicas has credentials for %s: use only one", quorumlock.ErrOptions, public(u))
+			return nil, fmt.Errorf("%w: Token is set, and Replicas has credentials for %s: use only one", quorumlock.ErrOptions, redactURL(u))
 		}
 	}
-	id, err := o.identity()
+	id, err := o.loadIdentity()
 	if err != nil {
 		return nil, err
 	}
-	links, slots := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
+	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
 	node, err := id.connect(ctx, func(id *link.Identity) (*quorumlock.Node, error) {
-		links.rewind()
+		linkDialer.rewind()
 		node, err := link.Connect(ctx, &quorumlock.Options{Owner: o.Owner, SessionTTL: o.SessionTTL, Logger: o.Logger,
 			OnJeopardy: o.OnJeopardy, Quotas: o.Quotas, Tracer: o.Tracer},
-			link.Route{Dial: links.dial, DialSlot: slots.dial, Addresses: links.addresses, Cluster: o.Cluster, Identity: id})
+			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.cycleLen, Cluster: o.Cluster, Identity: id})
 		if err != nil {
 			return nil, err
 		}
 		return node.(*quorumlock.Node), nil
 	})
-	if denial := links.denied(); denial != nil && errors.Is(err, quorumlock.ErrNoQuorum) && ctx.Err() != nil {
+	if denial := linkDialer.denialError(); denial != nil && errors.Is(err, quorumlock.ErrNoQuorum) && ctx.Err() != nil {
 		return nil, fmt.Errorf("%w: %w", denial, ctx.Err()) // ctx ended before every address was tried
 	}
 	return node, err

@@ -22,65 +22,68 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// A dialer connects to one replica after the other. Each dialer has a random order of its own, so the clients of a replica that
-// ends spread over all others. It keeps that order: link.Route wants every address in any run of addresses() dials.
+// A dialer opens links (client connections to a replica), trying the replicas round-robin. Each dialer has its own
+// random order, so the clients of a failed replica spread over all the others. The order is fixed, because link.Route
+// requires any cycleLen() consecutive dials to cover every address.
 type dialer struct {
-	urls   []*url.URL
-	order  maphash.Seed // of the addresses of one host
-	tls    *tls.Config
-	token  func(ctx context.Context) (string, error) // may be nil
-	lookup func(ctx context.Context, host string) (addresses []string, err error)
+	urls        []*url.URL
+	addressSeed maphash.Seed // orders the IP addresses of a host
+	tls         *tls.Config
+	token       func(ctx context.Context) (string, error) // may be nil
+	lookup      func(ctx context.Context, host string) (addresses []string, err error)
 
-	mu       sync.Mutex
-	turns    uint64
-	widest   int   // the most addresses that a host had
-	failures int   // since the last link
-	denial   error // the latest of them that was a 401 or 403
+	mu           sync.Mutex
+	nextIndex    uint64 // position of the next dial in the round-robin order
+	maxHostAddrs int    // largest number of IP addresses seen for one host
+	failures     int    // failed dials since the last successful one
+	lastDenial   error  // most recent of those failures that was a 401 or 403
 }
 
 func newDialer(urls []*url.URL, conf *tls.Config, token func(context.Context) (string, error)) *dialer {
-	d := &dialer{order: maphash.MakeSeed(), tls: conf, token: token, lookup: net.DefaultResolver.LookupHost, widest: 1}
+	d := &dialer{addressSeed: maphash.MakeSeed(), tls: conf, token: token, lookup: net.DefaultResolver.LookupHost, maxHostAddrs: 1}
 	for _, i := range rand.Perm(len(urls)) {
-		d.urls = append(d.urls, urls[i].JoinPath(path))
+		d.urls = append(d.urls, urls[i].JoinPath(linkPath))
 	}
 	return d
 }
 
-// addresses returns in how many turns every address is chosen.
-func (d *dialer) addresses() int {
+// cycleLen returns the number of dials needed to try every address.
+func (d *dialer) cycleLen() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.urls) * d.widest
+	return len(d.urls) * d.maxHostAddrs
 }
 
-// rewind has the next dial go where the last one went, if there was one.
+// rewind makes the next dial use the same address as the previous dial, if there was one.
 func (d *dialer) rewind() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.turns = max(d.turns, 1) - 1
+	d.nextIndex = max(d.nextIndex, 1) - 1
 }
 
-// choose returns the next URL, and the next address of its host.
-func (d *dialer) choose(ctx context.Context) (to *url.URL, address string, err error) {
+// nextAddress advances the round-robin order. It returns the next URL and the next IP address of that URL's host.
+func (d *dialer) nextAddress(ctx context.Context) (target *url.URL, address string, err error) {
 	d.mu.Lock()
-	turn, urls := d.turns, uint64(len(d.urls))
-	d.turns++
+	index, numURLs := d.nextIndex, uint64(len(d.urls))
+	d.nextIndex++
 	d.mu.Unlock()
-	to = d.urls[turn%urls]
-	all, err := d.lookup(ctx, to.Hostname())
-	if err != nil || len(all) == 0 {
-		return nil, "", fmt.Errorf("%s has no address: %w", public(to), err)
+	target = d.urls[index%numURLs]
+	addrs, err := d.lookup(ctx, target.Hostname())
+	if err != nil || len(addrs) == 0 {
+		return nil, "", fmt.Errorf("%s has no address: %w", redactURL(target), err)
 	}
 	d.mu.Lock()
-	d.widest = max(d.widest, len(all))
+	d.maxHostAddrs = max(d.maxHostAddrs, len(addrs))
 	d.mu.Unlock()
-	// Name servers answer in any order.
-	slices.SortFunc(all, func(a, b string) int { return cmp.Compare(maphash.String(d.order, a), maphash.String(d.order, b)) })
-	return to, addressAt(to, all[turn/urls%uint64(len(all))]), nil
+	// DNS returns addresses in any order, so sort them into this dialer's order.
+	slices.SortFunc(addrs, func(a, b string) int {
+		return cmp.Compare(maphash.String(d.addressSeed, a), maphash.String(d.addressSeed, b))
+	})
+	return target, dialAddress(target, addrs[index/numURLs%uint64(len(addrs))]), nil
 }
 
-// transport returns one for a single link: the next link is not to use a connection that this one has left.
-func (d *dialer) transport(address string) *http.Transport {
+// newTransport returns a transport for a single link, so that a later link never reuses a leftover connection.
+func (d *dialer) newTransport(address string) *http.Transport {
 	t := &http.Transport{
 		TLSClientConfig: cloneTLS(d.tls),
 		Protocols:       new(http.Protocols),
@@ -88,68 +91,68 @@ func (d *dialer) transport(address string) *http.Transport {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		},
 	}
-	t.Protocols.SetHTTP1(true) // a link takes its connection over
+	t.Protocols.SetHTTP1(true) // a link hijacks its connection, which requires HTTP/1.1
 	if conf := t.TLSClientConfig; conf != nil {
 		conf.NextProtos = slices.DeleteFunc(conf.NextProtos, func(p string) bool { return p == "h2" })
 	}
 	return t
 }
 
-// dial is a link.Dial. Connect gives up at ErrDenied, so a denial matches that only once every address has had its turn: one of them
-// may be of another cluster, or not know a new token yet.
+// dial implements link.Dial. Connect gives up on ErrDenied, so dial reports a 401 or 403 as ErrDenied only after every
+// address has been tried: a single replica may belong to another cluster, or may not know a new token yet.
 func (d *dialer) dial(ctx context.Context) (link.Stream, error) {
 	stream, err := d.upgrade(ctx)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		d.failures, d.denial = 0, nil
+		d.failures, d.lastDenial = 0, nil
 		return stream, nil
 	}
 	d.failures++
 	if errors.Is(err, quorumlock.ErrDenied) {
-		d.denial, err = err, errors.New(err.Error())
+		d.lastDenial, err = err, errors.New(err.Error())
 	}
-	if d.denial != nil && d.failures >= len(d.urls)*d.widest {
-		return nil, d.denial
+	if d.lastDenial != nil && d.failures >= len(d.urls)*d.maxHostAddrs {
+		return nil, d.lastDenial
 	}
 	return nil, err
 }
 
-// denied returns the latest 401 or 403 since the last link, or nil.
-func (d *dialer) denied() error {
+// denialError returns the most recent 401 or 403 since the last successful dial, or nil.
+func (d *dialer) denialError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.denial
+	return d.lastDenial
 }
 
-// upgrade asks the next address for a link.
+// upgrade connects to the next address and upgrades the HTTP connection to a link.
 func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
-	replica, address, err := d.choose(ctx)
+	replica, address, err := d.nextAddress(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r := (&http.Request{Method: http.MethodGet, URL: replica, Header: http.Header{"Connection": {"Upgrade"}, "Upgrade": {protocol}}}).WithContext(ctx)
+	r := (&http.Request{Method: http.MethodGet, URL: replica, Header: http.Header{"Connection": {"Upgrade"}, "Upgrade": {linkProtocol}}}).WithContext(ctx)
 	if err := d.authenticate(r); err != nil {
 		return nil, err
 	}
 	var socket net.Conn
 	r = r.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { socket = c.Conn }}))
-	transport := d.transport(address)
-	defer transport.CloseIdleConnections() // that of a refusal, or of a TLS handshake that is still under way
-	answer, err := transport.RoundTrip(r)
+	transport := d.newTransport(address)
+	defer transport.CloseIdleConnections() // after a rejected upgrade, or with a TLS handshake still in progress
+	resp, err := transport.RoundTrip(r)
 	if errors.Is(err, io.EOF) {
 		err = fmt.Errorf("%w: is this the port between the replicas (quorumlock.Options.Address)? Clients need that of an HTTP server", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s at %s: %w", public(replica), address, err)
+		return nil, fmt.Errorf("%s at %s: %w", redactURL(replica), address, err)
 	}
-	conn, ok := answer.Body.(io.ReadWriteCloser)
-	if answer.StatusCode != http.StatusSwitchingProtocols || !ok {
-		defer answer.Body.Close()
-		return nil, fmt.Errorf("%s at %s: %w", public(replica), address, linkRefusal(r, answer))
+	conn, ok := resp.Body.(io.ReadWriteCloser)
+	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
+		defer resp.Body.Close()
+		return nil, fmt.Errorf("%s at %s: %w", redactURL(replica), address, upgradeError(r, resp))
 	}
-	s := newStream(conn, maxAnswer)
-	s.socket = socketOf(socket)
+	s := newStream(conn, maxResponse)
+	s.socket = rawConn(socket)
 	return s, nil
 }
 
@@ -162,7 +165,7 @@ func (d *dialer) authenticate(r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("remote: Token: %w", err)
 	}
-	if token = typed.Value(token); token == "" { // one from a file ends in a newline
+	if token = typed.Value(token); token == "" { // a token read from a file ends in a newline
 		return errors.New("remote: Token returned an empty token")
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
@@ -186,15 +189,15 @@ func (d *dialer) fetchToken(ctx context.Context) (string, error) {
 	}
 }
 
-// linkRefusal returns the error for an answer that is no link.
-func linkRefusal(r *http.Request, answer *http.Response) error {
-	said := fmt.Sprint(answer.StatusCode, " ", http.StatusText(answer.StatusCode))
-	if r.Header.Get("Authorization") == "" { // else the body may repeat the credentials
-		body, _ := io.ReadAll(io.LimitReader(answer.Body, 200))
-		said = fmt.Sprintf("%s: %q", said, bytes.TrimSpace(body))
+// upgradeError returns the error for a response that did not upgrade the connection.
+func upgradeError(r *http.Request, resp *http.Response) error {
+	detail := fmt.Sprint(resp.StatusCode, " ", http.StatusText(resp.StatusCode))
+	if r.Header.Get("Authorization") == "" { // otherwise the body might echo the credentials
+		body, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
+		detail = fmt.Sprintf("%s: %q", detail, bytes.TrimSpace(body))
 	}
-	if answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden {
-		return fmt.Errorf("%w: %s: check the password, token or certificate", quorumlock.ErrDenied, said)
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("%w: %s: check the password, token or certificate", quorumlock.ErrDenied, detail)
 	}
-	return fmt.Errorf("%s: the URL must be one at which a replica serves remote.NewHandler", said)
+	return fmt.Errorf("%s: the URL must be one at which a replica serves remote.NewHandler", detail)
 }

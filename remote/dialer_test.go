@@ -25,7 +25,7 @@ import (
 // The clients of one address go on to all others, and each meets every address in any run of one round.
 func TestDialersSpread(t *testing.T) {
 	for _, replicas := range []string{"a,b,c,d,e", "all", "a,two,c"} {
-		urls, err := parse([]string{replicas}, nil)
+		urls, err := parseReplicas([]string{replicas}, nil)
 		require.NoError(t, err)
 		hosts := map[string][]string{"all": {"a", "b", "c", "d", "e"}, "two": {"b", "d", "e"}}
 		afterA := map[string]int{}
@@ -40,11 +40,11 @@ func TestDialersSpread(t *testing.T) {
 			}
 			var order []string
 			for range 20 {
-				_, address, err := d.choose(t.Context())
+				_, address, err := d.nextAddress(t.Context())
 				require.NoError(t, err)
 				order = append(order, address)
 			}
-			for round := d.addresses(); len(order) > round+5; order = order[1:] {
+			for round := d.cycleLen(); len(order) > round+5; order = order[1:] {
 				require.Len(t, slices.Compact(slices.Sorted(slices.Values(order[:round]))), 5)
 			}
 			afterA[order[slices.Index(order, "a:http")+1]]++
@@ -110,7 +110,7 @@ func TestCredentials(t *testing.T) {
 		require.NoError(t, err)
 		defer client.Close()
 		ofLink := latest.Load()
-		urls, err := parse(o.Replicas, nil)
+		urls, err := parseReplicas(o.Replicas, nil)
 		require.NoError(t, err)
 		further, err := newDialer(urls, nil, o.Token).dial(patiently(t))
 		require.NoError(t, err)

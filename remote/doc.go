@@ -1,20 +1,20 @@
-// Package remote locks from processes that are no replicas: a service that scales, a batch job, anything
-// beyond the five processes that keep the log.
+// Package remote provides locks to processes that are not replicas: an autoscaled service, a batch job, or any other
+// process beyond the five that store the Raft log.
 //
-// Connect returns a *quorumlock.Node. Its verbs, holds and sessions are those of a replica, with the same
-// promises, so everything that works on a node works on it: package election, the adapters, fencing, tracing.
-// What only a replica can do returns quorumlock.ErrNotReplica: the calls of Admin that change members or leaders, write
-// a backup, or end what belongs to others.
+// Connect returns a *quorumlock.Node. Its methods, holds and sessions are the same as a replica's and have the same
+// guarantees, so everything built on a node works with it: package election, the adapters, fencing and tracing.
+// Operations that require a replica return quorumlock.ErrNotReplica. These are the Admin calls that change members or
+// leaders, write a backup, or end the holds and sessions of other processes.
 //
 //	node, err := remote.Connect(ctx, remote.Options{Replicas: []string{"http://10.0.0.1:7100", "http://10.0.0.2:7100"}})
 //	hold, err := node.Acquire(ctx, "invoice/4711")
 //
-// Each replica serves clients with a handler on a server of the application's own:
+// Each replica serves clients through a handler on the application's own HTTP server:
 //
 //	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 //
-// A client has a link to one replica at a time. If that ends, it goes on over another, and keeps its holds, its
-// waits and their places in the queues. See docs/design/clients.md.
+// A client has a link (a long-lived connection) to one replica at a time. If the link breaks, the client reconnects to
+// another replica and keeps its holds, its pending acquires and their queue positions. See docs/design/clients.md.
 //
-// If its process ends, the next one can have its holds too: see Options.IdentityFile.
+// A restarted client process can also take over the holds of its predecessor: see Options.IdentityFile.
 package remote

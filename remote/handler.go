@@ -10,59 +10,63 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
-// HandlerOptions say what clients may do. The zero value allows everything.
+// HandlerOptions control what clients may do. The zero value allows everything.
 type HandlerOptions struct {
-	// Authorize decides whether a client may do something. If it returns an error, the client's call fails with one
-	// that matches quorumlock.ErrDenied and has the same text. Nothing else of the client ends.
+	// Authorize decides whether a client may perform an operation. If it returns an error, the client's call fails with
+	// an error that has the same text and matches quorumlock.ErrDenied. The client's sessions and holds are unaffected.
 	//
-	// ctx has the values of the client's request, so it brings what your middleware has put there. Authorize is
-	// called from several goroutines at once, and may call the node. Default: everything is allowed.
+	// ctx carries the values of the client's HTTP request, including any that your middleware added. Authorize may be
+	// called concurrently, and may call the node. Default: everything is allowed.
 	Authorize func(ctx context.Context, a Access) error
-	// MaxClients is how many clients may be linked to this replica at once. Others are sent to other replicas: first those
-	// of the name, or without certificates the host, that has most. As many sessions of processes in other languages may be open
-	// that were opened through this replica. One name or host gets at most half of these. A client that uses the fast tier also
-	// connects to the other replicas, which does not count. Default: 16384.
+	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas,
+	// starting with those of the client name (without certificates, the host) that has the most. The extra connections
+	// that a fast-tier client opens to other replicas do not count.
+	//
+	// The same limit applies separately to the open lock-service sessions (those of processes in other languages) that
+	// were opened through this replica. One name or host gets at most half of those sessions. Default: 16384.
 	MaxClients int
-	// Quotas limit what the clients of one name, or without certificates of one host, may acquire through this replica: all
-	// of them together, or with PerSession each client by itself. A process in another language counts with all that its session
-	// has, once it has acquired something through this replica. Beyond that, Acquire returns a *quorumlock.QuotaError to
-	// the client. Default: none.
+	// Quotas limit what the clients with one name (without certificates, from one host) may acquire through this
+	// replica. A quota applies to those clients together, or to each client separately with PerSession. Once a
+	// lock-service session has acquired anything through this replica, all of its usage counts. Acquire returns a
+	// *quorumlock.QuotaError to a client that exceeds a quota. Default: none.
 	Quotas []quorumlock.Quota
 }
 
-// An Access is what a client wants to do.
+// An Access describes an operation that a client requests. It is the argument of HandlerOptions.Authorize.
 type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
-	// server has not verified a certificate (see docs/OPERATIONS.md#tls), or if that names no client.
+	// server has not verified a certificate (see docs/OPERATIONS.md#tls), or if the certificate has no such URI.
 	Client string
 	Verb   Verb
-	Name   string // the lock, the prefix of a list, or the job of a claim
+	Name   string // the lock name, the prefix to list, or the job name
 }
 
-// A Verb is a kind of access. What a client does with its own holds needs none.
+// A Verb is a kind of access. A client's operations on its own holds need no authorization, and so have no Verb.
 type Verb string
 
 const (
-	VerbConnect  Verb = link.VerbConnect  // begin to use this replica; Name is empty
-	VerbAcquire  Verb = link.VerbAcquire  // acquire a lock, or try to; for several names, once for each
+	VerbConnect  Verb = link.VerbConnect  // start using this replica; Name is empty
+	VerbAcquire  Verb = link.VerbAcquire  // acquire or try to acquire a lock; checked once for each name
 	VerbDescribe Verb = link.VerbDescribe // see who holds a lock and who waits for it
-	VerbList     Verb = link.VerbList     // the same for all locks or jobs whose names begin with Name, once or for as long as it watches; with an empty Name also for sessions, clients and members
+	VerbList     Verb = link.VerbList     // list or watch the locks or jobs with the prefix Name; if Name is empty, also sessions, clients and members
 	VerbClaim    Verb = link.VerbClaim    // claim a tick of a job
 	VerbManage   Verb = link.VerbManage   // ask the holders of a lock to yield it, change its number of permits, or forget a job
 )
 
-// NewHandler returns a handler that serves clients through a replica. It is all that a server of clients needs:
+// NewHandler returns a handler that serves clients through node, which is a replica. The server needs no other handler:
 //
 //	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 //
-// On a mux of your own, give it a path: mux.Handle("/locks/", http.StripPrefix("/locks", handler)). Clients then
-// have that path in their URLs.
+// To mount it on your own mux, give it a path: mux.Handle("/locks/", http.StripPrefix("/locks", handler)). Clients then
+// include that path in their URLs.
 //
-// Links end with the node, and not with the server. Whoever can reach the handler can do what Authorize allows, so put it behind TLS with client
-// certificates, or in a network that only the clients can reach.
+// Links (the connections of Go clients) close when the node closes, not when the server does. Anyone who can reach the
+// handler can do whatever Authorize allows, so put it behind TLS with client certificates, or on a network that only
+// the clients can reach.
 //
-// A request fails if its body stalls for the server's ReadTimeout, or for 15 seconds without one. Neither ReadTimeout nor
-// WriteTimeout ends a call that waits. Set ReadHeaderTimeout too: the handler cannot bound a header that stalls.
+// A request fails if its body stalls for the server's ReadTimeout, or for 15 seconds if there is none. Neither
+// ReadTimeout nor WriteTimeout interrupts a call that is waiting. Set ReadHeaderTimeout too: the handler cannot time
+// out a stalled header.
 //
 // NewHandler panics if Quotas are invalid.
 func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
@@ -73,11 +77,12 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 		panic(err)
 	}
 	h := &handler{node: node, options: o, mux: http.NewServeMux()}
-	h.mux.HandleFunc("GET "+path, h.serveLink)
+	h.mux.HandleFunc("GET "+linkPath, h.serveLink)
 	h.mount(h.mux)
 	return guardWaits(h)
 }
 
+// A handler serves links and the lock service for one replica.
 type handler struct {
 	node    *quorumlock.Node
 	options HandlerOptions
@@ -92,8 +97,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Pattern = limited.Pattern // middleware labels its metrics and spans with it
 }
 
-// caller returns who has sent a request, and refuses a certificate that cannot be understood.
-func (h *handler) caller(w http.ResponseWriter, r *http.Request) *link.Caller {
+// identifyCaller returns the sender of a request. If the client certificate is invalid, it responds with 403 and
+// returns nil.
+func (h *handler) identifyCaller(w http.ResponseWriter, r *http.Request) *link.Caller {
 	name, err := link.NameOf(link.Cluster(h.node), r.TLS)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
@@ -109,33 +115,34 @@ func (h *handler) caller(w http.ResponseWriter, r *http.Request) *link.Caller {
 	return c
 }
 
-// serveLink takes the connection over from the server, as a WebSocket does, and serves a client of package remote until
-// its link ends. A replica may have thousands of them: what the server keeps for a request is freed at once.
+// serveLink hijacks the connection, as a WebSocket does, and serves a Go client on it until the link closes. A replica
+// may have thousands of links, so serveLink continues in a new goroutine and returns, which frees the server's
+// per-request state.
 func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("Upgrade") != protocol {
-		http.Error(w, "a link needs HTTP/1.1 and the header Upgrade: "+protocol, http.StatusUpgradeRequired)
+	if r.Header.Get("Upgrade") != linkProtocol {
+		http.Error(w, "a link needs HTTP/1.1 and the header Upgrade: "+linkProtocol, http.StatusUpgradeRequired)
 		return
 	}
-	caller := h.caller(w, r)
+	caller := h.identifyCaller(w, r)
 	if caller == nil {
 		return
 	}
-	conn, _, err := http.NewResponseController(w).Hijack() // nothing was read ahead: the client waits for the answer
+	conn, _, err := http.NewResponseController(w).Hijack() // nothing is buffered: the client waits for the response
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	const answer = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n\r\n"
-	if _, err := io.WriteString(conn, answer); err != nil {
+	const response = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + linkProtocol + "\r\n\r\n"
+	if _, err := io.WriteString(conn, response); err != nil {
 		_ = conn.Close()
 		return
 	}
 	ctx, node := context.WithoutCancel(r.Context()), h.node
-	go link.Serve(ctx, node, caller, newStream(conn, maxRequest)) // the node's log says what is worth it
+	go link.Serve(ctx, node, caller, newStream(conn, maxRequest)) // the node logs any error that matters
 }
 
-// Protocols returns what a server of clients speaks: HTTP/1.1, and HTTP/2 with and without TLS. It is for
-// http.Server.Protocols.
+// Protocols returns the value for http.Server.Protocols on a server that serves clients: HTTP/1.1, and HTTP/2 with and
+// without TLS.
 func Protocols() *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)

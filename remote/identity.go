@@ -17,18 +17,21 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// minIdentity is the length of the shortest identity that nobody can guess.
-const minIdentity = 16
+// minIdentityLen is the minimum length in bytes of an identity, which must be unguessable.
+const minIdentityLen = 16
 
-// An identity is by what a client is known again.
+// An identity is the secret by which the cluster recognizes a restarted client, so that the client can resume its
+// holds.
 type identity struct {
 	link.Identity
-	// verbatim is the Secret that earlier versions make of the same bytes, line end included. It is nil if that is no other one.
-	verbatim []byte
+	// untrimmedSecret is the Secret that earlier releases derive from the same bytes, including any line ending. It is
+	// nil if it equals Secret.
+	untrimmedSecret []byte
 }
 
-// identity returns by what the client is to be known again, or nil.
-func (o *Options) identity() (*identity, error) {
+// loadIdentity returns the identity that Identity or IdentityFile specifies, or nil if neither is set. An identity file
+// stays locked until the identity's Release is called.
+func (o *Options) loadIdentity() (*identity, error) {
 	id, secret := new(identity), o.Identity
 	switch {
 	case o.IdentityFile != "" && secret != nil:
@@ -43,62 +46,65 @@ func (o *Options) identity() (*identity, error) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile %s: another process uses it: %w", o.IdentityFile, err)
 		}
-		if secret, err = readIdentity(o.IdentityFile); err != nil {
+		if secret, err = readOrCreateIdentity(o.IdentityFile); err != nil {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
-		// The identity is the whole content of its file, also for older versions. So the cluster has a file of its own.
-		cluster := o.IdentityFile + ".cluster"
-		if id.Cluster, err = os.ReadFile(cluster); err != nil && !errors.Is(err, os.ErrNotExist) {
+		// Every release reads the whole file as the identity, so the cluster binding needs a separate file.
+		clusterFile := o.IdentityFile + ".cluster"
+		if id.Cluster, err = os.ReadFile(clusterFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 			id.Release()
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
 		}
 		id.Cluster = typed.Text(id.Cluster)
-		id.Remember = func(text []byte) error { return writeWhole(cluster, text) }
+		id.Remember = func(text []byte) error { return writeFileAtomic(clusterFile, text) }
 	case secret == nil:
 		return nil, nil
 	}
-	if len(secret) < minIdentity {
+	if len(secret) < minIdentityLen {
 		if id.Release != nil {
 			id.Release()
 		}
-		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d, which nobody can guess", quorumlock.ErrOptions, len(secret), minIdentity)
+		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d, which nobody can guess", quorumlock.ErrOptions, len(secret), minIdentityLen)
 	}
-	bare := bareSecret
+	trim := trimFileSecret
 	if o.IdentityFile == "" {
-		bare = withoutLineEnd
+		trim = trimLineEnding
 	}
-	sum, verbatim := sha256.Sum256(bare(secret)), sha256.Sum256(secret)
-	if id.Secret = sum[:]; verbatim != sum {
-		id.verbatim = verbatim[:]
+	sum, untrimmed := sha256.Sum256(trim(secret)), sha256.Sum256(secret)
+	if id.Secret = sum[:]; untrimmed != sum {
+		id.untrimmedSecret = untrimmed[:]
 	}
 	return id, nil
 }
 
-// bareSecret returns a secret without what an editor or a shell adds: line ends, and to text also white space and a byte-order
-// mark. It leaves at least minIdentity bytes, since random ones may look like a line end.
-func bareSecret(secret []byte) []byte {
+// trimFileSecret removes what an editor or a shell may add to a file: trailing line endings and, if the secret is text,
+// white space and a byte-order mark. It keeps at least minIdentityLen bytes, since random bytes may look like a line
+// ending.
+func trimFileSecret(secret []byte) []byte {
 	trimmed := bytes.TrimRight(secret, "\r\n")
 	text := bytes.Trim(typed.Text(trimmed), " \t\r\n")
-	if len(text) >= minIdentity && !bytes.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if len(text) >= minIdentityLen && !bytes.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return text
 	}
-	return secret[:max(len(trimmed), min(len(secret), minIdentity))]
+	return secret[:max(len(trimmed), min(len(secret), minIdentityLen))]
 }
 
-// withoutLineEnd is bareSecret for bytes that a program gives. It may have appended a number to a common secret, so two of
-// the same length must stay different.
-func withoutLineEnd(secret []byte) []byte {
+// trimLineEnding is the counterpart of trimFileSecret for Options.Identity, and removes at most one line ending. A
+// program may append a number to a shared secret, so distinct secrets of equal length must stay distinct.
+func trimLineEnding(secret []byte) []byte {
 	if line, ok := bytes.CutSuffix(secret, []byte("\n")); ok {
-		if line = bytes.TrimSuffix(line, []byte("\r")); len(line) >= minIdentity {
+		if line = bytes.TrimSuffix(line, []byte("\r")); len(line) >= minIdentityLen {
 			return line
 		}
 	}
 	return secret
 }
 
-// connect opens the client of an identity, which may be nil. Only the cluster knows whether a line end is new, or is part of
-// an identity under which an earlier version holds locks. So that one is resumed first, and kept if it has any.
+// connect calls open to create a client with the identity id, which may be nil.
+//
+// Only the cluster knows whether a line ending was added recently, or is part of an identity under which an earlier
+// release holds locks. So connect resumes the untrimmed identity first, and keeps that client if it holds any locks.
 func (id *identity) connect(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
 	if id == nil {
 		return open(nil)
@@ -113,35 +119,36 @@ func (id *identity) connect(ctx context.Context, open func(*link.Identity) (*quo
 			release()
 		}
 	}()
-	if id.verbatim != nil {
+	if id.untrimmedSecret != nil {
 		var discarded atomic.Bool
-		former := id.Identity
-		former.Secret, former.Release = id.verbatim, func() {
-			if !discarded.Load() { // else the file stays locked for the next client
+		untrimmed := id.Identity
+		untrimmed.Secret, untrimmed.Release = id.untrimmedSecret, func() {
+			if !discarded.Load() { // a discarded client leaves the file locked for the second open
 				release()
 			}
 		}
-		if node, err = open(&former); err != nil || len(node.Resumed()) > 0 {
+		if node, err = open(&untrimmed); err != nil || len(node.Resumed()) > 0 {
 			return node, err
 		}
 		discarded.Store(true)
-		_ = node.Shutdown(ctx) // it holds nothing, so a failure only leaves it to expire
+		_ = node.Shutdown(ctx) // it holds nothing, so after a failure it simply expires
 	}
 	return open(&id.Identity)
 }
 
-// readIdentity reads a file, which is made if it is not there.
-func readIdentity(path string) ([]byte, error) {
+// readOrCreateIdentity reads an identity file. If the file does not exist, it is created with a random identity.
+func readOrCreateIdentity(path string) ([]byte, error) {
 	secret, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		secret = []byte(rand.Text())
-		err = writeWhole(path, secret)
+		err = writeFileAtomic(path, secret)
 	}
 	return secret, err
 }
 
-// writeWhole writes a file of which a crash leaves all or nothing. Only its owner may read it.
-func writeWhole(path string, content []byte) error {
+// writeFileAtomic writes a file so that a crash leaves either all of the new content or none of it. Only the file's
+// owner may read it.
+func writeFileAtomic(path string, content []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
 	if err != nil {
 		return err
@@ -154,10 +161,11 @@ func writeWhole(path string, content []byte) error {
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path)) // else a power loss could take the name, and with it the way back to the holds
+	return syncDir(filepath.Dir(path)) // otherwise a power loss could drop the file, and the holds could not be resumed
 }
 
-// syncDir makes the names in dir durable, except on Windows, which cannot sync what os.Open returns. Tests replace it.
+// syncDir makes the entries of dir durable. It does nothing on Windows, which cannot sync a directory opened by
+// os.Open. Tests replace it.
 var syncDir = func(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil

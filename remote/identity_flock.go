@@ -7,5 +7,6 @@ import (
 	"syscall"
 )
 
-// lockFile locks a file until it is closed, or returns an error if another process has it.
+// lockFile takes an exclusive advisory lock on f, which lasts until f is closed. It returns an error if another process
+// holds the lock.
 func lockFile(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) }

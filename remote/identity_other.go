@@ -4,5 +4,6 @@ package remote
 
 import "os"
 
-// lockFile does nothing here: the cluster ends the client of the first process when a second one begins.
+// lockFile is a no-op on platforms without flock. If two processes use the same identity file, the cluster closes the
+// first client when the second one connects.
 func lockFile(*os.File) error { return nil }

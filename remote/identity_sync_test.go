@@ -18,7 +18,7 @@ func TestIdentityFileNamesAreSynced(t *testing.T) {
 	}
 	t.Cleanup(func() { syncDir = original })
 	o := Options{IdentityFile: filepath.Join(t.TempDir(), "id")}
-	id, err := o.identity()
+	id, err := o.loadIdentity()
 	require.NoError(t, err)
 	defer id.Release()
 	require.Contains(t, durable, o.IdentityFile)
@@ -26,6 +26,6 @@ func TestIdentityFileNamesAreSynced(t *testing.T) {
 	require.Contains(t, durable, o.IdentityFile+".cluster")
 
 	syncDir = func(string) error { return os.ErrInvalid }
-	_, err = (&Options{IdentityFile: o.IdentityFile + "2"}).identity()
+	_, err = (&Options{IdentityFile: o.IdentityFile + "2"}).loadIdentity()
 	require.ErrorIs(t, err, os.ErrInvalid)
 }

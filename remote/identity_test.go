@@ -54,12 +54,12 @@ func TestIdentityFile(t *testing.T) {
 func TestIdentityFileOfAnotherProcess(t *testing.T) {
 	const ofParent = "QUORUMLOCK_TEST_IDENTITY"
 	if path := os.Getenv(ofParent); path != "" {
-		_, err := (&Options{IdentityFile: path}).identity()
+		_, err := (&Options{IdentityFile: path}).loadIdentity()
 		require.ErrorContains(t, err, "another process")
 		return
 	}
 	o := Options{IdentityFile: filepath.Join(t.TempDir(), "id")}
-	id, err := o.identity()
+	id, err := o.loadIdentity()
 	require.NoError(t, err)
 	child := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), ofParent+"="+o.IdentityFile)
@@ -68,7 +68,7 @@ func TestIdentityFileOfAnotherProcess(t *testing.T) {
 	require.Contains(t, string(said), "--- PASS: "+t.Name(), "a pattern that matches nothing exits with 0 too")
 	id.Release()
 
-	again, err := o.identity()
+	again, err := o.loadIdentity()
 	require.NoError(t, err)
 	defer again.Release()
 	require.Equal(t, id.Secret, again.Secret)

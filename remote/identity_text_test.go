@@ -34,7 +34,7 @@ func TestIdentityWithALineEnd(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, n.Resumed(), 1, "%q", content)
 		require.Equal(t, name, n.Resumed()[0].Name())
-		_, err = o.identity()
+		_, err = o.loadIdentity()
 		require.ErrorContains(t, err, "another process", "the file stays locked")
 		require.NoError(t, n.Detach(patiently(t)))
 	}
@@ -48,7 +48,7 @@ func TestIdentityWithALineEnd(t *testing.T) {
 	}
 
 	// Earlier versions hash the whole file.
-	urls, err := parse(o.Replicas, nil)
+	urls, err := parseReplicas(o.Replicas, nil)
 	require.NoError(t, err)
 	for name, content := range map[string]string{"text": "made by echo, long ago\n", "random": "\x00\xff\x80 some random bytes\n"} {
 		secret := sha256.Sum256([]byte(content))
@@ -63,7 +63,7 @@ func TestIdentityWithALineEnd(t *testing.T) {
 // Workers that append their number to one secret must not take each other over.
 func TestNumberedIdentitiesStayApart(t *testing.T) {
 	secretOf := func(identity []byte) string {
-		id, err := (&Options{Identity: identity}).identity()
+		id, err := (&Options{Identity: identity}).loadIdentity()
 		require.NoError(t, err)
 		return string(id.Secret)
 	}
@@ -108,21 +108,21 @@ func FuzzIdentityFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content []byte) {
 		read := func(content []byte) (*identity, error) {
 			require.NoError(t, os.WriteFile(path, content, 0o600))
-			id, err := (&Options{IdentityFile: path}).identity()
+			id, err := (&Options{IdentityFile: path}).loadIdentity()
 			if err == nil {
 				id.Release()
 			}
 			return id, err
 		}
 		id, err := read(content)
-		if len(content) < minIdentity {
+		if len(content) < minIdentityLen {
 			require.ErrorIs(t, err, quorumlock.ErrOptions)
 			return
 		}
 		require.NoError(t, err)
 		earlier := sha256.Sum256(content)
-		require.Contains(t, [][]byte{id.Secret, id.verbatim}, earlier[:])
-		require.GreaterOrEqual(t, len(bareSecret(content)), minIdentity)
+		require.Contains(t, [][]byte{id.Secret, id.untrimmedSecret}, earlier[:])
+		require.GreaterOrEqual(t, len(trimFileSecret(content)), minIdentityLen)
 		for _, end := range []string{"\n", "\r\n"} {
 			again, err := read(append(slices.Clip(content), end...))
 			require.NoError(t, err)

@@ -14,227 +14,233 @@ import (
 )
 
 const (
-	hedgeAfter = 500 * time.Millisecond // a renewal takes up to 125 ms and a commit, with the default options
-	retryFor   = 3 * time.Second        // from the first failure; outlasts an election with the default options
-	retryPause = 200 * time.Millisecond // after all replicas have failed
-	maxMoves   = 25                     // how often a wait begins retryFor anew
+	hedgeDelay      = 500 * time.Millisecond // wait before a hedged attempt; by default a renewal takes up to 125 ms plus a commit
+	retryWindow     = 3 * time.Second        // how long to retry after the first failure; outlasts an election by default
+	retryDelay      = 200 * time.Millisecond // wait after all replicas have failed
+	maxRetryWindows = 25                     // how many times a long-lived call may start retryWindow
 )
 
-var errSilent = errors.New("it answers no probe, and other replicas do")
+var errUnresponsive = errors.New("it answers no probe, and other replicas do")
 
-// A proxyCall is one call on its way through the proxy.
+// A proxyCall is one RPC that the proxy forwards. It may take several attempts on different replicas.
 type proxyCall struct {
 	pool *replicaPool
-	policy
+	callPolicy
 	request  *http.Request
-	body     []byte    // nil for a pipe
-	deadline time.Time // the caller's; zero for none
+	body     []byte    // buffered request body; nil for a passthrough call
+	deadline time.Time // the caller's deadline; zero if there is none
 }
 
-// RoundTrip implements http.RoundTripper for the one request of the call.
+// RoundTrip implements http.RoundTripper. It is called once for each proxyCall.
 func (c *proxyCall) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.request = r
 	a, err := c.send()
 	switch {
 	case err != nil:
 		return nil, err
-	case a.first != nil:
+	case a.firstMessage != nil:
 		return newWatchRelay(c, a), nil
 	}
-	return a.answer, nil
+	return a.resp, nil
 }
 
-// send tries replicas until one serves. If none does, it returns the last refusal, or an error if there was no answer at all.
+// send tries replicas until one serves the call. If none does, it returns the last UNAVAILABLE response, or an error if
+// no replica responded at all.
 func (c *proxyCall) send() (*attempt, error) {
 	ctx := c.request.Context()
-	f := failover{call: c, done: make(chan *attempt), over: make(chan struct{}), next: time.NewTimer(0)}
-	defer f.end()
-	if c.vet {
-		patience := retryFor
+	f := failover{call: c, results: make(chan *attempt), stopped: make(chan struct{}), nextTimer: time.NewTimer(0)}
+	defer f.stop()
+	if c.probeFirst {
+		timeout := retryWindow
 		if !c.deadline.IsZero() {
-			patience = min(patience, time.Until(c.deadline)/2)
+			timeout = min(timeout, time.Until(c.deadline)/2)
 		}
-		f.round = c.pool.vet(ctx, c.request.Header, patience)
+		f.probeRound = c.pool.waitForHealthy(ctx, c.request.Header, timeout)
 	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-f.next.C:
-			if !f.start() && len(f.running) == 0 {
-				return f.last, f.last.err
+		case <-f.nextTimer.C:
+			if !f.startNext() && len(f.inflight) == 0 {
+				return f.lastFailure, f.lastFailure.err
 			}
-		case a := <-f.done:
-			if f.settle(a) {
+		case a := <-f.results:
+			if f.handleResult(a) {
 				return a, a.err
 			}
 		}
 	}
 }
 
-// A failover is the search of a call for a replica that serves it.
+// A failover holds the retry and hedging state of one proxyCall.send.
 type failover struct {
-	call  *proxyCall
-	round uint64 // of probes; replicas that served it come first
-	next  *time.Timer
-	done  chan *attempt
-	over  chan struct{}
+	call       *proxyCall
+	probeRound uint64        // replicas that passed this probe round are preferred; 0 for none
+	nextTimer  *time.Timer   // fires when the next attempt is due
+	results    chan *attempt // receives each attempt when it has a response or an error
+	stopped    chan struct{} // closed when send returns
 
-	running []*attempt
-	tried   []*upstream // since the last pause
-	last    *attempt    // the failure that the caller is told of
-	giveUp  time.Time   // zero before the first failure
-	moves   int
+	inflight      []*attempt
+	tried         []*upstream // upstreams tried since the last retryDelay
+	lastFailure   *attempt    // the failed attempt to report to the caller
+	retryDeadline time.Time   // end of the retry window; zero before the first failure
+	windows       int         // retry windows started so far
 }
 
-// start begins the next attempt, or a pause. It returns false if the time for that is over.
-func (f *failover) start() bool {
+// startNext starts the next attempt, or schedules a delay if every replica has been tried. It returns false if the
+// retry window or the caller's deadline leaves no time for that.
+func (f *failover) startNext() bool {
 	c := f.call
-	over := func(in time.Duration) bool {
-		then := time.Now().Add(in)
-		return f.last != nil && (then.After(f.giveUp) || !c.deadline.IsZero() && !then.Before(c.deadline))
+	tooLate := func(delay time.Duration) bool {
+		startAt := time.Now().Add(delay)
+		return f.lastFailure != nil && (startAt.After(f.retryDeadline) || !c.deadline.IsZero() && !startAt.Before(c.deadline))
 	}
-	if over(0) {
+	if tooLate(0) {
 		return false
 	}
-	u, size := c.pool.pick(c.request.Header, f.tried, f.round)
-	if u == nil { // there may be a new leader soon
+	u, size := c.pool.pick(c.request.Header, f.tried, f.probeRound)
+	if u == nil { // all were tried, but there may be a new leader soon
 		f.tried = f.tried[:0]
-		for _, a := range f.running {
-			f.tried = append(f.tried, a.to)
+		for _, a := range f.inflight {
+			f.tried = append(f.tried, a.upstream)
 		}
-		f.next.Reset(retryPause)
-		return !over(retryPause)
+		f.nextTimer.Reset(retryDelay)
+		return !tooLate(retryDelay)
 	}
-	a := c.begin(u)
-	f.tried, f.running = append(f.tried, u), append(f.running, a)
+	a := c.newAttempt(u)
+	f.tried, f.inflight = append(f.tried, u), append(f.inflight, a)
 	go func() {
 		a.run()
 		select {
-		case f.done <- a:
-		case <-f.over:
+		case f.results <- a:
+		case <-f.stopped:
 		}
 	}()
-	if c.hedge && len(f.running) <= size/2 { // any majority has a replica that serves
-		f.next.Reset(hedgeAfter)
+	if c.hedged && len(f.inflight) <= size/2 { // any majority includes a working replica
+		f.nextTimer.Reset(hedgeDelay)
 	}
 	return true
 }
 
-// settle notes how an attempt ended, and reports whether that is the outcome of the call.
-func (f *failover) settle(a *attempt) bool {
-	c, i := f.call, slices.Index(f.running, a)
-	if a.err == nil && !a.refused {
-		for _, overtaken := range f.running[:i] {
-			c.pool.demote(overtaken.to)
+// handleResult records the result of an attempt, and reports whether it is the final result of the call.
+func (f *failover) handleResult(a *attempt) bool {
+	c, i := f.call, slices.Index(f.inflight, a)
+	if a.err == nil && !a.unavailable {
+		for _, overtaken := range f.inflight[:i] {
+			c.pool.demote(overtaken.upstream)
 		}
-		f.running = slices.Delete(f.running, i, i+1)
+		f.inflight = slices.Delete(f.inflight, i, i+1)
 		return true
 	}
-	f.running = slices.Delete(f.running, i, i+1)
-	if a.cancel(nil); c.request.Context().Err() != nil { // no fault of the replica
+	f.inflight = slices.Delete(f.inflight, i, i+1)
+	if a.cancel(nil); c.request.Context().Err() != nil { // the call was canceled, so do not demote the replica
 		return false
 	}
-	c.pool.demote(a.to)
-	if !c.repeat && a.connected.Load() {
+	c.pool.demote(a.upstream)
+	if !c.retryable && a.connected.Load() {
 		if a.err != nil {
 			a.err = fmt.Errorf("%w; the call may have taken effect", a.err)
 		}
 		return true
 	}
-	// A wait may outlive several replicas. One that served a probe meanwhile was not just slow to fail.
-	if f.last == nil || c.long && f.moves < maxMoves && c.pool.servedSince(a.to, a.begun.Add(probeEvery)) {
-		f.giveUp = time.Now().Add(retryFor)
-		f.moves++
+	// A long-lived call may outlive several replicas, so a failure can start a new retry window. It does so only if the
+	// replica passed a probe during the attempt, which shows that it was working and not just slow to fail.
+	if f.lastFailure == nil || c.longLived && f.windows < maxRetryWindows && c.pool.succeededSince(a.upstream, a.startedAt.Add(probeInterval)) {
+		f.retryDeadline = time.Now().Add(retryWindow)
+		f.windows++
 	}
-	if f.last == nil || a.refused || !f.last.refused {
-		f.last = a
+	if f.lastFailure == nil || a.unavailable || !f.lastFailure.unavailable {
+		f.lastFailure = a
 	}
-	f.next.Reset(0)
+	f.nextTimer.Reset(0)
 	return false
 }
 
-func (f *failover) end() {
-	f.next.Stop()
-	close(f.over)
-	for _, a := range f.running {
+func (f *failover) stop() {
+	f.nextTimer.Stop()
+	close(f.stopped)
+	for _, a := range f.inflight {
 		a.cancel(nil)
 	}
 }
 
-// An attempt is one copy of a call at one replica. It lasts until it is cancelled, or the call ends.
+// An attempt is one copy of a call, sent to one replica. It lasts until it is canceled or the call ends.
 type attempt struct {
 	call      *proxyCall
-	to        *upstream
+	upstream  *upstream
 	transport *http.Transport
-	begun     time.Time
+	startedAt time.Time
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
-	connected atomic.Bool // it had a connection, so the replica may have got it
+	connected atomic.Bool // a connection was made, so the replica may have received the request
 
-	answer  *http.Response
-	first   envelope // of a Watch that has begun; the rest is in the answer's body
-	refused bool     // the answer says that the replica cannot serve
-	err     error
+	resp         *http.Response
+	firstMessage envelope // first message of a Watch stream; the rest is in resp.Body
+	unavailable  bool     // resp reports that the replica cannot serve the call
+	err          error
 }
 
-func (c *proxyCall) begin(u *upstream) *attempt {
-	a := &attempt{call: c, to: u, begun: time.Now()}
+// newAttempt prepares an attempt on u and starts monitoring it. The caller sends it with attempt.run.
+func (c *proxyCall) newAttempt(u *upstream) *attempt {
+	a := &attempt{call: c, upstream: u, startedAt: time.Now()}
 	a.ctx, a.cancel = context.WithCancelCause(c.request.Context())
-	transport, silenced, leave := c.pool.enter(u, c.long)
-	if a.transport = transport; !c.repeat && !c.pipe {
-		silenced = nil // the replica may only be slow, and no other one can give this answer
+	transport, unresponsiveCh, release := c.pool.acquireTransport(u, c.longLived)
+	if a.transport = transport; !c.retryable && !c.passthrough {
+		unresponsiveCh = nil // never abort: the replica may just be slow, and no other has the result
 	}
 	go func() {
-		defer leave()
-		a.supervise(silenced)
+		defer release()
+		a.monitor(unresponsiveCh)
 	}()
 	return a
 }
 
-// supervise has the replicas probed for as long as the attempt lasts, and ends it if its own is found silent.
-func (a *attempt) supervise(silenced <-chan struct{}) {
-	tick := time.NewTimer(probeEvery)
-	defer tick.Stop()
+// monitor triggers probes of the replicas while the attempt is in flight, and cancels the attempt if its replica is
+// marked unresponsive.
+func (a *attempt) monitor(unresponsiveCh <-chan struct{}) {
+	timer := time.NewTimer(probeInterval)
+	defer timer.Stop()
 	for {
 		select {
 		case <-a.ctx.Done():
 			return
-		case <-silenced:
-			a.cancel(errSilent)
+		case <-unresponsiveCh:
+			a.cancel(errUnresponsive)
 			return
-		case <-tick.C:
+		case <-timer.C:
 		}
-		every := probeEvery
-		if a.call.long && time.Since(a.begun) > probeRarely {
-			every = probeRarely
+		interval := probeInterval
+		if a.call.longLived && time.Since(a.startedAt) > slowProbeInterval {
+			interval = slowProbeInterval
 		}
-		a.call.pool.probe(a.call.request.Header, every)
-		tick.Reset(max(every/2, probeEvery))
+		a.call.pool.maybeProbe(a.call.request.Header, interval)
+		timer.Reset(max(interval/2, probeInterval))
 	}
 }
 
+// run sends the request and stores the outcome in a.
 func (a *attempt) run() {
-	if a.answer, a.err = a.transport.RoundTrip(a.newRequest()); a.err == nil {
-		a.err = a.read()
+	if a.resp, a.err = a.transport.RoundTrip(a.newRequest()); a.err == nil {
+		a.err = a.readResponse()
 	}
 	if a.err != nil {
-		if cause := context.Cause(a.ctx); cause == errSilent {
+		if cause := context.Cause(a.ctx); cause == errUnresponsive {
 			a.err = cause
 		}
-		a.err = fmt.Errorf("%s: %w", public(a.to.url), a.err)
+		a.err = fmt.Errorf("%s: %w", redactURL(a.upstream.url), a.err)
 	}
 }
 
 func (a *attempt) newRequest() *http.Request {
 	c := a.call
-	connected := func() {}
+	onConnect := func() {}
 	r := c.request.Clone(httptrace.WithClientTrace(a.ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
 		if !a.connected.Swap(true) {
-			connected()
+			onConnect()
 		}
 	}}))
-	r.URL, r.Host = a.to.url.JoinPath(c.request.URL.Path), ""
+	r.URL, r.Host = a.upstream.url.JoinPath(c.request.URL.Path), ""
 	r.URL.RawQuery = c.request.URL.RawQuery
 	setBasicAuth(r)
 	if !c.deadline.IsZero() {
@@ -244,14 +250,16 @@ func (a *attempt) newRequest() *http.Request {
 		r.Header.Del("Accept-Encoding") // the proxy reads the envelopes
 	}
 	switch {
-	case c.pipe && r.Body != nil:
-		// The transport cannot end a stream while it is blocked in the caller's body. And a failed dial is to leave that unread.
-		from, to := io.Pipe()
-		context.AfterFunc(a.ctx, func() { _ = from.Close() })
-		r.Body, connected = from, func() {
+	case c.passthrough && r.Body != nil:
+		// Copy the body through a pipe, because the transport cannot abort a stream while it is blocked reading the
+		// caller's body. The copy starts only once connected, so that a failed dial leaves the body unread for the next
+		// attempt.
+		pr, pw := io.Pipe()
+		context.AfterFunc(a.ctx, func() { _ = pr.Close() })
+		r.Body, onConnect = pr, func() {
 			go func() {
-				_, err := io.Copy(to, c.request.Body)
-				_ = to.CloseWithError(err)
+				_, err := io.Copy(pw, c.request.Body)
+				_ = pw.CloseWithError(err)
 			}()
 		}
 	case len(c.body) == 0:
@@ -264,35 +272,35 @@ func (a *attempt) newRequest() *http.Request {
 	return r
 }
 
-// read reads as much of the answer as decides whether the replica has served. That is all of a unary one, since a
-// replica may freeze in the middle of it.
-func (a *attempt) read() error {
-	answer := a.answer
-	if a.call.pipe {
+// readResponse reads enough of the response to decide whether the replica served the call. It reads a unary response
+// completely, since a replica may freeze partway through.
+func (a *attempt) readResponse() error {
+	resp := a.resp
+	if a.call.passthrough {
 		return nil
 	}
 	var body []byte
-	if a.call.watch && answer.StatusCode == http.StatusOK {
-		first, err := readEnvelope(answer.Body)
+	if a.call.watch && resp.StatusCode == http.StatusOK {
+		first, err := readEnvelope(resp.Body)
 		if err != nil && err != io.EOF {
 			return err
 		}
-		if err == nil && !first.last() {
-			a.first = first
+		if err == nil && !first.isEndOfStream() {
+			a.firstMessage = first
 			return nil
 		}
 		body = first
 	}
-	defer answer.Body.Close()
-	rest, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer+1))
+	defer resp.Body.Close()
+	rest, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 	if err != nil {
 		return err
 	}
-	if len(rest) > maxAnswer {
-		return fmt.Errorf("the answer is larger than %d bytes", maxAnswer)
+	if len(rest) > maxResponse {
+		return fmt.Errorf("the answer is larger than %d bytes", maxResponse)
 	}
 	body = append(body, rest...)
-	a.refused = unavailable(answer, body)
-	answer.Body = io.NopCloser(bytes.NewReader(body))
+	a.unavailable = isUnavailableResponse(resp, body)
+	resp.Body = io.NopCloser(bytes.NewReader(body))
 	return nil
 }

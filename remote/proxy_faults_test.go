@@ -25,7 +25,7 @@ func (g *proxyRig) renew(fault func()) (failed int) {
 	var mu sync.Mutex
 	for i := range 10 {
 		session, until := g.open("worker", true, 0), time.Now()
-		until = until.Add(span(g.take(session, fmt.Sprint("job/", i), true).LeaseMs))
+		until = until.Add(fromMillis(g.take(session, fmt.Sprint("job/", i), true).LeaseMs))
 		workers.Go(func() {
 			time.Sleep(time.Duration(i) * 250 * time.Millisecond)
 			for range 5 {
@@ -33,7 +33,7 @@ func (g *proxyRig) renew(fault func()) (failed int) {
 				a, err := g.client(connect.WithGRPC()).KeepAlive(g.within(2*time.Second), &quorumlockv1.KeepAliveRequest{SessionId: session})
 				assert.True(g.t, time.Now().Before(until), "the lease of session %d has lapsed: %v", i, err)
 				if err == nil {
-					until = sent.Add(span(a.LeaseMs))
+					until = sent.Add(fromMillis(a.LeaseMs))
 					time.Sleep(time.Until(sent.Add(2500 * time.Millisecond)))
 					continue
 				}
@@ -106,8 +106,8 @@ func TestProxyKeepsAFastLock(t *testing.T) {
 		g.take(session, "fast/a", true) // may wait for the slot to get an owner
 		until := time.Now()
 		first := g.take(session, "fast/a", true)
-		until = until.Add(span(first.LeaseMs))
-		time.Sleep(span(first.LeaseMs) / 2)
+		until = until.Add(fromMillis(first.LeaseMs))
+		time.Sleep(fromMillis(first.LeaseMs) / 2)
 		var once sync.Once
 		g.before(func(replica uint64, _ *http.Request) {
 			once.Do(func() { g.ports[replica].freeze(); g.ports[replica%5+1].freeze() })
@@ -127,7 +127,7 @@ func TestProxyRemembersFailures(t *testing.T) {
 						sent := time.Now()
 						_, err := g.client().Describe(g.within(2*time.Second), &quorumlockv1.DescribeRequest{Name: "a"})
 						require.NoError(t, err)
-						if time.Since(sent) >= probeEvery {
+						if time.Since(sent) >= probeInterval {
 							slow++
 						}
 					}
@@ -326,8 +326,8 @@ func TestProxyPassesARefusalOver(t *testing.T) {
 			forget := func() { // so that the next call meets them first
 				synctest.Wait()
 				for i, u := range g.proxy.pool.upstreams {
-					if u.standing = failing; slices.Contains(ill, uint64(i+1)) {
-						u.standing = serving
+					if u.state = stateFailing; slices.Contains(ill, uint64(i+1)) {
+						u.state = stateHealthy
 					}
 				}
 			}

@@ -14,165 +14,168 @@ import (
 )
 
 const (
-	// connectionSilence bounds a dial and a TLS handshake, and is how long a dead connection goes unnoticed.
-	connectionSilence = 4 * time.Second
-	// laneWidth is how many waits and streams share a connection. HTTP/2 servers should allow at least 100 streams, and
-	// count a cancelled one a little longer than the proxy does.
-	laneWidth = 64
+	// connTimeout bounds a dial, a TLS handshake, and the time to detect a dead connection.
+	connTimeout = 4 * time.Second
+	// maxStreamsPerConn is the number of long-lived calls that share a connection. HTTP/2 servers should allow at least
+	// 100 streams, but they count a canceled stream slightly longer than the proxy does.
+	maxStreamsPerConn = 64
 )
 
-// A replicaPool is the replicas of a proxy, and what it has seen of them.
+// A replicaPool tracks the health of a proxy's replicas and holds the connections to them. Health comes from failed
+// calls and from numbered rounds of probes (see proxy_probe.go).
 type replicaPool struct {
 	tls    *tls.Config
 	lookup func(ctx context.Context, host string) (addresses []string, err error)
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 
-	mu        sync.Mutex
-	upstreams []*upstream   // only grows
-	round     uint64        // the number of the latest round of probes
-	probed    time.Time     // when it began
-	news      chan struct{} // closed and replaced each time a probe is served
+	mu             sync.Mutex
+	upstreams      []*upstream   // append-only
+	round          uint64        // number of the latest probe round
+	roundStartedAt time.Time     // start of that round
+	probeSucceeded chan struct{} // closed and replaced whenever a probe succeeds
 }
 
-// An upstream is one address of one URL.
+// An upstream is one IP address of one replica URL.
 type upstream struct {
 	url   *url.URL
-	index int // among the sorted addresses of the URL's host
+	index int // index into the sorted addresses of the URL's host
 
-	// replicaPool.mu guards the rest.
-	short    *http.Transport // for probes and for calls that end soon
-	lanes    []*lane         // for the others
-	standing standing
-	silenced chan struct{} // closed and replaced each time it is found silent
-	// These are numbers of rounds.
-	answered uint64    // the latest whose probe got an answer or an error
-	served   uint64    // the latest whose probe it served
-	demoted  uint64    // the latest that had begun when a call failed here
-	servedAt time.Time // when it last served a probe
+	// replicaPool.mu guards the remaining fields.
+	shortCalls       *http.Transport // carries probes and short calls
+	streamConns      []*streamConn   // carry long-lived calls
+	state            upstreamState
+	unresponsiveCh   chan struct{} // closed and replaced whenever the upstream is marked unresponsive
+	lastResultRound  uint64        // latest round whose probe got a response or an error
+	lastSuccessRound uint64        // latest round whose probe succeeded
+	demotedRound     uint64        // latest round that had started when a call last failed here
+	lastSuccessAt    time.Time     // time of the last successful probe
 }
 
-// A standing orders upstreams from the best to the worst.
-type standing int
+// An upstreamState is the health of an upstream. Lower values are better.
+type upstreamState int
 
 const (
-	vetted  standing = iota - 1 // serving, as a probe has just shown
-	serving                     // as far as is known
-	failing                     // it refused the last call or probe, or could not be reached
-	silent                      // a call sent there would hang
+	stateVerified     upstreamState = iota - 1 // healthy, and confirmed by a recent probe
+	stateHealthy                               // no known problem
+	stateFailing                               // the last call or probe got UNAVAILABLE or a connection error
+	stateUnresponsive                          // a probe got no timely response, so a call would hang
 )
 
-// A lane is a connection for waits and streams.
-type lane struct {
+// A streamConn is a connection reserved for long-lived calls, such as Acquire and Watch.
+type streamConn struct {
 	transport *http.Transport
-	calls     int
+	calls     int // calls in flight
 }
 
 func newReplicaPool(urls []*url.URL, conf *tls.Config) *replicaPool {
-	p := &replicaPool{tls: cloneTLS(conf), lookup: net.DefaultResolver.LookupHost, dial: new(net.Dialer).DialContext, news: make(chan struct{})}
+	p := &replicaPool{tls: cloneTLS(conf), lookup: net.DefaultResolver.LookupHost, dial: new(net.Dialer).DialContext, probeSucceeded: make(chan struct{})}
 	for _, u := range urls {
-		p.widen(u, 1)
+		p.addUpstreams(u, 1)
 	}
 	return p
 }
 
-// widen gives each of a URL's addresses an upstream.
-func (p *replicaPool) widen(to *url.URL, addresses int) {
+// addUpstreams ensures that the pool has an upstream for each of the given number of addresses of target.
+func (p *replicaPool) addUpstreams(target *url.URL, addresses int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range addresses {
-		if !slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.url == to && u.index == i }) {
-			u := &upstream{url: to, index: i, silenced: make(chan struct{})}
-			u.short = p.transport(u)
+		if !slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.url == target && u.index == i }) {
+			u := &upstream{url: target, index: i, unresponsiveCh: make(chan struct{})}
+			u.shortCalls = p.newTransport(u)
 			p.upstreams = append(p.upstreams, u)
 		}
 	}
 }
 
-// transport returns one that looks the host up for each connection, since replicas move.
-func (p *replicaPool) transport(u *upstream) *http.Transport {
-	t := transportTo(p.tls)
+// newTransport returns a transport for u. It resolves the host for each new connection, since a replica's address can
+// change.
+func (p *replicaPool) newTransport(u *upstream) *http.Transport {
+	t := newHTTP2Transport(p.tls)
 	t.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, connectionSilence)
+		ctx, cancel := context.WithTimeout(ctx, connTimeout)
 		defer cancel()
-		all, err := p.lookup(ctx, u.url.Hostname())
-		if err != nil || len(all) == 0 {
+		addrs, err := p.lookup(ctx, u.url.Hostname())
+		if err != nil || len(addrs) == 0 {
 			return nil, fmt.Errorf("no address: %w", err)
 		}
-		p.widen(u.url, len(all))
-		slices.Sort(all) // name servers answer in any order
-		return p.dial(ctx, network, addressAt(u.url, all[u.index%len(all)]))
+		p.addUpstreams(u.url, len(addrs))
+		slices.Sort(addrs) // DNS returns addresses in any order
+		return p.dial(ctx, network, dialAddress(u.url, addrs[u.index%len(addrs)]))
 	}
 	return t
 }
 
-// transportTo returns what speaks HTTP/2 to replicas. A connection that is dead is soon not used any more.
-func transportTo(conf *tls.Config) *http.Transport {
+// newHTTP2Transport returns an HTTP/2 transport that uses pings to detect and drop dead connections quickly.
+func newHTTP2Transport(conf *tls.Config) *http.Transport {
 	transport := &http.Transport{
 		TLSClientConfig:     cloneTLS(conf),
-		TLSHandshakeTimeout: connectionSilence,
+		TLSHandshakeTimeout: connTimeout,
 		IdleConnTimeout:     90 * time.Second,
 		Protocols:           new(http.Protocols),
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: connectionSilence / 2, PingTimeout: connectionSilence / 2},
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: connTimeout / 2, PingTimeout: connTimeout / 2},
 	}
 	transport.Protocols.SetHTTP2(true)
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	return transport
 }
 
-// pick returns one of the best upstreams that were not tried, or nil, and how many there are in all. Those that served the
-// round, unless that is 0, are the best. A silent one is picked only if all are.
+// pick returns a random upstream among the healthiest that are not in tried, or nil, along with the size of the pool.
+// If round is not 0, upstreams that passed that probe round or a later one rank highest. An unresponsive upstream is
+// picked only if all are unresponsive.
 func (p *replicaPool) pick(header http.Header, tried []*upstream, round uint64) (best *upstream, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	rank := func(u *upstream) standing {
-		if u.standing == serving && round != 0 && u.served >= round {
-			return vetted
+	rank := func(u *upstream) upstreamState {
+		if u.state == stateHealthy && round != 0 && u.lastSuccessRound >= round {
+			return stateVerified
 		}
-		return u.standing
+		return u.state
 	}
-	top, bottom := silent, serving
+	bestState, worstState := stateUnresponsive, stateHealthy
 	for _, i := range rand.Perm(len(p.upstreams)) {
 		u := p.upstreams[i]
-		top, bottom = min(top, u.standing), max(bottom, u.standing)
+		bestState, worstState = min(bestState, u.state), max(worstState, u.state)
 		if !slices.Contains(tried, u) && (best == nil || rank(u) < rank(best)) {
 			best = u
 		}
 	}
-	switch { // a probe, and no call, finds out whether a replica is back
-	case top != serving:
-		p.probeLocked(header, probeEvery)
-	case bottom != serving:
-		p.probeLocked(header, probeRarely)
+	switch { // use probes, not real calls, to find out whether a replica has recovered
+	case bestState != stateHealthy:
+		p.maybeProbeLocked(header, probeInterval)
+	case worstState != stateHealthy:
+		p.maybeProbeLocked(header, slowProbeInterval)
 	}
-	if best != nil && best.standing == silent && top != silent {
+	if best != nil && best.state == stateUnresponsive && bestState != stateUnresponsive {
 		best = nil
 	}
 	return best, len(p.upstreams)
 }
 
-// enter returns the transport for an attempt, and a channel that is closed if the upstream is found silent from now on.
-func (p *replicaPool) enter(u *upstream, long bool) (t *http.Transport, silenced <-chan struct{}, leave func()) {
+// acquireTransport returns the transport for an attempt, and a channel that is closed when u is next marked
+// unresponsive. The caller must call release when the attempt ends.
+func (p *replicaPool) acquireTransport(u *upstream, longLived bool) (t *http.Transport, unresponsiveCh <-chan struct{}, release func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !long {
-		return u.short, u.silenced, func() {}
+	if !longLived {
+		return u.shortCalls, u.unresponsiveCh, func() {}
 	}
-	i := slices.IndexFunc(u.lanes, func(l *lane) bool { return l.calls < laneWidth })
+	i := slices.IndexFunc(u.streamConns, func(conn *streamConn) bool { return conn.calls < maxStreamsPerConn })
 	if i < 0 {
-		i, u.lanes = len(u.lanes), append(u.lanes, &lane{transport: p.transport(u)})
+		i, u.streamConns = len(u.streamConns), append(u.streamConns, &streamConn{transport: p.newTransport(u)})
 	}
-	l := u.lanes[i]
-	l.calls++
-	return l.transport, u.silenced, func() {
+	conn := u.streamConns[i]
+	conn.calls++
+	return conn.transport, u.unresponsiveCh, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		l.calls--
+		conn.calls--
 	}
 }
 
-// demote has calls avoid an upstream until it serves a later round of probes.
+// demote makes calls avoid u until it passes a later probe round.
 func (p *replicaPool) demote(u *upstream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	u.standing, u.demoted = max(u.standing, failing), p.round
+	u.state, u.demotedRound = max(u.state, stateFailing), p.round
 }

@@ -12,32 +12,34 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
 
-// A wait is silent for as long as a frozen replica, so no timeout can tell the two apart. A probe can: it is a KeepAlive of a
-// session that does not exist. A replica answers NOT_FOUND to that only after it has heard from a quorum. A health check would
-// pass until the replica has noticed that it is cut off.
+// The proxy probes replicas because no timeout can distinguish a call that is waiting for a lock from a frozen replica.
+// A probe is a KeepAlive for a session that does not exist. A replica responds with NOT_FOUND only after it has reached
+// a quorum, whereas a health check would pass until the replica notices that it is partitioned.
 //
-// Only calls start probes, so an idle proxy has nothing to be closed.
+// Only calls trigger probes, so an idle proxy has no background work and needs no Close method.
 const (
-	probeBody   = `{"session_id":"probe of a proxy"}`
-	probeEvery  = 250 * time.Millisecond // while a call is slow
-	probeRarely = time.Second            // while waits are open, or a replica is avoided
-	probeGrace  = 500 * time.Millisecond // how much later than the quickest replica one may answer
+	probeBody         = `{"session_id":"probe of a proxy"}`
+	probeInterval     = 250 * time.Millisecond // while a call is slow
+	slowProbeInterval = time.Second            // while long waits are open, or a replica is being avoided
+	probeGrace        = 500 * time.Millisecond // how far a replica's response may lag the fastest successful one
 )
 
-// probe begins a round of probes, unless one is younger than maxAge. header is that of the call that wants to know.
-func (p *replicaPool) probe(header http.Header, maxAge time.Duration) {
+// maybeProbe starts a probe round, unless the latest one started less than maxAge ago. header is the request header of
+// the call that triggers the round.
+func (p *replicaPool) maybeProbe(header http.Header, maxAge time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.probeLocked(header, maxAge)
+	p.maybeProbeLocked(header, maxAge)
 }
 
-func (p *replicaPool) probeLocked(header http.Header, maxAge time.Duration) {
-	if time.Since(p.probed) < maxAge {
+// maybeProbeLocked is like maybeProbe. The caller must hold p.mu.
+func (p *replicaPool) maybeProbeLocked(header http.Header, maxAge time.Duration) {
+	if time.Since(p.roundStartedAt) < maxAge {
 		return
 	}
 	p.round++
-	p.probed = time.Now()
-	// A gateway before the replica may want the caller's credentials, in any header.
+	p.roundStartedAt = time.Now()
+	// Keep the caller's headers: a gateway in front of the replica may expect credentials in any of them.
 	header = header.Clone()
 	maps.DeleteFunc(header, func(name string, _ []string) bool {
 		return strings.HasPrefix(name, "Content-") || strings.HasPrefix(name, "Connect-") || strings.HasPrefix(name, "Grpc-")
@@ -46,104 +48,108 @@ func (p *replicaPool) probeLocked(header http.Header, maxAge time.Duration) {
 	go p.runRound(p.round, p.upstreams, header)
 }
 
-// runRound probes all upstreams at once. One is silent only compared with another that serves: while none does, as during
-// an election, a call has nowhere better to go.
+// runRound probes all upstreams concurrently. It marks an upstream unresponsive only if another one has passed its
+// probe. While none passes, as during an election, a call has no better replica to move to.
 func (p *replicaPool) runRound(round uint64, all []*upstream, header http.Header) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*connectionSilence)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*connTimeout)
 	defer cancel()
 	results := make(chan bool, len(all))
 	for _, u := range all {
 		go func() {
-			served := u.probe(ctx, header.Clone())
+			ok := u.probe(ctx, header.Clone())
 			if ctx.Err() == nil {
-				p.note(u, round, served)
+				p.recordProbe(u, round, ok)
 			}
-			results <- served
+			results <- ok
 		}()
 	}
 	var overdue <-chan time.Time
 	for range all {
 		select {
-		case served := <-results:
-			if served && overdue == nil {
+		case ok := <-results:
+			if ok && overdue == nil {
 				overdue = time.After(probeGrace)
 			}
 		case <-overdue:
-			p.silence(all, round)
+			p.markUnresponsive(all, round)
 			return
 		}
 	}
 }
 
-// probe reports whether the upstream serves.
+// probe sends one probe and reports whether the upstream can serve calls.
 func (u *upstream) probe(ctx context.Context, header http.Header) bool {
 	r := (&http.Request{Method: http.MethodPost, URL: u.url.JoinPath(quorumlockv1connect.LockServiceKeepAliveProcedure), Header: header,
 		Body: io.NopCloser(strings.NewReader(probeBody)), ContentLength: int64(len(probeBody))}).WithContext(ctx)
 	setBasicAuth(r)
-	answer, err := u.short.RoundTrip(r)
+	resp, err := u.shortCalls.RoundTrip(r)
 	if err != nil {
 		return false
 	}
-	defer answer.Body.Close()
-	_, err = io.Copy(io.Discard, answer.Body)
-	return err == nil && !unavailable(answer, nil)
+	defer resp.Body.Close()
+	_, err = io.Copy(io.Discard, resp.Body)
+	return err == nil && !isUnavailableResponse(resp, nil)
 }
 
-// note records the result of a probe. Rounds overlap, and the latest counts.
-func (p *replicaPool) note(u *upstream, round uint64, served bool) {
+// recordProbe records the result of a probe. Rounds overlap, so it ignores a result that is older than the one
+// recorded.
+func (p *replicaPool) recordProbe(u *upstream, round uint64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if round < u.answered {
+	if round < u.lastResultRound {
 		return
 	}
-	if u.answered = round; !served {
-		u.standing = failing
+	if u.lastResultRound = round; !ok {
+		u.state = stateFailing
 		return
 	}
-	if u.served, u.servedAt = round, time.Now(); round > u.demoted {
-		u.standing = serving
+	if u.lastSuccessRound, u.lastSuccessAt = round, time.Now(); round > u.demotedRound {
+		u.state = stateHealthy
 	}
-	close(p.news)
-	p.news = make(chan struct{})
+	close(p.probeSucceeded)
+	p.probeSucceeded = make(chan struct{})
 }
 
-// silence ends the attempts at those upstreams that have answered neither this round nor a later one.
-func (p *replicaPool) silence(all []*upstream, round uint64) {
+// markUnresponsive marks the upstreams that have no result for this round or a later one, which cancels their in-flight
+// attempts.
+func (p *replicaPool) markUnresponsive(all []*upstream, round uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, u := range all {
-		if u.answered < round {
-			close(u.silenced)
-			u.standing, u.silenced = silent, make(chan struct{})
+		if u.lastResultRound < round {
+			close(u.unresponsiveCh)
+			u.state, u.unresponsiveCh = stateUnresponsive, make(chan struct{})
 		}
 	}
 }
 
-// vet waits until an upstream has served a current round, but no longer than patience. It returns the number of that round.
-func (p *replicaPool) vet(ctx context.Context, header http.Header, patience time.Duration) (round uint64) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// waitForHealthy waits until an upstream has passed a current probe round, or until timeout elapses. It returns the
+// number of that round.
+func (p *replicaPool) waitForHealthy(ctx context.Context, header http.Header, timeout time.Duration) (round uint64) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		p.mu.Lock()
-		if p.probeLocked(header, probeEvery); round == 0 {
+		if p.maybeProbeLocked(header, probeInterval); round == 0 {
 			round = p.round
 		}
-		news, found := p.news, slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.standing == serving && u.served >= round })
+		probeSucceeded, found := p.probeSucceeded, slices.ContainsFunc(p.upstreams, func(u *upstream) bool { return u.state == stateHealthy && u.lastSuccessRound >= round })
 		p.mu.Unlock()
 		if found {
 			return round
 		}
 		select {
-		case <-news:
-		case <-time.After(probeEvery):
+		case <-probeSucceeded:
+		case <-time.After(probeInterval):
 		case <-ctx.Done():
 			return round
 		}
 	}
 }
 
-func (p *replicaPool) servedSince(u *upstream, t time.Time) bool {
+// succeededSince reports whether u has passed a probe at or after t.
+func (p *replicaPool) succeededSince(u *upstream, t time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !u.servedAt.Before(t)
+	return !u.lastSuccessAt.Before(t)
 }

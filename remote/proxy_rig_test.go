@@ -160,7 +160,7 @@ func newProxyRig(t *testing.T, secure *httptest.Server, replicas ...string) *pro
 		return byAddress[address].dial(ctx, network, address)
 	}
 	door, _ := serveInMemory(t, handler, nil)
-	g.front = transportTo(nil)
+	g.front = newHTTP2Transport(nil)
 	g.front.DialContext = door.dial
 	return g
 }
@@ -252,7 +252,7 @@ func (g *proxyRig) within(d time.Duration) context.Context {
 }
 
 func (g *proxyRig) open(name string, numbered bool, ttl time.Duration) string {
-	s, err := g.client().OpenSession(g.within(5*time.Second), &quorumlockv1.OpenSessionRequest{Client: name, Numbered: numbered, TtlMs: millis(ttl)})
+	s, err := g.client().OpenSession(g.within(5*time.Second), &quorumlockv1.OpenSessionRequest{Client: name, Numbered: numbered, TtlMs: toMillis(ttl)})
 	require.NoError(g.t, err)
 	return s.SessionId
 }

@@ -76,8 +76,8 @@ func TestProxyRefusesAnOversizeBody(t *testing.T) {
 	post := func(size int) *httptest.ResponseRecorder {
 		return answerOf(proxy, httptest.NewRequest(http.MethodPost, quorumlockv1connect.LockServiceListProcedure, bytes.NewReader(make([]byte, size))))
 	}
-	require.Equal(t, envelopeLen+maxRequest, post(envelopeLen+maxRequest).Body.Len())
-	refused := post(envelopeLen + maxRequest + 1)
+	require.Equal(t, envelopeHeaderLen+maxRequest, post(envelopeHeaderLen+maxRequest).Body.Len())
+	refused := post(envelopeHeaderLen + maxRequest + 1)
 	require.Equal(t, http.StatusTooManyRequests, refused.Code)
 	require.Contains(t, refused.Body.String(), "larger than 4194304 bytes")
 }
@@ -123,7 +123,7 @@ func TestProxyPassesReflection(t *testing.T) {
 		begun := time.Now()
 		_, err := stream.ListServices()
 		require.Error(t, err)
-		require.LessOrEqual(t, time.Since(begun), connectionSilence)
+		require.LessOrEqual(t, time.Since(begun), connTimeout)
 		_, _ = stream.Close()
 	})
 }
@@ -135,14 +135,14 @@ func TestProxyPassesOnTheDeadline(t *testing.T) {
 		for _, options := range wireProtocols {
 			left := make(chan time.Duration, 5)
 			g.before(func(_ uint64, r *http.Request) {
-				timeout, _ := timeoutOf(r.Header)
+				timeout, _ := parseTimeout(r.Header)
 				if left <- timeout; len(left) == 1 {
 					<-r.Context().Done()
 				}
 			})
 			_, err := g.client(options...).KeepAlive(g.within(2*time.Second), &quorumlockv1.KeepAliveRequest{SessionId: "any"})
 			require.Equal(t, connect.CodeNotFound, connect.CodeOf(err))
-			require.Equal(t, []time.Duration{2 * time.Second, 2*time.Second - hedgeAfter}, []time.Duration{<-left, <-left})
+			require.Equal(t, []time.Duration{2 * time.Second, 2*time.Second - hedgeDelay}, []time.Duration{<-left, <-left})
 		}
 	})
 }

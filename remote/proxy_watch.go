@@ -11,25 +11,27 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// A watchRelay is the body of a Watch that outlives its replica. It passes on whole messages only, so it can go on
-// with those of another replica. KIND_MISSED between the two tells the caller that a new snapshot follows.
+// A watchRelay is the response body of a proxied Watch, which survives the failure of its replica. It forwards only
+// whole messages, so it can continue with the stream of another replica. It inserts KIND_MISSED between the two streams
+// to tell the caller that a new snapshot follows.
 type watchRelay struct {
 	call   *proxyCall
-	from   *attempt       // nil after the end
-	out    *http.Response // what the caller gets
-	unread []byte
+	source *attempt       // attempt whose stream is being forwarded; nil once the stream has ended
+	out    *http.Response // response returned to the caller
+	unread []byte         // bytes that Read has yet to return
 }
 
-func newWatchRelay(c *proxyCall, from *attempt) *http.Response {
-	out := &http.Response{StatusCode: http.StatusOK, Header: from.answer.Header.Clone(), ContentLength: -1} // which is flushed at once
+func newWatchRelay(c *proxyCall, source *attempt) *http.Response {
+	// With an unknown length, httputil.ReverseProxy flushes after each write.
+	out := &http.Response{StatusCode: http.StatusOK, Header: source.resp.Header.Clone(), ContentLength: -1}
 	out.Header.Del("Content-Length")
-	out.Body = io.NopCloser(&watchRelay{call: c, from: from, out: out, unread: from.first})
+	out.Body = io.NopCloser(&watchRelay{call: c, source: source, out: out, unread: source.firstMessage})
 	return out
 }
 
 func (w *watchRelay) Read(b []byte) (int, error) {
 	for len(w.unread) == 0 {
-		if w.from == nil {
+		if w.source == nil {
 			return 0, io.EOF
 		}
 		w.unread = w.next()
@@ -39,49 +41,50 @@ func (w *watchRelay) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// next returns what the caller is sent next, which may be nothing at the end.
+// next returns the next bytes to send to the caller. The result may be empty at the end of the stream.
 func (w *watchRelay) next() []byte {
-	answer := w.from.answer
-	e, err := readEnvelope(answer.Body)
-	if err == nil && !e.last() {
+	resp := w.source.resp
+	e, err := readEnvelope(resp.Body)
+	if err == nil && !e.isEndOfStream() {
 		return e
 	}
-	ended := err == nil || err == io.EOF && answer.Trailer.Get("Grpc-Status") != ""
-	_ = answer.Body.Close()
-	if ended && !unavailable(answer, e) {
-		w.from, w.out.Trailer = nil, answer.Trailer
+	ended := err == nil || err == io.EOF && resp.Trailer.Get("Grpc-Status") != ""
+	_ = resp.Body.Close()
+	if ended && !isUnavailableResponse(resp, e) {
+		w.source, w.out.Trailer = nil, resp.Trailer
 		return e
 	}
-	return w.move()
+	return w.failOver()
 }
 
-// move goes on at another replica, or ends the stream.
-func (w *watchRelay) move() []byte {
+// failOver resumes the watch on another replica, or ends the stream with UNAVAILABLE. It returns the next bytes to send
+// to the caller.
+func (w *watchRelay) failOver() []byte {
 	ctx, contentType := w.call.request.Context(), w.out.Header.Get("Content-Type")
-	if w.from.cancel(nil); ctx.Err() == nil {
-		w.call.pool.demote(w.from.to)
+	if w.source.cancel(nil); ctx.Err() == nil {
+		w.call.pool.demote(w.source.upstream)
 	}
-	w.from = nil
+	w.source = nil
 	select {
-	case <-time.After(retryPause): // or a stream that fails after each first message would spin
-		if a, err := w.call.send(); err == nil && a.first != nil {
-			w.from = a
-			return append(missed(contentType), a.first...)
+	case <-time.After(retryDelay): // avoids a busy loop if every stream fails after its first message
+		if a, err := w.call.send(); err == nil && a.firstMessage != nil {
+			w.source = a
+			return append(missedMessage(contentType), a.firstMessage...)
 		}
 	case <-ctx.Done():
 	}
-	end, trailer := endUnavailable(contentType, "the replica of this watch failed, and no other one took it over")
+	end, trailer := unavailableEndOfStream(contentType, "the replica of this watch failed, and no other one took it over")
 	w.out.Trailer = trailer
 	return end
 }
 
-// missed returns the message KIND_MISSED in the codec of a stream.
-func missed(contentType string) envelope {
+// missedMessage returns a KIND_MISSED message in the encoding of a stream with the given content type.
+func missedMessage(contentType string) envelope {
 	marshal := proto.Marshal
 	if strings.Contains(contentType, "+json") {
 		var codec jsonCodec
 		marshal = func(m proto.Message) ([]byte, error) { return codec.Marshal(m) }
 	}
-	message, _ := marshal(&quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_KIND_MISSED}) // it has nothing that could fail
+	message, _ := marshal(&quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_KIND_MISSED}) // cannot fail for this message
 	return newEnvelope(0, message)
 }

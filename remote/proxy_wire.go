@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// This file has what the proxy must know of gRPC, gRPC-Web and Connect.
+// This file implements the parts of the gRPC, gRPC-Web and Connect wire formats that the proxy needs.
 
-// An envelope is a message of a stream, behind a byte of flags and its length.
+// An envelope is one framed message of a stream: a flags byte, a 4-byte big-endian length, and the message.
 type envelope []byte
 
 const (
-	envelopeLen = 5 // without the message
+	envelopeHeaderLen = 5 // flags and length
 
 	flagCompressed = 0x01
 	flagConnectEnd = 0x02
@@ -31,31 +31,31 @@ func newEnvelope(flags byte, message []byte) envelope {
 	return append(binary.BigEndian.AppendUint32([]byte{flags}, uint32(len(message))), message...)
 }
 
-// readEnvelope returns io.EOF only if the stream ends between two envelopes.
+// readEnvelope reads one envelope. It returns io.EOF only if the stream ends between two envelopes.
 func readEnvelope(r io.Reader) (envelope, error) {
-	head := make([]byte, envelopeLen)
+	head := make([]byte, envelopeHeaderLen)
 	if _, err := io.ReadFull(r, head); err != nil {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(head[1:])
-	if n > maxAnswer {
-		return nil, fmt.Errorf("message of %d bytes, more than %d", n, maxAnswer)
+	if n > maxResponse {
+		return nil, fmt.Errorf("message of %d bytes, more than %d", n, maxResponse)
 	}
 	return appendFull(head, r, int(n))
 }
 
-// last reports whether the envelope has the status of its stream, in place of a message.
-func (e envelope) last() bool {
-	return len(e) >= envelopeLen && e[0]&(flagConnectEnd|flagWebTrailer) != 0
+// isEndOfStream reports whether the envelope carries the final status of its stream instead of a message.
+func (e envelope) isEndOfStream() bool {
+	return len(e) >= envelopeHeaderLen && e[0]&(flagConnectEnd|flagWebTrailer) != 0
 }
 
 var webUnavailable = regexp.MustCompile(`(?im)^grpc-status: *14\r?$`)
 
-// unavailable reports whether the last envelope of a stream has that status.
-func (e envelope) unavailable() bool {
-	status := []byte(e[envelopeLen:])
+// isUnavailable reports whether an end-of-stream envelope has the status UNAVAILABLE.
+func (e envelope) isUnavailable() bool {
+	status := []byte(e[envelopeHeaderLen:])
 	if e[0]&flagCompressed != 0 {
-		r, err := gzip.NewReader(bytes.NewReader(status)) // replicas know no other compression
+		r, err := gzip.NewReader(bytes.NewReader(status)) // replicas support only gzip
 		if err != nil {
 			return false
 		}
@@ -68,22 +68,23 @@ func (e envelope) unavailable() bool {
 	return json.Unmarshal(status, &end) == nil && end.Error.Code == "unavailable"
 }
 
-// unavailable reports whether an answer that was read to its end says that its replica cannot serve. rest is what followed the
-// messages that were passed on. 502 and 504 are from a gateway before the replica.
-func unavailable(answer *http.Response, rest envelope) bool {
-	switch answer.StatusCode {
+// isUnavailableResponse reports whether a fully read response indicates that the replica cannot serve the call. rest is
+// the part of the body after the messages already forwarded. 502 and 504 come from a gateway in front of the replica.
+func isUnavailableResponse(resp *http.Response, rest envelope) bool {
+	switch resp.StatusCode {
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	}
-	contentType := answer.Header.Get("Content-Type")
-	if rest.last() && (strings.HasPrefix(contentType, "application/grpc-web") || strings.HasPrefix(contentType, "application/connect+")) {
-		return rest.unavailable()
+	contentType := resp.Header.Get("Content-Type")
+	if rest.isEndOfStream() && (strings.HasPrefix(contentType, "application/grpc-web") || strings.HasPrefix(contentType, "application/connect+")) {
+		return rest.isUnavailable()
 	}
-	return answer.Header.Get("Grpc-Status")+answer.Trailer.Get("Grpc-Status") == "14"
+	return resp.Header.Get("Grpc-Status")+resp.Trailer.Get("Grpc-Status") == "14"
 }
 
-// endUnavailable returns what ends a stream with UNAVAILABLE. The message must need no escaping.
-func endUnavailable(contentType, message string) (last envelope, trailer http.Header) {
+// unavailableEndOfStream returns the final envelope or the HTTP trailer, depending on the protocol, that ends a stream
+// with UNAVAILABLE. The message must not need escaping.
+func unavailableEndOfStream(contentType, message string) (last envelope, trailer http.Header) {
 	switch {
 	case strings.HasPrefix(contentType, "application/grpc-web"):
 		return newEnvelope(flagWebTrailer, []byte("grpc-status: 14\r\ngrpc-message: "+message+"\r\n")), nil
@@ -97,23 +98,24 @@ const connectTimeout, grpcTimeout = "Connect-Timeout-Ms", "Grpc-Timeout"
 
 var grpcUnits = map[byte]time.Duration{'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond}
 
-// timeoutOf returns the caller's timeout. One that is invalid, or too long for setTimeout, is left to the replica.
-func timeoutOf(h http.Header) (time.Duration, bool) {
-	const longest = 24 * time.Hour // gRPC allows eight digits
+// parseTimeout returns the caller's timeout from the request header. It returns false if the timeout is missing,
+// invalid, or too long for setTimeout. The header is then forwarded unchanged.
+func parseTimeout(h http.Header) (time.Duration, bool) {
+	const maxTimeout = 24 * time.Hour // gRPC allows eight digits
 	digits, unit := h.Get(connectTimeout), time.Millisecond
 	if t := h.Get(grpcTimeout); t != "" {
 		digits, unit = t[:len(t)-1], grpcUnits[t[len(t)-1]]
 	}
 	n, err := strconv.ParseUint(digits, 10, 32)
-	if err != nil || unit == 0 || time.Duration(n) > longest/unit {
+	if err != nil || unit == 0 || time.Duration(n) > maxTimeout/unit {
 		return 0, false
 	}
 	return time.Duration(n) * unit, true
 }
 
-// setTimeout replaces the timeout that timeoutOf has read.
-func setTimeout(h http.Header, left time.Duration) {
-	ms := strconv.FormatInt(max(left.Milliseconds(), 1), 10)
+// setTimeout overwrites the header that parseTimeout read with the remaining time.
+func setTimeout(h http.Header, remaining time.Duration) {
+	ms := strconv.FormatInt(max(remaining.Milliseconds(), 1), 10)
 	if h.Get(grpcTimeout) != "" {
 		h.Set(grpcTimeout, ms+"m")
 	} else {

@@ -11,36 +11,38 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// needQuorum is an interceptor that fails calls and streams with UNAVAILABLE as soon as the replica knows that it has no
-// quorum. Their callers still have the time to ask another one then.
-type needQuorum struct{ node *quorumlock.Node }
+// A quorumInterceptor fails lock-service calls and streams with UNAVAILABLE as soon as the replica knows that it has
+// lost quorum. This leaves callers time to try another replica.
+type quorumInterceptor struct{ node *quorumlock.Node }
 
-func (q needQuorum) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, r connect.AnyRequest) (answer connect.AnyResponse, err error) {
-		err = q.serve(ctx, func(withQuorum context.Context) (err error) {
-			// A claim that is in the log may take effect whatever becomes of the call, and no repeat would be told to run the job.
-			if _, tick := r.Any().(*quorumlockv1.ClaimTickRequest); !tick {
-				ctx = withQuorum
+func (q quorumInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, r connect.AnyRequest) (resp connect.AnyResponse, err error) {
+		err = q.callWithQuorum(ctx, func(quorumCtx context.Context) (err error) {
+			// ClaimTick is not canceled. Once in the log, it may take effect even if the call fails, and a retry would
+			// then report the tick as already claimed, so the job would not run.
+			if _, isClaimTick := r.Any().(*quorumlockv1.ClaimTickRequest); !isClaimTick {
+				ctx = quorumCtx
 			}
-			answer, err = next(ctx, r)
+			resp, err = next(ctx, r)
 			return err
 		})
-		return answer, err
+		return resp, err
 	}
 }
 
-func (q needQuorum) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (q quorumInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return q.serve(ctx, func(ctx context.Context) error { return next(ctx, conn) })
+		return q.callWithQuorum(ctx, func(ctx context.Context) error { return next(ctx, conn) })
 	}
 }
 
-func (needQuorum) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (quorumInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-// serve makes a call unless the quorum is lost, and cancels it when that happens. A call that succeeds even so keeps its answer.
-func (q needQuorum) serve(ctx context.Context, call func(context.Context) error) error {
+// callWithQuorum runs call unless quorum is already lost, and cancels it if quorum is lost meanwhile. A call that
+// succeeds anyway keeps its result.
+func (q quorumInterceptor) callWithQuorum(ctx context.Context, call func(context.Context) error) error {
 	ctx, cancel := link.WithQuorum(ctx, q.node)
 	defer cancel()
 	err := context.Cause(ctx)
@@ -48,7 +50,7 @@ func (q needQuorum) serve(ctx context.Context, call func(context.Context) error)
 		err = call(ctx)
 	}
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, quorumlock.ErrNoQuorum) {
-		return failure(cause)
+		return toConnectError(cause)
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func TestCutOffReplicaFailsCallsAtOnce(t *testing.T) {
 		failed(ill.ClaimTick(ctx, &quorumlockv1.ClaimTickRequest{Job: "report"}))
 		failed(ill.CloseSession(ctx, &quorumlockv1.CloseSessionRequest{SessionId: s.SessionId}))
 		require.Zero(t, time.Since(known))
-		h, err := health{node: x.Node(5)}.Check(ctx, &grpchealth.CheckRequest{})
+		h, err := healthChecker{node: x.Node(5)}.Check(ctx, &grpchealth.CheckRequest{})
 		require.NoError(t, err)
 		require.Equal(t, grpchealth.StatusNotServing, h.Status)
 

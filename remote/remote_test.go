@@ -174,7 +174,7 @@ func TestEachAddressOfAName(t *testing.T) {
 		s := &http.Server{Protocols: Protocols(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			reached <- r.Host + " at " + l.Addr().(*net.TCPAddr).IP.String()
 			w.Header().Set("Connection", "Upgrade")
-			w.Header().Set("Upgrade", protocol)
+			w.Header().Set("Upgrade", linkProtocol)
 			w.WriteHeader(http.StatusSwitchingProtocols)
 		})}
 		go s.Serve(l)

@@ -22,57 +22,61 @@ import (
 
 //go:generate npx -y @bufbuild/buf@1.76.0 generate proto --template proto/buf.gen.yaml
 
-// mount serves quorumlock.v1.LockService, and the health and reflection services of gRPC.
+// mount registers quorumlock.v1.LockService, the RPC API for clients in other languages, along with the gRPC health and
+// reflection services.
 func (h *handler) mount(mux *http.ServeMux) {
 	handle := func(path string, next http.Handler) { mux.Handle(path, checkHTTP(next)) }
 	path, service := quorumlockv1connect.NewLockServiceHandler(&service{node: h.node},
 		readLimit(maxRequest, &h.memory),
 		connect.WithCodec(jsonCodec("json")),
-		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // or connect would use its own, with other keys
-		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline), needQuorum{h.node}),
+		connect.WithCodec(jsonCodec("json"+charsetUTF8)), // otherwise connect uses its own codec, with different keys
+		connect.WithInterceptors(connect.UnaryInterceptorFunc(withDeadline), quorumInterceptor{h.node}),
 	)
 	handle(path, h.withCaller(service))
-	probeLimit := readLimit(maxProbe, &h.memory)
-	handle(grpchealth.NewHandler(health{h.node}, probeLimit))
+	healthLimit := readLimit(maxHealthRequest, &h.memory)
+	handle(grpchealth.NewHandler(healthChecker{h.node}, healthLimit))
 	reflector := grpcreflect.NewStaticReflector(quorumlockv1connect.LockServiceName, grpchealth.HealthV1ServiceName)
-	handle(grpcreflect.NewHandlerV1(reflector, probeLimit))
-	handle(grpcreflect.NewHandlerV1Alpha(reflector, probeLimit))
+	handle(grpcreflect.NewHandlerV1(reflector, healthLimit))
+	handle(grpcreflect.NewHandlerV1Alpha(reflector, healthLimit))
 }
 
-// withCaller puts the caller into the context of a call.
+// withCaller adds the identity of the caller to the request context.
 func (h *handler) withCaller(service http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller := h.caller(w, r)
+		caller := h.identifyCaller(w, r)
 		if caller == nil {
 			return
 		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the server's is for calls that end soon
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // WriteTimeout must not interrupt a long wait
 		service.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
 	})
 }
 
 type callerKey struct{}
 
-// defaultTimeout outlasts an election and the loss of a slot's owner, with the default options.
+// defaultTimeout is long enough, with the default options, for an election and for the failover of a fast-tier slot's
+// owner.
 const defaultTimeout = 15 * time.Second
 
-// withDeadline bounds a call that has no deadline. Without a majority it would wait in silence.
+// withDeadline adds a deadline to a call that has none. Without a quorum, such a call would otherwise block
+// indefinitely.
 func withDeadline(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		if _, ok := ctx.Deadline(); ok {
 			return next(ctx, r)
 		}
 		acquire, _ := r.Any().(*quorumlockv1.AcquireRequest)
-		ctx, cancel := context.WithTimeout(ctx, span(acquire.GetWaitMs())+defaultTimeout)
+		ctx, cancel := context.WithTimeout(ctx, fromMillis(acquire.GetWaitMs())+defaultTimeout)
 		defer cancel()
 		return next(ctx, r)
 	}
 }
 
-// health says whether the replica can serve.
-type health struct{ node *quorumlock.Node }
+// healthChecker implements the gRPC health service. It reports SERVING if the replica is ready and every Raft group has
+// a leader.
+type healthChecker struct{ node *quorumlock.Node }
 
-func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
+func (h healthChecker) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	if r.Service != "" && r.Service != quorumlockv1connect.LockServiceName {
 		return nil, connect.NewError(connect.CodeNotFound, fmt.Errorf("no such service: %.128s", r.Service))
 	}
@@ -90,19 +94,20 @@ func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealt
 // service implements quorumlock.v1.LockService.
 type service struct{ node *quorumlock.Node }
 
-// allowed returns what serves the sessions of the caller, if it may do something.
-func (s *service) allowed(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
+// authorize checks that the caller may apply verb to name, and returns the interface to the caller's lock-service
+// sessions. An empty verb skips the check.
+func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != "" {
 		if err := caller.May(ctx, string(verb), name); err != nil {
-			return nil, fail(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err)
+			return nil, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err)
 		}
 	}
 	return link.HostNumbered(s.node, caller), nil
 }
 
 func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error) {
-	h, err := s.allowed(ctx, VerbConnect, "")
+	h, err := s.authorize(ctx, VerbConnect, "")
 	if err != nil {
 		return nil, err
 	}
@@ -110,64 +115,64 @@ func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRe
 	if r.Numbered {
 		open = h.OpenNumbered
 	}
-	id, lease, err := open(ctx, r.Client, span(r.TtlMs))
-	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: millis(lease), Numbered: r.Numbered}, failure(err)
+	id, lease, err := open(ctx, r.Client, fromMillis(r.TtlMs))
+	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: toMillis(lease), Numbered: r.Numbered}, toConnectError(err)
 }
 
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
-	h, err := s.allowed(ctx, "", "")
+	h, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
 	lease, lost, err := h.Renew(ctx, r.SessionId)
-	a := &quorumlockv1.KeepAliveResponse{LeaseMs: millis(lease)}
+	resp := &quorumlockv1.KeepAliveResponse{LeaseMs: toMillis(lease)}
 	for _, c := range lost {
-		a.Lost = append(a.Lost, &quorumlockv1.LostHold{Name: c.Name, Number: c.Number})
+		resp.Lost = append(resp.Lost, &quorumlockv1.LostHold{Name: c.Name, Number: c.Number})
 	}
-	return a, failure(err)
+	return resp, toConnectError(err)
 }
 
 func (s *service) CloseSession(ctx context.Context, r *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error) {
-	h, err := s.allowed(ctx, "", "")
+	h, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
-	return &quorumlockv1.CloseSessionResponse{}, failure(h.Close(ctx, r.SessionId))
+	return &quorumlockv1.CloseSessionResponse{}, toConnectError(h.Close(ctx, r.SessionId))
 }
 
 func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (*quorumlockv1.AcquireResponse, error) {
-	h, err := s.allowed(ctx, VerbAcquire, r.Name)
+	h, err := s.authorize(ctx, VerbAcquire, r.Name)
 	if err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(checkTier(r.Tier, r.Name), checkMode(r)); err != nil {
-		return nil, failure(err)
+		return nil, toConnectError(err)
 	}
-	options := []quorumlock.AcquireOption{quorumlock.Value(r.Value), quorumlock.LockDelay(span(r.LockDelayMs))}
+	options := []quorumlock.AcquireOption{quorumlock.Value(r.Value), quorumlock.LockDelay(fromMillis(r.LockDelayMs))}
 	if r.Mode == quorumlockv1.Mode_MODE_SHARED {
 		options = append(options, quorumlock.Shared())
 	}
 	if r.Mode == quorumlockv1.Mode_MODE_COUNTED || r.Limit > 0 || r.Permits > 0 {
 		options = append(options, quorumlock.Limit(int(r.Limit)), quorumlock.Permits(int(max(r.Permits, 1))))
 	}
-	g, err := h.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, span(r.WaitMs), options)
+	grant, err := h.AcquireClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fromMillis(r.WaitMs), options)
 	if held := new(quorumlock.HeldError); errors.As(err, &held) {
-		a := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: g.Waiting}
+		resp := &quorumlockv1.AcquireResponse{Waiters: uint32(held.Ahead), Waiting: grant.Waiting}
 		if len(held.Holders) > 0 {
-			a.Holder = held.Holders[0].Owner
+			resp.Holder = held.Holders[0].Owner
 		}
-		return a, nil
+		return resp, nil
 	}
-	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(g.Token), LeaseMs: millis(g.Lease), Slots: unsigned(g.Slots)}, failure(err)
+	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(grant.Token), LeaseMs: toMillis(grant.Lease), Slots: toUint32s(grant.Slots)}, toConnectError(err)
 }
 
-// checkMode returns an error if the mode of a request is unknown, or its permits do not fit it. Callers without numbers may
-// leave the mode of a counted lock out, as they always could.
+// checkMode returns an error if the request's mode is unknown, or conflicts with its limit or permits. For
+// compatibility, a request without a claim (lock request) number may omit the mode of a counted lock.
 func checkMode(r *quorumlockv1.AcquireRequest) error {
 	counted := r.Mode == quorumlockv1.Mode_MODE_COUNTED
 	switch {
 	case quorumlockv1.Mode_name[int32(r.Mode)] == "":
-		return unknownEnum("mode", r.Mode.String(), r.Mode.Descriptor())
+		return unknownEnumError("mode", r.Mode.String(), r.Mode.Descriptor())
 	case counted && r.Limit == 0:
 		return &quorumlock.InvalidError{What: "limit", Value: "0", Rule: "must be 1 or more with MODE_COUNTED"}
 	case counted, r.Limit == 0 && r.Permits == 0, r.Mode == quorumlockv1.Mode_MODE_UNSPECIFIED && r.Number == 0:
@@ -180,59 +185,60 @@ func checkMode(r *quorumlockv1.AcquireRequest) error {
 	return &quorumlock.InvalidError{What: field, Value: fmt.Sprint(value), Rule: fmt.Sprintf("is for MODE_COUNTED, and the mode is %s", r.Mode)}
 }
 
-// checkTier returns an error if a caller takes a name for one of the other tier.
+// checkTier returns an error if the request specifies a tier and the name belongs to the other tier.
 func checkTier(tier, name string) error {
-	is := "strict"
+	actual := "strict"
 	if strings.HasPrefix(name, quorumlock.FastPrefix) {
-		is = "fast"
+		actual = "fast"
 	}
-	if tier == "" || strings.EqualFold(tier, is) {
+	if tier == "" || strings.EqualFold(tier, actual) {
 		return nil
 	}
 	return &quorumlock.InvalidError{What: "tier", Value: fmt.Sprintf("%.64q", tier),
-		Rule: fmt.Sprintf("must be %q for %.64q: names that begin with %q are of the fast tier, and all others of the strict one", is, name, quorumlock.FastPrefix)}
+		Rule: fmt.Sprintf("must be %q for %.64q: names that begin with %q are of the fast tier, and all others of the strict one", actual, name, quorumlock.FastPrefix)}
 }
 
 func (s *service) Release(ctx context.Context, r *quorumlockv1.ReleaseRequest) (*quorumlockv1.ReleaseResponse, error) {
-	h, err := s.allowed(ctx, "", "")
+	h, err := s.authorize(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
-	return &quorumlockv1.ReleaseResponse{}, failure(h.ReleaseClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fencing.Token(r.Token)))
+	return &quorumlockv1.ReleaseResponse{}, toConnectError(h.ReleaseClaim(ctx, r.SessionId, link.Claim{Name: r.Name, Number: r.Number}, fencing.Token(r.Token)))
 }
 
 func (s *service) Describe(ctx context.Context, r *quorumlockv1.DescribeRequest) (*quorumlockv1.DescribeResponse, error) {
-	if _, err := s.allowed(ctx, VerbDescribe, r.Name); err != nil {
+	if _, err := s.authorize(ctx, VerbDescribe, r.Name); err != nil {
 		return nil, err
 	}
 	info, err := s.node.Describe(ctx, r.Name)
-	return &quorumlockv1.DescribeResponse{Lock: lockOf(&info)}, failure(err)
+	return &quorumlockv1.DescribeResponse{Lock: lockToProto(&info)}, toConnectError(err)
 }
 
 func (s *service) List(ctx context.Context, r *quorumlockv1.ListRequest) (*quorumlockv1.ListResponse, error) {
-	h, err := s.allowed(ctx, VerbList, r.Prefix)
+	h, err := s.authorize(ctx, VerbList, r.Prefix)
 	if err != nil {
 		return nil, err
 	}
 	page, err := h.Page(ctx, r.Prefix, r.After)
 	if err != nil {
-		return nil, failure(err)
+		return nil, toConnectError(err)
 	}
-	locks, _ := locksOf(page.([]quorumlock.LockInfo)) // the rest begins the next page
+	locks, _ := locksToProto(page.([]quorumlock.LockInfo)) // locks that do not fit start the next page
 	return &quorumlockv1.ListResponse{Locks: locks}, nil
 }
 
 func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *connect.ServerStream[quorumlockv1.WatchResponse]) error {
-	if _, err := s.allowed(ctx, VerbList, r.Prefix); err != nil {
+	if _, err := s.authorize(ctx, VerbList, r.Prefix); err != nil {
 		return err
 	}
-	// The request lives as long as the stream. A prefix that is longer than any name matches none, however long it is.
+	// The request stays in memory as long as the stream, so truncate an oversized prefix. A prefix longer than
+	// MaxNameLen matches nothing either way.
 	r.Prefix = strings.Clone(r.Prefix[:min(len(r.Prefix), quorumlock.MaxNameLen+1)])
 	for e, err := range s.node.Watch(ctx, r.Prefix) {
 		if err != nil {
-			return failure(err)
+			return toConnectError(err)
 		}
-		for _, message := range messagesOf(&e) {
+		for _, message := range eventToMessages(&e) {
 			if err := out.Send(message); err != nil {
 				return err
 			}
@@ -242,7 +248,7 @@ func (s *service) Watch(ctx context.Context, r *quorumlockv1.WatchRequest, out *
 }
 
 func (s *service) ClaimTick(ctx context.Context, r *quorumlockv1.ClaimTickRequest) (*quorumlockv1.ClaimTickResponse, error) {
-	if _, err := s.allowed(ctx, VerbClaim, r.Job); err != nil {
+	if _, err := s.authorize(ctx, VerbClaim, r.Job); err != nil {
 		return nil, err
 	}
 	var claimed bool
@@ -252,26 +258,26 @@ func (s *service) ClaimTick(ctx context.Context, r *quorumlockv1.ClaimTickReques
 		claimed, err = s.node.ClaimTime(ctx, r.Job, run.Planned.AsTime())
 	case *quorumlockv1.ClaimTickRequest_Tick:
 		claimed, err = s.node.ClaimTick(ctx, r.Job, run.Tick)
-	default: // as tick 0, the job would run once and never again
+	default: // defaulting to tick 0 would run the job once and never again
 		err = &quorumlock.InvalidError{What: "planned", Value: "none", Rule: `set "planned" to the scheduled time of the run, or "tick" to its number`}
 	}
-	return &quorumlockv1.ClaimTickResponse{Claimed: claimed}, failure(err)
+	return &quorumlockv1.ClaimTickResponse{Claimed: claimed}, toConnectError(err)
 }
 
-func span(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
+func fromMillis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// millis rounds down: no lease is longer than it is.
-func millis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
+// toMillis rounds down, so that a lease is never reported as longer than it is.
+func toMillis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 
-func unsigned(slots []int) (all []uint32) {
+func toUint32s(slots []int) (all []uint32) {
 	for _, slot := range slots {
 		all = append(all, uint32(slot))
 	}
 	return all
 }
 
-// failures are the errors of the library as the service tells them. The first that matches counts.
-var failures = []struct {
+// errorMappings maps library errors to RPC codes and failure reasons. The first match wins.
+var errorMappings = []struct {
 	err    error
 	code   connect.Code
 	reason quorumlockv1.Failure_Reason
@@ -297,24 +303,26 @@ var failures = []struct {
 	{context.DeadlineExceeded, connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED},
 }
 
-// failure returns the error that the service tells for one of the library, or nil.
-func failure(err error) error {
+// toConnectError converts a library error to an RPC error. It returns nil if err is nil.
+func toConnectError(err error) error {
 	if err == nil {
 		return nil
 	}
-	for _, f := range failures {
+	for _, f := range errorMappings {
 		if errors.Is(err, f.err) {
-			return fail(f.code, f.reason, err)
+			return newConnectError(f.code, f.reason, err)
 		}
 	}
-	return fail(connect.CodeInternal, quorumlockv1.Failure_REASON_UNSPECIFIED, err)
+	return newConnectError(connect.CodeInternal, quorumlockv1.Failure_REASON_UNSPECIFIED, err)
 }
 
-func fail(code connect.Code, reason quorumlockv1.Failure_Reason, err error) error {
-	e := connect.NewError(code, abbreviate(err))
+// newConnectError returns an RPC error with a Failure detail that carries the reason and, for a quota error, the retry
+// delay.
+func newConnectError(code connect.Code, reason quorumlockv1.Failure_Reason, err error) error {
+	e := connect.NewError(code, truncateError(err))
 	f := &quorumlockv1.Failure{Reason: reason}
 	if q := new(quorumlock.QuotaError); errors.As(err, &q) {
-		f.RetryAfterMs = millis(q.RetryAfter + time.Millisecond)
+		f.RetryAfterMs = toMillis(q.RetryAfter + time.Millisecond)
 	}
 	if detail, err := connect.NewErrorDetail(f); err == nil {
 		e.AddDetail(detail)

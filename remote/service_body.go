@@ -15,25 +15,26 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// minProgress is how many bytes of a body must arrive within each read timeout. A slow link can send a request of any size,
-// but a few bytes now and then do not keep one open.
+// minProgress is the number of body bytes that must arrive within each read timeout. A slow connection can send a
+// request of any size, but a trickle of bytes cannot keep a request open.
 const minProgress = 4 << 10
 
-// A requestBody fails if its caller stalls, or if the handler has no memory left for it. It owns the read deadline of its request.
+// A requestBody wraps the body of an HTTP request. Reads fail if the sender stalls or if the handler's memory limit is
+// reached. It manages the read deadline of the request.
 type requestBody struct {
 	io.ReadCloser
 	control *http.ResponseController
 	timeout time.Duration
 
-	mu       sync.Mutex // the proxy may still read a stream when its handler returns
+	mu       sync.Mutex // the proxy may still be reading a stream when its handler returns
 	memory   reservation
-	progress int              // bytes since the deadline was set
+	progress int              // bytes read since the deadline was last set
 	stream   *envelopeScanner // nil unless the caller may pause between messages
-	idle     bool             // there is no deadline
-	finished bool
+	idle     bool             // no read deadline is set
+	finished bool             // finish has been called
 }
 
-// limitBody returns a copy of r with a requestBody. The handler must call finish before it returns.
+// limitBody returns a copy of r whose body is a requestBody. The handler must call finish before it returns.
 //
 // The deadline also covers a body that the handler leaves unread, which net/http drains. If a middleware's ResponseWriter
 // has no Unwrap method, only the server's own ReadTimeout applies.
@@ -67,11 +68,11 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.finished { // the ResponseWriter must not be used any more
+	if b.finished { // the ResponseWriter may no longer be used
 		return n, err
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return 0, fail(connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED,
+		return 0, newConnectError(connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED,
 			fmt.Errorf("the request body stalled after %d bytes: the rest, or another %d bytes, must arrive within %v", b.memory.size, minProgress, b.timeout))
 	}
 	if err := b.memory.grow(n); err != nil {
@@ -92,19 +93,19 @@ func (b *requestBody) finish() {
 	b.memory.release()
 }
 
-// An envelopeScanner finds where the messages of a stream end.
+// An envelopeScanner finds the message boundaries in a stream of length-prefixed messages.
 type envelopeScanner struct {
-	head []byte // of the next envelope, while it is incomplete
-	left int64  // bytes of the current message
+	head []byte // partial header of the next envelope
+	left int64  // bytes remaining in the current message
 }
 
-// scan takes the next bytes of the stream, and reports whether they end a message.
+// scan consumes the next bytes of the stream, and reports whether they end on a message boundary.
 func (s *envelopeScanner) scan(p []byte) bool {
 	for len(p) > 0 {
 		if s.left > 0 {
 			n := min(s.left, int64(len(p)))
 			s.left, p = s.left-n, p[n:]
-		} else if s.head, p = append(s.head, p[0]), p[1:]; len(s.head) == envelopeLen {
+		} else if s.head, p = append(s.head, p[0]), p[1:]; len(s.head) == envelopeHeaderLen {
 			s.left, s.head = int64(binary.BigEndian.Uint32(s.head[1:])), s.head[:0]
 		}
 	}

@@ -42,7 +42,7 @@ func (g *proxyRig) endpoints() []endpoint {
 func (e endpoint) open(t *testing.T, http2 bool, path, contentType, text string) (more io.WriteCloser, answered <-chan string) {
 	transport := new(http.Transport)
 	if http2 {
-		transport = transportTo(nil)
+		transport = newHTTP2Transport(nil)
 	}
 	transport.DialContext = e.dial
 	body, sender := io.Pipe()
@@ -94,7 +94,7 @@ func TestStalledBodyEnds(t *testing.T) {
 				wanted[name] = c.want
 			}
 		}
-		elapse(defaultTimeout + retryFor + time.Second)
+		elapse(defaultTimeout + retryWindow + time.Second)
 		for name, answered := range answers {
 			if assert.Len(t, answered, 1, "no answer to %q", name) {
 				assert.Regexp(t, wanted[name], <-answered, "%q", name)
@@ -143,7 +143,7 @@ func TestOnlyAStalledBodyTimesOut(t *testing.T) {
 						assert.Regexp(t, want, <-answered, "%d bytes at a time to the %s", size, e.name)
 					})
 				}
-				wait := fmt.Sprintf(`{"session_id":%q,"name":"held","wait_ms":%d}`, g.open("", false, time.Minute), millis(rounds*pause))
+				wait := fmt.Sprintf(`{"session_id":%q,"name":"held","wait_ms":%d}`, g.open("", false, time.Minute), toMillis(rounds*pause))
 				body, answered := e.open(t, http2, quorumlockv1connect.LockServiceAcquireProcedure, "application/json", wait)
 				_ = body.Close()
 				callers.Go(func() { assert.Regexp(t, `^200 .*"granted":\s?false`, <-answered, "a wait at the %s", e.name) })

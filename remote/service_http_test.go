@@ -162,7 +162,7 @@ func (c rawCaller) testGet(t *testing.T) {
 func TestHeldFor(t *testing.T) {
 	now := time.Now()
 	for since, want := range map[time.Duration]float64{-1500 * time.Microsecond: 1, -100 * 24 * time.Hour: 8_640_000_000, time.Minute: 0} {
-		require.Equal(t, want, holderOf(&quorumlock.Holder{AcquiredAt: now.Add(since)}, now).HeldForMs)
+		require.Equal(t, want, holderToProto(&quorumlock.Holder{AcquiredAt: now.Add(since)}, now).HeldForMs)
 	}
 }
 
@@ -222,9 +222,9 @@ func gzipped(t *testing.T, s string) string {
 
 func (c rawCaller) testLimits(t *testing.T) {
 	padded := func(size int) string { return "{}" + strings.Repeat(" ", size-2) }
-	bombs := map[int]string{maxProbe: gzipped(t, padded(2*maxProbe)), maxRequest: gzipped(t, padded(2*maxRequest))}
+	bombs := map[int]string{maxHealthRequest: gzipped(t, padded(2*maxHealthRequest)), maxRequest: gzipped(t, padded(2*maxRequest))}
 	for path, route := range routes {
-		limit := maxProbe
+		limit := maxHealthRequest
 		if strings.HasPrefix(path, quorumlockv1connectPath) {
 			limit = maxRequest
 		}
@@ -237,12 +237,12 @@ func (c rawCaller) testLimits(t *testing.T) {
 			refusal = fmt.Sprint(objectOf(t, 429, c.do(t, "POST", path, bombs[limit], "Content-Type", "application/json", "Content-Encoding", "gzip")))
 		}
 		require.Contains(t, refusal, connect.CodeResourceExhausted.String(), path)
-		require.Contains(t, refusal, errInflated.Error(), path)
+		require.Contains(t, refusal, errDecompressLimit.Error(), path)
 	}
 	for range 2 { // a decompressor is used again
 		objectOf(t, 200, c.do(t, "POST", "List", gzipped(t, padded(maxRequest)), "Content-Type", "application/json", "Content-Encoding", "gzip"))
 	}
-	c.post(t, 429, "/grpc.health.v1.Health/Check", padded(maxProbe+1))
+	c.post(t, 429, "/grpc.health.v1.Health/Check", padded(maxHealthRequest+1))
 }
 
 func gunzipped(t *testing.T, s string) string {

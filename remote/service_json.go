@@ -16,17 +16,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// A jsonCodec is the JSON of the lock service, under some name.
+// A jsonCodec is the JSON codec of the lock service. Its value is the name under which it is registered.
 type jsonCodec string
 
 func (c jsonCodec) Name() string { return string(c) }
 
-// Marshal writes fields under the names that the contract gives them, and those that are zero too.
+// Marshal uses the field names from the .proto file, and includes fields with zero values.
 func (jsonCodec) Marshal(m any) ([]byte, error) {
 	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m.(proto.Message))
 }
 
-// Unmarshal ignores unknown fields, unless one stands in place of a real field.
+// Unmarshal ignores unknown fields, unless one looks like a wrong name for a field that the request lacks.
 func (jsonCodec) Unmarshal(b []byte, m any) error {
 	b, request := typed.Text(b), m.(proto.Message)
 	if len(bytes.TrimSpace(b)) == 0 {
@@ -36,26 +36,27 @@ func (jsonCodec) Unmarshal(b []byte, m any) error {
 		return nil
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, request); err != nil {
-		return explainTime(b, request.ProtoReflect(), abbreviate(err))
+		return explainTimeError(b, request.ProtoReflect(), truncateError(err))
 	}
-	return readDiscarded(b, request.ProtoReflect())
+	return checkDiscarded(b, request.ProtoReflect())
 }
 
-// readDiscarded reads what protojson has dropped from an object: unknown fields, and unknown names of enum values.
-// It does not descend, since no request has a nested object.
-func readDiscarded(object []byte, request protoreflect.Message) error {
+// checkDiscarded handles what protojson discarded from a JSON object. It rejects unknown keys that look like misnamed
+// fields, and parses enum names that protojson did not recognize. It does not recurse, since no request has a nested
+// object.
+func checkDiscarded(object []byte, request protoreflect.Message) error {
 	fields := request.Descriptor().Fields()
 	sent, misnamed := make([]bool, fields.Len()), make([]string, fields.Len())
-	err := eachMember(object, func(key string, value json.RawMessage) error {
+	err := forEachMember(object, func(key string, value json.RawMessage) error {
 		field := fields.ByJSONName(key)
 		if field == nil {
 			field = fields.ByTextName(key)
 		}
 		if field != nil {
 			sent[field.Index()] = string(value) != "null"
-			return readEnum(request, field, value)
+			return parseEnum(request, field, value)
 		}
-		if field = meantField(fields, key); field != nil && !isZero(value) {
+		if field = intendedField(fields, key); field != nil && !isZero(value) {
 			misnamed[field.Index()] = key
 		}
 		return nil
@@ -64,16 +65,17 @@ func readDiscarded(object []byte, request protoreflect.Message) error {
 		return err
 	}
 	for i, key := range misnamed {
-		if field := fields.Get(i); key != "" && !isGiven(request, field, sent[i]) {
-			return misnamedField(key, field)
+		if field := fields.Get(i); key != "" && !isFieldSet(request, field, sent[i]) {
+			return misnamedFieldError(key, field)
 		}
 	}
 	return nil
 }
 
-// isGiven reports whether a request has a field, so that a similar key beside it is no mistake. Some serializers write all zero
-// values, so a zero does not count where a misreading does harm: token 0 releases any hold, and tick 0 runs a job once ever.
-func isGiven(request protoreflect.Message, field protoreflect.FieldDescriptor, sent bool) bool {
+// isFieldSet reports whether the request sets field, in which case a similar unknown key is not a mistake. Some
+// serializers write every zero value, so a zero counts as unset where a misreading would do harm: token 0 releases any
+// hold, and tick 0 runs a job only once.
+func isFieldSet(request protoreflect.Message, field protoreflect.FieldDescriptor, sent bool) bool {
 	switch field.Name() {
 	case "token":
 		return request.Has(field)
@@ -84,9 +86,10 @@ func isGiven(request protoreflect.Message, field protoreflect.FieldDescriptor, s
 	return sent
 }
 
-// explainTime adds the form of a time to the error of a request that has an invalid one.
-func explainTime(object []byte, request protoreflect.Message, err error) error {
-	_ = eachMember(object, func(key string, value json.RawMessage) error {
+// explainTimeError returns an error that shows the expected time format if the request has an invalid timestamp.
+// Otherwise it returns err.
+func explainTimeError(object []byte, request protoreflect.Message, err error) error {
+	_ = forEachMember(object, func(key string, value json.RawMessage) error {
 		field := request.Descriptor().Fields().ByJSONName(key)
 		if field != nil && field.Message() != nil && string(value) != "null" && protojson.Unmarshal(value, new(timestamppb.Timestamp)) != nil {
 			err = &quorumlock.InvalidError{What: key, Value: fmt.Sprintf("%.64s", value), Rule: `must be a time in RFC 3339, such as "2026-12-21T00:00:00Z"`}
@@ -96,8 +99,9 @@ func explainTime(object []byte, request protoreflect.Message, err error) error {
 	return err
 }
 
-// eachMember visits the members of a JSON object. A map of them could take many times the size of the request.
-func eachMember(object []byte, visit func(key string, value json.RawMessage) error) error {
+// forEachMember calls visit for each member of a JSON object. It streams the members, because a map of them could take
+// many times the size of the request.
+func forEachMember(object []byte, visit func(key string, value json.RawMessage) error) error {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if _, err := d.Token(); err != nil {
 		return err
@@ -119,7 +123,7 @@ func eachMember(object []byte, visit func(key string, value json.RawMessage) err
 	return nil
 }
 
-// isZero reports whether a value asks for the default, so that nothing is lost if its field is ignored.
+// isZero reports whether value is a JSON zero value, so that ignoring its field loses nothing.
 func isZero(value json.RawMessage) bool {
 	switch string(value) {
 	case "null", "false", "0", `"0"`, `""`:
@@ -128,23 +132,24 @@ func isZero(value json.RawMessage) bool {
 	return false
 }
 
-// readEnum sets a field of an enum from the name of a value, in any case, with or without its prefix. It leaves other fields alone.
-func readEnum(request protoreflect.Message, field protoreflect.FieldDescriptor, value json.RawMessage) error {
+// parseEnum sets an enum field from the name of a value, in any case and with or without the enum's prefix. It does
+// nothing for other fields.
+func parseEnum(request protoreflect.Message, field protoreflect.FieldDescriptor, value json.RawMessage) error {
 	var text string
 	if field.Enum() == nil || json.Unmarshal(value, &text) != nil || text == "" {
 		return nil
 	}
 	values, name := field.Enum().Values(), strings.ToUpper(strings.TrimSpace(text))
-	prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED") // buf lint sees to this form
+	prefix := strings.TrimSuffix(string(values.Get(0).Name()), "UNSPECIFIED") // buf lint enforces this naming
 	v := values.ByName(protoreflect.Name(prefix + strings.TrimPrefix(name, prefix)))
 	if v == nil {
-		return unknownEnum(field.TextName(), fmt.Sprintf("%.64q", text), field.Enum())
+		return unknownEnumError(field.TextName(), fmt.Sprintf("%.64q", text), field.Enum())
 	}
 	request.Set(field, protoreflect.ValueOfEnum(v.Number()))
 	return nil
 }
 
-func unknownEnum(field, value string, enum protoreflect.EnumDescriptor) error {
+func unknownEnumError(field, value string, enum protoreflect.EnumDescriptor) error {
 	var names []string
 	for i := 1; i < enum.Values().Len(); i++ {
 		names = append(names, string(enum.Values().Get(i).Name()))

@@ -134,7 +134,7 @@ func TestEchoedResponsesAreIgnored(t *testing.T) {
 			for _, echo := range each(answered.Output().Fields()) {
 				for _, key := range []string{echo.TextName(), echo.JSONName()} {
 					// A request without its name fails in any case.
-					if meant := meantField(fields, key); meant != nil && meant.Name() != "name" {
+					if meant := intendedField(fields, key); meant != nil && meant.Name() != "name" {
 						require.Equal(t, echo.Name(), meant.Name(), "in %s", method.Name())
 					}
 				}

@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	// maxProbe bounds a request for health or reflection, which has no more than the name of a service or a symbol.
-	maxProbe = 64 << 10
-	// maxBody bounds what is read of any request. connect reads a message that is too large to its end, to tell its size.
+	// maxHealthRequest bounds the size of a health or reflection request, which contains only a service or symbol name.
+	maxHealthRequest = 64 << 10
+	// maxBody bounds the bytes read from any request body. Without it, connect would read an oversized message to the
+	// end just to report its size.
 	maxBody = 2 * maxRequest
-	// smallRequest is how many bytes of a request need no reservation. The longest name and value fit, even if JSON escapes
-	// each byte, so large requests cannot starve renewals and releases. It is about what a connection costs anyway.
+	// smallRequest is the number of bytes that a request may use without a reservation. The longest name and value fit,
+	// even if JSON escapes every byte, so large requests cannot starve renewals and releases. It is about the memory
+	// that a connection costs anyway.
 	smallRequest = 16 << 10
-	// maxReserved bounds the bytes beyond that, over all requests of a handler.
+	// maxReserved bounds the total bytes that all requests of a handler may reserve beyond smallRequest.
 	maxReserved = 4 * maxRequest
 )
 
@@ -30,34 +32,35 @@ type memoryLimit struct{ reserved atomic.Int64 }
 
 // A reservation is one request's share of a memoryLimit. It grows as bytes arrive, so a Content-Length alone reserves nothing.
 type reservation struct {
-	limit      *memoryLimit
-	size, held int
+	limit          *memoryLimit
+	size, reserved int // bytes read so far, and how many of them count against limit
 }
 
-// grow fails instead of waiting: an unread HTTP/2 stream would use up the flow-control window of its whole connection.
+// grow accounts for n more bytes. If the limit is reached it fails instead of waiting, because an unread HTTP/2 stream
+// would use up the flow-control window of its whole connection.
 func (r *reservation) grow(n int) error {
 	r.size += n
-	more := r.size - smallRequest - r.held
-	if more <= 0 {
+	extra := r.size - smallRequest - r.reserved
+	if extra <= 0 {
 		return nil
 	}
-	if r.limit.reserved.Add(int64(more)) > maxReserved {
-		r.limit.reserved.Add(int64(-more))
-		return fail(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_BUSY,
+	if r.limit.reserved.Add(int64(extra)) > maxReserved {
+		r.limit.reserved.Add(int64(-extra))
+		return newConnectError(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_BUSY,
 			fmt.Errorf("too many large requests: those of more than %d bytes share %d bytes; retry later", smallRequest, maxReserved))
 	}
-	r.held += more
+	r.reserved += extra
 	return nil
 }
 
 func (r *reservation) release() {
-	if r.held > 0 {
-		r.limit.reserved.Add(int64(-r.held))
+	if r.reserved > 0 {
+		r.limit.reserved.Add(int64(-r.reserved))
 	}
-	r.size, r.held = 0, 0
+	r.size, r.reserved = 0, 0
 }
 
-// readLimit bounds each message of a request, before and after decompression.
+// readLimit returns an option that bounds the size of each request message, both before and after decompression.
 func readLimit(bytes int, memory *memoryLimit) connect.HandlerOption {
 	return connect.WithHandlerOptions(
 		connect.WithReadMaxBytes(bytes),
@@ -68,18 +71,19 @@ func readLimit(bytes int, memory *memoryLimit) connect.HandlerOption {
 	)
 }
 
-// A boundedGzip stops once a message is over the limit. connect would inflate the rest just to count it, which is up to 4 GB.
+// A boundedGzip is a decompressor that stops once a message exceeds the limit. connect would otherwise inflate the
+// rest, up to 4 GB, just to report its size.
 type boundedGzip struct {
 	gzip   gzip.Reader
 	limit  int
 	memory reservation
 }
 
-var errInflated = errors.New("the rest was not decompressed")
+var errDecompressLimit = errors.New("the rest was not decompressed")
 
 func (z *boundedGzip) Read(p []byte) (int, error) {
 	if z.memory.size > z.limit {
-		return 0, errInflated
+		return 0, errDecompressLimit
 	}
 	n, err := z.gzip.Read(p)
 	if err := z.memory.grow(n); err != nil {
@@ -90,13 +94,14 @@ func (z *boundedGzip) Read(p []byte) (int, error) {
 
 func (z *boundedGzip) Reset(r io.Reader) error { return z.gzip.Reset(r) }
 
-// Close is called after each message.
+// Close releases the reservation. connect calls it after each message.
 func (z *boundedGzip) Close() error {
 	z.memory.release()
 	return z.gzip.Close()
 }
 
-// A protoCodec discards unknown fields. Otherwise a small compressed request could keep megabytes for as long as it waits.
+// A protoCodec is a protobuf codec that discards unknown fields. Otherwise a small compressed request could pin
+// megabytes for as long as the call waits.
 type protoCodec struct{}
 
 func (protoCodec) Name() string { return "proto" }

@@ -11,25 +11,28 @@ import (
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
-// maxLocks bounds the locks in one message, in bytes of protobuf. gRPC clients refuse more than 4 MiB by default. The margin is
-// for the other fields of the message, and those of a lock whose claims fill it.
-const maxLocks = 4<<20 - 2*quorumlock.MaxNameLen
+// maxLocksBytes bounds the encoded size of the locks in one message. gRPC clients reject messages over 4 MiB by
+// default. The margin leaves space for the other fields of the message, and for those of a lock whose claims (holders
+// and waiters) use the whole budget.
+const maxLocksBytes = 4<<20 - 2*quorumlock.MaxNameLen
 
-// A budget is how many bytes are left in a message.
-type budget int
+// A sizeBudget is the number of bytes left in a message.
+type sizeBudget int
 
-// take charges for an element of a repeated field, and reports whether it fits. Once one does not, none does.
-func (b *budget) take(m proto.Message) bool {
-	*b -= budget(1 + protowire.SizeBytes(proto.Size(m))) // with its tag and length
+// take subtracts the size of m as an element of a repeated field, and reports whether m fits. After the first element
+// that does not fit, no other element fits.
+func (b *sizeBudget) take(m proto.Message) bool {
+	*b -= sizeBudget(1 + protowire.SizeBytes(proto.Size(m))) // including the tag and length prefix
 	return *b >= 0
 }
 
-// locksOf converts the first locks that fit one message, and at least one: an empty page would end a list.
-func locksOf(infos []quorumlock.LockInfo) (locks []*quorumlockv1.Lock, rest []quorumlock.LockInfo) {
-	room := budget(maxLocks)
+// locksToProto converts as many leading locks as fit in one message, and returns the rest. It converts at least one,
+// since an empty page marks the end of a list.
+func locksToProto(infos []quorumlock.LockInfo) (locks []*quorumlockv1.Lock, rest []quorumlock.LockInfo) {
+	remaining := sizeBudget(maxLocksBytes)
 	for i := range infos {
-		l := lockOf(&infos[i])
-		if !room.take(l) && i > 0 {
+		l := lockToProto(&infos[i])
+		if !remaining.take(l) && i > 0 {
 			break
 		}
 		locks = append(locks, l)
@@ -37,19 +40,19 @@ func locksOf(infos []quorumlock.LockInfo) (locks []*quorumlockv1.Lock, rest []qu
 	return locks, infos[len(locks):]
 }
 
-// lockOf converts a lock, with as many claims as fit one message. Holders and waiters take turns, so that a caller who does not know
-// of the omitted ones never sees a lock without holders, or without waiters, that has some.
-func lockOf(info *quorumlock.LockInfo) *quorumlockv1.Lock {
+// lockToProto converts a lock, with as many holders and waiters as fit in one message. It adds holders and waiters
+// alternately, so that a caller that ignores the omitted counts never wrongly sees an empty list of either.
+func lockToProto(info *quorumlock.LockInfo) *quorumlockv1.Lock {
 	l := &quorumlockv1.Lock{Name: info.Name, Mode: quorumlockv1.Mode(info.Mode), Limit: uint32(info.Limit)}
-	room, now := budget(maxLocks), time.Now()
-	for i := 0; room > 0 && i < max(len(info.Holders), len(info.Waiters)); i++ {
+	remaining, now := sizeBudget(maxLocksBytes), time.Now()
+	for i := 0; remaining > 0 && i < max(len(info.Holders), len(info.Waiters)); i++ {
 		if i < len(info.Holders) {
-			if c := holderOf(&info.Holders[i], now); room.take(c) {
+			if c := holderToProto(&info.Holders[i], now); remaining.take(c) {
 				l.Holders = append(l.Holders, c)
 			}
 		}
 		if i < len(info.Waiters) {
-			if c := waiterOf(&info.Waiters[i]); room.take(c) {
+			if c := waiterToProto(&info.Waiters[i]); remaining.take(c) {
 				l.Waiters = append(l.Waiters, c)
 			}
 		}
@@ -58,32 +61,32 @@ func lockOf(info *quorumlock.LockInfo) *quorumlockv1.Lock {
 	return l
 }
 
-func holderOf(h *quorumlock.Holder, now time.Time) *quorumlockv1.Claim {
-	held := max(0, now.Sub(h.AcquiredAt)) // AcquiredAt is by another machine's clock
+func holderToProto(h *quorumlock.Holder, now time.Time) *quorumlockv1.Claim {
+	held := max(0, now.Sub(h.AcquiredAt)) // AcquiredAt comes from another machine's clock
 	return &quorumlockv1.Claim{Client: h.Owner, Session: h.Session.String(), Token: uint64(h.Token), Mode: quorumlockv1.Mode(h.Mode),
-		Slots: unsigned(h.Slots), Value: h.Value, Since: timestamppb.New(h.AcquiredAt), HeldForMs: float64(held.Milliseconds())}
+		Slots: toUint32s(h.Slots), Value: h.Value, Since: timestamppb.New(h.AcquiredAt), HeldForMs: float64(held.Milliseconds())}
 }
 
-func waiterOf(w *quorumlock.Waiter) *quorumlockv1.Claim {
+func waiterToProto(w *quorumlock.Waiter) *quorumlockv1.Claim {
 	return &quorumlockv1.Claim{Client: w.Owner, Session: w.Session.String(), Mode: quorumlockv1.Mode(w.Mode), Value: w.Value, Since: timestamppb.New(w.Since)}
 }
 
-// messagesOf converts an event. A snapshot may need several messages.
-func messagesOf(e *quorumlock.Event) (messages []*quorumlockv1.WatchResponse) {
+// eventToMessages converts a watch event. A snapshot may need several messages.
+func eventToMessages(e *quorumlock.Event) (messages []*quorumlockv1.WatchResponse) {
 	for rest := e.Locks; len(messages) == 0 || len(rest) > 0; {
-		m := eventOf(e)
-		m.Locks, rest = locksOf(rest)
+		m := eventToProto(e)
+		m.Locks, rest = locksToProto(rest)
 		messages = append(messages, m)
 	}
 	return messages
 }
 
-// eventOf converts an event without its locks.
-func eventOf(e *quorumlock.Event) *quorumlockv1.WatchResponse {
+// eventToProto converts an event without its locks.
+func eventToProto(e *quorumlock.Event) *quorumlockv1.WatchResponse {
 	r := &quorumlockv1.WatchResponse{Kind: quorumlockv1.WatchResponse_Kind(e.Kind), Name: e.Name, Limit: uint32(e.Limit)}
 	if !e.Session.IsZero() {
 		r.Claim = &quorumlockv1.Claim{Client: e.Owner, Session: e.Session.String(), Token: uint64(e.Token),
-			Mode: quorumlockv1.Mode(e.Mode), Slots: unsigned(e.Slots), Value: e.Value}
+			Mode: quorumlockv1.Mode(e.Mode), Slots: toUint32s(e.Slots), Value: e.Value}
 	}
 	if e.Cause != nil {
 		r.Cause = e.Cause.Error()

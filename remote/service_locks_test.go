@@ -24,7 +24,7 @@ func TestLocksFitOneMessage(t *testing.T) {
 			Waiters: slices.Repeat([]quorumlock.Waiter{{Value: value}}, c.waiters),
 		}}, c.locks)
 		seen := 0
-		for _, message := range messagesOf(&quorumlock.Event{Kind: quorumlock.EventSnapshot, Locks: locks}) {
+		for _, message := range eventToMessages(&quorumlock.Event{Kind: quorumlock.EventSnapshot, Locks: locks}) {
 			require.Equal(t, quorumlockv1.WatchResponse_KIND_SNAPSHOT, message.Kind)
 			require.NotEmpty(t, message.Locks)
 			require.LessOrEqual(t, proto.Size(message), 4<<20, "%+v", c)

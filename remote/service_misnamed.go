@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// mistakenNames has, for each field of a request, the names that people give it: in lower case, without separators or units.
-// A request with one of them in place of the field is refused. So the list has no word that callers are likely to
-// send for purposes of their own, such as "id" or "metadata".
+// mistakenNames maps each request field to the names that callers mistakenly use for it, in lower case and without
+// separators or units. A request that has one of these instead of the real field is rejected. The list therefore omits
+// words that callers are likely to send for their own purposes, such as "id" or "metadata".
 var mistakenNames = map[protoreflect.Name][]string{
 	"after":         {"after", "aftername", "startafter", "cursor", "pagetoken"},
 	"client":        {"client", "clientname", "clientid", "owner"},
@@ -36,12 +36,12 @@ var mistakenNames = map[protoreflect.Name][]string{
 	"wait_ms":       {"wait", "waitfor", "waittime", "waittimeout", "maxwait", "timeout", "acquiretimeout"},
 }
 
-// units are what may follow the name of a duration.
-var units = []string{"ms", "msec", "milli", "millisecond", "sec", "second", "min", "minute", "us", "ns", "duration"}
+// durationUnits lists the suffixes that may follow the name of a duration field.
+var durationUnits = []string{"ms", "msec", "milli", "millisecond", "sec", "second", "min", "minute", "us", "ns", "duration"}
 
-// meantField returns the field for which an unknown key is a likely mistake, or nil.
-func meantField(fields protoreflect.FieldDescriptors, key string) protoreflect.FieldDescriptor {
-	if key == "lease_ms" || key == "leaseMs" { // a field of responses, which callers may echo
+// intendedField returns the field that the caller probably meant by an unknown JSON key, or nil.
+func intendedField(fields protoreflect.FieldDescriptors, key string) protoreflect.FieldDescriptor {
+	if key == "lease_ms" || key == "leaseMs" { // a response field, which callers may echo
 		return nil
 	}
 	key = strings.Map(func(r rune) rune {
@@ -55,7 +55,7 @@ func meantField(fields protoreflect.FieldDescriptors, key string) protoreflect.F
 		for _, name := range mistakenNames[field.Name()] {
 			rest, ok := strings.CutPrefix(key, name)
 			singular := strings.TrimSuffix(rest, "s")
-			if ok && (singular == "" || isDuration(field) && (slices.Contains(units, rest) || slices.Contains(units, singular))) {
+			if ok && (singular == "" || isDuration(field) && (slices.Contains(durationUnits, rest) || slices.Contains(durationUnits, singular))) {
 				return field
 			}
 		}
@@ -67,8 +67,9 @@ func isDuration(field protoreflect.FieldDescriptor) bool {
 	return strings.HasSuffix(field.TextName(), "_ms")
 }
 
-// misnamedField leaves the value out of its error: it may be a session ID.
-func misnamedField(key string, field protoreflect.FieldDescriptor) error {
+// misnamedFieldError returns the error for a key that was sent instead of field. It omits the value, which may be a
+// secret session ID.
+func misnamedFieldError(key string, field protoreflect.FieldDescriptor) error {
 	rule := fmt.Sprintf("the field is named %q", field.Name())
 	if isDuration(field) {
 		rule += ", and counts milliseconds"

@@ -185,7 +185,7 @@ func run(t *testing.T, env []string, program string, args ...string) {
 // A waiting call outlives the replica that serves it: the proxy repeats it elsewhere, and it keeps its place.
 func TestProxyRepeatsAWait(t *testing.T) {
 	c := newCluster(t)
-	transport := transportTo(nil)
+	transport := newHTTP2Transport(nil)
 	client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
 	open := func(name string) string {
 		s, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{Client: name, TtlMs: 300_000})
@@ -299,7 +299,7 @@ func TestServiceBoundsCalls(t *testing.T) {
 	t.Cleanup(server.Close)
 	client := quorumlockv1connect.NewLockServiceClient(server.Client(), server.URL)
 	deadline := func(ctx context.Context) time.Time {
-		_, err := client.Acquire(ctx, &quorumlockv1.AcquireRequest{Name: "job", WaitMs: millis(time.Hour)})
+		_, err := client.Acquire(ctx, &quorumlockv1.AcquireRequest{Name: "job", WaitMs: toMillis(time.Hour)})
 		require.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err))
 		return <-deadlines
 	}

@@ -9,36 +9,37 @@ import (
 	"slices"
 )
 
-// Frames are between the two ends, which may be of different versions of the library. Each stands behind its
-// length, on a connection that was an HTTP request first.
+// A link is the connection between a Go client and a replica. It starts as an HTTP request for linkPath, is upgraded to
+// linkProtocol, and then carries frames with a 4-byte length prefix. The two ends may run different versions of the
+// library.
 const (
-	path     = "/quorumlock.v1.Link"
-	protocol = "quorumlock.v1"
-	// maxRequest bounds what a client can make a replica read at once, and maxAnswer what a replica can make
-	// a client read: its excerpt has all locks that the client holds.
-	maxRequest = 4 << 20
-	maxAnswer  = 1 << 30
-	// A replica has thousands of links, and most frames are shorter than this.
-	readAhead = 512
+	linkPath     = "/quorumlock.v1.Link"
+	linkProtocol = "quorumlock.v1"
+	// maxRequest bounds the size of a frame from a client, and maxResponse the size of a frame from a replica. The
+	// latter is large because a client snapshot contains every lock that the client holds.
+	maxRequest  = 4 << 20
+	maxResponse = 1 << 30
+	// readBufferSize is small because a replica has thousands of links. Most frames are shorter than this.
+	readBufferSize = 512
 )
 
-// A stream has one end of a link.
+// A stream is one end of a link. It implements link.Stream.
 type stream struct {
-	conn   io.Writer
-	socket io.Closer
-	r      *bufio.Reader
-	max    uint32
-	head   [4]byte // of the frame that is read
-	out    []byte  // room for the frame that is written
+	conn     io.Writer
+	socket   io.Closer
+	r        *bufio.Reader
+	maxFrame uint32
+	header   [4]byte // length prefix of the frame being read
+	writeBuf []byte  // reused by Send for small frames
 }
 
-func newStream(conn io.ReadWriteCloser, max uint32) *stream {
-	return &stream{conn: conn, socket: socketOf(conn), r: bufio.NewReaderSize(conn, readAhead), max: max}
+func newStream(conn io.ReadWriteCloser, maxFrame uint32) *stream {
+	return &stream{conn: conn, socket: rawConn(conn), r: bufio.NewReaderSize(conn, readBufferSize), maxFrame: maxFrame}
 }
 
-// socketOf returns the connection below TLS. Closing TLS itself writes an alert, which waits five seconds for a frozen peer. A link
-// needs none, since frames have lengths.
-func socketOf(conn io.Closer) io.Closer {
+// rawConn returns the connection underneath TLS, or conn itself. Closing a TLS connection writes an alert, which blocks
+// for five seconds if the peer is frozen. A link needs no alert, since length prefixes reveal a truncated frame.
+func rawConn(conn io.Closer) io.Closer {
 	if secure, ok := conn.(*tls.Conn); ok {
 		return secure.NetConn()
 	}
@@ -46,26 +47,27 @@ func socketOf(conn io.Closer) io.Closer {
 }
 
 func (s *stream) Send(frame []byte) error {
-	b := append(binary.BigEndian.AppendUint32(slices.Grow(s.out[:0], 4+len(frame)), uint32(len(frame))), frame...)
-	if cap(b) <= readAhead {
-		s.out = b
+	b := append(binary.BigEndian.AppendUint32(slices.Grow(s.writeBuf[:0], 4+len(frame)), uint32(len(frame))), frame...)
+	if cap(b) <= readBufferSize {
+		s.writeBuf = b
 	}
 	_, err := s.conn.Write(b)
 	return err
 }
 
 func (s *stream) Receive() ([]byte, error) {
-	if _, err := io.ReadFull(s.r, s.head[:]); err != nil {
+	if _, err := io.ReadFull(s.r, s.header[:]); err != nil {
 		return nil, err
 	}
-	n := binary.BigEndian.Uint32(s.head[:])
-	if n > s.max {
-		return nil, fmt.Errorf("frame of %d bytes, more than %d", n, s.max)
+	n := binary.BigEndian.Uint32(s.header[:])
+	if n > s.maxFrame {
+		return nil, fmt.Errorf("frame of %d bytes, more than %d", n, s.maxFrame)
 	}
 	return appendFull(nil, s.r, int(n))
 }
 
-// appendFull appends the next n bytes of r to b. It allocates as they arrive, so a length alone takes little memory.
+// appendFull appends the next n bytes of r to b. It grows b as the bytes arrive, so a length prefix alone cannot cause
+// a large allocation.
 func appendFull(b []byte, r io.Reader, n int) ([]byte, error) {
 	for n > 0 {
 		have, step := len(b), min(n, max(3*len(b), 64<<10))

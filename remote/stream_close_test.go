@@ -24,7 +24,7 @@ func TestClosingALinkDoesNotWaitForAFrozenPeer(t *testing.T) {
 		require.NoError(t, client.Handshake())
 		synctest.Wait()
 		began := time.Now()
-		newStream(client, maxAnswer).Close()
+		newStream(client, maxResponse).Close()
 		require.Zero(t, time.Since(began))
 	})
 }

@@ -141,9 +141,9 @@ func TestWrongURL(t *testing.T) {
 // A request that does not ask for a link gets an answer, and the connection stays the server's.
 func TestLinkNeedsUpgrade(t *testing.T) {
 	w := httptest.NewRecorder()
-	NewHandler(nil, HandlerOptions{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+	NewHandler(nil, HandlerOptions{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, linkPath, nil))
 	require.Equal(t, http.StatusUpgradeRequired, w.Code)
-	require.Contains(t, w.Body.String(), protocol)
+	require.Contains(t, w.Body.String(), linkProtocol)
 }
 
 func authority(t *testing.T, name string) *testca.Authority {

@@ -1,4 +1,4 @@
-// Package regions locks names that are at home in several regions, each with a cluster of its own.
+// Package regions routes locks to several regions, each of which runs its own cluster.
 //
 //	locks := regions.New(map[string]regions.Cluster{
 //		"eu": regions.Node(node), // this process's own replica
@@ -6,10 +6,10 @@
 //	}, nil)
 //	hold, err := locks.Acquire(ctx, "us/invoice/4711")
 //
-// A name belongs to one region for ever: by default to the one that stands before its first slash. Its lock costs what it
-// costs in that region, and callers elsewhere pay for the way there. A region that cannot be reached fails only its own
-// names, also when this process starts.
+// Each name belongs permanently to one home region: by default, the part of the name before its first slash. A lock has
+// the usual latency within its region, and callers elsewhere add the round trip to that region. An unreachable region
+// affects only its own names, even while this process is starting.
 //
-// All promises are those of the name's cluster. Fencing tokens are comparable only within a name, which is all that
-// fencing needs.
+// A lock has the guarantees of its region's cluster. Fencing tokens are comparable only within one name, which is all
+// that fencing needs.
 package regions

@@ -18,81 +18,85 @@ import (
 	"github.com/quorumlock/quorumlock/remote"
 )
 
-// connectTime bounds one attempt to reach a region. Callers who wait for longer make the next one.
-const connectTime = 3 * time.Second
+// connectTimeout bounds one attempt to connect to a region. A caller that is still waiting then starts another attempt.
+const connectTimeout = 3 * time.Second
 
 // A Cluster returns a node of one region's cluster. It is called when the region is first needed, and again after an error.
 type Cluster func(ctx context.Context) (*quorumlock.Node, error)
 
-// Node is for a region to which this process has a node already: its own replica, or a client.
+// Node returns a Cluster for a region in which this process already has a node, either a replica or a client.
 func Node(node *quorumlock.Node) Cluster {
 	return func(context.Context) (*quorumlock.Node, error) { return node, nil }
 }
 
-// Connect is for a region to which this process is a client. See remote.Connect. With an identity, the first calls wait until
-// the former process cannot rely on its locks, which are then in quorumlock.Node.Resumed of the region's node.
+// Connect returns a Cluster that connects to a region as a client. See remote.Connect. If o has an identity, the first
+// calls wait until the previous process can no longer depend on its locks. quorumlock.Node.Resumed on the region's node
+// then returns those locks.
 func Connect(o remote.Options) Cluster {
-	return resuming(func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) })
+	return withResumeWait(func(ctx context.Context) (*quorumlock.Node, error) { return remote.Connect(ctx, o) })
 }
 
-// resuming lets connect, whose errors are those of remote.Connect, outlast the deadline of an attempt.
-func resuming(connect Cluster) Cluster {
+// withResumeWait wraps connect so that a client that is resuming locks can wait longer than connectTimeout. connect
+// must return the same errors as remote.Connect.
+func withResumeWait(connect Cluster) Cluster {
 	return func(ctx context.Context) (*quorumlock.Node, error) {
 		node, err := connect(ctx)
-		open, ok := ctx.Value(openKey{}).(context.Context)
+		lifetime, ok := ctx.Value(lifetimeKey{}).(context.Context)
 		if ok && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorumlock.ErrNoQuorum) {
-			// The region answers, and the client waits out the lease of its former process. That may take hours, and each
-			// attempt renews the former locks and waits anew. So this one has no deadline.
-			return connect(open)
+			// The region is reachable, and the client is waiting for the lease of its previous process to expire. That
+			// may take hours, and every new attempt renews the old locks and restarts the wait, so retry without a
+			// deadline.
+			return connect(lifetime)
 		}
 		return node, err
 	}
 }
 
-// openKey is the key of the context that ends with the Regions, in that of an attempt to connect.
-type openKey struct{}
+// lifetimeKey is the context key under which a connection attempt finds Regions.lifetime.
+type lifetimeKey struct{}
 
-// Regions are the clusters of several regions, as one. They are safe for concurrent use.
+// Regions routes each call to the cluster of the name's home region. It is safe for concurrent use.
 type Regions struct {
-	clusters   map[string]Cluster
-	home       func(first string) string
-	nodes      sync.Map // by region, once there is one
-	connecting singleflight.Group
-	attempts   sync.Map // the regions whose Cluster is being called
-	open       context.Context
-	end        context.CancelFunc
+	clusters     map[string]Cluster
+	home         func(first string) string
+	nodes        sync.Map           // region name to *quorumlock.Node, once connected
+	connectGroup singleflight.Group // allows one connection attempt per region at a time
+	connecting   sync.Map           // set of regions whose Cluster function is running
+	lifetime     context.Context    // canceled by Shutdown
+	cancel       context.CancelFunc
 }
 
-// New returns the clusters of several regions as one. It does not connect to any, and so needs none to answer.
+// New returns a Regions for the given clusters, keyed by region name. It connects lazily, so no region needs to be
+// reachable yet.
 //
-// home returns the region of all names that begin with first and a slash, and of the name first itself. With a nil
-// home, first is the region: "eu/invoice/4711" is at home in "eu". home must return the same region in every process, for
-// ever. Otherwise a lock can have a holder in each of two regions.
+// home maps first, the part of a name before its first slash (or the whole name), to a region. If home is nil, first is
+// the region: "eu/invoice/4711" belongs to "eu". home must return the same region in every process and must never
+// change. Otherwise a lock can have a holder in each of two regions.
 //
-// In names of the fast tier, first follows quorumlock.FastPrefix: "fast/eu/thumbnail/812" is at home in "eu".
+// For fast-tier names, first is the part after quorumlock.FastPrefix: "fast/eu/thumbnail/812" belongs to "eu".
 func New(clusters map[string]Cluster, home func(first string) string) *Regions {
 	if home == nil {
 		home = func(first string) string { return first }
 	}
 	r := &Regions{clusters: maps.Clone(clusters), home: home}
-	r.open, r.end = context.WithCancel(context.Background())
+	r.lifetime, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// Node returns the node of the region in which names are at home. It is for what Regions has no method for: package
-// election, the adapters, OpenSession, Watch. Node waits until the region was reached once. If ctx ends first, the error
-// matches ctx's error and quorumlock.ErrNoQuorum. Names with no home, or with two, are an error matching
-// quorumlock.ErrInvalid.
+// Node returns the node of the names' home region. Use it for anything that Regions has no method for, such as package
+// election, the adapters, OpenSession and Watch. Node waits until the region has been reached once. If ctx is done
+// first, the error matches both ctx's error and quorumlock.ErrNoQuorum. If a name has no known region, or the names
+// belong to different regions, the error matches quorumlock.ErrInvalid.
 func (r *Regions) Node(ctx context.Context, names ...string) (*quorumlock.Node, error) {
 	if len(names) == 0 {
 		return nil, &quorumlock.InvalidError{What: "names", Value: "no name given", Rule: "must be at least one"}
 	}
-	region, err := r.homeOf(names[0])
+	region, err := r.homeRegion(names[0])
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names[1:] {
-		other, err := r.homeOf(name)
+		other, err := r.homeRegion(name)
 		if err != nil {
 			return nil, err
 		}
@@ -102,10 +106,10 @@ func (r *Regions) Node(ctx context.Context, names ...string) (*quorumlock.Node, 
 		}
 	}
 	n, err := r.node(ctx, region)
-	return n, in(region, err)
+	return n, wrapRegionError(region, err)
 }
 
-func (r *Regions) homeOf(name string) (string, error) {
+func (r *Regions) homeRegion(name string) (string, error) {
 	first, _, _ := strings.Cut(strings.TrimPrefix(name, quorumlock.FastPrefix), "/")
 	region := r.home(first)
 	if r.clusters[region] == nil {
@@ -115,61 +119,65 @@ func (r *Regions) homeOf(name string) (string, error) {
 	return region, nil
 }
 
+// node returns the node of a region. It starts or joins connection attempts until one succeeds, one fails with an error
+// other than a timeout, or ctx is done.
 func (r *Regions) node(ctx context.Context, region string) (*quorumlock.Node, error) {
 	if err := checkCtx(ctx); err != nil {
 		return nil, err
 	}
-	why := "no answer yet, or the client still waits to take over the locks of its former process"
+	reason := "no answer yet, or the client still waits to take over the locks of its former process"
 	for {
 		if n, ok := r.nodes.Load(region); ok {
 			return n.(*quorumlock.Node), nil
 		}
 		select {
-		case c := <-r.connecting.DoChan(region, func() (any, error) { return r.connect(region) }):
+		case c := <-r.connectGroup.DoChan(region, func() (any, error) { return r.connect(region) }):
 			switch {
 			case c.Err == nil:
 				return c.Val.(*quorumlock.Node), nil
 			case !errors.Is(c.Err, context.DeadlineExceeded):
 				return nil, c.Err
 			}
-			why = c.Err.Error()
+			reason = c.Err.Error()
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w: %s", quorumlock.ErrNoQuorum, ctx.Err(), why)
+			return nil, fmt.Errorf("%w: %w: %s", quorumlock.ErrNoQuorum, ctx.Err(), reason)
 		}
 	}
 }
 
-// connect connects on no one caller's ctx: one that is too short for a connection is long enough for the next call.
+// connect makes one attempt to connect to a region. It does not use any caller's context, so the attempt can outlast a
+// caller with a short deadline and benefit the next call.
 func (r *Regions) connect(region string) (any, error) {
 	if n, ok := r.nodes.Load(region); ok {
 		return n, nil
 	}
-	r.attempts.Store(region, nil)
-	defer r.attempts.Delete(region)
-	ctx, cancel := context.WithTimeout(r.open, connectTime)
+	r.connecting.Store(region, nil)
+	defer r.connecting.Delete(region)
+	ctx, cancel := context.WithTimeout(r.lifetime, connectTimeout)
 	defer cancel()
-	n, err := r.clusters[region](context.WithValue(ctx, openKey{}, r.open))
+	n, err := r.clusters[region](context.WithValue(ctx, lifetimeKey{}, r.lifetime))
 	switch {
 	case err == nil:
 		r.nodes.Store(region, n)
 		return n, nil
-	case r.open.Err() != nil:
+	case r.lifetime.Err() != nil:
 		return nil, quorumlock.ErrClosed
 	}
 	return nil, err
 }
 
-// Acquire is quorumlock.Node.Acquire in the region of the name. The errors of all methods are those of Node too.
+// Acquire calls quorumlock.Node.Acquire in the name's home region. Like the other methods, it can also return the
+// errors of Regions.Node.
 func (r *Regions) Acquire(ctx context.Context, name string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
 	return r.AcquireAll(ctx, []string{name}, opts...)
 }
 
-// TryAcquire is quorumlock.Node.TryAcquire in the region of the name.
+// TryAcquire calls quorumlock.Node.TryAcquire in the name's home region.
 func (r *Regions) TryAcquire(ctx context.Context, name string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
 	return r.TryAcquireAll(ctx, []string{name}, opts...)
 }
 
-// AcquireAll is quorumlock.Node.AcquireAll in the region of the names. They must all be at home in one.
+// AcquireAll calls quorumlock.Node.AcquireAll in the names' home region. All names must belong to the same region.
 func (r *Regions) AcquireAll(ctx context.Context, names []string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
 	n, err := r.Node(ctx, names...)
 	if err != nil {
@@ -178,7 +186,8 @@ func (r *Regions) AcquireAll(ctx context.Context, names []string, opts ...quorum
 	return n.AcquireAll(ctx, names, opts...)
 }
 
-// TryAcquireAll is quorumlock.Node.TryAcquireAll in the region of the names. They must all be at home in one.
+// TryAcquireAll calls quorumlock.Node.TryAcquireAll in the names' home region. All names must belong to the same
+// region.
 func (r *Regions) TryAcquireAll(ctx context.Context, names []string, opts ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
 	n, err := r.Node(ctx, names...)
 	if err != nil {
@@ -187,7 +196,7 @@ func (r *Regions) TryAcquireAll(ctx context.Context, names []string, opts ...quo
 	return n.TryAcquireAll(ctx, names, opts...)
 }
 
-// Do is quorumlock.Node.Do in the region of the name.
+// Do calls quorumlock.Node.Do in the name's home region.
 func (r *Regions) Do(ctx context.Context, name string, fn func(ctx context.Context, token fencing.Token) error, opts ...quorumlock.AcquireOption) error {
 	n, err := r.Node(ctx, name)
 	if err != nil {
@@ -196,7 +205,7 @@ func (r *Regions) Do(ctx context.Context, name string, fn func(ctx context.Conte
 	return n.Do(ctx, name, fn, opts...)
 }
 
-// Describe is quorumlock.Node.Describe in the region of the name.
+// Describe calls quorumlock.Node.Describe in the name's home region.
 func (r *Regions) Describe(ctx context.Context, name string) (quorumlock.LockInfo, error) {
 	n, err := r.Node(ctx, name)
 	if err != nil {
@@ -205,7 +214,7 @@ func (r *Regions) Describe(ctx context.Context, name string) (quorumlock.LockInf
 	return n.Describe(ctx, name)
 }
 
-// ClaimTick is quorumlock.Node.ClaimTick in the region of the job's name.
+// ClaimTick calls quorumlock.Node.ClaimTick in the home region of the job's name.
 func (r *Regions) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
 	n, err := r.Node(ctx, job)
 	if err != nil {
@@ -214,7 +223,7 @@ func (r *Regions) ClaimTick(ctx context.Context, job string, tick int64) (bool, 
 	return n.ClaimTick(ctx, job, tick)
 }
 
-// ClaimTime is quorumlock.Node.ClaimTime in the region of the job's name.
+// ClaimTime calls quorumlock.Node.ClaimTime in the home region of the job's name.
 func (r *Regions) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	n, err := r.Node(ctx, job)
 	if err != nil {
@@ -223,15 +232,15 @@ func (r *Regions) ClaimTime(ctx context.Context, job string, planned time.Time) 
 	return n.ClaimTime(ctx, job, planned)
 }
 
-// List is quorumlock.Node.List in one region if prefix has a slash, and otherwise in all of them at once. The
-// locks of each region come in the order of their names. If regions do not answer before ctx ends, the locks of all
-// others come first, and then one error that names each region that is missing. So give ctx a deadline.
+// List calls quorumlock.Node.List in one region if prefix has a slash, and otherwise in all regions concurrently. The
+// locks of each region are yielded in name order. If some regions do not respond before ctx is done, List yields the
+// locks of all the others, and then one error that names each missing region. So give ctx a deadline.
 func (r *Regions) List(ctx context.Context, prefix string) iter.Seq2[quorumlock.LockInfo, error] {
 	return func(yield func(quorumlock.LockInfo, error) bool) {
 		regions, err := slices.Sorted(maps.Keys(r.clusters)), checkCtx(ctx)
 		if strings.Contains(strings.TrimPrefix(prefix, quorumlock.FastPrefix), "/") && err == nil {
 			regions = make([]string, 1)
-			regions[0], err = r.homeOf(prefix)
+			regions[0], err = r.homeRegion(prefix)
 		}
 		if err != nil {
 			yield(quorumlock.LockInfo{}, err)
@@ -241,11 +250,11 @@ func (r *Regions) List(ctx context.Context, prefix string) iter.Seq2[quorumlock.
 		found := make(chan quorumlock.LockInfo)
 		go func() {
 			defer close(found)
-			err = each(regions, func(region string) error { return r.list(ctx, region, prefix, found) })
+			err = forEachRegion(regions, func(region string) error { return r.list(ctx, region, prefix, found) })
 		}()
 		defer func() {
 			stop()
-			for range found { // until no goroutine of the list is left
+			for range found { // drain until every goroutine has exited
 			}
 		}()
 		for info := range found {
@@ -273,27 +282,27 @@ func (r *Regions) list(ctx context.Context, region, prefix string, found chan<- 
 	return nil
 }
 
-// Shutdown is quorumlock.Node.Shutdown of the nodes of all regions at once, those given to New included. A region
-// that does not answer delays no other, and is named in the error. If ctx ends while the Cluster of a region is still running, the
-// node that it returns is closed in the background.
+// Shutdown calls quorumlock.Node.Shutdown concurrently on the nodes of all regions, including nodes passed to New. A
+// region that does not respond delays no other region, and is named in the error. If ctx is done while a region's
+// Cluster function is still running, the node that it returns is closed in the background.
 func (r *Regions) Shutdown(ctx context.Context) error {
 	if err := checkCtx(ctx); err != nil {
 		return err
 	}
-	r.end()
-	return each(slices.Sorted(maps.Keys(r.clusters)), func(region string) error { return r.shutdown(ctx, region) })
+	r.cancel()
+	return forEachRegion(slices.Sorted(maps.Keys(r.clusters)), func(region string) error { return r.shutdown(ctx, region) })
 }
 
 func (r *Regions) shutdown(ctx context.Context, region string) error {
 	var giveUp <-chan struct{}
-	if _, connecting := r.attempts.Load(region); connecting { // its Cluster may be slow to return, or be the caller
+	if _, connecting := r.connecting.Load(region); connecting { // its Cluster function may be slow, or may itself be calling Shutdown
 		giveUp = ctx.Done()
 	}
 	done := make(chan error, 1)
 	go func() {
-		n, err := r.node(context.WithoutCancel(ctx), region) // a new attempt gets a ctx that has ended
+		n, err := r.node(context.WithoutCancel(ctx), region) // any new attempt gets a canceled context
 		if err != nil {
-			done <- nil // there never was a node
+			done <- nil // the region was never connected
 			return
 		}
 		done <- n.Shutdown(ctx)
@@ -306,18 +315,18 @@ func (r *Regions) shutdown(ctx context.Context, region string) error {
 	}
 }
 
-// each does something in all regions at once, and names those where it fails.
-func each(regions []string, do func(region string) error) error {
+// forEachRegion calls do concurrently for each region, and joins the errors, each prefixed with its region.
+func forEachRegion(regions []string, do func(region string) error) error {
 	errs := make([]error, len(regions))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, region := range regions {
-		all.Go(func() { errs[i] = in(region, do(region)) })
+		wg.Go(func() { errs[i] = wrapRegionError(region, do(region)) })
 	}
-	all.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
-func in(region string, err error) error {
+func wrapRegionError(region string, err error) error {
 	if err != nil {
 		err = fmt.Errorf("region %q: %w", region, err)
 	}

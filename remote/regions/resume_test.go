@@ -41,16 +41,16 @@ func TestResumeAfterACrash(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, crashed.Close())
 
-		locks := New(map[string]Cluster{"us": resuming(connect)}, nil)
+		locks := New(map[string]Cluster{"us": withResumeWait(connect)}, nil)
 		defer locks.Shutdown(t.Context())
 		node := func() (*quorumlock.Node, error) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*connectTime)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*connectTimeout)
 			defer cancel()
 			return locks.Node(ctx, "us/job")
 		}
 		_, err = node()
 		require.ErrorContains(t, err, "former process")
-		time.Sleep(ttl - 2*connectTime)
+		time.Sleep(ttl - 2*connectTimeout)
 		successor, err := node()
 		require.NoError(t, err)
 		require.Len(t, successor.Resumed(), 1)
@@ -70,7 +70,7 @@ func TestOwnClusterThatHangsIsTriedAgain(t *testing.T) {
 			return nil, ctx.Err()
 		}}, nil)
 		defer locks.Shutdown(t.Context())
-		ctx, cancel := context.WithTimeout(t.Context(), 10*connectTime)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*connectTimeout)
 		defer cancel()
 		_, err := locks.Node(ctx, "us/job")
 		require.ErrorIs(t, err, context.DeadlineExceeded)

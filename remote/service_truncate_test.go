@@ -16,13 +16,13 @@ import (
 
 // Each field of each request is tried, so this fails for a new one whose error quotes it in full.
 func (c rawCaller) testErrorsAreShort(t *testing.T) {
-	long := strings.Repeat("7", 4*maxErrorText)
+	long := strings.Repeat("7", 4*maxErrorLen)
 	short := func(what string, a *http.Response) string {
 		body, err := io.ReadAll(a.Body)
 		require.NoError(t, err)
 		text := fmt.Sprint(a.Header, string(body), a.Trailer)
 		if a.StatusCode != http.StatusOK || a.Header.Get("Grpc-Status")+a.Trailer.Get("Grpc-Status") != "" {
-			assert.Less(t, len(text), maxErrorText, what)
+			assert.Less(t, len(text), maxErrorLen, what)
 		}
 		return text
 	}
@@ -49,14 +49,14 @@ func (c rawCaller) testErrorsAreShort(t *testing.T) {
 		short(header, c.do(t, "POST", "List", "{}", "Content-Type", "application/json", header, long))
 		short(header, c.do(t, "POST", "List", enveloped(0, ""), "Content-Type", "application/grpc", header, long))
 	}
-	require.Less(t, len(short("a stream", c.do(t, "POST", "Watch", enveloped(0, "{}"), "Content-Type", "application/connect+json", "Connect-Content-Encoding", long))), maxErrorText)
+	require.Less(t, len(short("a stream", c.do(t, "POST", "Watch", enveloped(0, "{}"), "Content-Type", "application/connect+json", "Connect-Content-Encoding", long))), maxErrorLen)
 	for _, query := range []string{"message={}&encoding=json&compression=", "message={}&encoding=json&connect=", "message={}&encoding=", "name=", "a=%zz"} {
 		short(query, c.do(t, "GET", "Describe?"+query+long, ""))
 	}
 }
 
 func TestAbbreviatedErrorHasBothEnds(t *testing.T) {
-	err := abbreviate(fmt.Errorf("job %s: must be shorter", strings.Repeat("€", maxErrorText)))
+	err := truncateError(fmt.Errorf("job %s: must be shorter", strings.Repeat("€", maxErrorLen)))
 	require.Regexp(t, `^job €+\.\.\. \(\d+ bytes omitted\) \.\.\.€+: must be shorter$`, err.Error())
 }
 

@@ -10,17 +10,20 @@ import (
 )
 
 const (
-	// defaultStreams is net/http's limit of concurrent streams on an HTTP/2 connection.
+	// defaultStreams is net/http's default limit on concurrent streams per HTTP/2 connection.
 	defaultStreams = 250
-	// admissionTimeout tells a connection that is full of waits from one that is only busy.
+	// admissionTimeout is how long a long-lived call waits for a permit. It distinguishes a connection that is full of
+	// waiting calls from one that is only busy.
 	admissionTimeout = 100 * time.Millisecond
 )
 
-// A waitGuard keeps long calls from taking all streams of an HTTP/2 connection. A gRPC channel has one connection, and
-// queues further calls, so its renewals and releases would starve behind its waits.
+// A waitGuard is middleware that keeps long-lived calls, such as Acquire and Watch, from taking every stream of an
+// HTTP/2 connection. A gRPC channel has one connection and queues excess calls, so its renewals and releases would
+// starve behind its waiting calls.
 //
-// Long calls may take four fifths of the streams. If a further one finds no room in time, the guard drains the connection
-// with GOAWAY: the calls on it go on, and the client opens another one for new calls. Nothing is refused.
+// Long-lived calls may use four fifths of the streams. If another one gets no permit within admissionTimeout, the guard
+// drains the connection with GOAWAY: calls in flight continue, and the client opens a new connection for new calls. No
+// call is rejected.
 type waitGuard struct {
 	next http.Handler
 
@@ -34,11 +37,11 @@ type connKey struct {
 	remote string
 }
 
-// A guardedConn is a connection with long calls.
+// A guardedConn is the state of a connection that has long-lived calls.
 type guardedConn struct {
-	calls    int // waitGuard.mu guards it
-	admitted chan struct{}
-	draining atomic.Bool
+	calls    int           // long-lived calls in flight; guarded by waitGuard.mu
+	admitted chan struct{} // semaphore with one permit per admitted call
+	draining atomic.Bool   // GOAWAY has been triggered
 }
 
 func guardWaits(next http.Handler) http.Handler {
@@ -46,12 +49,12 @@ func guardWaits(next http.Handler) http.Handler {
 }
 
 func (g *waitGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor != 2 || !policyOf(r.URL.Path).long {
+	if r.ProtoMajor != 2 || !policyOf(r.URL.Path).longLived {
 		g.next.ServeHTTP(w, r)
 		return
 	}
-	conn, leave := g.enter(r)
-	defer leave()
+	conn, untrack := g.trackConn(r)
+	defer untrack()
 	if conn.admit(r.Context()) {
 		defer func() { <-conn.admitted }()
 	} else if r.Context().Err() == nil && conn.draining.CompareAndSwap(false, true) {
@@ -61,8 +64,8 @@ func (g *waitGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.next.ServeHTTP(w, r)
 }
 
-// enter counts a call on its connection until leave is called.
-func (g *waitGuard) enter(r *http.Request) (conn *guardedConn, leave func()) {
+// trackConn returns the state of the request's connection, and counts the call there until untrack is called.
+func (g *waitGuard) trackConn(r *http.Request) (conn *guardedConn, untrack func()) {
 	key := connKey{remote: r.RemoteAddr}
 	if local := r.Context().Value(http.LocalAddrContextKey); reflect.ValueOf(local).Comparable() {
 		key.local = local
@@ -90,7 +93,7 @@ func maxStreams(r *http.Request) int {
 	return defaultStreams
 }
 
-// admit waits for room for one more long call.
+// admit waits up to admissionTimeout for a permit, and reports whether it got one.
 func (c *guardedConn) admit(ctx context.Context) bool {
 	select {
 	case c.admitted <- struct{}{}:
@@ -101,14 +104,15 @@ func (c *guardedConn) admit(ctx context.Context) bool {
 	return false
 }
 
-// serveAndDrain sends the response header before it serves the call. Only "Connection: close" in a header makes net/http
-// send GOAWAY, and no other call of this connection may answer soon.
+// serveAndDrain triggers GOAWAY and then serves the call. net/http sends GOAWAY only for a response header with
+// "Connection: close", and it may be long before any call on this connection responds, so the header is flushed first.
 func (g *waitGuard) serveAndDrain(w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(r.Context())
 	header := w.Header()
 	header.Set("Connection", "close")
 	header.Set("Content-Type", r.Header.Get("Content-Type"))
-	// Without a choice, a response has the encoding of its request.
+	// The header is sent before the handler picks a compression. If the request accepts only "identity", the response
+	// uses the same encoding as the request.
 	for accept, encoding := range map[string]string{
 		"Accept-Encoding": "Content-Encoding", "Grpc-Accept-Encoding": "Grpc-Encoding", "Connect-Accept-Encoding": "Connect-Content-Encoding",
 	} {
@@ -117,21 +121,21 @@ func (g *waitGuard) serveAndDrain(w http.ResponseWriter, r *http.Request) {
 			header.Set(encoding, used)
 		}
 	}
-	_ = http.NewResponseController(w).Flush() // if the caller has gone, the handler notices
+	_ = http.NewResponseController(w).Flush() // the handler detects a disconnected caller
 
 	g.next.ServeHTTP(committedWriter{w}, r)
-	for _, key := range []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin"} { // too late for the header
+	for _, key := range []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin"} { // the header is already sent, so use trailers
 		if values, ok := header[key]; ok {
 			header[http.TrailerPrefix+key] = values
 		}
 	}
 }
 
-// A committedWriter writes a response whose status, 200, has been sent.
+// A committedWriter is a ResponseWriter whose 200 status has already been sent.
 type committedWriter struct{ http.ResponseWriter }
 
-// WriteHeader resets the stream if the call has failed, lest the error be read as an answer. The caller repeats a call that
-// got no answer.
+// WriteHeader resets the stream if the call has failed, so that the client does not read the error body as a successful
+// response. The client retries a call that got no response.
 func (committedWriter) WriteHeader(status int) {
 	if status != http.StatusOK {
 		panic(http.ErrAbortHandler)
