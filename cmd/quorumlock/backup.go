@@ -19,67 +19,69 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
+// backup implements "quorumlock backup", which writes a backup of a running cluster or of a stopped replica's
+// directory.
 func (t *tool) backup() func(context.Context, []string) error {
-	t.look()
+	t.addDashboardFlags()
 	dir := t.flags.String("dir", "", "back up the stopped replica in this `directory`")
-	by := t.flags.String("by", self(), "your `name`, which the application sees")
+	by := t.flags.String("by", defaultActor(), "your `name`, which the application sees")
 	reason := t.flags.String("reason", "backup", "why")
 	return func(ctx context.Context, args []string) error {
-		name, err := need(args, "into which file?")
+		name, err := requiredArg(args, "into which file?")
 		if err == nil && *dir == "" {
-			err = t.pages.open()
+			err = t.dashboards.init()
 		}
 		if err != nil {
 			return err
 		}
 		write := func(w io.Writer) error { return quorumlock.BackupDirectory(*dir, w) }
 		if *dir == "" {
-			write = func(w io.Writer) error { return t.pages.backup(ctx, *by, *reason, w) }
+			write = func(w io.Writer) error { return t.dashboards.backup(ctx, *by, *reason, w) }
 		}
-		take := func() (quorumlock.BackupInfo, error) { return save(name, write) }
+		doBackup := func() (quorumlock.BackupInfo, error) { return saveBackup(name, write) }
 		if name == "-" {
-			if shown(t.out) {
+			if isTerminal(t.out) {
 				return fmt.Errorf("%w: a backup is binary: redirect it to a file or a pipe", errUsage)
 			}
-			to := t.out
-			t.out = t.err // for what is said of it
-			take = func() (quorumlock.BackupInfo, error) { return pass(to, write) }
+			stdout := t.out
+			t.out = t.errOut // the backup goes to stdout, so print the summary to stderr
+			doBackup = func() (quorumlock.BackupInfo, error) { return streamBackup(stdout, write) }
 		}
-		info, err := take()
+		info, err := doBackup()
 		if err != nil {
 			return err
 		}
 		if t.json {
-			return t.encode(backupJSON(info))
+			return t.printJSON(backupJSON(info))
 		}
-		return t.contents(info)
+		return t.printBackupInfo(info)
 	}
 }
 
-// shown reports whether what is written to w appears on a terminal.
-func shown(w io.Writer) bool {
+// isTerminal reports whether w is a terminal, taken to be any character device other than the null device.
+func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false
 	}
-	is, err := f.Stat()
-	null, none := os.Stat(os.DevNull)
-	return err == nil && is.Mode()&os.ModeCharDevice != 0 && (none != nil || !os.SameFile(is, null))
+	info, err := f.Stat()
+	null, nullErr := os.Stat(os.DevNull)
+	return err == nil && info.Mode()&os.ModeCharDevice != 0 && (nullErr != nil || !os.SameFile(info, null))
 }
 
-// pass writes a backup to w, and verifies it on the way.
-func pass(w io.Writer, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
-	r, copied := io.Pipe()
-	var read errgroup.Group
-	read.Go(func() (err error) {
-		info, err = quorumlock.InspectBackup(r)
-		_ = r.CloseWithError(err) // it never fails
+// streamBackup writes a backup to w and verifies it concurrently.
+func streamBackup(w io.Writer, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
+	pr, pw := io.Pipe()
+	var verifier errgroup.Group
+	verifier.Go(func() (err error) {
+		info, err = quorumlock.InspectBackup(pr)
+		_ = pr.CloseWithError(err) // never fails
 		return err
 	})
-	err = write(io.MultiWriter(w, copied))
-	_ = copied.CloseWithError(err) // nor does this
-	if bad := read.Wait(); err == nil {
-		err = bad
+	err = write(io.MultiWriter(w, pw))
+	_ = pw.CloseWithError(err) // never fails
+	if verifyErr := verifier.Wait(); err == nil {
+		err = verifyErr
 	}
 	if err != nil {
 		err = fmt.Errorf("the backup is incomplete: %w", err)
@@ -87,39 +89,39 @@ func pass(w io.Writer, write func(io.Writer) error) (info quorumlock.BackupInfo,
 	return info, err
 }
 
-// backup has the first page that can write a backup. What a page that failed has written
-// is recognized as cut short when it is read.
-func (p *pages) backup(ctx context.Context, by, reason string, w io.Writer) error {
-	ask, err := json.Marshal(map[string]string{"by": by, "reason": reason})
+// backup downloads a backup to w from the first dashboard that can provide one. If the download fails partway, a later
+// reader of the output detects the truncation.
+func (dc *dashboardClient) backup(ctx context.Context, by, reason string, w io.Writer) error {
+	body, err := json.Marshal(map[string]string{"by": by, "reason": reason})
 	if err != nil {
 		return err
 	}
-	return p.first(ctx, func(u *url.URL) error {
+	return dc.tryEach(ctx, func(u *url.URL) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		patience := time.AfterFunc(p.timeout, func() { cancel(fmt.Errorf("%s: no answer in %v", u.Redacted(), p.timeout)) })
-		answer, err := p.send(ctx, http.MethodPost, u, "backup", nil, "application/json", bytes.NewReader(ask))
-		patience.Stop() // how long the rest takes depends on how much it is
+		timer := time.AfterFunc(dc.timeout, func() { cancel(fmt.Errorf("%s: no answer in %v", u.Redacted(), dc.timeout)) })
+		resp, err := dc.send(ctx, http.MethodPost, u, "backup", nil, "application/json", bytes.NewReader(body))
+		timer.Stop() // no timeout for the body, since its duration depends on its size
 		if cause := context.Cause(ctx); err != nil && cause != nil {
 			return cause
 		}
 		if err != nil {
 			return err
 		}
-		defer func() { _ = answer.Body.Close() }()
-		if t := answer.Header.Get("Content-Type"); t != api.BackupType {
+		defer func() { _ = resp.Body.Close() }()
+		if t := resp.Header.Get("Content-Type"); t != api.BackupType {
 			return fmt.Errorf("%s: expected a backup, got %q", u.Redacted(), t)
 		}
-		if _, err = io.Copy(w, answer.Body); err != nil {
-			err = refusal{fmt.Errorf("%s: %w", u.Redacted(), err)} // the next one would write behind it
+		if _, err = io.Copy(w, resp.Body); err != nil {
+			err = permanentError{fmt.Errorf("%s: %w", u.Redacted(), err)} // a retry would append to the partial output
 		}
 		return err
 	})
 }
 
-// save writes a file that is there whole and verified, or not at all. What it replaces
-// stays until then.
-func save(name string, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
+// saveBackup writes a backup to a temporary file, verifies it, and renames it to name. An existing file is replaced
+// only by a complete, verified backup.
+func saveBackup(name string, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part-*")
 	if err != nil {
 		return info, err
@@ -148,7 +150,7 @@ func save(name string, write func(io.Writer) error) (info quorumlock.BackupInfo,
 	return info, syncDirectory(filepath.Dir(name))
 }
 
-// syncDirectory makes a new name durable, where directories can be synced.
+// syncDirectory makes a new directory entry durable, on platforms that can sync directories.
 func syncDirectory(name string) error {
 	d, err := os.Open(name)
 	if err != nil {

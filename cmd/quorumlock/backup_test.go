@@ -34,7 +34,7 @@ func TestBackupAndRestore(t *testing.T) {
 	code, piped, errs := tried(t, "backup", "-", "-url", s.URL)
 	require.Zero(t, code, errs)
 	require.Contains(t, errs, "tried", "what is said of it is no part of it")
-	own, restore := prepared(commands[find("restore")], io.Discard, io.Discard)
+	own, restore := newTool(commands[findCommand("restore")], io.Discard, io.Discard)
 	own.in = strings.NewReader(piped)
 	require.NoError(t, restore(soon(t), []string{"-"}))
 	t.Setenv("USER", "") // as for a cron job: it says by itself who asks

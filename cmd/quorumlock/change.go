@@ -18,12 +18,11 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A change is something that a page does when it is asked to: its action, what that wants,
-// and what to say when it is done.
+// A change describes an administrative action that the tool can request from a dashboard.
 type change struct {
-	name, action string
-	wants        []string
-	done         string
+	name, action string   // the subcommand, and the dashboard path to POST to
+	params       []string // request fields, in the order of the positional arguments
+	doneMessage  string   // printed on success
 }
 
 var (
@@ -33,68 +32,70 @@ var (
 		{"replace", "replace-replica", []string{"dead", "replica", "address"}, "the dead replica was replaced"},
 		{"lead", "transfer", []string{"replica"}, "leadership was transferred"},
 	}
-	forget  = change{"forget", "forget-job", []string{"name"}, "any tick of the job can be claimed again"}
-	release = change{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
-	yield   = change{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
-	evict   = change{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
+	forgetJobChange    = change{"forget", "forget-job", []string{"name"}, "any tick of the job can be claimed again"}
+	forceReleaseChange = change{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
+	yieldChange        = change{"yield", "request-yield", []string{"name"}, "the holders were asked to release the lock"}
+	closeSessionChange = change{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
-	do := t.changes()
+	do := t.addChangeFlags()
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 1 {
-			return fmt.Errorf("%w: which hold? quorumlock lock %s shows the tokens", errUsage, quoted(args[0]))
+			return fmt.Errorf("%w: which hold? quorumlock lock %s shows the tokens", errUsage, shellQuote(args[0]))
 		}
-		return do(ctx, release, args)
+		return do(ctx, forceReleaseChange, args)
 	}
 }
 
 func (t *tool) yield() func(context.Context, []string) error {
-	do := t.changes()
-	return func(ctx context.Context, args []string) error { return do(ctx, yield, args) }
+	do := t.addChangeFlags()
+	return func(ctx context.Context, args []string) error { return do(ctx, yieldChange, args) }
 }
 
 func (t *tool) closeSession() func(context.Context, []string) error {
-	do := t.changes()
-	return func(ctx context.Context, args []string) error { return do(ctx, evict, args) }
+	do := t.addChangeFlags()
+	return func(ctx context.Context, args []string) error { return do(ctx, closeSessionChange, args) }
 }
 
-// changes registers the flags of what changes something, and returns what does it.
-func (t *tool) changes() func(context.Context, change, []string) error {
-	t.look()
-	by := t.flags.String("by", self(), "your `name`, which the application and the affected holder see")
+// addChangeFlags registers the flags shared by the commands that modify the cluster, and returns a function that
+// applies a change.
+func (t *tool) addChangeFlags() func(context.Context, change, []string) error {
+	t.addDashboardFlags()
+	by := t.flags.String("by", defaultActor(), "your `name`, which the application and the affected holder see")
 	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, which they also see")
 	return func(ctx context.Context, c change, args []string) error {
-		if len(args) != len(c.wants) {
-			return fmt.Errorf("%w: %s requires %s", errUsage, c.name, strings.ToUpper(strings.Join(c.wants, " ")))
+		if len(args) != len(c.params) {
+			return fmt.Errorf("%w: %s requires %s", errUsage, c.name, strings.ToUpper(strings.Join(c.params, " ")))
 		}
 		fields := map[string]string{"by": *by, "reason": *reason}
-		for i, key := range c.wants {
+		for i, key := range c.params {
 			fields[key] = args[i]
 		}
-		if err := t.pages.open(); err != nil {
+		if err := t.dashboards.init(); err != nil {
 			return err
 		}
-		return t.pursue(ctx, c, fields)
+		return t.applyChange(ctx, c, fields)
 	}
 }
 
+// members implements "quorumlock members", which lists the replicas or changes the membership.
 func (t *tool) members() func(context.Context, []string) error {
-	do := t.changes()
+	do := t.addChangeFlags()
 	wait := t.flags.Duration("wait", 10*time.Minute, "wait at most this long for the change to be complete")
 	yes := t.flags.Bool("yes", false, "remove a live replica without asking")
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
-			return firstError(t.pages.open(), func() error { return t.showMembers(ctx) })
+			return andThen(t.dashboards.init(), func() error { return t.showMembers(ctx) })
 		}
 		at := slices.IndexFunc(memberChanges, func(c change) bool { return c.name == args[0] })
 		if at < 0 {
-			return none(args)
+			return noArgs(args)
 		}
 		ctx, cancel := context.WithTimeout(ctx, *wait)
 		defer cancel()
 		if args[0] == "remove" && len(args) == 2 && !*yes {
-			if err := t.spareLiving(ctx, args[1]); err != nil {
+			if err := t.confirmRemoveLive(ctx, args[1]); err != nil {
 				return err
 			}
 		}
@@ -102,11 +103,11 @@ func (t *tool) members() func(context.Context, []string) error {
 	}
 }
 
-// spareLiving asks before a replica is removed that is alive: it is heard, leads, or has sessions, which
-// those of a dead one do not outlive for long.
-func (t *tool) spareLiving(ctx context.Context, id string) error {
+// confirmRemoveLive asks the user for confirmation if the replica to remove appears to be alive: it is reachable, leads
+// a group, or has sessions (those of a dead replica expire soon).
+func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 	var c api.Cluster
-	err := firstError(t.pages.open(), func() error { return t.readMembers(ctx, &c) })
+	err := andThen(t.dashboards.init(), func() error { return t.readMembers(ctx, &c) })
 	at := slices.IndexFunc(c.Members, func(m api.Member) bool {
 		return strconv.FormatUint(m.Replica, 10) == id && (m.Reachable != nil && *m.Reachable || len(m.Leads) > 0 || m.Sessions != nil && *m.Sessions > 0)
 	})
@@ -114,19 +115,19 @@ func (t *tool) spareLiving(ctx context.Context, id string) error {
 		return err
 	}
 	m := c.Members[at]
-	fmt.Fprintf(t.err, "Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot come back under this id.\nRemove it? [y/N] ",
-		id, role(c, m), count(m.Holds))
+	fmt.Fprintf(t.errOut, "Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot come back under this id.\nRemove it? [y/N] ",
+		id, formatRole(c, m), formatCount(m.Holds))
 	answer := make(chan string, 1)
 	go func() {
 		line, err := bufio.NewReader(t.in).ReadString('\n')
 		if err != nil {
-			fmt.Fprintln(t.err) // nobody is there, which means no
+			fmt.Fprintln(t.errOut) // stdin is closed, which counts as "no"
 		}
 		answer <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {
-	case said := <-answer:
-		if said == "y" || said == "yes" {
+	case reply := <-answer:
+		if reply == "y" || reply == "yes" {
 			return nil
 		}
 	case <-ctx.Done():
@@ -134,64 +135,64 @@ func (t *tool) spareLiving(ctx context.Context, id string) error {
 	return errors.New("nothing was changed: answer y, or use -yes")
 }
 
-// pursue asks for a change until it is complete: each answer comes within some seconds,
-// and to ask again goes on with what was begun.
-func (t *tool) pursue(ctx context.Context, c change, fields map[string]string) error {
+// applyChange repeats the request for a change until the change is complete, and prints its progress. The dashboard
+// responds within a few seconds, and repeating the request continues the same change.
+func (t *tool) applyChange(ctx context.Context, c change, fields map[string]string) error {
 	body, err := json.Marshal(fields)
 	if err != nil {
 		return err
 	}
-	for told := ""; ; {
-		var is api.Done
-		if err := t.pages.first(ctx, func(u *url.URL) error { return t.pages.act(ctx, u, c.action, body, &is) }); err != nil {
-			if told != "" {
-				err = fmt.Errorf("%w (%s)", err, told)
+	for lastProgress := ""; ; {
+		var result api.Done
+		if err := t.dashboards.tryEach(ctx, func(u *url.URL) error { return t.dashboards.postAction(ctx, u, c.action, body, &result) }); err != nil {
+			if lastProgress != "" {
+				err = fmt.Errorf("%w (%s)", err, lastProgress)
 			}
 			return err
 		}
 		switch {
-		case is.Waiting == "" && t.json:
-			return t.encode(is)
-		case is.Waiting == "":
-			_, err := fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(abridge(is.Done)), c.done)
+		case result.Waiting == "" && t.json:
+			return t.printJSON(result)
+		case result.Waiting == "":
+			_, err := fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), c.doneMessage)
 			return err
-		case waitingFor(is.Waiting) != told:
-			told = waitingFor(is.Waiting)
-			fmt.Fprintln(t.err, api.Printable(abridge(told)))
+		case progressMessage(result.Waiting) != lastProgress:
+			lastProgress = progressMessage(result.Waiting)
+			fmt.Fprintln(t.errOut, api.Printable(truncate(lastProgress)))
 		}
 	}
 }
 
-// waitingFor leaves out of an answer what all of them say: that the change is not complete,
-// and how the page's own patience ended, which differs from one to the next.
-func waitingFor(answer string) string {
-	_, what, found := strings.Cut(answer, quorumlock.ErrUnfinished.Error()+": ")
+// progressMessage extracts what an unfinished change is waiting for. It strips the ErrUnfinished prefix, which is
+// always present, and the dashboard's timeout error, which varies between responses.
+func progressMessage(waiting string) string {
+	_, progress, found := strings.Cut(waiting, quorumlock.ErrUnfinished.Error()+": ")
 	if !found {
-		return answer
+		return waiting
 	}
-	what, _, _ = strings.Cut(what, ": "+context.DeadlineExceeded.Error())
-	what, _, _ = strings.Cut(what, ": quorumlock: ") // that no answer came
-	return what
+	progress, _, _ = strings.Cut(progress, ": "+context.DeadlineExceeded.Error())
+	progress, _, _ = strings.Cut(progress, ": quorumlock: ") // the library's timeout error
+	return progress
 }
 
-// act has one page do something, and reads what it says.
-func (p *pages) act(ctx context.Context, base *url.URL, action string, body []byte, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+// postAction posts an action to one dashboard and decodes the response.
+func (dc *dashboardClient) postAction(ctx context.Context, base *url.URL, action string, body []byte, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
 	defer cancel()
-	answer, err := p.send(ctx, http.MethodPost, base, action, nil, "application/json", bytes.NewReader(body))
+	resp, err := dc.send(ctx, http.MethodPost, base, action, nil, "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	return p.decode(base, answer, into)
+	return dc.decode(base, resp, into)
 }
 
-// readMembers reads the cluster from a replica that knows the members.
+// readMembers fetches cluster.json. It fails if the responding replica does not know the members yet.
 func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
-	if err := t.pages.get(ctx, "cluster.json", nil, c); err != nil {
+	if err := t.dashboards.get(ctx, "cluster.json", nil, c); err != nil {
 		return err
 	}
 	if lacksID(c) {
-		t.pages.stale.Store(false) // nothing is shown
+		t.dashboards.stale.Store(false) // no stale data is printed, so suppress the warning
 		return fmt.Errorf("the replica that answered has no id yet, and knows no members: %s", c.Detail)
 	}
 	normalizeCluster(c)
@@ -204,20 +205,20 @@ func (t *tool) showMembers(ctx context.Context) error {
 		return err
 	}
 	if t.json {
-		return t.encode(c.Members)
+		return t.printJSON(c.Members)
 	}
 	var rows []string
 	for _, m := range c.Members {
-		rows = append(rows, row(m.Replica, m.Address, m.Zone, role(c, m), level(m), count(m.Sessions), count(m.Holds), count(m.Waits), count(m.Clients), m.Trouble))
+		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), m.Trouble))
 	}
-	if err := t.table("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
+	if err := t.printTable("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
 		return err
 	}
 	return t.warn("", c.Warnings)
 }
 
-// role is what a page of the cluster says too.
-func role(c api.Cluster, m api.Member) string {
+// formatRole returns a member's role in the same words as the dashboard's cluster page.
+func formatRole(c api.Cluster, m api.Member) string {
 	switch {
 	case m.Reachable != nil && !*m.Reachable:
 		return "unreachable"
@@ -233,15 +234,16 @@ func role(c api.Cluster, m api.Member) string {
 	return "non-voter"
 }
 
-// level is the highest that a member speaks: in an upgrade it tells who is still old.
-func level(m api.Member) string {
+// formatLevel returns the highest feature level that a member supports. During an upgrade it shows which members still
+// run the old release.
+func formatLevel(m api.Member) string {
 	if m.MaxLevel == 0 {
 		return "unknown"
 	}
 	return fmt.Sprint(m.MaxLevel)
 }
 
-func count(n *int) string {
+func formatCount(n *int) string {
 	if n == nil {
 		return "unknown"
 	}

@@ -87,14 +87,14 @@ func TestMembersReplaced(t *testing.T) {
 	require.Contains(t, errs, "nothing was changed")
 	require.Equal(t, []uint64{1, 2, 3}, ids(members()))
 	for answer, agrees := range map[string]bool{"y\n": true, "Yes": true, "\n": false, "no\n": false} {
-		own, _ := prepared(commands[find("members")], io.Discard, io.Discard)
-		own.in, own.pages.urls = strings.NewReader(answer), repeated{first.URL}
-		require.Equal(t, agrees, own.spareLiving(soon(t), "2") == nil, "%q", answer)
+		own, _ := newTool(commands[findCommand("members")], io.Discard, io.Discard)
+		own.in, own.dashboards.urls = strings.NewReader(answer), stringList{first.URL}
+		require.Equal(t, agrees, own.confirmRemoveLive(soon(t), "2") == nil, "%q", answer)
 	}
 
-	other, _ := prepared(commands[find("members")], io.Discard, io.Discard)
-	other.in, other.pages.urls = strings.NewReader(""), repeated{first.URL}
-	require.Error(t, other.spareLiving(soon(t), "3"), "it is alive, though it has no sessions")
+	other, _ := newTool(commands[findCommand("members")], io.Discard, io.Discard)
+	other.in, other.dashboards.urls = strings.NewReader(""), stringList{first.URL}
+	require.Error(t, other.confirmRemoveLive(soon(t), "3"), "it is alive, though it has no sessions")
 
 	at := options[2].Address
 	replace := func(args ...string) (int, string, string) {
@@ -212,7 +212,7 @@ func TestFlagsAmongArguments(t *testing.T) {
 			words := commandFirst(strings.Fields(args))
 			own := &tool{flags: flag.NewFlagSet(words[0], flag.ContinueOnError)}
 			by := own.flags.String("by", "", "")
-			others, err := own.parse(words[1:])
+			others, err := own.parseArgs(words[1:])
 			require.NoError(t, err)
 			require.Equal(t, want, others)
 			require.Equal(t, "x", *by)

@@ -4,4 +4,5 @@ package main
 
 import "syscall"
 
-func attributes() *syscall.SysProcAttr { return new(syscall.SysProcAttr) }
+// sysProcAttr returns the default attributes for the child process. Unlike on Linux, no parent-death signal is set.
+func sysProcAttr() *syscall.SysProcAttr { return new(syscall.SysProcAttr) }

@@ -2,5 +2,5 @@ package main
 
 import "syscall"
 
-// attributes have the system kill the command when we die.
-func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+// sysProcAttr returns attributes that make the kernel kill the child process when this process dies.
+func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

@@ -7,25 +7,26 @@ import (
 	"os/exec"
 )
 
-// passedOn are the signals that the command gets in our place.
-var passedOn = []os.Signal{os.Interrupt}
+// forwardedSignals are the signals that "quorumlock run" forwards to the child.
+var forwardedSignals = []os.Signal{os.Interrupt}
 
-func number(os.Signal) int { return 2 }
+func signalNumber(os.Signal) int { return 2 }
 
-// A child is the command that runs. What it has started is not ended with it here.
+// A child is the process started by "quorumlock run". On non-Unix platforms every signal kills it, and its descendants
+// are not killed with it.
 type child struct {
 	cmd  *exec.Cmd
-	done chan struct{}
+	done chan struct{} // closed when the process has exited
 }
 
-func begin(cmd *exec.Cmd) (*child, error) {
+func startChild(cmd *exec.Cmd) (*child, error) {
 	c := &child{cmd: cmd, done: make(chan struct{})}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	go func() {
 		defer close(c.done)
-		_ = cmd.Wait() // code tells
+		_ = cmd.Wait() // exitCode reports the result
 	}()
 	return c, nil
 }
@@ -33,5 +34,5 @@ func begin(cmd *exec.Cmd) (*child, error) {
 func (c *child) signal(os.Signal) { c.kill() }
 func (c *child) terminate()       { c.kill() }
 func (c *child) kill()            { _ = c.cmd.Process.Kill() }
-func (c *child) finish()          {}
-func (c *child) code() int        { return c.cmd.ProcessState.ExitCode() }
+func (c *child) restoreTerminal() {}
+func (c *child) exitCode() int    { return c.cmd.ProcessState.ExitCode() }

@@ -11,53 +11,53 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// passedOn are the signals that the command gets in our place.
-var passedOn = []os.Signal{unix.SIGINT, unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2}
+// forwardedSignals are the signals that "quorumlock run" forwards to the child.
+var forwardedSignals = []os.Signal{unix.SIGINT, unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2}
 
-func number(s os.Signal) int {
+func signalNumber(s os.Signal) int {
 	n, _ := s.(syscall.Signal)
 	return int(n)
 }
 
-// A child is the command that runs, in a process group of its own: so that all that it
-// has started can be ended with it.
+// A child is the process started by "quorumlock run". It has its own process group, so that its descendants can be
+// killed with it.
 type child struct {
-	cmd      *exec.Cmd
-	done     chan struct{} // closed when it has ended
-	terminal bool          // it has the terminal
+	cmd        *exec.Cmd
+	done       chan struct{} // closed when the process has exited
+	foreground bool          // its group was made the terminal's foreground process group
 }
 
-// terminal is the standard input.
-const terminal = 0
+// stdinFD is the descriptor used to control the terminal.
+const stdinFD = 0
 
-// begin starts the command. It is to be called on the first thread: on Linux the command
-// is killed when the thread that started it ends, however that happens.
+// startChild starts cmd. It must be called on the main thread, because on Linux the child is killed when the thread
+// that started it exits, for whatever reason.
 //
-// If we have the terminal, the command is given it: it may ask questions there, and
-// Ctrl-C is meant for it.
-func begin(cmd *exec.Cmd) (*child, error) {
+// If this process is in the terminal's foreground, the child takes its place there, so that the child can read input
+// and receives Ctrl-C.
+func startChild(cmd *exec.Cmd) (*child, error) {
 	c := &child{cmd: cmd, done: make(chan struct{})}
-	pgrp, err := unix.IoctlGetInt(terminal, unix.TIOCGPGRP)
-	c.terminal = err == nil && pgrp == unix.Getpgrp()
-	cmd.SysProcAttr = attributes()
+	pgrp, err := unix.IoctlGetInt(stdinFD, unix.TIOCGPGRP)
+	c.foreground = err == nil && pgrp == unix.Getpgrp()
+	cmd.SysProcAttr = sysProcAttr()
 	cmd.SysProcAttr.Setpgid = true
-	cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = c.terminal, terminal
+	cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = c.foreground, stdinFD
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	// Only now, since the command would inherit it: to take the terminal back from the
-	// background would stop us.
+	// restoreTerminal runs in the background process group, where SIGTTOU would stop this process. Ignore the signal
+	// only after Start, so that the child does not inherit the setting.
 	signal.Ignore(unix.SIGTTOU)
 	go func() {
 		defer close(c.done)
-		_ = cmd.Wait() // code tells
+		_ = cmd.Wait() // exitCode reports the result
 	}()
 	return c, nil
 }
 
 func (c *child) signal(s os.Signal) { _ = unix.Kill(-c.cmd.Process.Pid, s.(syscall.Signal)) }
 
-// terminate tells it to end. A stopped process would not hear that.
+// terminate sends SIGTERM, followed by SIGCONT because a stopped process cannot handle SIGTERM.
 func (c *child) terminate() {
 	c.signal(unix.SIGTERM)
 	c.signal(unix.SIGCONT)
@@ -65,15 +65,15 @@ func (c *child) terminate() {
 
 func (c *child) kill() { c.signal(unix.SIGKILL) }
 
-// finish takes the terminal back.
-func (c *child) finish() {
-	if c.terminal {
-		_ = unix.IoctlSetPointerInt(terminal, unix.TIOCSPGRP, unix.Getpgrp())
+// restoreTerminal moves this process back to the terminal's foreground.
+func (c *child) restoreTerminal() {
+	if c.foreground {
+		_ = unix.IoctlSetPointerInt(stdinFD, unix.TIOCSPGRP, unix.Getpgrp())
 	}
 }
 
-// code is the exit status, as a shell would have it.
-func (c *child) code() int {
+// exitCode returns the exit status as a shell reports it: 128 plus the signal number if a signal killed the child.
+func (c *child) exitCode() int {
 	if s, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && s.Signaled() {
 		return 128 + int(s.Signal())
 	}

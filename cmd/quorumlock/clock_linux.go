@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now is a clock that goes on while the machine is suspended: only differences count.
-// Go's own does not on Linux, and who slept through a lease would believe in it.
+// now reads a monotonic clock that keeps running while the machine is suspended. Only differences between readings are
+// meaningful. Go's monotonic clock stops during suspension on Linux, so a process that slept through its lease would
+// still consider the lease valid.
 func now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {

@@ -4,7 +4,7 @@ package main
 
 import "time"
 
-// now is a clock by which only differences count.
+// now reads the monotonic clock that times leases. Only differences between readings are meaningful.
 func now() time.Duration { return time.Since(started) }
 
 var started = time.Now()

@@ -13,15 +13,17 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// completeVerb is what the scripts call the tool with, and the words of a command line.
-const completeVerb = "complete-words"
+// completeCommand is the hidden subcommand that the shell completion scripts run, followed by the words of the command
+// line.
+const completeCommand = "complete-words"
 
 //go:embed completion
 var scripts embed.FS
 
+// completion implements "quorumlock completion", which prints the completion script for a shell.
 func (t *tool) completion() func(context.Context, []string) error {
 	return func(_ context.Context, args []string) error {
-		shell, err := need(args, "which shell? bash, fish or zsh")
+		shell, err := requiredArg(args, "which shell? bash, fish or zsh")
 		if err != nil {
 			return err
 		}
@@ -34,47 +36,48 @@ func (t *tool) completion() func(context.Context, []string) error {
 	}
 }
 
-// complete prints what may stand in place of the last word, one a line, with a tab and what it
-// is. If it prints nothing, a file may stand there.
+// complete prints the completions of the last word, one per line, each followed by a tab and a description. If it
+// prints nothing, the shell completes file names.
 func complete(ctx context.Context, words []string, out io.Writer) {
 	if len(words) == 0 {
 		return
 	}
 	word := words[len(words)-1]
-	offer := func(what, is string) {
-		if strings.HasPrefix(what, word) && api.Printable(what) == what {
-			fmt.Fprintf(out, "%s\t%s\n", what, api.Printable(is))
+	offer := func(candidate, description string) {
+		if strings.HasPrefix(candidate, word) && api.Printable(candidate) == candidate {
+			fmt.Fprintf(out, "%s\t%s\n", candidate, api.Printable(description))
 		}
 	}
 	before := commandFirst(words[:len(words)-1])
-	if len(before) == 0 || find(before[0]) < 0 {
+	if len(before) == 0 || findCommand(before[0]) < 0 {
 		for _, c := range commands {
-			offer(c.name, c.does)
+			offer(c.name, c.summary)
 		}
 		return
 	}
-	t, _ := prepared(commands[find(before[0])], io.Discard, io.Discard)
-	args, err := t.parse(before[1:])
+	t, _ := newTool(commands[findCommand(before[0])], io.Discard, io.Discard)
+	args, err := t.parseArgs(before[1:])
 	switch {
-	case err != nil, before[0] == "run" && len(args) > 1: // the value of a flag; of another command
+	case err != nil, before[0] == "run" && len(args) > 1: // a flag value, or the child command of "run"
 	case strings.HasPrefix(word, "-"):
 		dashes := word[:len(word)-len(strings.TrimLeft(word, "-"))]
 		t.flags.VisitAll(func(f *flag.Flag) {
-			_, does := flag.UnquoteUsage(f)
-			does, _, _ = strings.Cut(does, "\n")
-			offer(dashes+f.Name, does)
+			_, usage := flag.UnquoteUsage(f)
+			usage, _, _ = strings.Cut(usage, "\n")
+			offer(dashes+f.Name, usage)
 		})
 	default:
-		t.pages.timeout = time.Second // nobody waits longer for a key
-		t.offer(ctx, strings.Join(append([]string{before[0]}, args...), " "), word, offer)
+		t.dashboards.timeout = time.Second // the user is waiting after pressing Tab
+		t.completeArgs(ctx, strings.Join(append([]string{before[0]}, args...), " "), word, offer)
 	}
 }
 
-// offer offers what may follow the words before, without flags: of names, what the cluster has.
-func (t *tool) offer(ctx context.Context, before, word string, offer func(what, is string)) {
-	ask := func(path string, q url.Values, into any) {
-		if t.pages.open() == nil {
-			_ = t.pages.get(ctx, path, q, into) // then there is nothing to offer
+// completeArgs offers the completions of a positional argument. before is the command and its earlier arguments,
+// without flags. Names and IDs are fetched from the cluster.
+func (t *tool) completeArgs(ctx context.Context, before, word string, offer func(candidate, description string)) {
+	fetch := func(path string, q url.Values, into any) {
+		if t.dashboards.init() == nil {
+			_ = t.dashboards.get(ctx, path, q, into) // on error there are no completions
 		}
 	}
 	verb, name, _ := strings.Cut(before, " ")
@@ -85,38 +88,38 @@ func (t *tool) offer(ctx context.Context, before, word string, offer func(what, 
 		}
 	case before == "members":
 		for _, c := range memberChanges {
-			offer(c.name, strings.ToUpper(strings.Join(c.wants, " ")))
+			offer(c.name, strings.ToUpper(strings.Join(c.params, " ")))
 		}
 	case before == "members remove", before == "members lead", before == "members replace":
 		var c api.Cluster
-		ask("cluster.json", nil, &c)
+		fetch("cluster.json", nil, &c)
 		for _, m := range c.Members {
 			offer(fmt.Sprint(m.Replica), m.Address)
 		}
 	case before == "close-session":
 		var page api.Sessions
-		ask("sessions.json", url.Values{"limit": {perPage}}, &page)
+		fetch("sessions.json", url.Values{"limit": {pageSize}}, &page)
 		for _, s := range page.Sessions {
 			offer(s.ID, s.Owner)
 		}
 	case before == "jobs", before == "jobs forget":
 		var page api.Jobs
-		ask("jobs.json", url.Values{"prefix": {word}, "limit": {perPage}}, &page)
+		fetch("jobs.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
 		for _, j := range page.Jobs {
 			offer(j.Name, "")
 		}
 		if before == "jobs" {
-			offer(forget.name, "NAME")
+			offer(forgetJobChange.name, "NAME")
 		}
 	case verb == "force-release" && name != "":
 		var l api.Lock
-		ask("lock.json", url.Values{"name": {name}}, &l)
+		fetch("lock.json", url.Values{"name": {name}}, &l)
 		for _, h := range l.Holders {
 			offer(h.Token, h.Owner)
 		}
 	case strings.Contains(" locks lock watch yield force-release run elections ", " "+before+" "):
 		var page api.Locks
-		ask("locks.json", url.Values{"prefix": {word}, "limit": {perPage}}, &page)
+		fetch("locks.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
 		for _, l := range page.Locks {
 			offer(l.Name, firstHolder(l).Owner)
 		}

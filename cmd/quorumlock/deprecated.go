@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// normalizeCluster fills in what a dashboard of an earlier release leaves out of cluster.json.
-// Release a7f6501 has only the deprecated keys, and cee3eef only the current ones.
+// normalizeCluster fills in the fields of cluster.json that the dashboard of an earlier release omits. Release a7f6501
+// sends only the deprecated keys, and release cee3eef only the current ones.
 func normalizeCluster(c *api.Cluster) {
 	if len(c.Groups) == 0 {
 		c.Groups = []api.Group{{
@@ -40,8 +40,8 @@ func normalizeCluster(c *api.Cluster) {
 	}
 }
 
-// directoryJSON adds the UpperCamelCase keys that release a7f6501 printed. They come first, so
-// that a decoder that ignores case ends up with the current ones.
+// directoryJSON returns the JSON form of info, plus the UpperCamelCase keys that release a7f6501 printed. The old keys
+// come first, so that a case-insensitive decoder ends up with the values of the current keys.
 func directoryJSON(info quorumlock.DirectoryInfo) any {
 	type group struct {
 		First, Last, Committed, Term, Vote, Snapshot uint64

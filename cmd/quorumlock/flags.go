@@ -11,29 +11,29 @@ import (
 	"time"
 )
 
-// repeated is the value of a flag that may be given several times.
-type repeated []string
+// A stringList is a flag.Value that collects every occurrence of a repeated flag.
+type stringList []string
 
-func (r *repeated) String() string { return strings.Join(*r, ",") }
+func (r *stringList) String() string { return strings.Join(*r, ",") }
 
-func (r *repeated) Set(s string) error {
+func (r *stringList) Set(s string) error {
 	*r = append(*r, s)
 	return nil
 }
 
-// A flagParser sets the flags of a command. Package flag by itself drops all but the last value of a flag without a word,
-// and says only "parse error" of a bad one.
+// A flagParser parses a command's flags with better diagnostics than package flag, which silently drops all but the
+// last value of a repeated flag and reports a bad value only as "parse error".
 type flagParser struct {
 	*flag.FlagSet
-	flags    *flag.FlagSet
+	flags    *flag.FlagSet // the command's own flags, which the embedded set forwards to
 	warnings io.Writer
-	given    map[string]bool
-	badValue error
+	given    map[string]bool // names of the flags seen so far
+	badValue error           // describes an invalid flag value, if there was one
 }
 
 func newFlagParser(flags *flag.FlagSet, warnings io.Writer) *flagParser {
 	p := &flagParser{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), flags: flags, warnings: warnings, given: make(map[string]bool)}
-	p.SetOutput(io.Discard) // the caller says what is wrong
+	p.SetOutput(io.Discard) // the caller reports errors
 	flags.VisitAll(func(f *flag.Flag) {
 		define := p.Func
 		if _, ok := valueOf(f).(bool); ok {
@@ -44,7 +44,7 @@ func newFlagParser(flags *flag.FlagSet, warnings io.Writer) *flagParser {
 	return p
 }
 
-// Parse is that of flag.FlagSet, with the better error for a bad value.
+// Parse is like flag.FlagSet.Parse, but returns a more helpful error for a bad value.
 func (p *flagParser) Parse(args []string) error {
 	err := p.FlagSet.Parse(args)
 	return cmp.Or(p.badValue, err)
@@ -53,11 +53,11 @@ func (p *flagParser) Parse(args []string) error {
 func (p *flagParser) set(f *flag.Flag, s string) error {
 	before := f.Value.String()
 	if err := p.flags.Set(f.Name, s); err != nil {
-		p.badValue = fmt.Errorf("-%s is %q: %s", f.Name, s, rightForm(f, s))
+		p.badValue = fmt.Errorf("-%s is %q: %s", f.Name, s, expectedFormat(f, s))
 		return err
 	}
-	// It is no error: scripts and aliases rely on overriding a flag.
-	if _, keepsAll := f.Value.(*repeated); p.given[f.Name] && !keepsAll && f.Value.String() != before {
+	// Repeating a flag is only a warning, because scripts and aliases rely on overriding flags.
+	if _, isList := f.Value.(*stringList); p.given[f.Name] && !isList && f.Value.String() != before {
 		fmt.Fprintf(p.warnings, "warning: -%s takes one value: %q replaces %q\n", f.Name, f.Value, before)
 	}
 	p.given[f.Name] = true
@@ -72,8 +72,9 @@ func valueOf(f *flag.Flag) any {
 	return nil
 }
 
-// rightForm says what a flag takes in place of s. Flags of text take anything.
-func rightForm(f *flag.Flag, s string) string {
+// expectedFormat explains what the flag accepts instead of the invalid value s. String flags accept anything, so they
+// never get here.
+func expectedFormat(f *flag.Flag, s string) string {
 	switch valueOf(f).(type) {
 	case bool:
 		return "must be true or false"

@@ -14,51 +14,53 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A line is a connection over which a page holds a lock for us.
-type line struct {
-	heard  chan api.HoldAnswer // closed when the connection is over, for err
-	err    error
-	say    chan api.HoldMessage // the latest only; nobody waits for the network
-	cancel context.CancelFunc
-	over   chan struct{} // closed when nothing of it is left
+// A holdConn is a full-duplex HTTP request through which a dashboard holds a lock on behalf of "quorumlock run". Both
+// directions carry one JSON message per line.
+type holdConn struct {
+	responses chan api.HoldAnswer  // closed when the connection ends
+	err       error                // why the connection ended; valid once responses is closed
+	outbox    chan api.HoldMessage // holds only the latest unsent message, so send never blocks
+	cancel    context.CancelFunc
+	done      chan struct{} // closed when readLoop has exited
 }
 
-var errCut = errors.New("the connection to the dashboard was lost")
+var errConnLost = errors.New("the connection to the dashboard was lost")
 
-// dial asks one page for a lock. It returns once the page has agreed to ask the cluster.
-func (p *pages) dial(ctx context.Context, u *url.URL, ask api.HoldRequest) (*line, error) {
+// dialHold requests a lock through one dashboard. It returns once the dashboard has accepted the request, without
+// waiting for the grant.
+func (dc *dashboardClient) dialHold(ctx context.Context, u *url.URL, req api.HoldRequest) (*holdConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	body, say := io.Pipe()
-	context.AfterFunc(ctx, func() { _ = say.CloseWithError(errCut) }) // or the transport would wait for it
-	patience := time.AfterFunc(p.timeout, cancel)
-	go func() { _ = json.NewEncoder(say).Encode(ask) }() // it fails if the page refuses before it has read
-	answer, err := p.send(ctx, http.MethodPost, u, "hold", nil, api.HoldType, body)
-	inTime := patience.Stop()
+	body, pw := io.Pipe()
+	context.AfterFunc(ctx, func() { _ = pw.CloseWithError(errConnLost) }) // unblocks the transport's read of the body
+	timer := time.AfterFunc(dc.timeout, cancel)
+	go func() { _ = json.NewEncoder(pw).Encode(req) }() // fails if the dashboard rejects the request without reading it
+	resp, err := dc.send(ctx, http.MethodPost, u, "hold", nil, api.HoldType, body)
+	inTime := timer.Stop()
 	if err == nil && !inTime {
-		_ = answer.Body.Close()
+		_ = resp.Body.Close()
 		err = context.Canceled
 	}
 	if err != nil {
 		cancel()
 		if !inTime {
-			err = fmt.Errorf("%s: no answer in %v. If a proxy buffers requests to the dashboard, use the replica's own address: %w", u.Redacted(), p.timeout, err)
+			err = fmt.Errorf("%s: no answer in %v. If a proxy buffers requests to the dashboard, use the replica's own address: %w", u.Redacted(), dc.timeout, err)
 		}
 		return nil, err
 	}
-	l := &line{heard: make(chan api.HoldAnswer), say: make(chan api.HoldMessage, 1), cancel: cancel, over: make(chan struct{})}
-	go l.write(ctx, say)
-	go l.read(ctx, answer.Body)
-	return l, nil
+	conn := &holdConn{responses: make(chan api.HoldAnswer), outbox: make(chan api.HoldMessage, 1), cancel: cancel, done: make(chan struct{})}
+	go conn.writeLoop(ctx, pw)
+	go conn.readLoop(ctx, resp.Body)
+	return conn, nil
 }
 
-// write sends what is to be said, until the line is closed.
-func (l *line) write(ctx context.Context, to *io.PipeWriter) {
-	e := json.NewEncoder(to)
+// writeLoop sends the messages from outbox until the connection is closed.
+func (c *holdConn) writeLoop(ctx context.Context, w *io.PipeWriter) {
+	e := json.NewEncoder(w)
 	for {
 		select {
-		case m := <-l.say:
+		case m := <-c.outbox:
 			if e.Encode(m) != nil {
-				return // who reads hears of it
+				return // readLoop reports the broken connection
 			}
 		case <-ctx.Done():
 			return
@@ -66,84 +68,84 @@ func (l *line) write(ctx context.Context, to *io.PipeWriter) {
 	}
 }
 
-func (l *line) read(ctx context.Context, from io.ReadCloser) {
-	defer close(l.over)
-	defer close(l.heard)
-	defer func() { _ = from.Close() }()
-	lines := bufio.NewScanner(from)
+func (c *holdConn) readLoop(ctx context.Context, r io.ReadCloser) {
+	defer close(c.done)
+	defer close(c.responses)
+	defer func() { _ = r.Close() }()
+	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		var a api.HoldAnswer
-		if l.err = json.Unmarshal(lines.Bytes(), &a); l.err != nil {
+		if c.err = json.Unmarshal(lines.Bytes(), &a); c.err != nil {
 			return
 		}
 		select {
-		case l.heard <- a:
+		case c.responses <- a:
 		case <-ctx.Done():
 			return
 		}
 	}
-	if l.err = lines.Err(); l.err == nil {
-		l.err = errCut
+	if c.err = lines.Err(); c.err == nil {
+		c.err = errConnLost
 	}
 }
 
-// tell says something without waiting for the network. It takes the place of what has not
-// been sent yet.
-func (l *line) tell(m api.HoldMessage) {
+// send queues a message without blocking. It replaces any message that has not been sent yet.
+func (c *holdConn) send(m api.HoldMessage) {
 	select {
-	case <-l.say:
+	case <-c.outbox:
 	default:
 	}
-	l.say <- m
+	c.outbox <- m
 }
 
-func (l *line) close() {
-	l.cancel()
-	<-l.over
+func (c *holdConn) close() {
+	c.cancel()
+	<-c.done
 }
 
-// A lease is what may be believed of the lock, by our own clock.
+// A lease tracks how long this process may assume that it holds the lock. When the dashboard confirms the hold in
+// response to a ping, the lease runs from the time that ping was sent. All times are readings of now().
 type lease struct {
-	length time.Duration
-	grace  time.Duration
-	asked  uint64                   // the latest ping
-	at     time.Duration            // when it was sent
-	heard  time.Duration            // when the page last said something
-	sent   map[uint64]time.Duration // when each was sent that no later one's answer has overtaken
-	since  time.Duration            // when the ping was sent whose answer we rely on
+	length         time.Duration            // duration of the lease
+	grace          time.Duration            // time between SIGTERM and SIGKILL
+	lastPing       uint64                   // sequence number of the latest ping
+	lastPingAt     time.Duration            // when the latest ping was sent
+	lastResponseAt time.Duration            // when the dashboard last responded
+	sentAt         map[uint64]time.Duration // send time of each ping, until a later ping gets a response
+	confirmedAt    time.Duration            // send time of the latest ping that confirmed the hold
 }
 
-// begin forgets what was asked over another line.
-func (l *lease) begin() {
-	*l = lease{length: l.length, grace: l.grace, sent: make(map[uint64]time.Duration), heard: now()}
+// reset discards the pings of a previous connection.
+func (l *lease) reset() {
+	*l = lease{length: l.length, grace: l.grace, sentAt: make(map[uint64]time.Duration), lastResponseAt: now()}
 }
 
-// ping returns the next ping. Its answer counts from before it is sent.
-func (l *lease) ping() api.HoldMessage {
-	l.asked++
-	l.at = now()
-	l.sent[l.asked] = l.at
-	return api.HoldMessage{Ping: l.asked}
+// nextPing returns the next ping. It records the time before the ping is sent, so the lease is never overestimated.
+func (l *lease) nextPing() api.HoldMessage {
+	l.lastPing++
+	l.lastPingAt = now()
+	l.sentAt[l.lastPing] = l.lastPingAt
+	return api.HoldMessage{Ping: l.lastPing}
 }
 
-func (l *lease) due() bool { return now() >= l.at+l.length/10 }
+func (l *lease) pingDue() bool { return now() >= l.lastPingAt+l.length/10 }
 
-// answered notes an answer to a ping, and returns when that was sent. The latest may be
-// answered twice: while we wait, and when the lock is granted.
-func (l *lease) answered(ping uint64) (at time.Duration, ok bool) {
-	l.heard = now()
-	at, ok = l.sent[ping]
-	for n := range l.sent {
+// recordResponse records a response to a ping and returns the time at which the ping was sent. The latest ping may get
+// two responses: one while waiting, and one when the lock is granted.
+func (l *lease) recordResponse(ping uint64) (at time.Duration, ok bool) {
+	l.lastResponseAt = now()
+	at, ok = l.sentAt[ping]
+	for n := range l.sentAt {
 		if n < ping {
-			delete(l.sent, n)
+			delete(l.sentAt, n)
 		}
 	}
 	return at, ok
 }
 
-// kill is when what runs under the lock must be gone: a quarter of the lease is left
-// then, for clocks of different rates and for the system to end it.
-func (l *lease) kill() time.Duration { return l.since + l.length*3/4 }
+// killDeadline returns the time at which the child must be killed. The remaining quarter of the lease allows for clock
+// drift and for the time that the OS needs to kill the process.
+func (l *lease) killDeadline() time.Duration { return l.confirmedAt + l.length*3/4 }
 
-// term is when it is told to end.
-func (l *lease) term() time.Duration { return l.kill() - l.grace }
+// termDeadline returns the time at which the child gets SIGTERM.
+func (l *lease) termDeadline() time.Duration { return l.killDeadline() - l.grace }

@@ -122,7 +122,7 @@ func TestNothingOfOthersReachesTheTerminalRaw(t *testing.T) {
 					if args[0] != s && args[0] != "inspect" && args[0] != "restore" {
 						args = append([]string{args[0], "-url", pagesOf(t, s, status) + "," + pagesOf(t, s, status)}, args[1:]...)
 					}
-					start(ctx, args, writer(func(p []byte) (int, error) {
+					dispatch(ctx, args, writer(func(p []byte) (int, error) {
 						if args[0] == "watch" { // which would go on
 							cancel()
 						}

@@ -21,17 +21,17 @@ import (
 )
 
 // opened returns the pages of a command line, without a request to any.
-func opened(t *testing.T, args ...string) *pages {
-	own, _ := prepared(commands[find("status")], io.Discard, io.Discard)
-	_, err := own.parse(args)
+func opened(t *testing.T, args ...string) *dashboardClient {
+	own, _ := newTool(commands[findCommand("status")], io.Discard, io.Discard)
+	_, err := own.parseArgs(args)
 	require.NoError(t, err)
-	require.NoError(t, own.pages.open(), "%q", args)
-	return &own.pages
+	require.NoError(t, own.dashboards.init(), "%q", args)
+	return &own.dashboards
 }
 
 func TestAddressesAsTyped(t *testing.T) {
 	addresses := func(args ...string) (all []string) {
-		for _, u := range opened(t, args...).list {
+		for _, u := range opened(t, args...).endpoints {
 			all = append(all, u.String())
 		}
 		return all
@@ -63,7 +63,7 @@ func TestRepeatedFlags(t *testing.T) {
 	code, out, errs := tried(t, "-url", s.URL+"nothing/", "status", "-json", "-url", s.URL)
 	require.NotZero(t, code, "the first is no dashboard")
 	require.Empty(t, errs)
-	var all []seen
+	var all []replicaStatus
 	require.NoError(t, json.Unmarshal([]byte(out), &all))
 	require.Len(t, all, 2)
 	require.Contains(t, all[0].Error, "404")

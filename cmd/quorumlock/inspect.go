@@ -12,10 +12,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
+// inspect implements "quorumlock inspect", which describes the data directory of a stopped replica.
 func (t *tool) inspect() func(context.Context, []string) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	return func(_ context.Context, args []string) error {
-		dir, err := need(args, "which directory?")
+		dir, err := requiredArg(args, "which directory?")
 		if err != nil {
 			return err
 		}
@@ -24,39 +25,39 @@ func (t *tool) inspect() func(context.Context, []string) error {
 			return err
 		}
 		if t.json {
-			return t.encode(directoryJSON(info))
+			return t.printJSON(directoryJSON(info))
 		}
-		return t.directory(info)
+		return t.printDirectoryInfo(info)
 	}
 }
 
-func (t *tool) directory(info quorumlock.DirectoryInfo) error {
+func (t *tool) printDirectoryInfo(info quorumlock.DirectoryInfo) error {
 	how := "initial member"
 	if info.Joined {
 		how = "joined later"
 	}
-	if err := t.table(row("DIRECTORY", info.Path),
-		row("cluster", info.Cluster),
-		row("replica", info.Replica, how),
-		row("host", info.Hostname),
-		row("epoch", info.Epoch)); err != nil {
+	if err := t.printTable(formatCells("DIRECTORY", info.Path),
+		formatCells("cluster", info.Cluster),
+		formatCells("replica", info.Replica, how),
+		formatCells("host", info.Hostname),
+		formatCells("epoch", info.Epoch)); err != nil {
 		return err
 	}
 	var rows []string
-	for _, id := range slices.Sorted(maps.Keys(merged(info.InitialMembers, info.Peers))) {
-		rows = append(rows, row(id, info.InitialMembers[id], info.Peers[id]))
+	for _, id := range slices.Sorted(maps.Keys(mergeMaps(info.InitialMembers, info.Peers))) {
+		rows = append(rows, formatCells(id, info.InitialMembers[id], info.Peers[id]))
 	}
-	if err := t.table("\nREPLICA\tINITIAL ADDRESS\tLAST KNOWN ADDRESS", rows...); err != nil {
+	if err := t.printTable("\nREPLICA\tINITIAL ADDRESS\tLAST KNOWN ADDRESS", rows...); err != nil {
 		return err
 	}
 	rows = nil
 	for i, g := range info.Groups {
-		rows = append(rows, row(i, g.Term, g.Vote, g.First, g.Last, g.Committed, g.Snapshot, g.SnapshotFile))
+		rows = append(rows, formatCells(i, g.Term, g.Vote, g.First, g.Last, g.Committed, g.Snapshot, g.SnapshotFile))
 	}
-	return t.table("\nGROUP\tTERM\tVOTE\tFIRST ENTRY\tLAST\tCOMMITTED\tSNAPSHOT\tFILE", rows...)
+	return t.printTable("\nGROUP\tTERM\tVOTE\tFIRST ENTRY\tLAST\tCOMMITTED\tSNAPSHOT\tFILE", rows...)
 }
 
-// A build is what this program was made of.
+// A build identifies the version of this program, its Go toolchain and its platform.
 type build struct {
 	Version  string `json:"version"`
 	Go       string `json:"go"`
@@ -66,7 +67,7 @@ type build struct {
 func (t *tool) version() func(context.Context, []string) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	return func(_ context.Context, args []string) error {
-		if err := none(args); err != nil {
+		if err := noArgs(args); err != nil {
 			return err
 		}
 		b := build{Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
@@ -74,24 +75,26 @@ func (t *tool) version() func(context.Context, []string) error {
 			b.Version = info.Main.Version
 		}
 		if t.json {
-			return t.encode(b)
+			return t.printJSON(b)
 		}
 		_, err := fmt.Fprintln(t.out, "quorumlock", b.Version, b.Go, b.Platform)
 		return err
 	}
 }
 
-func merged(a, b map[uint64]string) map[uint64]string {
+func mergeMaps(a, b map[uint64]string) map[uint64]string {
 	all := make(map[uint64]string)
 	maps.Copy(all, a)
 	maps.Copy(all, b)
 	return all
 }
 
+// restore implements "quorumlock restore". It only verifies a backup and prints instructions, since the replicas do the
+// restoring.
 func (t *tool) restore() func(context.Context, []string) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	return func(_ context.Context, args []string) error {
-		name, err := need(args, "which backup?")
+		name, err := requiredArg(args, "which backup?")
 		if err != nil {
 			return err
 		}
@@ -109,9 +112,9 @@ func (t *tool) restore() func(context.Context, []string) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		if t.json {
-			return t.encode(backupJSON(info))
+			return t.printJSON(backupJSON(info))
 		}
-		if err := t.contents(info); err != nil {
+		if err := t.printBackupInfo(info); err != nil {
 			return err
 		}
 		_, err = fmt.Fprintf(t.out, `
@@ -123,17 +126,17 @@ empty Dir, Peers or all Members, a new Cluster name, and Options.Restore set to 
 	}
 }
 
-// contents shows what is in a backup.
-func (t *tool) contents(info quorumlock.BackupInfo) error {
-	if err := t.table(row("CLUSTER", info.Cluster),
-		row("written", info.At.Format("2006-01-02 15:04:05 MST")),
-		row("level", info.Level),
-		row("checksum", info.Sum)); err != nil {
+// printBackupInfo prints a summary of a backup.
+func (t *tool) printBackupInfo(info quorumlock.BackupInfo) error {
+	if err := t.printTable(formatCells("CLUSTER", info.Cluster),
+		formatCells("written", info.At.Format("2006-01-02 15:04:05 MST")),
+		formatCells("level", info.Level),
+		formatCells("checksum", info.Sum)); err != nil {
 		return err
 	}
 	var rows []string
 	for i, g := range info.Groups {
-		rows = append(rows, row(i, g.Term, g.Index, g.Token, g.Locks, g.Sessions, g.Jobs))
+		rows = append(rows, formatCells(i, g.Term, g.Index, g.Token, g.Locks, g.Sessions, g.Jobs))
 	}
-	return t.table("\nGROUP\tTERM\tINDEX\tTOKEN\tLOCKS\tSESSIONS\tJOBS", rows...)
+	return t.printTable("\nGROUP\tTERM\tINDEX\tTOKEN\tLOCKS\tSESSIONS\tJOBS", rows...)
 }

@@ -7,20 +7,20 @@ import (
 	"io"
 )
 
-// heldBack is how many items a listing collects before it prints them. A list of the default -limit is thus aligned
-// throughout, and printed whole or not at all.
-const heldBack = 1000
+// flushThreshold is the number of items that a listing buffers before it prints them. A list within the default -limit
+// is therefore aligned throughout, and is printed either completely or not at all.
+const flushThreshold = 1000
 
 // A listing prints a list of any length in bounded memory, as a table or as one JSON array.
 type listing[T any] struct {
-	t     *tool
-	cells func(T) string
+	t         *tool
+	formatRow func(T) string
 
-	count, printed int // items
+	count, printed int // items added, and items already printed
 
-	rows    []string // not printed yet
-	columns columns
-	json    bytes.Buffer // likewise
+	rows    []string // buffered table rows
+	columns columnWidths
+	json    bytes.Buffer // buffered JSON output
 }
 
 func (l *listing[T]) add(items []T) error {
@@ -30,7 +30,7 @@ func (l *listing[T]) add(items []T) error {
 		}
 		l.count++
 	}
-	if l.count-l.printed > heldBack {
+	if l.count-l.printed > flushThreshold {
 		return l.flush()
 	}
 	return nil
@@ -38,15 +38,15 @@ func (l *listing[T]) add(items []T) error {
 
 func (l *listing[T]) collect(item T) error {
 	if !l.t.json {
-		l.rows = append(l.rows, l.cells(item))
+		l.rows = append(l.rows, l.formatRow(item))
 		return nil
 	}
-	before := ","
+	separator := ","
 	if l.count == 0 {
-		before = "["
+		separator = "["
 	}
 	text, err := json.MarshalIndent(item, "  ", "  ")
-	fmt.Fprintf(&l.json, "%s\n  %s", before, text)
+	fmt.Fprintf(&l.json, "%s\n  %s", separator, text)
 	return err
 }
 
@@ -60,8 +60,8 @@ func (l *listing[T]) flush() (err error) {
 	return err
 }
 
-// end prints the rest of a list that is complete.
-func (l *listing[T]) end() error {
+// finish prints the remainder of a complete list.
+func (l *listing[T]) finish() error {
 	switch {
 	case l.t.json && l.count == 0:
 		l.json.WriteString("[]\n")
@@ -71,9 +71,9 @@ func (l *listing[T]) end() error {
 	return l.flush()
 }
 
-// abandon returns the error for a list that cannot be completed. A JSON array stays open, so that no parser takes a part
-// for the whole.
-func (l *listing[T]) abandon(cause error) error {
+// abort returns the error for a list that cannot be completed. It leaves a JSON array unterminated, so that no parser
+// mistakes partial output for the whole list.
+func (l *listing[T]) abort(cause error) error {
 	if l.printed == 0 {
 		return cause
 	}

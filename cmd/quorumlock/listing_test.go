@@ -26,11 +26,11 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 // listLocks runs locks -limit 0 over a network in memory. The host "frozen" never answers. The others have so many pages of
 // 500 locks, and call before ahead of each.
 func listLocks(t *testing.T, out io.Writer, pages int, before func(page int) error, args ...string) error {
-	own, do := prepared(commands[find("locks")], out, io.Discard)
-	args, err := own.parse(append(args, "-limit", "0"))
+	own, do := newTool(commands[findCommand("locks")], out, io.Discard)
+	args, err := own.parseArgs(append(args, "-limit", "0"))
 	require.NoError(t, err)
-	require.NoError(t, own.pages.open())
-	own.pages.client.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+	require.NoError(t, own.dashboards.init())
+	own.dashboards.client.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		if r.URL.Host == "frozen" {
 			<-r.Context().Done()
 			return nil, r.Context().Err()
@@ -65,8 +65,8 @@ func TestLongListStreams(t *testing.T) {
 			printed = strings.Count(out.String(), "\n")
 			return nil
 		}, "-url", "frozen,alive", "-timeout", "2s"))
-		require.Equal(t, hesitation+pages*each, time.Since(began))
-		require.Greater(t, printed, 2*heldBack, "before the last page came")
+		require.Equal(t, hedgeDelay+pages*each, time.Since(began))
+		require.Greater(t, printed, 2*flushThreshold, "before the last page came")
 		rows := strings.Split(out.String(), "\n")
 		require.Len(t, rows, 1+500*pages+1)
 		for i, row := range rows[1 : len(rows)-1] {
@@ -91,7 +91,7 @@ func TestLongListAsJSON(t *testing.T) {
 	var all []api.Lock
 	require.NoError(t, json.Unmarshal(out.Bytes(), &all))
 	require.Len(t, all, 2000)
-	require.NoError(t, (&tool{out: &whole}).encode(all))
+	require.NoError(t, (&tool{out: &whole}).printJSON(all))
 	require.Equal(t, whole.String(), out.String())
 
 	out.Reset()

@@ -18,44 +18,44 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// Exit codes. A command under a lock has all codes for itself except the last five, which
-// are those of timeout(1) and sysexits.h.
+// Exit codes. "run" passes on the exit code of its child, and uses only the last five for its own failures. Those
+// follow timeout(1) and sysexits.h.
 const (
-	exitFailed   = 1
-	exitUsage    = 2
-	exitDegraded = 3   // status: locks are granted, but not all is well
-	exitNotGot   = 75  // run: others have the lock
-	exitLost     = 124 // run: the lock was lost, and the command ended
-	exitTrouble  = 125 // run: no command was started
-	exitCannot   = 126 // run: the command cannot be started
-	exitNotFound = 127 // run: there is no such command
+	exitFailed        = 1
+	exitUsage         = 2
+	exitDegraded      = 3   // status: locks are granted, but the cluster is not fully healthy
+	exitNotAcquired   = 75  // run: others hold the lock
+	exitLost          = 124 // run: the lock was lost, and the command was terminated
+	exitNotStarted    = 125 // run: no command was started
+	exitCannotExecute = 126 // run: the command cannot be started
+	exitNotFound      = 127 // run: there is no such command
 )
 
-// An exit is an error with a code of its own.
-type exit struct {
+// An exitError is an error that sets the exit code of the process.
+type exitError struct {
 	code int
-	err  error // nil if there is nothing to say
+	err  error // nil to exit without a message
 }
 
-func (e *exit) Error() string { return fmt.Sprint(e.err) }
+func (e *exitError) Error() string { return fmt.Sprint(e.err) }
 
 var errUsage = errors.New("bad arguments")
 
-// A tool is one run of this program.
+// A tool holds the streams, flags and dashboard client of one invocation.
 type tool struct {
-	in       io.Reader
-	out, err io.Writer
-	flags    *flag.FlagSet
-	text     string // that its help ends with
-	json     bool
-	pages    pages
+	in          io.Reader
+	out, errOut io.Writer
+	flags       *flag.FlagSet
+	helpFooter  string // printed at the end of the command's help
+	json        bool
+	dashboards  dashboardClient
 }
 
-// A command is the first argument.
+// A command is a subcommand, selected by the first argument.
 type command struct {
-	name, args, does string
-	example          string
-	prepare          func(*tool) func(context.Context, []string) error // registers its flags
+	name, args, summary string
+	example             string
+	prepare             func(*tool) func(context.Context, []string) error // registers the flags and returns the function that runs the command
 }
 
 var commands = []command{
@@ -86,22 +86,22 @@ var commands = []command{
 	{"version", "", "the version of this tool", "version", (*tool).version},
 }
 
-// find returns the place of a command, or -1.
-func find(name string) int {
+// findCommand returns the index of the named command in commands, or -1.
+func findCommand(name string) int {
 	return slices.IndexFunc(commands, func(c command) bool { return c.name == name })
 }
 
-// commandFirst puts the command before the flags that stand before it, of those that most
-// commands have.
+// commandFirst moves the subcommand in front of any flags that precede it. It recognizes only the flags that most
+// commands share.
 func commandFirst(args []string) []string {
 	moved, _ := moveCommand(args)
 	return moved
 }
 
-// moveCommand is commandFirst, and says which value of those flags is bad, if one is.
+// moveCommand is like commandFirst, but also returns an error if one of the leading flags has an invalid value.
 func moveCommand(args []string) ([]string, error) {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
-	t.changes()
+	t.addChangeFlags()
 	p := newFlagParser(t.flags, io.Discard)
 	if p.Parse(args) != nil || p.NArg() == 0 {
 		return args, p.badValue
@@ -111,20 +111,22 @@ func moveCommand(args []string) ([]string, error) {
 }
 
 func main() {
-	// The first thread lives as long as the process: see tie.
+	// Stay on the main thread, which lives as long as the process. See startChild.
 	lockThread()
 	args := commandFirst(os.Args[1:])
 	ctx, stop := context.Background(), func() {}
-	if len(args) > 0 && args[0] != "run" { // which passes signals on
-		// Neither leaves anything half done behind, such as a part of a backup.
+	if len(args) > 0 && args[0] != "run" { // "run" forwards signals to its child instead
+		// Cancel the context on these signals, so that the command can clean up, for example by removing a partial
+		// backup.
 		ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	}
-	code := start(ctx, args, os.Stdout, os.Stderr)
+	code := dispatch(ctx, args, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-func start(ctx context.Context, args []string, out, errs io.Writer) int {
+// dispatch runs the subcommand that args select, and returns the exit code.
+func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 	if len(args) == 0 {
 		usage(errs)
 		return exitUsage
@@ -143,11 +145,11 @@ func start(ctx context.Context, args []string, out, errs io.Writer) int {
 		args = []string{args[1], "-h"}
 	case "-version", "--version":
 		args = []string{"version"}
-	case completeVerb:
+	case completeCommand:
 		complete(ctx, args[1:], out)
 		return 0
 	}
-	at := find(args[0])
+	at := findCommand(args[0])
 	if strings.HasPrefix(args[0], "-") {
 		fmt.Fprintf(errs, "quorumlock: the command must come before %q; see quorumlock help\n", args[0])
 		return exitUsage
@@ -156,33 +158,34 @@ func start(ctx context.Context, args []string, out, errs io.Writer) int {
 		fmt.Fprintf(errs, "quorumlock: unknown command %q; see quorumlock help\n", args[0])
 		return exitUsage
 	}
-	return perform(ctx, commands[at], args[1:], out, errs)
+	return runCommand(ctx, commands[at], args[1:], out, errs)
 }
 
-// prepared returns the tool with the flags of a command, and what that does.
-func prepared(c command, out, errs io.Writer) (*tool, func(context.Context, []string) error) {
-	t := &tool{in: os.Stdin, out: out, err: errs, flags: flag.NewFlagSet(c.name, flag.ContinueOnError)}
+// newTool returns a tool with the flags of c registered, and the function that runs c.
+func newTool(c command, out, errs io.Writer) (*tool, func(context.Context, []string) error) {
+	t := &tool{in: os.Stdin, out: out, errOut: errs, flags: flag.NewFlagSet(c.name, flag.ContinueOnError)}
 	return t, c.prepare(t)
 }
 
-func perform(ctx context.Context, c command, args []string, out, errs io.Writer) int {
-	t, do := prepared(c, out, errs)
-	args, err := t.parse(args)
+// runCommand parses the flags of c, runs it, prints any error, and returns the exit code.
+func runCommand(ctx context.Context, c command, args []string, out, errs io.Writer) int {
+	t, do := newTool(c, out, errs)
+	args, err := t.parseArgs(args)
 	if errors.Is(err, flag.ErrHelp) {
-		t.help(c)
+		t.printHelp(c)
 		return 0
 	}
 	if err == nil {
 		err = do(ctx, args)
 	}
-	if t.pages.stale.Load() {
+	if t.dashboards.stale.Load() {
 		fmt.Fprintln(errs, "warning: no quorum. Showing the replica's last known state, which may be stale. The fast tier is not shown.")
 	}
 	if err == nil {
 		return 0
 	}
 	code := exitFailed
-	if e := (*exit)(nil); errors.As(err, &e) {
+	if e := (*exitError)(nil); errors.As(err, &e) {
 		code, err = e.code, e.err
 	}
 	switch {
@@ -197,40 +200,40 @@ func perform(ctx context.Context, c command, args []string, out, errs io.Writer)
 	return code
 }
 
-// parse reads the flags, which may stand anywhere before a "--", and returns the other
-// arguments. What run has to run has flags of its own, so there its name ends ours.
-func (t *tool) parse(args []string) (others []string, err error) {
-	runs := t.flags.Name() == "run"
-	p := newFlagParser(t.flags, t.err)
+// parseArgs parses the flags, which may appear anywhere before "--", and returns the positional arguments. For "run",
+// parsing also stops at the name of the child command, which has its own flags.
+func (t *tool) parseArgs(args []string) (positional []string, err error) {
+	isRun := t.flags.Name() == "run"
+	p := newFlagParser(t.flags, t.errOut)
 	for {
 		switch err := p.Parse(args); {
 		case errors.Is(err, flag.ErrHelp):
 			return nil, err
-		case err != nil && runs:
-			return nil, &exit{exitTrouble, fmt.Errorf("%w: %w", errUsage, err)}
+		case err != nil && isRun:
+			return nil, &exitError{exitNotStarted, fmt.Errorf("%w: %w", errUsage, err)}
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", errUsage, err)
 		}
-		left := p.Args()
-		flags := args[:len(args)-len(left)]
-		if len(left) == 0 || runs && len(others) == 1 || len(flags) > 0 && flags[len(flags)-1] == "--" {
-			return append(others, left...), nil
+		rest := p.Args()
+		flags := args[:len(args)-len(rest)]
+		if len(rest) == 0 || isRun && len(positional) == 1 || len(flags) > 0 && flags[len(flags)-1] == "--" {
+			return append(positional, rest...), nil
 		}
-		others, args = append(others, left[0]), left[1:]
+		positional, args = append(positional, rest[0]), rest[1:]
 	}
 }
 
-func (t *tool) help(c command) {
-	fmt.Fprintf(t.out, "quorumlock %s [flags] %s\n    %s\n\nFor example:\n    quorumlock %s\n\n", c.name, c.args, c.does, c.example)
+func (t *tool) printHelp(c command) {
+	fmt.Fprintf(t.out, "quorumlock %s [flags] %s\n    %s\n\nFor example:\n    quorumlock %s\n\n", c.name, c.args, c.summary, c.example)
 	t.flags.SetOutput(t.out)
 	t.flags.PrintDefaults()
-	fmt.Fprint(t.out, t.text)
+	fmt.Fprint(t.out, t.helpFooter)
 }
 
 func usage(w io.Writer) {
 	fmt.Fprint(w, "quorumlock shows a lock cluster, and runs commands under its locks.\n\n")
 	for _, c := range commands {
-		fmt.Fprintf(w, "  %-37s %s\n", strings.TrimSpace(c.name+" "+c.args), c.does)
+		fmt.Fprintf(w, "  %-37s %s\n", strings.TrimSpace(c.name+" "+c.args), c.summary)
 	}
 	fmt.Fprint(w, `
 quorumlock help COMMAND shows its flags and an example. Set the address of the dashboard with -url, or in the
@@ -238,24 +241,26 @@ environment: QUORUMLOCK_URL=http://10.0.0.1:8080/quorumlock/,http://10.0.0.2:808
 `)
 }
 
-// none refuses arguments, one takes at most one, and need takes one.
-func none(args []string) error {
+// noArgs returns a usage error if there are any arguments.
+func noArgs(args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%w: unexpected argument %q", errUsage, args[0])
 	}
 	return nil
 }
 
-func one(args []string) (string, error) {
+// optionalArg returns the only argument, or "" if there is none.
+func optionalArg(args []string) (string, error) {
 	if len(args) == 0 {
 		return "", nil
 	}
-	return args[0], none(args[1:])
+	return args[0], noArgs(args[1:])
 }
 
-func need(args []string, what string) (string, error) {
+// requiredArg returns the only argument. If it is missing or empty, the usage error shows prompt.
+func requiredArg(args []string, prompt string) (string, error) {
 	if len(args) == 0 || args[0] == "" {
-		return "", fmt.Errorf("%w: %s", errUsage, what)
+		return "", fmt.Errorf("%w: %s", errUsage, prompt)
 	}
-	return one(args)
+	return optionalArg(args)
 }

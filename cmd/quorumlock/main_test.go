@@ -136,7 +136,7 @@ func lasting(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL }
 // tried runs the tool within this process.
 func tried(t *testing.T, args ...string) (code int, out, errs string) {
 	var o, e bytes.Buffer
-	code = start(soon(t), args, &o, &e)
+	code = dispatch(soon(t), args, &o, &e)
 	return code, o.String(), e.String()
 }
 
@@ -198,7 +198,7 @@ func TestLooking(t *testing.T) {
 	require.Equal(t, h.Token().String(), l.Holders[0].Token)
 	require.Contains(t, ok("sessions", l.Holders[0].Owner), l.Holders[0].Session)
 
-	var all []seen
+	var all []replicaStatus
 	testenv.Eventually(t, "the replica that answers is healthy", func() bool {
 		half := status(exitDegraded, "-json", "-url", s.URL+",http://127.0.0.1:1/") // one says nothing
 		require.NoError(t, json.Unmarshal([]byte(half), &all))
@@ -252,7 +252,7 @@ func TestWatchTellsChanges(t *testing.T) {
 	defer cancel()
 	var out lines
 	over := make(chan int, 1)
-	go func() { over <- start(ctx, []string{"watch", "-url", s.URL, "jobs/"}, &out, os.Stderr) }()
+	go func() { over <- dispatch(ctx, []string{"watch", "-url", s.URL, "jobs/"}, &out, os.Stderr) }()
 	out.await(t, "synced")
 	_, err := c.Node(1).Acquire(soon(t), "not this one")
 	require.NoError(t, err)
@@ -274,7 +274,7 @@ func TestWatchGoesOnAtTheNextReplica(t *testing.T) {
 	defer cancel()
 	var out, errs lines
 	over := make(chan int, 1)
-	go func() { over <- start(ctx, []string{"watch", "-url", first.URL + "," + second.URL}, &out, &errs) }()
+	go func() { over <- dispatch(ctx, []string{"watch", "-url", first.URL + "," + second.URL}, &out, &errs) }()
 	out.await(t, "synced")
 	require.NoError(t, c.Crash(1))
 	first.CloseClientConnections()
@@ -358,21 +358,21 @@ func TestNamesCanBePassedBack(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
-	require.Equal(t, "invoice/4711", quoted("invoice/4711"))
+	require.Equal(t, "invoice/4711", shellQuote("invoice/4711"))
 	for _, name := range []string{"a b", " a", "a'b", `a\x1bb`, "a\x1b[31mb", "$HOME", "~", "*", "a\u202eb", "\u00e9\u0301", "a\nb\t", "`id`", "a\x7f1", "\"", "!"} {
-		is, err := exec.Command("bash", "-c", "printf %s "+quoted(name)).Output()
+		is, err := exec.Command("bash", "-c", "printf %s "+shellQuote(name)).Output()
 		require.NoError(t, err, name)
-		require.Equal(t, name, string(is), quoted(name))
-		require.Equal(t, quoted(name), api.Printable(quoted(name)))
+		require.Equal(t, name, string(is), shellQuote(name))
+		require.Equal(t, shellQuote(name), api.Printable(shellQuote(name)))
 	}
 }
 
 // A long name or error stands in a line of its own, and moves no column.
 func TestLongCellsMoveNoColumn(t *testing.T) {
-	long := strings.Repeat("x", wide+1)
+	long := strings.Repeat("x", maxColumnWidth+1)
 	var out bytes.Buffer
 	own := &tool{out: &out}
-	require.NoError(t, own.table("A\tB\tC", "1\t2\t3", long+"\t2\t3", "1\t"+long+"\t3", "1\t2\t"+long, "11\t"+long))
+	require.NoError(t, own.printTable("A\tB\tC", "1\t2\t3", long+"\t2\t3", "1\t"+long+"\t3", "1\t2\t"+long, "11\t"+long))
 	require.Equal(t, "A   B  C\n1   2  3\n"+long+"\n    2  3\n1   "+long+"\n       3\n1   2  "+long+"\n11  "+long+"\n", out.String())
 }
 
@@ -394,7 +394,7 @@ func TestHelp(t *testing.T) {
 		args, err := words.Read()
 		require.NoError(t, err)
 		var errs bytes.Buffer
-		start(ended, args, io.Discard, &errs)
+		dispatch(ended, args, io.Discard, &errs)
 		require.NotContains(t, errs.String(), "quorumlock help", c.example)
 	}
 }
@@ -420,9 +420,9 @@ func TestBadArguments(t *testing.T) {
 		{"-timeout 5 status", exitUsage, "write 5s"},
 		{"members -wait 1.5", exitUsage, "write 1.5s"},
 		{"members -wait 2d", exitUsage, "must be a duration such as"},
-		{"run -wait 5 a true", exitTrouble, "write 5s"},
-		{"run -lease 30 a true", exitTrouble, "write 30s"},
-		{"run a -grace 2 true", exitTrouble, "write 2s"},
+		{"run -wait 5 a true", exitNotStarted, "write 5s"},
+		{"run -lease 30 a true", exitNotStarted, "write 30s"},
+		{"run a -grace 2 true", exitNotStarted, "write 2s"},
 		{"locks -limit all", exitUsage, `-limit is "all": must be a whole number`},
 		{"locks -json=maybe", exitUsage, "must be true or false"},
 		{"status -url x -cert tls.crt", exitFailed, "both -cert and -key"},
@@ -438,26 +438,26 @@ func TestBadArguments(t *testing.T) {
 		{"close-session -url http://x", exitUsage, "close-session requires SESSION"},
 		{"lock -url http://x", exitUsage, "which lock"},
 		{"locks -url http://x a b", exitUsage, `"b"`},
-		{"run", exitTrouble, "NAME -- COMMAND"},
-		{"run a --", exitTrouble, "NAME -- COMMAND"},
-		{"run -nothing a true", exitTrouble, "not defined"},
-		{"run a -nothing true", exitTrouble, "not defined"},
-		{"run a -wait -1s -- true", exitTrouble, "-wait"},
-		{"run -lease 1ms a true", exitTrouble, "-lease"},
-		{"run -grace 1h a true", exitTrouble, "-grace"},
-		{"run -wait -1s a true", exitTrouble, "-wait"},
-		{"run -try -wait 1s a true", exitTrouble, "-wait"},
-		{"run -limit 0 a true", exitTrouble, "-limit is 0: must be 1 to"},
-		{"run -limit -1 a true", exitTrouble, "-limit is -1"},
-		{"run -limit 65537 a true", exitTrouble, "-limit is 65537: must be 1 to 65536"},
-		{"run -limit 4 -permits 0 a true", exitTrouble, "-permits is 0: must be 1 to -limit, 4"},
-		{"run -limit 4 -permits 5 a true", exitTrouble, "-permits is 5: must be 1 to -limit, 4"},
-		{"run -permits 1 a true", exitTrouble, "-permits is 1 without -limit"},
-		{"run -shared -limit 4 a true", exitTrouble, "-shared with -limit"},
+		{"run", exitNotStarted, "NAME -- COMMAND"},
+		{"run a --", exitNotStarted, "NAME -- COMMAND"},
+		{"run -nothing a true", exitNotStarted, "not defined"},
+		{"run a -nothing true", exitNotStarted, "not defined"},
+		{"run a -wait -1s -- true", exitNotStarted, "-wait"},
+		{"run -lease 1ms a true", exitNotStarted, "-lease"},
+		{"run -grace 1h a true", exitNotStarted, "-grace"},
+		{"run -wait -1s a true", exitNotStarted, "-wait"},
+		{"run -try -wait 1s a true", exitNotStarted, "-wait"},
+		{"run -limit 0 a true", exitNotStarted, "-limit is 0: must be 1 to"},
+		{"run -limit -1 a true", exitNotStarted, "-limit is -1"},
+		{"run -limit 65537 a true", exitNotStarted, "-limit is 65537: must be 1 to 65536"},
+		{"run -limit 4 -permits 0 a true", exitNotStarted, "-permits is 0: must be 1 to -limit, 4"},
+		{"run -limit 4 -permits 5 a true", exitNotStarted, "-permits is 5: must be 1 to -limit, 4"},
+		{"run -permits 1 a true", exitNotStarted, "-permits is 1 without -limit"},
+		{"run -shared -limit 4 a true", exitNotStarted, "-shared with -limit"},
 		{"locks -url http://x -limit -1", exitUsage, "-limit is -1"},
 		{"run -url http://127.0.0.1:1 a no-such-command-here", exitNotFound, "not found"},
-		{"run -url http://127.0.0.1:1 a ./main.go", exitCannot, "main.go"},
-		{"run -url http://127.0.0.1:1 a true", exitTrouble, "refused"},
+		{"run -url http://127.0.0.1:1 a ./main.go", exitCannotExecute, "main.go"},
+		{"run -url http://127.0.0.1:1 a true", exitNotStarted, "refused"},
 		{"status -cacert /nonexistent -url https://x", exitFailed, "/nonexistent"},
 	} {
 		code, _, errs := tried(t, strings.Fields(c.args)...)

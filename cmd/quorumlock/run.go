@@ -23,7 +23,7 @@ const (
 	nameVar  = "QUORUMLOCK_NAME"
 )
 
-const runText = `
+const runHelp = `
 NAME is held while COMMAND runs. COMMAND finds the fencing token in $QUORUMLOCK_TOKEN and should
 pass it to each store that it writes to. If the lock is lost, or can no longer be confirmed,
 COMMAND's process group gets SIGTERM, and SIGKILL after -grace, before anyone else is granted
@@ -34,48 +34,49 @@ The exit status is that of COMMAND, or 128 plus the number of the signal that en
 126 if it cannot be executed, 127 if it was not found.
 `
 
-// A runner runs one command under a lock.
+// A runner implements "quorumlock run": it acquires a lock through a dashboard and runs a child process while holding
+// the lock.
 type runner struct {
-	t       *tool
-	ask     api.HoldRequest
-	wait    time.Duration
-	until   time.Duration // by now(): how long to wait in the queue
-	lease   lease
-	line    *line
-	token   string
-	verbose bool
-	signals chan os.Signal
-	tick    *time.Ticker
+	t            *tool
+	req          api.HoldRequest
+	wait         time.Duration // value of -wait; 0 means no limit
+	waitDeadline time.Duration // when to stop waiting for the lock, as a reading of now()
+	lease        lease
+	conn         *holdConn
+	token        string // fencing token of the hold
+	verbose      bool
+	signals      chan os.Signal
+	ticker       *time.Ticker // drives pings and lease checks
 }
 
 func lockThread() { runtime.LockOSThread() }
 
 func (t *tool) run() func(context.Context, []string) error {
-	t.pages.register(t.flags)
+	t.dashboards.addFlags(t.flags)
 	r := &runner{t: t, signals: make(chan os.Signal, 8)}
 	t.flags.DurationVar(&r.wait, "wait", 0, "give up if the lock is not granted in this time; 0 waits indefinitely")
-	t.flags.BoolVar(&r.ask.Try, "try", false, "do not wait for the lock")
+	t.flags.BoolVar(&r.req.Try, "try", false, "do not wait for the lock")
 	t.flags.DurationVar(&r.lease.length, "lease", 20*time.Second, "after contact is lost, nobody else gets the lock for this `time`,\nand the command gets SIGTERM after half of it")
 	t.flags.DurationVar(&r.lease.grace, "grace", 0, "from SIGTERM to SIGKILL; at most a quarter of the lease, which is the default")
-	t.flags.BoolVar(&r.ask.Shared, "shared", false, "share the lock with other shared holders")
-	t.flags.IntVar(&r.ask.Permits, "permits", 0, "take this `number` of permits of a counted lock (default: 1)")
-	t.flags.IntVar(&r.ask.Limit, "limit", 0, "the `number` of permits that a counted lock has")
-	t.flags.StringVar(&r.ask.By, "owner", "", "the `name` that others see as the holder (default: user, host and command)")
+	t.flags.BoolVar(&r.req.Shared, "shared", false, "share the lock with other shared holders")
+	t.flags.IntVar(&r.req.Permits, "permits", 0, "take this `number` of permits of a counted lock (default: 1)")
+	t.flags.IntVar(&r.req.Limit, "limit", 0, "the `number` of permits that a counted lock has")
+	t.flags.StringVar(&r.req.By, "owner", "", "the `name` that others see as the holder (default: user, host and command)")
 	t.flags.BoolVar(&r.verbose, "verbose", false, "report on standard error what happens")
-	t.text = runText
+	t.helpFooter = runHelp
 	return func(ctx context.Context, args []string) error {
 		code, err := r.main(ctx, args)
 		if code == 0 && err == nil {
 			return nil
 		}
-		return &exit{code, err}
+		return &exitError{code, err}
 	}
 }
 
-// check reads the arguments.
-func (r *runner) check(args []string) (command []string, err error) {
+// parseArgs validates the flags and arguments, fills in r.req, and returns the child's command line.
+func (r *runner) parseArgs(args []string) (command []string, err error) {
 	if len(args) > 0 {
-		r.ask.Name, args = args[0], args[1:]
+		r.req.Name, args = args[0], args[1:]
 	}
 	if len(args) > 0 && args[0] == "--" {
 		args = args[1:]
@@ -84,36 +85,36 @@ func (r *runner) check(args []string) (command []string, err error) {
 		r.lease.grace = r.lease.length / 4
 	}
 	switch {
-	case r.ask.Name == "" || len(args) == 0:
+	case r.req.Name == "" || len(args) == 0:
 		return nil, fmt.Errorf("%w: say NAME -- COMMAND", errUsage)
 	case r.lease.length < time.Second:
 		return nil, fmt.Errorf("%w: -lease is %v: at least 1s", errUsage, r.lease.length)
 	case r.lease.grace < 0 || r.lease.grace > r.lease.length/4:
 		return nil, fmt.Errorf("%w: -grace is %v: at most a quarter of -lease, %v", errUsage, r.lease.grace, r.lease.length/4)
-	case r.wait < 0 || r.wait > 0 && r.ask.Try:
+	case r.wait < 0 || r.wait > 0 && r.req.Try:
 		return nil, fmt.Errorf("%w: -wait must be positive and cannot be combined with -try", errUsage)
 	}
-	if err := r.checkCount(); err != nil {
+	if err := r.checkPermitFlags(); err != nil {
 		return nil, err
 	}
-	if r.ask.By == "" {
-		r.ask.By = fmt.Sprintf("%s %s (pid %d)", self(), filepath.Base(args[0]), os.Getpid())
+	if r.req.By == "" {
+		r.req.By = fmt.Sprintf("%s %s (pid %d)", defaultActor(), filepath.Base(args[0]), os.Getpid())
 	}
-	r.ask.Lease = r.lease.length.Milliseconds()
+	r.req.Lease = r.lease.length.Milliseconds()
 	return args, nil
 }
 
-// checkCount reads the flags of counted locks: one permit, if only the limit is given.
-func (r *runner) checkCount() error {
+// checkPermitFlags validates the flags for counted locks. If only -limit is given, -permits defaults to 1.
+func (r *runner) checkPermitFlags() error {
 	given := make(map[string]bool)
 	r.t.flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	if given["limit"] && !given["permits"] {
-		r.ask.Permits = 1
+		r.req.Permits = 1
 	}
-	switch permits, limit := r.ask.Permits, r.ask.Limit; {
+	switch permits, limit := r.req.Permits, r.req.Limit; {
 	case given["permits"] && !given["limit"]:
 		return fmt.Errorf("%w: -permits is %d without -limit: both are needed", errUsage, permits)
-	case given["limit"] && r.ask.Shared:
+	case given["limit"] && r.req.Shared:
 		return fmt.Errorf("%w: -shared with -limit: a lock is shared or counted, not both", errUsage)
 	case given["limit"] && (limit < 1 || limit > quorumlock.MaxPermits):
 		return fmt.Errorf("%w: -limit is %d: must be 1 to %d", errUsage, limit, quorumlock.MaxPermits)
@@ -123,150 +124,152 @@ func (r *runner) checkCount() error {
 	return nil
 }
 
+// main acquires the lock, runs the child, and returns the exit code.
 func (r *runner) main(ctx context.Context, args []string) (code int, err error) {
-	args, err = r.check(args)
-	if err := firstError(err, r.t.pages.open); err != nil {
-		return exitTrouble, err
+	args, err = r.parseArgs(args)
+	if err := andThen(err, r.t.dashboards.init); err != nil {
+		return exitNotStarted, err
 	}
 	path, err := exec.LookPath(args[0])
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return exitNotFound, err
 	} else if err != nil {
-		return exitCannot, err
+		return exitCannotExecute, err
 	}
-	for _, s := range passedOn {
-		if !signal.Ignored(s) { // nohup and & have it so
+	for _, s := range forwardedSignals {
+		if !signal.Ignored(s) { // keep ignoring what nohup or a background shell job ignores
 			signal.Notify(r.signals, s)
 		}
 	}
-	r.tick = time.NewTicker(max(min(r.lease.length/100, 100*time.Millisecond), 10*time.Millisecond))
-	defer r.tick.Stop()
-	r.until = math.MaxInt64
-	if r.wait > 0 && r.wait < math.MaxInt64/2 { // a longer one might overflow, and no process sees its end
-		r.until = now() + r.wait
+	r.ticker = time.NewTicker(max(min(r.lease.length/100, 100*time.Millisecond), 10*time.Millisecond))
+	defer r.ticker.Stop()
+	r.waitDeadline = math.MaxInt64
+	if r.wait > 0 && r.wait < math.MaxInt64/2 { // a longer wait could overflow, and is effectively unlimited
+		r.waitDeadline = now() + r.wait
 	}
 	if err := r.acquire(ctx); err != nil {
-		if e := (*exit)(nil); errors.As(err, &e) {
+		if e := (*exitError)(nil); errors.As(err, &e) {
 			return e.code, e.err
 		}
-		return exitTrouble, err
+		return exitNotStarted, err
 	}
-	defer r.line.close()
-	r.say("got %q, token %s", r.ask.Name, r.token)
+	defer r.conn.close()
+	r.logf("got %q, token %s", r.req.Name, r.token)
 	cmd := exec.Command(path, args[1:]...)
 	cmd.Args[0] = args[0]
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.Env = append(os.Environ(), tokenVar+"="+r.token, nameVar+"="+r.ask.Name)
-	c, err := begin(cmd)
+	cmd.Env = append(os.Environ(), tokenVar+"="+r.token, nameVar+"="+r.req.Name)
+	c, err := startChild(cmd)
 	if err != nil {
 		r.release()
-		return exitCannot, err
+		return exitCannotExecute, err
 	}
 	return r.supervise(c)
 }
 
-func (r *runner) say(format string, args ...any) {
+func (r *runner) logf(format string, args ...any) {
 	if r.verbose {
-		fmt.Fprintf(r.t.err, "quorumlock: %s\n", api.Printable(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(r.t.errOut, "quorumlock: %s\n", api.Printable(fmt.Sprintf(format, args...)))
 	}
 }
 
-// acquire asks one page after the other, until one has the lock for us. A page that is
-// gone while we wait in its queue costs us our place.
+// acquire tries each dashboard in turn until the lock is granted. If a dashboard fails during the wait, the request
+// loses its position in the queue.
 func (r *runner) acquire(ctx context.Context) error {
 	for {
-		joined := false
-		err := r.t.pages.first(ctx, func(u *url.URL) error {
-			if r.until != math.MaxInt64 {
-				r.ask.Wait = max((r.until - now()).Milliseconds(), 1)
+		connected := false
+		err := r.t.dashboards.tryEach(ctx, func(u *url.URL) error {
+			if r.waitDeadline != math.MaxInt64 {
+				r.req.Wait = max((r.waitDeadline - now()).Milliseconds(), 1)
 			}
-			l, err := r.t.pages.dial(ctx, u, r.ask)
+			conn, err := r.t.dashboards.dialHold(ctx, u, r.req)
 			if err != nil {
 				return err
 			}
-			joined = true
-			r.say("waiting at %s", u.Redacted())
-			r.line = l
-			r.lease.begin()
-			if err = r.queue(); err != nil {
-				l.close()
+			connected = true
+			r.logf("waiting at %s", u.Redacted())
+			r.conn = conn
+			r.lease.reset()
+			if err = r.waitForGrant(); err != nil {
+				conn.close()
 			}
 			return err
 		})
-		if err == nil || !joined || now() >= r.until || errors.As(err, new(refusal)) {
+		if err == nil || !connected || now() >= r.waitDeadline || errors.As(err, new(permanentError)) {
 			return err
 		}
-		r.say("%v: retrying", err)
-		if err := r.pause(time.Second); err != nil {
+		r.logf("%v: retrying", err)
+		if err := r.sleep(time.Second); err != nil {
 			return err
 		}
 	}
 }
 
-func (r *runner) pause(d time.Duration) error {
+// sleep waits for d. It returns an exitError if a signal arrives first.
+func (r *runner) sleep(d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil
 	case s := <-r.signals:
-		return &exit{128 + number(s), nil}
+		return &exitError{128 + signalNumber(s), nil}
 	}
 }
 
-// queue waits until the lock is ours, and we know until when. A refusal that it returns
-// is final.
-func (r *runner) queue() error {
-	r.line.tell(r.lease.ping())
+// waitForGrant waits until the lock is granted and a recent ping has established the lease. If it returns a
+// permanentError, the caller must not retry.
+func (r *runner) waitForGrant() error {
+	r.conn.send(r.lease.nextPing())
 	for {
 		select {
-		case a, ok := <-r.line.heard:
+		case a, ok := <-r.conn.responses:
 			if !ok {
-				return r.line.err
+				return r.conn.err
 			}
-			at, known := r.lease.answered(a.Ping)
+			at, known := r.lease.recordResponse(a.Ping)
 			switch {
 			case a.State == api.HoldHeld && known:
-				r.lease.since, r.token = at, a.Token
-				if now() < r.lease.term() {
+				r.lease.confirmedAt, r.token = at, a.Token
+				if now() < r.lease.termDeadline() {
 					return nil
 				}
 			case a.State == api.HoldRefused && a.Held:
-				return refusal{&exit{exitNotGot, errors.New(abridge(a.Error))}}
+				return permanentError{&exitError{exitNotAcquired, errors.New(truncate(a.Error))}}
 			case a.State == api.HoldRefused && !a.Again:
-				return refusal{errors.New(abridge(a.Error))}
+				return permanentError{errors.New(truncate(a.Error))}
 			case a.State == api.HoldRefused, a.State == api.HoldLost:
-				return errors.New(abridge(a.Error))
+				return errors.New(truncate(a.Error))
 			}
-		case <-r.tick.C:
-			if now() > r.lease.heard+r.lease.length {
+		case <-r.ticker.C:
+			if now() > r.lease.lastResponseAt+r.lease.length {
 				return fmt.Errorf("no response from the dashboard for %v", r.lease.length)
 			}
-			if r.lease.due() {
-				r.line.tell(r.lease.ping())
+			if r.lease.pingDue() {
+				r.conn.send(r.lease.nextPing())
 			}
 		case s := <-r.signals:
 			r.release()
-			return refusal{&exit{128 + number(s), nil}}
+			return permanentError{&exitError{128 + signalNumber(s), nil}}
 		}
 	}
 }
 
-// release gives the lock, or our place in the queue, back, and waits a moment to hear so.
+// release releases the lock or leaves the queue, and waits briefly for confirmation.
 func (r *runner) release() {
-	r.line.tell(api.HoldMessage{Release: true})
-	patience := time.NewTimer(5 * time.Second)
-	defer patience.Stop()
+	r.conn.send(api.HoldMessage{Release: true})
+	timeout := time.NewTimer(5 * time.Second)
+	defer timeout.Stop()
 	for {
 		select {
-		case a, ok := <-r.line.heard:
+		case a, ok := <-r.conn.responses:
 			switch {
 			case !ok || a.State == api.HoldLost:
-				r.say("%q was not released, but will be free soon: %v %s", r.ask.Name, r.line.err, a.Error)
+				r.logf("%q was not released, but will be free soon: %v %s", r.req.Name, r.conn.err, a.Error)
 				return
 			case a.State == api.HoldReleased || a.State == api.HoldRefused:
 				return
 			}
-		case <-patience.C:
-			r.say("the release of %q was not confirmed: it will be free within %v", r.ask.Name, r.lease.length)
+		case <-timeout.C:
+			r.logf("the release of %q was not confirmed: it will be free within %v", r.req.Name, r.lease.length)
 			return
 		}
 	}

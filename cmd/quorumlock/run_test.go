@@ -118,7 +118,7 @@ func TestRunHoldsTheLockForACommand(t *testing.T) {
 	second := launch(t, "run", "-url", s.URL, "job", "sh", "-c", reads)
 	queued(t, c.Node(2), "job")
 	code, _, errs := tried(t, "run", "-url", s.URL, "-try", "job", "--", "true")
-	require.Equal(t, exitNotGot, code, errs)
+	require.Equal(t, exitNotAcquired, code, errs)
 	require.Contains(t, errs, "anna", "it says who has it")
 	_, err = io.WriteString(p.in, "7\n")
 	require.NoError(t, err)
@@ -151,7 +151,7 @@ func TestRunPassesItsWaitOn(t *testing.T) {
 	t.Cleanup(s.Close)
 	begun := now()
 	code, _, errs := tried(t, "run", "-url", s.URL, "-wait", "1h", "job", "--", "true")
-	require.Equal(t, exitNotGot, code, errs)
+	require.Equal(t, exitNotAcquired, code, errs)
 	require.Contains(t, errs, "held by anna")
 	ask := <-asked
 	require.False(t, ask.Try)
@@ -267,18 +267,18 @@ func TestRunEndsTheCommandBeforeAnybodyElseHasTheLock(t *testing.T) {
 func TestAnswersCountFromTheirPing(t *testing.T) {
 	t.Parallel()
 	heard := make(chan api.HoldAnswer, 3)
-	r := &runner{t: new(tool), line: &line{heard: heard, say: make(chan api.HoldMessage, 1)}, tick: time.NewTicker(10 * time.Millisecond)}
-	defer r.tick.Stop()
+	r := &runner{t: new(tool), conn: &holdConn{responses: heard, outbox: make(chan api.HoldMessage, 1)}, ticker: time.NewTicker(10 * time.Millisecond)}
+	defer r.ticker.Stop()
 	r.lease.length, r.lease.grace = 2*time.Second, 500*time.Millisecond
-	r.lease.begin()
-	r.lease.since = now()
+	r.lease.reset()
+	r.lease.confirmedAt = now()
 	sent := make(map[uint64]time.Duration)
 	for range 3 {
-		sent[r.lease.ping().Ping] = r.lease.at
+		sent[r.lease.nextPing().Ping] = r.lease.lastPingAt
 		<-time.After(time.Millisecond) // so that no two have the same time
 	}
 	runtime.LockOSThread() // the command ends with its thread
-	c, err := begin(exec.Command("sleep", "30"))
+	c, err := startChild(exec.Command("sleep", "30"))
 	require.NoError(t, err)
 	for _, ping := range []uint64{2, 1, 1000} { // all are there at its first look, or a busy machine might be too late for them
 		heard <- api.HoldAnswer{State: api.HoldHeld, Ping: ping}
@@ -286,7 +286,7 @@ func TestAnswersCountFromTheirPing(t *testing.T) {
 	code, err := r.supervise(c)
 	require.Equal(t, exitLost, code)
 	require.ErrorContains(t, err, "no answer")
-	require.Equal(t, sent[2], r.lease.since)
+	require.Equal(t, sent[2], r.lease.confirmedAt)
 	require.GreaterOrEqual(t, now(), sent[2]+r.lease.length/2)
 }
 
@@ -398,7 +398,7 @@ func TestRunOverTLS(t *testing.T) {
 	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600))
 	args := []string{"run", "-url", s.URL + "/locks/", "-cacert", ca}
 	code, _, errs := tried(t, append(args, "job", "true")...)
-	require.Equal(t, exitTrouble, code)
+	require.Equal(t, exitNotStarted, code)
 	require.Contains(t, errs, "401")
 	t.Setenv(headerVar, "Authorization: Bearer secret")
 	code, _, errs = tried(t, append(args, "job", "false")...)
@@ -406,7 +406,7 @@ func TestRunOverTLS(t *testing.T) {
 	require.Empty(t, errs)
 	require.EqualValues(t, 2, protocol.Load())
 	code, _, errs = tried(t, "run", "-url", s.URL+"/locks/", "job", "true")
-	require.Equal(t, exitTrouble, code)
+	require.Equal(t, exitNotStarted, code)
 	require.Contains(t, errs, "certificate")
 }
 
@@ -420,7 +420,7 @@ func TestRunNotAllowed(t *testing.T) {
 	})
 	s.page.Store(&page)
 	code, _, errs := tried(t, "run", "-url", s.URL+","+s.URL, "job", "--", "true")
-	require.Equal(t, exitTrouble, code)
+	require.Equal(t, exitNotStarted, code)
 	require.Contains(t, errs, "not you")
 	require.Equal(t, 1, asked)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"flag"
@@ -26,7 +27,7 @@ var update = flag.Bool("update", false, "write docs/schema.json anew, which may 
 
 // printed are the types of what the commands print with -json.
 var printed = map[string]any{
-	"status": []seen{}, "members": []api.Member{}, "locks": []api.Lock{}, "lock": api.Lock{}, "sessions": []api.Session{},
+	"status": []replicaStatus{}, "members": []api.Member{}, "locks": []api.Lock{}, "lock": api.Lock{}, "sessions": []api.Session{},
 	"clients": []api.Client{}, "elections": []api.Lock{}, "jobs": []api.Job{}, "busiest": []api.Busiest{}, "watch": api.Change{},
 	"force-release": api.Done{}, "yield": api.Done{}, "close-session": api.Done{},
 	"inspect": quorumlock.DirectoryInfo{}, "backup": quorumlock.BackupInfo{}, "restore": quorumlock.BackupInfo{}, "version": build{},
@@ -34,6 +35,9 @@ var printed = map[string]any{
 
 // answered are the other types that a dashboard answers with.
 var answered = []any{api.Cluster{}, api.Locks{}, api.Sessions{}, api.OneSession{}, api.Clients{}, api.Elections{}, api.Jobs{}}
+
+// publishedNames maps renamed Go types to the names that they keep in the schema, where programs may refer to them.
+var publishedNames = map[string]string{"replicaStatus": "seen"}
 
 // A schema is a part of a JSON Schema.
 type schema = map[string]any
@@ -56,9 +60,10 @@ func described(t *testing.T, typ reflect.Type, notes map[string]string, defs sch
 	case typ.Kind() != reflect.Struct:
 		return schema{"type": "integer"}
 	}
-	if defs[typ.Name()] == nil {
+	def := cmp.Or(publishedNames[typ.Name()], typ.Name())
+	if defs[def] == nil {
 		fields, always := schema{}, []string{}
-		defs[typ.Name()] = schema{"type": "object", "description": notes[typ.Name()], "properties": fields, "required": &always}
+		defs[def] = schema{"type": "object", "description": notes[typ.Name()], "properties": fields, "required": &always}
 		for _, f := range reflect.VisibleFields(typ) {
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if f.Anonymous {
@@ -84,7 +89,7 @@ func described(t *testing.T, typ reflect.Type, notes map[string]string, defs sch
 			fields[name] = is
 		}
 	}
-	return schema{"$ref": "#/$defs/" + typ.Name()}
+	return schema{"$ref": "#/$defs/" + def}
 }
 
 // comments returns those of the types in some files, and of their fields.

@@ -10,98 +10,101 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A seen is how one replica sees the cluster, or why it says nothing.
-type seen struct {
+// A replicaStatus is one replica's view of the cluster, or the error from querying that replica.
+type replicaStatus struct {
 	URL string `json:"url"`
 	*api.Cluster
 	Error string `json:"error,omitempty"`
-	// Those of the other URLs that are known to lead to a different cluster.
+	// The other queried URLs that are known to belong to a different cluster.
 	OtherClusters []string `json:"otherClusters,omitempty"`
 }
 
+// status implements "quorumlock status", which queries every dashboard and prints each replica's view of the cluster.
 func (t *tool) status() func(context.Context, []string) error {
-	t.look()
+	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		if err := firstError(none(args), t.pages.open); err != nil {
+		if err := andThen(noArgs(args), t.dashboards.init); err != nil {
 			return err
 		}
-		all := make([]seen, len(t.pages.list))
-		var asked sync.WaitGroup
-		for i, u := range t.pages.list {
-			asked.Go(func() { // those that are down keep nobody waiting for the others
-				all[i] = seen{URL: u.Redacted(), Cluster: new(api.Cluster)}
-				if err := t.pages.read(ctx, u, "cluster.json", nil, all[i].Cluster); err != nil {
+		all := make([]replicaStatus, len(t.dashboards.endpoints))
+		var wg sync.WaitGroup
+		for i, u := range t.dashboards.endpoints {
+			wg.Go(func() { // concurrently, so that a replica that is down delays no other
+				all[i] = replicaStatus{URL: u.Redacted(), Cluster: new(api.Cluster)}
+				if err := t.dashboards.getFrom(ctx, u, "cluster.json", nil, all[i].Cluster); err != nil {
 					all[i].Cluster, all[i].Error = nil, err.Error()
 					return
 				}
 				normalizeCluster(all[i].Cluster)
 			})
 		}
-		asked.Wait()
+		wg.Wait()
 		compareClusters(all)
 		show := func() error { return t.showStatus(all) }
 		if t.json {
-			show = func() error { return t.encode(all) }
+			show = func() error { return t.printJSON(all) }
 		}
-		return firstError(show(), func() error { return cmp.Or(oneCluster(all), health(all)) })
+		return andThen(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
 	}
 }
 
-// health is nil if all replicas say that all is well. Otherwise it tells by its code whether
-// any of them can still lock.
-func health(all []seen) error {
-	works, well := false, true
+// healthError returns nil if every replica reports "ok". Otherwise it returns an exitError with exitDegraded if any
+// replica can still grant locks, and with exitFailed if none can.
+func healthError(all []replicaStatus) error {
+	anyCanLock, allOK := false, true
 	for _, s := range all {
-		works = works || s.Cluster != nil && canLock(s.Cluster)
-		well = well && s.Cluster != nil && s.Health == "ok"
+		anyCanLock = anyCanLock || s.Cluster != nil && canLock(s.Cluster)
+		allOK = allOK && s.Cluster != nil && s.Health == "ok"
 	}
 	switch {
-	case well:
+	case allOK:
 		return nil
-	case works:
-		return &exit{exitDegraded, nil}
+	case anyCanLock:
+		return &exitError{exitDegraded, nil}
 	}
-	return &exit{exitFailed, nil}
+	return &exitError{exitFailed, nil}
 }
 
-// canLock reports whether an answer comes from a process that is ready and has reached a quorum.
+// canLock reports whether a response comes from a process that is ready and has reached a quorum.
 func canLock(c *api.Cluster) bool {
 	return c.Health == "ok" || c.Health == "degraded" || c.Health == "critical"
 }
 
-// lacksID reports whether an answer comes from an empty directory that has no id yet. Detail says why.
+// lacksID reports whether a response comes from a replica that started with an empty directory and has no ID yet.
+// c.Detail gives the reason.
 func lacksID(c *api.Cluster) bool { return c.Replica == 0 && len(c.Members) == 0 && c.Detail != "" }
 
-func (t *tool) showStatus(all []seen) error {
+func (t *tool) showStatus(all []replicaStatus) error {
 	var rows, groups []string
 	for _, s := range all {
 		if s.Cluster == nil {
-			rows = append(rows, row(s.URL, "", "no answer"))
+			rows = append(rows, formatCells(s.URL, "", "no answer"))
 			continue
 		}
 		if lacksID(s.Cluster) {
-			rows = append(rows, row(s.URL, "no id", s.Health))
+			rows = append(rows, formatCells(s.URL, "no id", s.Health))
 			continue
 		}
-		rows = append(rows, row(append([]any{s.URL, s.Replica, s.Health}, only(s.Groups)...)...))
+		rows = append(rows, formatCells(append([]any{s.URL, s.Replica, s.Health}, singleGroupCells(s.Groups)...)...))
 		for i, g := range s.Groups {
 			if len(s.Groups) > 1 {
-				groups = append(groups, row(s.URL, i, majority(g), g.Leader, g.Term, g.Applied, g.Locks, g.Token))
+				groups = append(groups, formatCells(s.URL, i, formatQuorum(g), g.Leader, g.Term, g.Applied, g.Locks, g.Token))
 			}
 		}
 	}
-	err := t.table("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
+	err := t.printTable("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
 	if err == nil {
-		err = firstError(t.warn("different clusters: ", differences(all)), func() error { return t.remarks(all) })
+		err = andThen(t.warn("different clusters: ", describeDifferences(all)), func() error { return t.printWarnings(all) })
 	}
 	if err == nil && len(groups) > 0 {
-		err = t.table("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
+		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
-	return firstError(err, func() error { return t.slots(all) })
+	return andThen(err, func() error { return t.printSlots(all) })
 }
 
-// only are the cells of the only group; each of several has a row of its own.
-func only(groups []api.Group) []any {
+// singleGroupCells returns the table cells for a cluster's only Raft group. With several groups it returns
+// placeholders, and a second table shows each group.
+func singleGroupCells(groups []api.Group) []any {
 	if len(groups) != 1 {
 		return []any{"below", "below", "below", "below", "below"}
 	}
@@ -109,24 +112,24 @@ func only(groups []api.Group) []any {
 	return []any{g.Leader, g.Term, g.Applied, g.Locks, g.Token}
 }
 
-// majority is what a page of the cluster says too.
-func majority(g api.Group) string {
+// formatQuorum describes a group's quorum in the same words as the dashboard's cluster page.
+func formatQuorum(g api.Group) string {
 	if g.Majority {
 		return "available"
 	}
 	return "lost"
 }
 
-// remarks says what is not well, and what does not hurt yet. What several replicas say is
-// said once.
-func (t *tool) remarks(all []seen) error {
+// printWarnings prints the errors, health details and warnings of all replicas. A message that several replicas report
+// is printed once.
+func (t *tool) printWarnings(all []replicaStatus) error {
 	var order []string
-	text, by := make(map[string]string), make(map[string]string)
-	note := func(key, said string, replica uint64) {
-		if by[key] == "" {
-			order, text[key] = append(order, key), said
+	text, reportedBy := make(map[string]string), make(map[string]string)
+	add := func(key, message string, replica uint64) {
+		if reportedBy[key] == "" {
+			order, text[key] = append(order, key), message
 		}
-		by[key] += fmt.Sprintf(" %d", replica)
+		reportedBy[key] += fmt.Sprintf(" %d", replica)
 	}
 	for _, s := range all {
 		if s.Cluster == nil {
@@ -143,39 +146,40 @@ func (t *tool) remarks(all []seen) error {
 		}
 		key := s.Detail
 		if s.Health == "degraded" || s.Health == "critical" {
-			key = s.Health // all say the same of it, at different times
+			key = s.Health // replicas describe the same problem, but sampled at different times
 		}
 		if s.Detail != "" {
-			note(key, s.Detail, s.Replica)
+			add(key, s.Detail, s.Replica)
 		}
 		for _, w := range s.Warnings {
-			note(w, w, s.Replica)
+			add(w, w, s.Replica)
 		}
 	}
 	for _, key := range order {
-		who := "replica"
-		if strings.Count(by[key], " ") > 1 {
-			who = "replicas"
+		label := "replica"
+		if strings.Count(reportedBy[key], " ") > 1 {
+			label = "replicas"
 		}
-		if err := t.warn(who+by[key]+": ", []string{text[key]}); err != nil {
+		if err := t.warn(label+reportedBy[key]+": ", []string{text[key]}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// warn shows what one should know.
-func (t *tool) warn(who string, warnings []string) error {
+// warn prints each warning on its own line, after prefix.
+func (t *tool) warn(prefix string, warnings []string) error {
 	for _, w := range warnings {
-		if _, err := fmt.Fprintln(t.out, "warning:", who+api.Printable(w)); err != nil {
+		if _, err := fmt.Fprintln(t.out, "warning:", prefix+api.Printable(w)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// slots shows those of the fast tier as the first replica has them that knows: they are the same for all.
-func (t *tool) slots(all []seen) error {
+// printSlots prints the slots (partitions) of the fast tier from the first replica that reports any. They are the same
+// on all replicas.
+func (t *tool) printSlots(all []replicaStatus) error {
 	for _, s := range all {
 		if s.Cluster == nil || len(s.Slots) == 0 {
 			continue
@@ -186,9 +190,9 @@ func (t *tool) slots(all []seen) error {
 			if x.Error != "" {
 				counts = []any{"unknown", "unknown", "unknown"}
 			}
-			rows = append(rows, row(append([]any{x.Slot, x.Owner, ago(x.Since)}, counts...)...))
+			rows = append(rows, formatCells(append([]any{x.Slot, x.Owner, formatAge(x.Since)}, counts...)...))
 		}
-		return t.table("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
+		return t.printTable("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// compareClusters fills in OtherClusters.
-func compareClusters(all []seen) {
+// compareClusters detects URLs that belong to different clusters, and records them in each status's OtherClusters.
+func compareClusters(all []replicaStatus) {
 	for i := range all {
 		s := &all[i]
 		for _, other := range all {
@@ -21,9 +21,9 @@ func compareClusters(all []seen) {
 	}
 }
 
-// differentClusters reports whether two answers prove that they come from two clusters. Clients and older releases give no
-// cluster id. Their members count instead, but only if a quorum has confirmed them: a replica that joins or lags may know
-// none of the current ones.
+// differentClusters reports whether two responses provably come from different clusters. Clients and older releases
+// report no cluster ID. In that case the member lists are compared, but only if a quorum has confirmed both: a joining
+// or lagging replica may know none of the current members.
 func differentClusters(a, b *api.Cluster) bool {
 	switch {
 	case a == nil || b == nil:
@@ -38,13 +38,15 @@ func differentClusters(a, b *api.Cluster) bool {
 	})
 }
 
-// maybeSameMember allows for an address that a replica was never told.
+// maybeSameMember reports whether m and n could be the same member. An empty address matches any, since a replica may
+// never have learned a member's address.
 func maybeSameMember(m, n api.Member) bool {
 	return m.Replica == n.Replica && (m.Address == "" || n.Address == "" || hostport.Same(m.Address, n.Address))
 }
 
-// differences says which URLs lead to different clusters. Those that differ from the same others share a line.
-func differences(all []seen) (lines []string) {
+// describeDifferences returns warnings that name the URLs of different clusters. URLs with the same OtherClusters share
+// a line.
+func describeDifferences(all []replicaStatus) (lines []string) {
 	var order []string
 	urls := make(map[string][]string)
 	for _, s := range all {
@@ -63,9 +65,9 @@ func differences(all []seen) (lines []string) {
 	return lines
 }
 
-// oneCluster fails if the answers come from several clusters, however healthy each is.
-func oneCluster(all []seen) error {
-	if slices.ContainsFunc(all, func(s seen) bool { return len(s.OtherClusters) > 0 }) {
+// checkSingleCluster returns an error if the responses come from several clusters, even if each of them is healthy.
+func checkSingleCluster(all []replicaStatus) error {
+	if slices.ContainsFunc(all, func(s replicaStatus) bool { return len(s.OtherClusters) > 0 }) {
 		return errors.New("the addresses lead to different clusters, each of which grants the same locks: " +
 			"check -url, and that all replicas have the same list of peers and no QUORUMLOCK_DEV")
 	}

@@ -40,7 +40,7 @@ func TestStatusTellsClustersApart(t *testing.T) {
 
 	code, out, _ = tried(t, "status", "-json", "-url", urls)
 	require.Equal(t, exitFailed, code)
-	var all []seen
+	var all []replicaStatus
 	require.NoError(t, json.Unmarshal([]byte(out), &all))
 	require.Equal(t, []string{b, c}, all[0].OtherClusters)
 	require.Equal(t, three.Node(3).Status().ClusterID, all[0].ClusterID)

@@ -8,69 +8,70 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// A watch is what supervise knows of a command that is to end.
-type watch struct {
-	why  error         // the lock is lost, or may be
-	term bool          // it was told to end
-	kill time.Duration // when it is to be gone
+// A shutdownState tracks the termination of the child after the lock is lost.
+type shutdownState struct {
+	cause   error         // why the lock is, or may be, lost; nil while it is held
+	started bool          // termination of the child has started
+	killAt  time.Duration // when to send SIGKILL, as a reading of now()
 }
 
-// supervise waits for the command, and ends it if the lock is lost: told by the page, cut
-// off from it, or without an answer for so long that nothing proves any more that it is
-// ours. Then the command is gone before anyone else can be granted the lock.
+// supervise renews the lease and forwards signals until the child exits. It terminates the child if the lock is lost:
+// the dashboard reports the loss, the connection breaks, or no confirmation arrives in time. The child is then killed
+// before the lock can be granted to anyone else.
 func (r *runner) supervise(c *child) (code int, err error) {
-	var w watch
-	heard := r.line.heard
+	var shutdown shutdownState
+	responses := r.conn.responses
 	for {
 		select {
-		case a, ok := <-heard:
+		case a, ok := <-responses:
 			switch {
 			case !ok:
-				heard, w.why = nil, r.line.err
+				responses, shutdown.cause = nil, r.conn.err
 			case a.State == api.HoldLost:
-				heard, w.why = nil, errors.New(abridge(a.Error))
+				responses, shutdown.cause = nil, errors.New(truncate(a.Error))
 			case a.State == api.HoldHeld:
-				if at, known := r.lease.answered(a.Ping); known {
-					r.lease.since = max(at, r.lease.since)
+				if at, known := r.lease.recordResponse(a.Ping); known {
+					r.lease.confirmedAt = max(at, r.lease.confirmedAt)
 				}
 			}
-		case <-r.tick.C:
-			if w.why == nil && r.lease.due() {
-				r.line.tell(r.lease.ping())
+		case <-r.ticker.C:
+			if shutdown.cause == nil && r.lease.pingDue() {
+				r.conn.send(r.lease.nextPing())
 			}
 		case s := <-r.signals:
-			r.say("forwarding %v", s)
+			r.logf("forwarding %v", s)
 			c.signal(s)
 		case <-c.done:
-			c.finish()
-			if w.term {
-				c.kill() // what it has left behind in its group
-				return exitLost, fmt.Errorf("the lock %q was lost, and the command ended: %w", r.ask.Name, w.why)
+			c.restoreTerminal()
+			if shutdown.started {
+				c.kill() // kill any processes left in its group
+				return exitLost, fmt.Errorf("the lock %q was lost, and the command ended: %w", r.req.Name, shutdown.cause)
 			}
 			r.release()
-			return c.code(), nil
+			return c.exitCode(), nil
 		}
-		r.enforce(&w, c)
+		r.enforceLease(&shutdown, c)
 	}
 }
 
-// enforce ends the command when it is time to.
-func (r *runner) enforce(w *watch, c *child) {
-	at := now() // which goes on while the machine is suspended, as no timer does
-	if w.why == nil && at >= r.lease.term() {
-		w.why = fmt.Errorf("no answer in the last %v", (at - r.lease.since).Round(time.Millisecond))
+// enforceLease sends SIGTERM to the child once the lock is lost or the lease is about to expire, and SIGKILL after the
+// grace period.
+func (r *runner) enforceLease(shutdown *shutdownState, c *child) {
+	at := now() // unlike a timer, this clock keeps running during suspension
+	if shutdown.cause == nil && at >= r.lease.termDeadline() {
+		shutdown.cause = fmt.Errorf("no answer in the last %v", (at - r.lease.confirmedAt).Round(time.Millisecond))
 	}
 	switch {
-	case w.why == nil:
-	case !w.term:
-		w.term, w.kill = true, min(at+r.lease.grace, r.lease.kill())
-		r.say("the lock %q is lost: %v", r.ask.Name, w.why)
-		if at < w.kill {
+	case shutdown.cause == nil:
+	case !shutdown.started:
+		shutdown.started, shutdown.killAt = true, min(at+r.lease.grace, r.lease.killDeadline())
+		r.logf("the lock %q is lost: %v", r.req.Name, shutdown.cause)
+		if at < shutdown.killAt {
 			c.terminate()
 			break
 		}
-		fallthrough // it was suspended for long
-	case at >= w.kill:
+		fallthrough // no grace period is left, as after a long suspension
+	case at >= shutdown.killAt:
 		c.kill()
 	}
 }

@@ -13,47 +13,48 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-func (t *tool) encode(v any) error {
+func (t *tool) printJSON(v any) error {
 	e := json.NewEncoder(t.out)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
 }
 
-// wide is how many characters a column may have. After a longer cell, its row goes on in the
-// next line, so that one long name does not move all others apart.
-const wide = 64
+// maxColumnWidth is the maximum width of a column, in characters. After a longer cell the row continues on the next
+// line, so that one long name does not widen the whole table.
+const maxColumnWidth = 64
 
-// table prints rows in columns. The cells are separated by tabs.
-func (t *tool) table(head string, rows ...string) error {
-	head, apart := strings.CutPrefix(head, "\n")
-	text := new(columns).format(append([]string{head}, rows...))
-	if apart {
+// printTable prints a header and rows of tab-separated cells in aligned columns. A leading newline in head prints a
+// blank line before the table.
+func (t *tool) printTable(head string, rows ...string) error {
+	head, blankLine := strings.CutPrefix(head, "\n")
+	text := new(columnWidths).format(append([]string{head}, rows...))
+	if blankLine {
 		text = "\n" + text
 	}
 	_, err := io.WriteString(t.out, text)
 	return err
 }
 
-// columns are the widths of a table's columns. They only grow, so a table can be printed in parts.
-type columns []int
+// columnWidths holds the widths of a table's columns. They only grow, so a table can be printed in parts.
+type columnWidths []int
 
-// format returns the lines of some rows.
-func (cs *columns) format(rows []string) string {
+// format widens the columns to fit rows, and returns the aligned text.
+func (cs *columnWidths) format(rows []string) string {
 	var b strings.Builder
 	widths := *cs
 	for _, row := range rows {
 		cells := strings.Split(row, "\t")
-		for i, c := range cells[:len(cells)-1] { // the last one has nothing to move
+		for i, c := range cells[:len(cells)-1] { // the last cell needs no padding
 			if i == len(widths) {
 				widths = append(widths, 0)
 			}
-			if n := utf8.RuneCountInString(c); n <= wide {
+			if n := utf8.RuneCountInString(c); n <= maxColumnWidth {
 				widths[i] = max(widths[i], n)
 			}
 		}
 	}
 	for _, row := range rows {
-		end, begin := -2, 0 // of the cell before, and of this one
+		end, begin := -2, 0 // end of the previous cell, and start of this one
 		for i, c := range strings.Split(row, "\t") {
 			if end+2 > begin {
 				b.WriteByte('\n')
@@ -71,8 +72,9 @@ func (cs *columns) format(rows []string) string {
 	return b.String()
 }
 
-// row makes a row of a table. What comes from the cluster may hold anything.
-func row(cells ...any) string {
+// formatCells joins cells into a tab-separated row. It escapes them, since data from the cluster may contain any
+// characters.
+func formatCells(cells ...any) string {
 	var all []string
 	for _, c := range cells {
 		all = append(all, cmp.Or(api.Printable(fmt.Sprint(c)), "-"))
@@ -80,8 +82,9 @@ func row(cells ...any) string {
 	return strings.Join(all, "\t")
 }
 
-// quoted returns a name as one can give it to a shell: bash, zsh and ksh know $'...'.
-func quoted(name string) string {
+// shellQuote quotes a name so that it can be pasted into a shell. Where single quotes are not enough it uses $'...',
+// which bash, zsh and ksh support.
+func shellQuote(name string) string {
 	plain, printable := true, true
 	for _, r := range name {
 		plain = plain && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_@%+:,./-", r))
@@ -109,8 +112,9 @@ func quoted(name string) string {
 	return "$'" + b.String() + "'"
 }
 
-// ago says how long ago something was, by the clock of whoever said it.
-func ago(at time.Time) string {
+// formatAge returns the time elapsed since at, or zero if at is in the future. The timestamp comes from another
+// machine's clock.
+func formatAge(at time.Time) string {
 	if at.IsZero() {
 		return "unknown"
 	}

@@ -14,62 +14,65 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// silence is after how long without a line, of which there is one each 15 s, the page is
-// taken for dead.
-const silence = 45 * time.Second
+// idleTimeout is how long an event stream may be silent before the dashboard is considered dead. The dashboard sends a
+// line at least every 15 seconds.
+const idleTimeout = 45 * time.Second
 
-var errEnded = errors.New("the dashboard closed the stream")
+var errStreamClosed = errors.New("the dashboard closed the stream")
 
-// again is how long watch waits before it asks all pages once more.
-const again = time.Second
+// reconnectDelay is how long watch waits before it tries all dashboards again.
+const reconnectDelay = time.Second
 
+// watch implements "quorumlock watch", which prints lock events until it is interrupted, and reconnects when the stream
+// fails.
 func (t *tool) watch() func(context.Context, []string) error {
-	t.look()
+	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		prefix, err := one(args)
-		if err := firstError(err, t.pages.open); err != nil {
+		prefix, err := optionalArg(args)
+		if err := andThen(err, t.dashboards.init); err != nil {
 			return err
 		}
-		for began := false; ; {
-			err := t.pages.first(ctx, func(u *url.URL) error {
-				heard, err := t.follow(ctx, u, prefix)
-				if heard && ctx.Err() == nil {
-					began = true
-					fmt.Fprintf(t.err, "quorumlock: %s: %s; trying the next replica. Events are missed until it responds.\n", u.Redacted(), api.Printable(err.Error()))
+		for everConnected := false; ; {
+			err := t.dashboards.tryEach(ctx, func(u *url.URL) error {
+				connected, err := t.streamEvents(ctx, u, prefix)
+				if connected && ctx.Err() == nil {
+					everConnected = true
+					fmt.Fprintf(t.errOut, "quorumlock: %s: %s; trying the next replica. Events are missed until it responds.\n", u.Redacted(), api.Printable(err.Error()))
 				}
 				return err
 			})
 			switch {
 			case ctx.Err() != nil:
-				return nil // Ctrl-C is how one stops looking
-			case !began || errors.As(err, new(refusal)):
+				return nil // Ctrl-C is the normal way to stop watching
+			case !everConnected || errors.As(err, new(permanentError)):
 				return err
 			}
 			select {
-			case <-time.After(again):
+			case <-time.After(reconnectDelay):
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-// follow prints the changes that one page tells, until it ends, and reports whether it began.
-func (t *tool) follow(ctx context.Context, u *url.URL, prefix string) (heard bool, err error) {
+// streamEvents prints the server-sent events of one dashboard until the stream ends. It reports whether the stream was
+// established.
+func (t *tool) streamEvents(ctx context.Context, u *url.URL, prefix string) (connected bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(t.pages.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
+	watchdog := time.AfterFunc(t.dashboards.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
 	defer watchdog.Stop()
-	answer, err := t.pages.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "", nil)
+	resp, err := t.dashboards.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "", nil)
 	if err == nil {
-		heard = true
-		defer func() { _ = answer.Body.Close() }()
-		lines := bufio.NewScanner(answer.Body)
+		connected = true
+		defer func() { _ = resp.Body.Close() }()
+		lines := bufio.NewScanner(resp.Body)
 		lines.Buffer(nil, 1<<20)
 		for err == nil && lines.Scan() {
-			watchdog.Reset(silence)
+			watchdog.Reset(idleTimeout)
 			if body, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-				if err = t.change(body); err != nil {
-					err = refusal{err} // no other page would help
+				if err = t.printEvent(body); err != nil {
+					err = permanentError{err} // trying another dashboard would not help
 				}
 			}
 		}
@@ -77,17 +80,17 @@ func (t *tool) follow(ctx context.Context, u *url.URL, prefix string) (heard boo
 			err = lines.Err()
 		}
 		if err == nil {
-			err = errEnded
+			err = errStreamClosed
 		}
 	}
 	if cause := context.Cause(ctx); cause != nil {
-		return heard, cause
+		return connected, cause
 	}
-	return heard, err
+	return connected, err
 }
 
-// change prints one change.
-func (t *tool) change(body string) error {
+// printEvent prints one event, given its JSON encoding.
+func (t *tool) printEvent(body string) error {
 	if t.json {
 		_, err := fmt.Fprintln(t.out, body)
 		return err
@@ -98,7 +101,7 @@ func (t *tool) change(body string) error {
 	}
 	parts := []string{c.At.Local().Format("15:04:05"), api.Printable(c.Kind)}
 	if c.Name != "" {
-		parts = append(parts, quoted(c.Name))
+		parts = append(parts, shellQuote(c.Name))
 	}
 	for _, p := range []struct{ what, value string }{
 		{"by ", c.Owner}, {"session ", c.Session}, {"token ", c.Token}, {"value ", c.Value}, {"", c.Cause},

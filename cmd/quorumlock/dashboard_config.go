@@ -14,14 +14,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// addresses returns those of the dashboards, from the flags or else from the environment.
-func (p *pages) addresses() (list []*url.URL, err error) {
-	given := p.urls
+// parseEndpoints returns the dashboard URLs from the -url flags or, if there are none, from the environment.
+func (dc *dashboardClient) parseEndpoints() (list []*url.URL, err error) {
+	given := dc.urls
 	if strings.Join(given, "") == "" {
 		given = []string{os.Getenv(urlVar)}
 	}
 	scheme := "http"
-	if strings.Join(p.cas, "") != "" || p.cert != "" { // whoever names certificates expects TLS
+	if strings.Join(dc.caFiles, "") != "" || dc.cert != "" { // certificate flags imply TLS
 		scheme = "https"
 	}
 	for _, s := range splitAddresses(given) {
@@ -39,8 +39,8 @@ func (p *pages) addresses() (list []*url.URL, err error) {
 	return list, nil
 }
 
-// splitAddresses is typed.List for URLs whose path may contain spaces. The rest of such a path must not become a host,
-// which would get the credentials.
+// splitAddresses splits lists of URLs like typed.List, but allows spaces in a path. The rest of such a path must not be
+// mistaken for a host, which would then receive the credentials.
 func splitAddresses(lists []string) (all []string) {
 	for _, list := range lists {
 		for entry := range strings.FieldsFuncSeq(typed.Value(typed.UnwrapList(list)), func(r rune) bool { return r == ',' || r == '\n' }) {
@@ -54,9 +54,10 @@ func splitAddresses(lists []string) (all []string) {
 	return all
 }
 
-func (p *pages) tls() (*tls.Config, error) {
+// tlsConfig builds the TLS configuration from the -cacert, -cert and -key flags.
+func (dc *dashboardClient) tlsConfig() (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	for _, name := range p.cas {
+	for _, name := range dc.caFiles {
 		if name == "" {
 			continue
 		}
@@ -69,14 +70,14 @@ func (p *pages) tls() (*tls.Config, error) {
 			return nil, fmt.Errorf("%s contains no certificate", name)
 		}
 	}
-	if p.cert == "" && p.key == "" {
+	if dc.cert == "" && dc.key == "" {
 		return conf, nil
 	}
-	if p.cert == "" || p.key == "" {
+	if dc.cert == "" || dc.key == "" {
 		return nil, errors.New("a client certificate needs both -cert and -key")
 	}
-	cert, certErr := os.ReadFile(p.cert)
-	key, keyErr := os.ReadFile(p.key)
+	cert, certErr := os.ReadFile(dc.cert)
+	key, keyErr := os.ReadFile(dc.key)
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return nil, err
 	}
