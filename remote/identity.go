@@ -65,7 +65,7 @@ func (o *Options) loadIdentity() (*identity, error) {
 		if id.Release != nil {
 			id.Release()
 		}
-		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d, which nobody can guess", quorumlock.ErrOptions, len(secret), minIdentityLen)
+		return nil, fmt.Errorf("%w: the identity has %d bytes: must be at least %d random bytes", quorumlock.ErrOptions, len(secret), minIdentityLen)
 	}
 	trim := trimFileSecret
 	if o.IdentityFile == "" {

@@ -20,7 +20,7 @@ const (
 	maxRetryWindows = 25                     // how many times a long-lived call may start retryWindow
 )
 
-var errUnresponsive = errors.New("it answers no probe, and other replicas do")
+var errUnresponsive = errors.New("the replica does not respond to probes, but other replicas do")
 
 // A proxyCall is one RPC that the proxy forwards. It may take several attempts on different replicas.
 type proxyCall struct {
@@ -297,7 +297,7 @@ func (a *attempt) readResponse() error {
 		return err
 	}
 	if len(rest) > maxResponse {
-		return fmt.Errorf("the answer is larger than %d bytes", maxResponse)
+		return fmt.Errorf("the response is larger than %d bytes", maxResponse)
 	}
 	body = append(body, rest...)
 	a.unavailable = isUnavailableResponse(resp, body)

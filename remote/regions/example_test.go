@@ -46,7 +46,7 @@ func Example() {
 	// Output:
 	// paying eu/invoice/4711
 	// paying us/invoice/4711
-	// quorumlock: invalid names: "eu/invoice/4711" and "us/invoice/4711": must have one home, and are at home in "eu" and "us"
+	// quorumlock: invalid names: "eu/invoice/4711" and "us/invoice/4711": must belong to the same region, but belong to "eu" and "us"
 }
 
 // openOne opens a cluster of one replica, which is what an example needs. A real one has five.

@@ -102,7 +102,7 @@ func (r *Regions) Node(ctx context.Context, names ...string) (*quorumlock.Node, 
 		}
 		if other != region {
 			return nil, &quorumlock.InvalidError{What: "names", Value: fmt.Sprintf("%.100q and %.100q", names[0], name),
-				Rule: fmt.Sprintf("must have one home, and are at home in %q and %q", region, other)}
+				Rule: fmt.Sprintf("must belong to the same region, but belong to %q and %q", region, other)}
 		}
 	}
 	n, err := r.node(ctx, region)
@@ -114,7 +114,7 @@ func (r *Regions) homeRegion(name string) (string, error) {
 	region := r.home(first)
 	if r.clusters[region] == nil {
 		return "", &quorumlock.InvalidError{What: "name", Value: fmt.Sprintf("%.100q", name),
-			Rule: fmt.Sprintf("must be at home in one of %q, and is in %.100q", slices.Sorted(maps.Keys(r.clusters)), region)}
+			Rule: fmt.Sprintf("must belong to one of the regions %q, but maps to %.100q", slices.Sorted(maps.Keys(r.clusters)), region)}
 	}
 	return region, nil
 }

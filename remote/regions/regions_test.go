@@ -187,9 +187,9 @@ func TestHomes(t *testing.T) {
 	locks := New(map[string]Cluster{"eu": never, "us": never}, nil)
 	_, err := locks.AcquireAll(t.Context(), []string{"eu/a", "us/b"})
 	require.ErrorIs(t, err, quorumlock.ErrInvalid)
-	require.EqualError(t, err, `quorumlock: invalid names: "eu/a" and "us/b": must have one home, and are at home in "eu" and "us"`)
+	require.EqualError(t, err, `quorumlock: invalid names: "eu/a" and "us/b": must belong to the same region, but belong to "eu" and "us"`)
 	_, err = locks.Describe(t.Context(), "invoice/4711")
-	require.EqualError(t, err, `quorumlock: invalid name: "invoice/4711": must be at home in one of ["eu" "us"], and is in "invoice"`)
+	require.EqualError(t, err, `quorumlock: invalid name: "invoice/4711": must belong to one of the regions ["eu" "us"], but maps to "invoice"`)
 	_, err = locks.AcquireAll(t.Context(), nil)
 	require.ErrorIs(t, err, quorumlock.ErrInvalid)
 	for _, err := range locks.List(t.Context(), "asia/") {
