@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -112,7 +113,7 @@ func moveCommand(args []string) ([]string, error) {
 
 func main() {
 	// Stay on the main thread, which lives as long as the process. See startChild.
-	lockThread()
+	runtime.LockOSThread()
 	args := commandFirst(os.Args[1:])
 	ctx, stop := context.Background(), func() {}
 	if len(args) > 0 && args[0] != "run" { // "run" forwards signals to its child instead

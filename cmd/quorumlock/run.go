@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -48,8 +47,6 @@ type runner struct {
 	signals      chan os.Signal
 	ticker       *time.Ticker // drives pings and lease checks
 }
-
-func lockThread() { runtime.LockOSThread() }
 
 func (t *tool) run() func(context.Context, []string) error {
 	t.dashboards.addFlags(t.flags)
