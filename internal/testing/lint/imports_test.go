@@ -70,13 +70,18 @@ var mayImport = map[string][]string{
 	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe"},
 	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "examples/internal/...", "internal/testing/ports"},
 	"examples/torture":   {".", "remote", "fencing", "fencing/...", "examples/internal/...", "internal/testing/harm", "internal/testing/ports"},
-	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports"},
+	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
+
+	// Examples that supervise child processes. Those that users copy must not import the supervisor.
+	"examples/cron":          {".", "internal/testing/ports", "internal/testing/subprocess"},
+	"examples/gateway":       {".", "remote", "fencing", "internal/testing/ports", "internal/testing/subprocess"},
+	"examples/internal/crew": {"internal/testing/subprocess"},
 
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},
 	"internal/testing/lab":         {"internal/link"},
 	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
-	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports"},
+	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
 	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},
 	"internal/testing/probe":       {".", "sessions", "internal/..."},
 	"internal/testing/simtest":     {".", "sessions", "fencing", "internal/..."},

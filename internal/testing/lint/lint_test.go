@@ -35,6 +35,9 @@ var mayLink = map[string][]string{
 	"internal/engine/peer":   {"golang.org/x/sys/unix"},
 	"internal/testing/lab":   {"github.com/lni/vfs"},
 	"internal/testing/harm":  {"golang.org/x/sys/unix"},
+
+	"internal/testing/subprocess": {},
+
 	"tracing": {"go.opentelemetry.io/otel/attribute", "go.opentelemetry.io/otel/codes", "go.opentelemetry.io/otel/trace",
 		"go.opentelemetry.io/otel/trace/noop"}, // the API, and no SDK
 	"internal/engine/raftlog": {"github.com/lni/dragonboat/v4/config", "github.com/lni/dragonboat/v4/raftio",
