@@ -182,19 +182,10 @@ func (b *bench) turn(ctx context.Context, r row, o order) {
 	got, err := c.ask(ctx, o)
 	r.Values = got.Values
 	b.note(r, err)
-	if err != nil && (ctx.Err() != nil || isDone(c)) {
+	if err != nil && (ctx.Err() != nil || c.Exited()) {
 		c.end() // it may still be busy, or it is dead: there is nothing more to ask it
 		delete(b.running, r.System)
 		b.miss("", r.System, errors.New("ended after the failure above"))
-	}
-}
-
-func isDone(c *child) bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
 	}
 }
 

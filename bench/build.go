@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // library is the module that is measured.
@@ -51,7 +53,7 @@ func (b *bench) build(ctx context.Context, dir string) {
 func compile(ctx context.Context, path, command string, args ...string) program {
 	args = append([]string{command, "-o", path}, args...)
 	cmd := exec.CommandContext(ctx, "go", args...)
-	apart(cmd)
+	subprocess.NewGroup(cmd)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return program{err: fmt.Errorf("go %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))}
 	}

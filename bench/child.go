@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // childEnv marks a process that the program started to run a system in.
@@ -67,12 +68,8 @@ type reply struct {
 // A child is a process in which one system, or one replica, runs. Each system has
 // a process of its own, so that none pays for another's garbage.
 type child struct {
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	orders  *json.Encoder
+	*subprocess.Process
 	replies chan reply
-	log     *os.File
-	done    chan struct{} // closed when it has ended
 }
 
 // startChild starts a build of this program as a child. What it writes to standard
@@ -84,47 +81,29 @@ func startChild(program, log string) (*child, error) {
 }
 
 // startCommand starts any program that answers orders.
-func startCommand(cmd *exec.Cmd, log string) (*child, error) {
-	apart(cmd)
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
+func startCommand(cmd *exec.Cmd, log string) (_ *child, err error) {
+	subprocess.NewGroup(cmd)
+	c := &child{replies: make(chan reply, 1)}
+	if c.Process, err = subprocess.Start(cmd, subprocess.Options{LogFile: log, ReadStdout: c.readReplies}); err != nil {
 		return nil, err
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	cmd.Stderr = file
-	if err := cmd.Start(); err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	c := &child{cmd: cmd, stdin: stdin, orders: json.NewEncoder(stdin), log: file,
-		replies: make(chan reply, 1), done: make(chan struct{})}
-	go c.listen(stdout)
 	return c, nil
 }
 
-func (c *child) listen(stdout io.Reader) {
-	defer close(c.done)
-	dec := json.NewDecoder(stdout)
-	for {
+func (c *child) readReplies(stdout io.Reader) {
+	for dec := json.NewDecoder(stdout); ; {
 		var r reply
 		if dec.Decode(&r) != nil {
-			break
+			return
 		}
 		c.replies <- r
 	}
-	_ = c.cmd.Wait() // how it ended is told by its last words
 }
 
 // ask sends an order and waits for its reply.
 func (c *child) ask(ctx context.Context, o order) (reply, error) {
-	if err := c.orders.Encode(o); err != nil {
-		return reply{}, fmt.Errorf("%s: %w; %s", o.Do, err, c.lastWords())
+	if err := json.NewEncoder(c.Stdin).Encode(o); err != nil {
+		return reply{}, fmt.Errorf("%s: %w; %s", o.Do, err, c.logTail())
 	}
 	select {
 	case r := <-c.replies:
@@ -132,47 +111,41 @@ func (c *child) ask(ctx context.Context, o order) (reply, error) {
 			return r, fmt.Errorf("%s: %s", o.Do, r.Error)
 		}
 		return r, nil
-	case <-c.done:
-		return reply{}, fmt.Errorf("%s: the process ended; %s", o.Do, c.lastWords())
+	case <-c.Done():
+		return reply{}, fmt.Errorf("%s: the process ended; %s", o.Do, c.logTail())
 	case <-ctx.Done():
 		return reply{}, fmt.Errorf("%s: %w", o.Do, context.Cause(ctx))
 	}
 }
 
-// end lets the child clean up, and ends it by its process id if it takes long.
+// end closes the child's input so that it cleans up and exits, and kills it if that takes too long.
 func (c *child) end() {
-	const patience = 5 * time.Second
-	_ = c.stdin.Close()
-	select {
-	case <-c.done:
-	case <-time.After(patience):
+	const exitTimeout = 5 * time.Second
+	_ = c.Stdin.Close()
+	if c.WaitTimeout(exitTimeout) != nil {
 		c.kill()
 	}
-	_ = c.log.Close()
 }
 
-// kill ends the child as a crash does.
+// kill kills the child and waits until it has been reaped.
 func (c *child) kill() {
-	_ = c.cmd.Process.Kill() // fails only if it has ended
+	c.Kill()
 	for {
 		select {
-		case <-c.replies: // nobody waits for it any more
-		case <-c.done:
+		case <-c.replies: // an abandoned reply must not block readReplies
+		case <-c.Done():
 			return
 		}
 	}
 }
 
-// lastWords returns the end of what the child wrote to standard error.
-func (c *child) lastWords() string {
-	const most = 600 // bytes
-	info, err := c.log.Stat()
-	if err != nil || info.Size() == 0 {
+// logTail returns the end of the child's standard error, for an error message.
+func (c *child) logTail() string {
+	const maxBytes = 600
+	log := c.ReadLog()
+	if len(log) == 0 {
 		return "it left no message"
 	}
-	buf := make([]byte, min(most, info.Size()))
-	if _, err := c.log.ReadAt(buf, info.Size()-int64(len(buf))); err != nil {
-		return "its message cannot be read"
-	}
-	return "its last words: " + strings.Join(strings.Fields(string(bytes.ToValidUTF8(buf, nil))), " ")
+	tail := bytes.ToValidUTF8(log[max(0, len(log)-maxBytes):], nil)
+	return "its last words: " + strings.Join(strings.Fields(string(tail)), " ")
 }

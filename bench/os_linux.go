@@ -3,17 +3,12 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-// apart keeps the terminal's Ctrl-C from a child: that is for the parent to handle.
-func apart(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 // datasync is the sync that logs use: the data, and of the metadata what it takes
 // to read them again.

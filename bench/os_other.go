@@ -4,11 +4,8 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"time"
 )
-
-func apart(*exec.Cmd) {}
 
 func datasync(f *os.File) error { return f.Sync() }
 

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // piecesJob measures what cannot be seen from outside: the state machine's cost
@@ -111,7 +113,7 @@ func (p program) benchmark(ctx context.Context, name, times string, short bool) 
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.path, "-test.run=^$", "-test.bench=^"+name+"$",
 		"-test.benchtime="+times, "-test.benchmem", "-test.timeout="+limit.String(), fmt.Sprint("-test.short=", short))
-	apart(cmd)
+	subprocess.NewGroup(cmd)
 	out, err := cmd.CombinedOutput()
 	switch {
 	case ctx.Err() != nil:

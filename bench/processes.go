@@ -109,7 +109,7 @@ func (c *cluster) kill(id uint64) (at time.Time, reap func()) {
 	victim := c.child[id]
 	delete(c.child, id)
 	at = time.Now()
-	_ = victim.cmd.Process.Kill()
+	victim.Kill()
 	return at, func() {
 		victim.kill()
 		victim.end()

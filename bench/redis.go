@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os/exec"
 	"strconv"
@@ -16,6 +17,8 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 const (
@@ -40,7 +43,7 @@ var errNotTaken = errors.New("not taken, or not given back")
 // A redisSystem is one redis-server in a process of its own, without persistence
 // and without replicas, and one client to it.
 type redisSystem struct {
-	server  *exec.Cmd
+	server  *subprocess.Process
 	version string
 	rueidis rueidis.Client // one of these two
 	goredis *goredis.Client
@@ -61,10 +64,10 @@ func startRedis(ctx context.Context, o order) (system, error) {
 	}
 	host, port, _ := strings.Cut(addresses[0], ":")
 	s := &redisSystem{}
-	s.server = exec.Command(path, "--bind", host, "--port", port, "--save", "", "--appendonly", "no",
+	cmd := exec.Command(path, "--bind", host, "--port", port, "--save", "", "--appendonly", "no",
 		"--dir", o.Dir, "--maxclients", "20000")
-	tied(s.server)
-	if err := s.launch(ctx); err != nil {
+	subprocess.DieWithParent(cmd)
+	if err := s.launch(ctx, cmd); err != nil {
 		return nil, err
 	}
 	if o.System == redisServerName {
@@ -85,16 +88,9 @@ func startRedis(ctx context.Context, o order) (system, error) {
 }
 
 // launch starts the server and waits until it says that it listens.
-func (s *redisSystem) launch(ctx context.Context) error {
-	out, err := s.server.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := s.server.Start(); err != nil {
-		return err
-	}
+func (s *redisSystem) launch(ctx context.Context, cmd *exec.Cmd) (err error) {
 	ready := make(chan error, 1)
-	go func() {
+	awaitReady := func(out io.Reader) {
 		lines := bufio.NewScanner(out)
 		last, told := "it said nothing", false
 		for lines.Scan() {
@@ -110,7 +106,10 @@ func (s *redisSystem) launch(ctx context.Context) error {
 		if !told {
 			ready <- fmt.Errorf("redis-server ended: %s", last)
 		}
-	}()
+	}
+	if s.server, err = subprocess.Start(cmd, subprocess.Options{ReadStdout: awaitReady}); err != nil {
+		return err
+	}
 	select {
 	case err = <-ready:
 	case <-ctx.Done():
@@ -130,12 +129,9 @@ func (s *redisSystem) about() string {
 	return fmt.Sprintf("Redis %s, one server, no persistence; %s", s.version, client)
 }
 
-func (s *redisSystem) serverPID() int { return s.server.Process.Pid }
+func (s *redisSystem) serverPID() int { return s.server.Pid() }
 
-func (s *redisSystem) stop() {
-	_ = s.server.Process.Kill() // it has nothing to save
-	_ = s.server.Wait()
-}
+func (s *redisSystem) stop() { s.server.KillAndWait() } // the server has nothing to save
 
 func (s *redisSystem) lockers(_ context.Context, n int, _ string, _ bool) ([]locker, error) {
 	ls := make([]locker, n)
