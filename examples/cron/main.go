@@ -19,14 +19,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 const (
@@ -93,8 +92,7 @@ type director struct {
 	out   io.Writer
 	began time.Time
 
-	crew    [workers]*exec.Cmd
-	pipes   [workers]io.WriteCloser
+	crew    [workers]*subprocess.Process
 	reports chan report
 	first   int64 // the first tick of the worker whose clock is ahead; 0 before
 	last    int64
@@ -113,23 +111,20 @@ func (d *director) run(ctx context.Context) error {
 		return err
 	}
 	d.reports = make(chan report, 1024)
-	var listeners sync.WaitGroup
 	defer func() {
-		for i, cmd := range d.crew {
-			if cmd != nil {
-				_ = cmd.Process.Kill() // fails only when it has ended
-				d.pipes[i].Close()
-			}
-		}
 		go func() {
-			listeners.Wait()
+			for _, p := range d.crew {
+				if p != nil {
+					p.KillAndWait()
+				}
+			}
 			close(d.reports)
 		}()
 		for range d.reports {
 		}
 	}()
 	for i := range workers {
-		if err := d.start(i, members, &listeners); err != nil {
+		if err := d.start(i, members); err != nil {
 			return err
 		}
 	}
@@ -143,8 +138,8 @@ func (d *director) run(ctx context.Context) error {
 		}
 	}
 	d.tell("five workers are ready; their clocks are wrong by %v", skews)
-	for _, p := range d.pipes { // the one whose clock is ahead is first
-		if _, err := io.WriteString(p, "go\n"); err != nil {
+	for _, p := range d.crew { // the one whose clock is ahead is first
+		if _, err := io.WriteString(p.Stdin, "go\n"); err != nil {
 			return err
 		}
 	}
@@ -169,7 +164,7 @@ func (d *director) listen(ctx context.Context) error {
 		}
 		if d.killed == 0 && d.leader != 0 && d.first != 0 && d.last >= d.first+int64(d.ticks)/3 {
 			d.killed = d.leader
-			if err := d.crew[d.killed-1].Process.Kill(); err != nil {
+			if err := d.crew[d.killed-1].Signal(os.Kill); err != nil {
 				return err
 			}
 			d.tell("KILL worker %d (SIGKILL), which leads the cluster", d.killed)
@@ -193,42 +188,30 @@ func (d *director) next(ctx context.Context) (report, error) {
 
 // start starts this program once more, as a worker. It ends when its standard input
 // does.
-func (d *director) start(i int, members map[uint64]string, listeners *sync.WaitGroup) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
+func (d *director) start(i int, members map[uint64]string) error {
 	cfg, err := json.Marshal(config{ID: uint64(i + 1), Members: members, Dir: filepath.Join(d.dir, fmt.Sprint(i+1)), Skew: skews[i], Claim: d.claim})
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), workerEnv+"="+string(cfg))
+	cmd := subprocess.Self(workerEnv + "=" + string(cfg))
 	cmd.Stderr = os.Stderr
-	if d.pipes[i], err = cmd.StdinPipe(); err != nil {
-		return err
-	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	d.crew[i] = cmd
-	listeners.Go(func() {
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			r := report{Worker: i + 1}
-			if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
-				r.Failed = err.Error()
+	d.crew[i], err = subprocess.Start(cmd, subprocess.Options{
+		ReadStdout: func(stdout io.Reader) {
+			for lines := bufio.NewScanner(stdout); lines.Scan(); {
+				r := report{Worker: i + 1}
+				if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
+					r.Failed = err.Error()
+				}
+				d.reports <- r
 			}
-			d.reports <- r
-		}
-		if err := cmd.Wait(); err != nil {
-			d.reports <- report{Worker: i + 1, Failed: err.Error()}
-		}
+		},
+		OnExit: func(err error) {
+			if err != nil {
+				d.reports <- report{Worker: i + 1, Failed: err.Error()}
+			}
+		},
 	})
-	return nil
+	return err
 }
 
 func clockTime(t time.Time) string { return t.UTC().Format("15:04:05.0") }

@@ -76,7 +76,7 @@ func direct(ctx context.Context, dir string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer func() { door.kill() }()
+	defer func() { door.KillAndWait() }()
 	fmt.Fprintln(out, "a front door serves http://"+doorAt)
 
 	ledger := filepath.Join(dir, "ledger")
@@ -102,7 +102,7 @@ func direct(ctx context.Context, dir string, out io.Writer) error {
 		}
 		fmt.Fprintf(out, "replica %d was restarted, and every worker went on\n", id+1)
 		if id == replicas/2 {
-			door.kill()
+			door.KillAndWait()
 			next, err := startDoor(doorAt, c.urls)
 			if err != nil {
 				return err

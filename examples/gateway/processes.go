@@ -4,51 +4,36 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // A process runs until its standard input ends, which it also does if the director dies.
 type process struct {
+	*subprocess.Process
 	name  string
-	cmd   *exec.Cmd
-	input io.Closer
-	lines atomic.Int64  // that it has printed: a worker prints one for each entry
+	lines atomic.Int64  // number of lines printed; a worker prints one for each entry
 	wrote chan struct{} // signals that lines may have grown
-	done  chan struct{}
-	err   error // valid once done is closed
 }
 
 func start(name string, cmd *exec.Cmd) (_ *process, err error) {
-	p := &process{name: name, cmd: cmd, wrote: make(chan struct{}, 1), done: make(chan struct{})}
+	p := &process{name: name, wrote: make(chan struct{}, 1)}
 	cmd.Stdout, cmd.Stderr = p, os.Stderr
-	if p.input, err = cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
+	if p.Process, err = subprocess.Start(cmd, subprocess.Options{}); err != nil {
 		return nil, fmt.Errorf("starting %s: %w", name, err)
 	}
-	go func() {
-		defer close(p.done)
-		p.err = cmd.Wait()
-	}()
 	return p, nil
 }
 
 // startSelf starts this program in another role.
 func startSelf(name, role string, args ...string) (*process, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command(self, args...)
-	cmd.Env = append(os.Environ(), roleEnv+"="+role)
-	return start(name, cmd)
+	return start(name, subprocess.Self(roleEnv+"="+role, args...))
 }
 
 func startDoor(address string, replicas []string) (*process, error) {
@@ -63,12 +48,6 @@ func (p *process) Write(b []byte) (int, error) {
 	default:
 	}
 	return len(b), nil
-}
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it may have ended
-	_ = p.input.Close()      // which reaches an interpreter behind a wrapper script too
-	<-p.done
 }
 
 // A crew is the workers. Each has the name under which it writes to the ledger.
@@ -104,8 +83,8 @@ func (c crew) awaitEntries(ctx context.Context, n int64) error {
 			for goal := p.lines.Load() + n; p.lines.Load() < goal; {
 				select {
 				case <-p.wrote:
-				case <-p.done:
-					return fmt.Errorf("worker %s ended early: %v", p.name, p.cmd.ProcessState)
+				case <-p.Done():
+					return fmt.Errorf("worker %s ended early: %v", p.name, p.State())
 				case <-ctx.Done():
 					return fmt.Errorf("waiting for worker %s: %w", p.name, ctx.Err())
 				}
@@ -119,17 +98,17 @@ func (c crew) awaitEntries(ctx context.Context, n int64) error {
 // finish lets the workers end, and returns how many entries each has reported.
 func (c crew) finish(ctx context.Context) (map[string]int, error) {
 	for _, p := range c {
-		_ = p.input.Close()
+		_ = p.Stdin.Close()
 	}
 	reported := map[string]int{}
 	for _, p := range c {
 		select {
-		case <-p.done:
+		case <-p.Done():
 		case <-ctx.Done():
 			return nil, fmt.Errorf("waiting for worker %s to end: %w", p.name, ctx.Err())
 		}
-		if p.err != nil {
-			return nil, fmt.Errorf("worker %s: %w", p.name, p.err)
+		if err := p.Wait(); err != nil {
+			return nil, fmt.Errorf("worker %s: %w", p.name, err)
 		}
 		reported[p.name] = int(p.lines.Load())
 	}
@@ -138,6 +117,6 @@ func (c crew) finish(ctx context.Context) (map[string]int, error) {
 
 func (c crew) kill() {
 	for _, p := range c {
-		p.kill()
+		p.KillAndWait()
 	}
 }

@@ -205,7 +205,7 @@ func (d *director) dismiss() {
 		p.Kill()
 	}
 	for _, p := range d.crew {
-		if err := p.Reap(reapLimit); err != nil {
+		if err := p.WaitTimeout(reapLimit); err != nil {
 			fmt.Fprintf(os.Stderr, "worker %d (pid %d): %v\n", p.ID, p.Pid(), err)
 		}
 	}

@@ -31,7 +31,7 @@ func (d *director) freezeHolder(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := victim.Freeze(); err != nil {
+	if err := victim.Pause(); err != nil {
 		return err
 	}
 	frozen := time.Now()
@@ -127,7 +127,7 @@ func (d *director) wake(ctx context.Context, victim *crew.Process, inv invoice, 
 		return err
 	}
 	woken := time.Now()
-	if err := victim.Thaw(); err != nil {
+	if err := victim.Resume(); err != nil {
 		return err
 	}
 	d.story.tell("WAKE worker %d (SIGCONT) after %s. It goes straight on to write its payment", victim.ID, seconds(slept))

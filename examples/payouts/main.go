@@ -91,7 +91,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	case s.lease < minLease || s.lease > maxLease:
 		fmt.Fprintf(stderr, "payouts: -lease is %v and must be from %v to %v\n", s.lease, minLease, maxLease)
 		return exitUsage
-	case !crew.CanFreeze:
+	case !crew.CanPause:
 		fmt.Fprintln(stderr, "payouts: this demonstration freezes a process with SIGSTOP, which this system does not have;"+
 			" run it on Linux, macOS or a BSD")
 		return exitFailed

@@ -196,7 +196,7 @@ func (d *director) freeze(ctx context.Context) error {
 		return err
 	}
 	since := time.Now()
-	if err := victim.Freeze(); err != nil {
+	if err := victim.Pause(); err != nil {
 		return err
 	}
 	d.tell("FREEZE worker %d (pid %d, SIGSTOP), which was about to write record %d with token %s", victim.ID, victim.Pid(), caught.Number, caught.Token)
@@ -209,7 +209,7 @@ func (d *director) freeze(ctx context.Context) error {
 	if err := victim.Tell(order{Do: orderGoOn}); err != nil {
 		return err
 	}
-	if err := victim.Thaw(); err != nil {
+	if err := victim.Resume(); err != nil {
 		return err
 	}
 	d.tell("WAKE worker %d (SIGCONT) after %.2f s. It goes straight on to write its record", victim.ID, time.Since(since).Seconds())
@@ -262,7 +262,7 @@ func (d *director) quit(ctx context.Context) error {
 // ended waits until a process has ended.
 func ended(ctx context.Context, p *crew.Process) error {
 	select {
-	case <-p.Done:
+	case <-p.Done():
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("%w, while waiting for worker %d to end", context.Cause(ctx), p.ID)
@@ -276,7 +276,7 @@ func (d *director) dismiss() {
 		p.Kill()
 	}
 	for _, p := range d.crew {
-		if err := p.Reap(reapLimit); err != nil {
+		if err := p.WaitTimeout(reapLimit); err != nil {
 			fmt.Fprintf(os.Stderr, "worker %d (pid %d): %v\n", p.ID, p.Pid(), err)
 		}
 	}

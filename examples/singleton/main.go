@@ -66,7 +66,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if status, ok := crew.ParseFlags(flags, args); !ok {
 		return status
 	}
-	if !crew.CanFreeze {
+	if !crew.CanPause {
 		fmt.Fprintln(stderr, "singleton: this demonstration freezes a process with SIGSTOP, which this system does not have;"+
 			" run it on Linux, macOS or a BSD")
 		return exitFailed

@@ -155,7 +155,7 @@ func (d *director) leave() error {
 	}
 	var errs []error
 	for _, p := range d.crew {
-		errs = append(errs, p.Reap(reapLimit))
+		errs = append(errs, p.WaitTimeout(reapLimit))
 	}
 	if d.net != nil {
 		errs = append(errs, d.net.close())
@@ -297,7 +297,7 @@ func (d *director) until(ctx context.Context, limit time.Duration, done func() b
 // tend starts a worker again whose process ended by itself, which it must not.
 func (d *director) tend() {
 	for id, p := range d.crew {
-		if p.Doomed || !ended(p) {
+		if p.Doomed || !p.Exited() {
 			continue
 		}
 		d.history.wrong("worker %d ended by itself: %s; %s", id, d.lastWord(id), p.LastWords())
@@ -306,15 +306,6 @@ func (d *director) tend() {
 			p.Doomed = true
 			d.history.wrong("worker %d cannot be started again: %v", id, err)
 		}
-	}
-}
-
-func ended(p *crew.Process) bool {
-	select {
-	case <-p.Done:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -357,7 +348,7 @@ func (d *director) finish(ctx context.Context) error {
 	d.tell("that will do: the last calls end, and the rest is judged")
 	running := 0
 	for _, p := range d.crew {
-		if p.Doomed && ended(p) {
+		if p.Doomed && p.Exited() {
 			continue // a resize that failed has left it stopped
 		}
 		if err := p.Tell(order{Do: orderEnd}); err != nil {

@@ -29,7 +29,7 @@ func (d *director) failedFsync() (string, func(context.Context) error, error) {
 	return fmt.Sprintf("of %v", ids), func(ctx context.Context) error {
 		for _, id := range ids {
 			p := d.crew[id]
-			stopped := d.until(ctx, fsyncLimit, func() bool { return ended(p) })
+			stopped := d.until(ctx, fsyncLimit, func() bool { return p.Exited() })
 			switch text, err := os.ReadFile(p.Log); {
 			case ctx.Err() != nil:
 				return nil

@@ -62,7 +62,7 @@ func faultNames() (names []string) {
 
 // chooseFaults returns those named, or all that can be done here.
 func chooseFaults(list string, isolated, wipe bool) (chosen []fault, err error) {
-	can := func(f fault) bool { return (isolated || !f.isolated) && (crew.CanFreeze || !f.freezes) && !f.cannot }
+	can := func(f fault) bool { return (isolated || !f.isolated) && (crew.CanPause || !f.freezes) && !f.cannot }
 	if list == "" {
 		for _, f := range allFaults {
 			if can(f) && (wipe || !f.wipes) {
@@ -188,7 +188,7 @@ func (d *director) end(ids ...uint64) error {
 		d.crew[id].Kill()
 	}
 	for _, id := range ids {
-		if err := d.crew[id].Reap(reapLimit); err != nil {
+		if err := d.crew[id].WaitTimeout(reapLimit); err != nil {
 			return fmt.Errorf("worker %d: %w", id, err)
 		}
 	}
@@ -223,7 +223,7 @@ func (d *director) stop() (string, func(context.Context) error, error) {
 		}
 		return errors.Join(errs...)
 	}
-	return fmt.Sprintf("of %v (SIGSTOP)", ids), func(context.Context) error { return each((*crew.Process).Thaw) }, each((*crew.Process).Freeze)
+	return fmt.Sprintf("of %v (SIGSTOP)", ids), func(context.Context) error { return each((*crew.Process).Resume) }, each((*crew.Process).Pause)
 }
 
 func (d *director) partition() (string, func(context.Context) error, error) {
@@ -275,9 +275,9 @@ func (d *director) fullDisk() (string, func(context.Context) error, error) {
 	note := d.result("full-disk").notes
 	return fmt.Sprintf("of %d", id), func(ctx context.Context) error {
 		switch text, err := os.ReadFile(p.Log); {
-		case ended(p) && err == nil && strings.Contains(string(text), syscall.ENOSPC.Error()):
+		case p.Exited() && err == nil && strings.Contains(string(text), syscall.ENOSPC.Error()):
 			note["stopped by itself"]++
-		case ended(p):
+		case p.Exited():
 			d.history.wrong("worker %d ended on a full disk without saying that it was full; %s", id, p.LastWords())
 		default:
 			note["went on"]++
@@ -290,9 +290,9 @@ func (d *director) fullDisk() (string, func(context.Context) error, error) {
 		}
 		began, again := d.now(), d.crew[id]
 		again.Doomed = true
-		d.until(ctx, 2*time.Second, func() bool { return ended(again) || d.grantedTo(id, began) })
+		d.until(ctx, 2*time.Second, func() bool { return again.Exited() || d.grantedTo(id, began) })
 		switch {
-		case ended(again):
+		case again.Exited():
 			note["refused to start"]++
 			if text := d.lastWord(id); !strings.Contains(text, syscall.ENOSPC.Error()) {
 				d.history.wrong("worker %d refused to start on a full disk: %s", id, text)

@@ -8,16 +8,17 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -114,10 +115,9 @@ type driver struct {
 	r              *rig
 	id             uint64 // its worker in the history
 	language, name string
-	process        *os.Process
+	process        *subprocess.Process
 
-	sending sync.Mutex
-	orders  *json.Encoder
+	sending sync.Mutex // serializes writes to the process
 
 	mu    sync.Mutex
 	calls []*thinCall // Op is the index
@@ -161,39 +161,24 @@ func (r *rig) startDriver(language string, cfg driverConfig) *driver {
 		cmd = exec.Command("python3", "-B", "testdata/thin.py")
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(clients, "python/src"))
 	}
-	stderr, err := os.Create(filepath.Join(r.dir, cfg.Name+".log"))
-	r.must(err)
-	defer stderr.Close()
-	cmd.Stderr = stderr
-	stdin, err := cmd.StdinPipe()
-	r.must(err)
-	stdout, err := cmd.StdoutPipe()
-	r.must(err)
 	// If the test dies, the kernel sends SIGHUP to an orphaned group with a stopped member.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	r.must(cmd.Start())
+	subprocess.NewGroup(cmd)
 	r.drivers++
-	d := &driver{r: r, id: goWorker + r.drivers, language: language, name: cfg.Name, process: cmd.Process, orders: json.NewEncoder(stdin)}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			var report driverReport
-			if err := json.Unmarshal(lines.Bytes(), &report); err != nil {
-				t.Errorf("%s wrote %q: %v", d.name, lines.Text(), err)
-				continue
+	d := &driver{r: r, id: goWorker + r.drivers, language: language, name: cfg.Name}
+	d.process, err = subprocess.Start(cmd, subprocess.Options{
+		LogFile:    filepath.Join(r.dir, cfg.Name+".log"),
+		ReadStdout: d.readReports,
+		OnExit: func(err error) {
+			if t.Context().Err() == nil {
+				r.abort(fmt.Errorf("%s has ended: %v", d.name, err))
 			}
-			d.hear(report)
-		}
-		if err := cmd.Wait(); t.Context().Err() == nil {
-			r.abort(fmt.Errorf("%s has ended: %v", d.name, err))
-		}
-	}()
+		},
+	})
+	r.must(err)
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
+		d.process.KillAndWait()
 		// Warnings are in order. A traceback is an exception that ended one of the client's threads.
-		if said, _ := os.ReadFile(stderr.Name()); len(said) > 0 && (t.Failed() || tracebacks.Match(said)) {
+		if said := d.process.ReadLog(); len(said) > 0 && (t.Failed() || tracebacks.Match(said)) {
 			t.Errorf("%s said:\n%s", d.name, said)
 		}
 		if all := r.proxy.seen(d.name, "", ""); t.Failed() {
@@ -209,14 +194,23 @@ func (r *rig) startDriver(language string, cfg driverConfig) *driver {
 func (d *driver) send(v any) {
 	d.sending.Lock()
 	defer d.sending.Unlock()
-	_ = d.orders.Encode(v) // the end of the process is reported where its output is read
+	_ = json.NewEncoder(d.process.Stdin).Encode(v) // OnExit reports a process that has exited
 }
 
-func (d *driver) signal(s syscall.Signal) { d.r.must(d.process.Signal(s)) }
+func (d *driver) readReports(stdout io.Reader) {
+	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+		var report driverReport
+		if err := json.Unmarshal(lines.Bytes(), &report); err != nil {
+			d.r.t.Errorf("%s wrote %q: %v", d.name, lines.Text(), err)
+			continue
+		}
+		d.hear(report)
+	}
+}
 
 // stopped reports whether a SIGSTOP has taken effect.
 func (d *driver) stopped() bool {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", d.process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", d.process.Pid()))
 	d.r.must(err)
 	return bytes.Contains(status, []byte("State:\tT"))
 }

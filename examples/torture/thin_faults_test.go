@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"syscall"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -56,8 +55,8 @@ func TestThinClientsFailOver(t *testing.T) {
 			r.crew[b].Kill()
 		}},
 		{"frozen", func(r *rig, a, b uint64) {
-			r.must(r.crew[a].Freeze())
-			r.must(r.crew[b].Freeze())
+			r.must(r.crew[a].Pause())
+			r.must(r.crew[b].Pause())
 		}},
 		{"cut off", func(r *rig, a, b uint64) {
 			for id := range r.crew { // each replica drops only what it sends
@@ -140,7 +139,7 @@ func TestThinClientsStopped(t *testing.T) {
 			hold.leave(noError)
 		}
 		for _, d := range r.loaders { // at any point of their calls
-			d.signal(syscall.SIGSTOP)
+			r.must(d.process.Pause())
 		}
 		tokens := make(map[*thinCall]fencing.Token)
 		for _, c := range slices.Concat(holds, waits) {
@@ -149,7 +148,7 @@ func TestThinClientsStopped(t *testing.T) {
 
 		r.proxy.apply(func(exchange) fate { return fate{swallow: true} })
 		for _, stop := range stops {
-			stop.d.signal(syscall.SIGCONT)
+			r.must(stop.d.process.Resume())
 			if woke := stop.ends(noError); woke.Checked != len(tiers) || len(woke.Passed) > 0 {
 				t.Errorf("%s: the first check() after the stop passed for %d of %d holds", stop.d.name, len(woke.Passed), woke.Checked)
 			}
@@ -160,7 +159,7 @@ func TestThinClientsStopped(t *testing.T) {
 		}
 		r.proxy.apply(nil)
 		for _, d := range r.loaders {
-			d.signal(syscall.SIGCONT)
+			r.must(d.process.Resume())
 		}
 		for _, wait := range waits {
 			if wait.awaitGrant().token < tokens[wait] {

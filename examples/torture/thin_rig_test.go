@@ -172,13 +172,13 @@ func (r *rig) startCluster() {
 
 func (r *rig) killCluster() {
 	for id, p := range r.crew {
-		if !p.Doomed && ended(p) {
+		if !p.Doomed && p.Exited() {
 			r.t.Errorf("replica %d ended by itself; %s", id, p.LastWords())
 		}
 		p.Kill()
 	}
 	for _, p := range r.crew {
-		r.must(p.Reap(patience))
+		r.must(p.WaitTimeout(patience))
 	}
 }
 

@@ -199,7 +199,7 @@ func (d *director) oldDisk() (string, func(context.Context) error, error) {
 		}
 		p := d.crew[id]
 		p.Doomed = true // it may give up
-		d.until(ctx, recoverLimit, func() bool { return d.standingOf(id).Removed || ended(p) })
+		d.until(ctx, recoverLimit, func() bool { return d.standingOf(id).Removed || p.Exited() })
 		switch s := d.standingOf(id); {
 		case ctx.Err() != nil:
 			return ctx.Err()
