@@ -57,7 +57,7 @@ func TestProcessesFsyncFails(t *testing.T) {
 	require.Contains(t, last.Err, "sync ")
 	require.Contains(t, last.Err, syscall.EIO.Error())
 	require.Contains(t, last.Err, "cannot be trusted any more")
-	require.Equal(t, 2, p.cmd.ProcessState.ExitCode(), "a panic of the engine")
+	require.Equal(t, 2, p.State().ExitCode(), "a panic of the engine")
 
 	got := ps.get(waits)
 	t.Logf("relied on until %v after the last words, granted after %v", last.Trusted-last.At, got.At-last.At)
@@ -74,7 +74,7 @@ func TestProcessesFsyncFails(t *testing.T) {
 func (ps *processes) end(p *replicaProcess) answer {
 	ps.t.Helper()
 	select {
-	case <-p.gone:
+	case <-p.Done():
 	case <-time.After(testenv.Patience):
 		ps.t.Fatal("it lives")
 	}
@@ -121,7 +121,7 @@ func keepDescriptors(order) error {
 func (ps *processes) busy(id uint64) time.Duration {
 	ps.t.Helper()
 	var clock int32
-	pid := ps.running[id].cmd.Process.Pid
+	pid := ps.running[id].Pid()
 	clock = int32(^pid<<3 | 2) // man clock_getcpuclockid: the clock of that process
 	var ts unix.Timespec
 	require.NoError(ps.t, unix.ClockGettime(clock, &ts))
@@ -190,7 +190,7 @@ func TestProcessesDirectoryRemoved(t *testing.T) {
 	for i, gone := 0, false; !gone && i < 2000; i++ {
 		ps.ask(ps.other(victim), "acquire", fmt.Sprint("go on ", i))
 		select {
-		case <-p.gone:
+		case <-p.Done():
 			gone = true
 		default:
 		}
@@ -214,7 +214,7 @@ func TestProcessesDirectoryRemoved(t *testing.T) {
 // resident is the memory that a process has, in bytes.
 func (ps *processes) resident(id uint64) int {
 	ps.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", ps.running[id].cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", ps.running[id].Pid()))
 	require.NoError(ps.t, err)
 	var size, resident int
 	_, err = fmt.Sscan(string(text), &size, &resident)

@@ -105,7 +105,7 @@ func TestProcessesAdmitterFails(t *testing.T) {
 			c.awaitReady(1, c.other(1, admitter))
 			c.requireGrant(1)
 			if signal == syscall.SIGSTOP {
-				c.signal(admitter, syscall.SIGCONT)
+				require.NoError(t, c.running[admitter].Resume())
 			} else {
 				c.start(admitter)
 			}
@@ -248,7 +248,7 @@ func TestProcessesStoppedDuringHealing(t *testing.T) {
 				c.crashAt(lineCaughtUp, 1)
 			}
 			for _, place := range []uint64{2, 3} {
-				c.signal(place, syscall.SIGSTOP)
+				require.NoError(t, c.running[place].Pause())
 				c.awaitStopped(place)
 			}
 			require.Subset(t, c.awaitHealth(5, quorumlock.HealthNoMajority, "").Voters, allPlaces[1:])
@@ -258,9 +258,9 @@ func TestProcessesStoppedDuringHealing(t *testing.T) {
 			} else {
 				require.Zero(t, c.awaitHealth(1, quorumlock.HealthNoMajority, "waits for a majority").Replica)
 			}
-			c.signal(2, syscall.SIGCONT)
+			require.NoError(t, c.running[2].Resume())
 			c.awaitReady(1, 5)
-			c.signal(3, syscall.SIGCONT)
+			require.NoError(t, c.running[3].Resume())
 			require.Equal(t, []uint64{6, 2, 3, 4, 5}, c.awaitHealed(), "a silent voter at another address stays")
 			c.ask(5, "validate", "held")
 		})
@@ -273,7 +273,7 @@ func TestProcessesStoppedDuringHealing(t *testing.T) {
 		c.requireGrant(5)
 		c.start(2)
 		c.awaitReady(2, 5)
-		c.signal(1, syscall.SIGCONT)
+		require.NoError(t, c.running[1].Resume())
 		c.awaitReady(1, 5)
 		require.Equal(t, []uint64{6, 7, 3, 4, 5}, c.awaitHealed())
 		c.requireGrant(1)

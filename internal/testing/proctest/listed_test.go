@@ -137,7 +137,7 @@ func (c *listed) startTrapped(signal syscall.Signal, pattern string, places ...u
 func (c *listed) awaitStopped(place uint64) {
 	testenv.Eventually(c.t, "the process stops", func() bool {
 		var status syscall.WaitStatus
-		pid, _ := syscall.Wait4(c.running[place].cmd.Process.Pid, &status, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		pid, _ := syscall.Wait4(c.running[place].Pid(), &status, syscall.WUNTRACED|syscall.WNOHANG, nil)
 		return pid > 0 && status.Stopped()
 	})
 }

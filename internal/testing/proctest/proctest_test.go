@@ -9,10 +9,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -36,11 +35,9 @@ const longTTL = time.Hour
 
 // A replicaProcess is a child as its parent sees it.
 type replicaProcess struct {
+	*subprocess.Process
 	id   uint64
-	cmd  *exec.Cmd
-	in   io.WriteCloser
-	gone chan struct{} // closed when it has ended
-	last chan answer   // its last words
+	last chan answer // its last words
 
 	mu      sync.Mutex
 	orders  int
@@ -94,28 +91,21 @@ func (ps *processes) start(ids ...uint64) {
 	for _, id := range ids {
 		text, err := json.Marshal(ps.roles[id])
 		require.NoError(ps.t, err)
-		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), roleVar+"="+string(text))
+		cmd := subprocess.Self(roleVar + "=" + string(text))
 		cmd.Stderr = os.Stderr
-		in, err := cmd.StdinPipe()
-		require.NoError(ps.t, err)
-		out, err := cmd.StdoutPipe()
-		require.NoError(ps.t, err)
-		require.NoError(ps.t, cmd.Start())
-		p := &replicaProcess{id: id, cmd: cmd, in: in, gone: make(chan struct{}), last: make(chan answer, 1), answers: make(map[int]chan answer)}
+		p := &replicaProcess{id: id, last: make(chan answer, 1), answers: make(map[int]chan answer)}
 		p.answers[0] = p.last
+		p.Process, err = subprocess.Start(cmd, subprocess.Options{ReadStdout: p.readAnswers})
+		require.NoError(ps.t, err)
 		ps.running[id] = p
-		go p.listen(out)
 	}
 }
 
-func (p *replicaProcess) listen(out io.Reader) {
-	defer close(p.gone)
+func (p *replicaProcess) readAnswers(out io.Reader) {
 	dec := json.NewDecoder(out)
 	for {
 		var a answer
 		if dec.Decode(&a) != nil {
-			_ = p.cmd.Wait() // it was killed, or ended with its input
 			return
 		}
 		p.mu.Lock()
@@ -140,7 +130,7 @@ func (ps *processes) order(id uint64, o order) <-chan answer {
 	c := make(chan answer, 1)
 	p.answers[o.Number] = c
 	p.mu.Unlock()
-	if err := json.NewEncoder(p.in).Encode(o); err != nil { // a child that Open refused may have exited already
+	if err := json.NewEncoder(p.Stdin).Encode(o); err != nil { // a child that Open refused may have exited already
 		ps.t.Logf("replica %d did not get %q: %v", id, o.Do, err)
 	}
 	return c
@@ -182,18 +172,13 @@ func (ps *processes) kill(ids ...uint64) time.Duration {
 	ps.t.Helper()
 	before := boottime.Now()
 	for _, id := range ids {
-		_ = ps.running[id].cmd.Process.Kill() // it may have ended by itself
+		ps.running[id].Kill()
 	}
 	for _, id := range ids {
-		<-ps.running[id].gone
+		<-ps.running[id].Done()
 		delete(ps.running, id)
 	}
 	return before
-}
-
-func (ps *processes) signal(id uint64, s syscall.Signal) {
-	ps.t.Helper()
-	require.NoError(ps.t, ps.running[id].cmd.Process.Signal(s))
 }
 
 // leader waits until all running processes believe in the same one that runs.
@@ -333,11 +318,11 @@ func TestProcessesHolderKilledOrStopped(t *testing.T) {
 	token, afterStop := ps.holdFor(ttl, stopped, waiter, "stopped")
 	watch := ps.give(stopped, "watch", "stopped")
 	ps.ask(stopped, "status", "") // watch has begun
-	ps.signal(stopped, syscall.SIGSTOP)
+	require.NoError(t, ps.running[stopped].Pause())
 	killed := ps.kill(victim)
 	ps.followed("a follower", afterKill, killed, ttl)
 	got := ps.get(afterStop)
-	ps.signal(stopped, syscall.SIGCONT)
+	require.NoError(t, ps.running[stopped].Resume())
 	woken := ps.get(watch)
 	t.Logf("stopped for %v; at the first look quorumlock.Hold.Err is %q and ctx.Err is %q", woken.Pause, woken.HoldErr, woken.CtxErr)
 	require.Contains(t, woken.HoldErr, "lost")

@@ -1,13 +1,15 @@
 package testenv
 
 import (
-	"bytes"
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // Program returns the path of a server program. If it is not installed, the test is skipped, or fails if
@@ -29,26 +31,17 @@ func Program(t testing.TB, name string) string {
 // StartServer starts cmd, waits until it accepts connections at address, and kills it when t ends.
 func StartServer(t testing.TB, cmd *exec.Cmd, address string) {
 	t.Helper()
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
-	require.NoError(t, cmd.Start())
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		_ = cmd.Wait()
-	}()
+	server, err := subprocess.Start(cmd, subprocess.Options{LogFile: filepath.Join(t.TempDir(), "log")})
+	require.NoError(t, err)
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-exited
+		server.KillAndWait()
 		if t.Failed() {
-			t.Logf("%s said:\n%s", cmd.Path, &output)
+			t.Logf("%s said:\n%s", cmd.Path, server.ReadLog())
 		}
 	})
 	Eventually(t, cmd.Path+" listens", func() bool {
-		select {
-		case <-exited:
+		if server.Exited() {
 			t.Fatalf("%s has exited", cmd.Path)
-		default:
 		}
 		conn, err := net.Dial("tcp", address)
 		if err == nil {

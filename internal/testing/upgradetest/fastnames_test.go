@@ -3,7 +3,6 @@
 package upgradetest
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
@@ -70,7 +69,7 @@ func TestFrozenHolderOfAFastName(t *testing.T) {
 	hold := holder.acquire("fast/x")
 	asked := time.Now()
 	trusted := ask[time.Duration](holder.process, "Remaining", hold)
-	require.NoError(t, holder.cmd.Process.Signal(syscall.SIGSTOP))
+	require.NoError(t, holder.child.Pause())
 
 	c[0].must("Remove", holder.ID)
 	c[:2].awaitMaxLevel()

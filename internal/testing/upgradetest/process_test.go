@@ -3,18 +3,19 @@
 package upgradetest
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net/rpc"
+	"os"
 	"os/exec"
-	"sync"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/internal/testing/upgradetest/protocol"
 )
@@ -25,30 +26,31 @@ var none protocol.None
 type process struct {
 	t        *testing.T
 	name     string
-	cmd      *exec.Cmd
+	child    *subprocess.Process
 	client   *rpc.Client
 	stopping atomic.Bool
-	killed   sync.Once
 }
 
 func spawn(t *testing.T, r *release, role string) *process {
 	t.Helper()
-	p := &process{t: t, name: role + " of " + r.name, cmd: exec.Command(r.binary)}
-	var log bytes.Buffer
-	p.cmd.Stderr = &log
-	in, err := p.cmd.StdinPipe()
+	p := &process{t: t, name: role + " of " + r.name}
+	replies, stdout, err := os.Pipe()
 	require.NoError(t, err)
-	out, err := p.cmd.StdoutPipe()
+	defer stdout.Close() // the child has its own copy
+	cmd := exec.Command(r.binary)
+	cmd.Stdout = stdout
+	p.child, err = subprocess.Start(cmd, subprocess.Options{LogFile: filepath.Join(t.TempDir(), "log")})
 	require.NoError(t, err)
-	require.NoError(t, p.cmd.Start())
 	p.client = rpc.NewClient(struct {
 		io.Reader
 		io.WriteCloser
-	}{out, in})
+	}{replies, p.child.Stdin})
 	t.Cleanup(func() {
 		p.kill()
+		_ = replies.Close()
 		if t.Failed() {
-			t.Logf("end of the log of %s:\n%s", p.name, log.Bytes()[max(0, log.Len()-4096):])
+			log := p.child.ReadLog()
+			t.Logf("end of the log of %s:\n%s", p.name, log[max(0, len(log)-4096):])
 		}
 	})
 	return p
@@ -81,10 +83,7 @@ func ask[T any](p *process, method string, argument any) (result T) {
 
 func (p *process) kill() {
 	p.stopping.Store(true)
-	p.killed.Do(func() {
-		_ = p.cmd.Process.Kill()
-		_ = p.cmd.Wait()
-	})
+	p.child.KillAndWait()
 }
 
 func (p *process) shutdown() {
