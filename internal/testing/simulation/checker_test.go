@@ -210,6 +210,21 @@ var badHistories = []struct {
 		s.Looks = append(s.Looks, again)
 		return func() { slices.Reverse(again.Waiters) }
 	}},
+	{"arrival order", "two calls of one client are granted out of order", func(s sketch) func() {
+		earlier, later := s.hold(kindClient, "a", 2, 5, 6), s.hold(kindClient, "a", 1, 3, 4)
+		earlier.Asked, later.Asked = at(1), at(2)
+		return func() { earlier.Asked, later.Asked = later.Asked, earlier.Asked }
+	}},
+	// The manual allows a call to queue again if its grant was forced out before its process learned of the grant.
+	{"arrival order", "a call queues again although the force hit another hold of its process", func(s sketch) func() {
+		earlier, later := s.hold(kindClient, "a", 3, 7, 8), s.hold(kindClient, "a", 2, 5, 6)
+		earlier.Asked, later.Asked = at(1), at(2)
+		s.shows(earlier, 3)
+		s.force(earlier, 3)
+		s.Forces[0].Token = 1
+		s.hold(kindClient, "a", 1, 0.5, 3) // the hold that the operator forced out
+		return func() { s.Claims = s.Claims[:2] }
+	}},
 	{"waits last", "a wait ends early", func(s sketch) func() {
 		a := s.hold(kindUnnumbered, "a", 0, 1, 3)
 		a.Granted, a.Wait, a.Outcome, a.TimedOut = 0, at(5), refused, true
@@ -256,6 +271,13 @@ var badHistories = []struct {
 		a, _ := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 2, 4, 5)
 		a.MinHold, a.Freed = at(5), at(2)
 		return func() { a.MinHold = at(3) }
+	}},
+	// A session that is forced out loses its holds, and a loss ends MinHold. That includes a hold whose release is still in flight.
+	{"bounds in time", "a force close ends MinHold only if it overtakes the release", func(s sketch) func() {
+		a, _ := s.hold(kindReplica, "a", 1, 1, 2), s.hold(kindClient, "a", 2, 5, 6)
+		a.MinHold, a.Freed = at(10), at(2.5)
+		s.Forces = []*Force{{Name: "a", Owner: a.Owner, From: at(3), To: at(3), Confirmed: true}}
+		return func() { a.Freed = at(4) }
 	}},
 	{"bounds in time", "MaxHold", func(s sketch) func() {
 		a := s.hold(kindReplica, "a", 1, 1, 5)
@@ -421,19 +443,4 @@ func TestSavedHistoryIsComplete(t *testing.T) {
 	require.NotEmpty(t, loaded.Claims)
 	require.JSONEq(t, asJSON(t, h), asJSON(t, loaded))
 	require.Equal(t, check(h), check(loaded))
-}
-
-// A session that is forced out loses its holds, and a loss ends MinHold. That includes a hold whose release is still in flight.
-func TestCheckerEndsMinHoldOnlyIfAForceCloseOvertakesTheRelease(t *testing.T) {
-	s := newSketch()
-	first := s.hold(kindReplica, "a", 1, 1, 2)
-	first.MinHold, first.Freed = at(10), at(4)
-	s.hold(kindClient, "a", 2, 5, 6)
-	s.Forces = []*Force{{Name: "a", Owner: first.Owner, From: at(3), To: at(3), Confirmed: true}}
-	require.Empty(t, check(s.History))
-
-	first.Freed = at(2.5)
-	found := check(s.History)
-	require.Len(t, found, 1)
-	require.Equal(t, "bounds in time", found[0].check)
 }
