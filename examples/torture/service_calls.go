@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// servicePath is the URL path of the lock service. A method name follows it.
+const servicePath = "/quorumlock.v1.LockService/"
+
 const (
 	// longestWait is for how long a numbered Acquire waits in one call.
 	longestWait = sessionTTL / 4
@@ -172,7 +175,7 @@ func (s *lockService) post(ctx context.Context, replica uint32, c call) (a answe
 	if err != nil {
 		return a, err
 	}
-	url := "http://" + s.replicas[replica%uint32(len(s.replicas))] + "/quorumlock.v1.LockService/" + c.method
+	url := "http://" + s.replicas[replica%uint32(len(s.replicas))] + servicePath + c.method
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return a, err

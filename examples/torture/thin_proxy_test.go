@@ -14,8 +14,6 @@ import (
 	"time"
 )
 
-const servicePath = "/quorumlock.v1.LockService/"
-
 // An exchange is one request of a thin client, and what became of it.
 type exchange struct {
 	client  string
