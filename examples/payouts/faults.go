@@ -203,28 +203,40 @@ func (d *director) killLeader(ctx context.Context) error {
 	d.faults.killToGrant = time.Since(killed)
 	d.story.tell("the others have a new leader: the first lock asked for since is granted to worker %d,", first.Worker)
 	d.story.more("with token %s, %s after the kill", first.Token, seconds(d.faults.killToGrant))
-	return d.restart(ctx, victim)
+
+	started := time.Now()
+	p, err := d.restartWorker(victim, "on the same directory")
+	if err != nil {
+		return err
+	}
+	d.faults.startToWork, err = d.awaitFirstGrant(ctx, p, started)
+	return err
 }
 
-func (d *director) restart(ctx context.Context, dead *crew.Process) error {
-	started := time.Now()
+// restartWorker starts a new process for a dead worker, and orders it to resume work and to acquire a probe lock.
+// The printed message includes where, which describes the worker's directory.
+func (d *director) restartWorker(dead *crew.Process, where string) (*crew.Process, error) {
 	if err := d.startWorker(dead.ID, dead.Life+1); err != nil {
-		return err
+		return nil, err
 	}
 	p := d.crew[dead.ID]
-	d.story.tell("RESTART worker %d on the same directory (now pid %d)", p.ID, p.Pid())
+	d.story.tell("RESTART worker %d %s (now pid %d)", p.ID, where, p.Pid())
 	for _, do := range []orderKind{orderStart, orderProbe} {
 		if err := p.Tell(order{Do: do}); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	again := func(r report) bool { return r.Worker == p.ID && r.Life == p.Life }
-	if _, err := d.await(ctx, reportProbed, again); err != nil {
-		return err
+	return p, nil
+}
+
+// awaitFirstGrant waits until a restarted worker is granted its probe lock, and returns the time since started.
+func (d *director) awaitFirstGrant(ctx context.Context, p *crew.Process, started time.Time) (time.Duration, error) {
+	if _, err := d.await(ctx, reportProbed, func(r report) bool { return r.Worker == p.ID && r.Life == p.Life }); err != nil {
+		return 0, err
 	}
-	d.faults.startToWork = time.Since(started)
-	d.story.tell("worker %d works again: a lock is granted to it %s after its start", p.ID, seconds(d.faults.startToWork))
-	return nil
+	elapsed := time.Since(started)
+	d.story.tell("worker %d works again: a lock is granted to it %s after its start", p.ID, seconds(elapsed))
+	return elapsed, nil
 }
 
 func (d *director) find(number string) invoice {

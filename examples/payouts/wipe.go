@@ -42,15 +42,9 @@ func (d *director) wipeDisk(ctx context.Context) error {
 	d.story.tell("WIPE worker %d (pid %d, SIGKILL): the disk of replica %d is lost, with its log and its votes", victim.ID, victim.Pid(), h.lost)
 
 	started := time.Now()
-	if err := d.startWorker(victim.ID, victim.Life+1); err != nil {
+	p, err := d.restartWorker(victim, "on an empty directory, with the same options")
+	if err != nil {
 		return err
-	}
-	p := d.crew[victim.ID]
-	d.story.tell("RESTART worker %d on an empty directory, with the same options (now pid %d)", p.ID, p.Pid())
-	for _, do := range []orderKind{orderStart, orderProbe} {
-		if err := p.Tell(order{Do: do}); err != nil {
-			return err
-		}
 	}
 	if err := d.watchHealing(ctx, started); err != nil {
 		return err
@@ -59,11 +53,8 @@ func (d *director) wipeDisk(ctx context.Context) error {
 		d.story.tell("worker %d has no vote %s after its start", p.ID, seconds(time.Since(started)))
 		return nil // the verdict is for the end, together with the audit
 	}
-	if _, err := d.await(ctx, reportProbed, func(r report) bool { return r.Worker == p.ID && r.Life == p.Life }); err != nil {
-		return err
-	}
-	d.story.tell("worker %d works again: a lock is granted to it %s after its start", p.ID, seconds(time.Since(started)))
-	return nil
+	_, err = d.awaitFirstGrant(ctx, p, started)
+	return err
 }
 
 // watchHealing tells the changes of the members, until a new one has a vote or healLimit is over.
