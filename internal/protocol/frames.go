@@ -93,10 +93,11 @@ func ClientMayPropose(client uint64, c *wire.Command) bool {
 
 // A LeaderNotice says who leads, and while nobody does, who is missing.
 type LeaderNotice struct {
-	Group         int
-	Replica, Term uint64
-	Missing       string `json:",omitempty"`
-	Slow          bool   `json:",omitempty"` // the replica that speaks is much slower than another
+	Group   int    `json:"Group"`
+	Replica uint64 `json:"Replica"`
+	Term    uint64 `json:"Term"`
+	Missing string `json:"Missing,omitempty"`
+	Slow    bool   `json:"Slow,omitempty"` // the replica that speaks is much slower than another
 }
 
 // RenewalRound is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more

@@ -15,57 +15,59 @@ func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(ele
 
 // A Hello is the first frame of a client.
 type Hello struct {
-	Secret []byte // by which the client is known again
-	TTL    time.Duration
-	Level  byte // the highest feature level that it speaks
+	Secret []byte        `json:"Secret"` // by which the client is known again
+	TTL    time.Duration `json:"TTL"`
+	Level  byte          `json:"Level"` // the highest feature level that it speaks
 
-	Mark   uint64 // of a client that can be resumed: tells its incarnation from those that begin at the same time
-	Client uint64 // which it was, and from where it counted, over a link before
-	First  uint64
+	Mark   uint64 `json:"Mark"`   // of a client that can be resumed: tells its incarnation from those that begin at the same time
+	Client uint64 `json:"Client"` // which it was, and from where it counted, over a link before
+	First  uint64 `json:"First"`
 
-	Known []lockfsm.Sum // by group: what it knows to have there
+	Known []lockfsm.Sum `json:"Known"` // by group: what it knows to have there
 
 	// Older versions send none of these.
-	Link   uint64      // counts the attempts of the process, from 1
-	Home   *ClusterRef `json:",omitempty"` // the cluster that it wants; nil for any
-	Former uint64      `json:",omitempty"` // its highest number in other clusters
+	Link   uint64      `json:"Link"`             // counts the attempts of the process, from 1
+	Home   *ClusterRef `json:"Home,omitempty"`   // the cluster that it wants; nil for any
+	Former uint64      `json:"Former,omitempty"` // its highest number in other clusters
 
-	Dormancy bool `json:",omitempty"` // to a slot: the client would send no renewal while it is idle
+	Dormancy bool `json:"Dormancy,omitempty"` // to a slot: the client would send no renewal while it is idle
 }
 
 // A Welcome is the answer to a hello.
 type Welcome struct {
-	Client          sessions.ID
-	Cluster         string // its name
-	Replica         uint64 // that speaks
-	Groups          int
-	ElectionTimeout time.Duration
-	Refused         string // why not, or ""
+	Client          sessions.ID   `json:"Client"`
+	Cluster         string        `json:"Cluster"` // its name
+	Replica         uint64        `json:"Replica"` // that speaks
+	Groups          int           `json:"Groups"`
+	ElectionTimeout time.Duration `json:"ElectionTimeout"`
+	Refused         string        `json:"Refused"` // why not, or ""
 	Refusal
 
-	ID, Parent string `json:",omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
-	Stranger   bool   `json:",omitempty"` // the client is of another cluster
-	Serves     bool   `json:",omitempty"` // and that is the only reason to refuse it
+	ID       string `json:"ID,omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
+	Parent   string `json:"Parent,omitempty"`
+	Stranger bool   `json:"Stranger,omitempty"` // the client is of another cluster
+	Serves   bool   `json:"Serves,omitempty"`   // and that is the only reason to refuse it
 
-	Streams  bool     `json:",omitempty"` // the link may carry links to slots
-	Owners   []uint64 `json:",omitempty"` // as in Vouch
-	Dormancy bool     `json:",omitempty"` // of a slot: the client does not expire while it is linked and idle
+	Streams  bool     `json:"Streams,omitempty"`  // the link may carry links to slots
+	Owners   []uint64 `json:"Owners,omitempty"`   // as in Vouch
+	Dormancy bool     `json:"Dormancy,omitempty"` // of a slot: the client does not expire while it is linked and idle
 
 	// To a client that can be resumed:
-	First     uint64        // from where this incarnation counts its batches
-	TTL       time.Duration // by which the cluster knows it
-	Relied    bool          // a former incarnation has not given up what it holds
-	TakenOver bool          // another one has begun after this one
+	First     uint64        `json:"First"`     // from where this incarnation counts its batches
+	TTL       time.Duration `json:"TTL"`       // by which the cluster knows it
+	Relied    bool          `json:"Relied"`    // a former incarnation has not given up what it holds
+	TakenOver bool          `json:"TakenOver"` // another one has begun after this one
 }
 
 // A SlotHello says to which slot of the fast tier a client is to be linked. A replica that passes the link on says whose it is.
 type SlotHello struct {
-	Slot       int
-	Name, Host string
+	Slot int    `json:"Slot"`
+	Name string `json:"Name"`
+	Host string `json:"Host"`
 
 	// From a client, unless it is of an older version: its cluster, and its secret there.
-	Home   *ClusterRef `json:",omitempty"`
-	Secret []byte      `json:",omitempty"`
+	Home   *ClusterRef `json:"Home,omitempty"`
+	Secret []byte      `json:"Secret,omitempty"`
 }
 
 // ReadSlotHello decodes a frame with a SlotHello.
@@ -80,14 +82,14 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 type Vouch struct {
 	ClusterRef
 	// Older versions send neither.
-	Replica uint64   // that speaks
-	Owners  []uint64 // by slot: who owns it or would be asked to; a hint
+	Replica uint64   `json:"Replica"` // that speaks
+	Owners  []uint64 `json:"Owners"`  // by slot: who owns it or would be asked to; a hint
 }
 
 // A ClusterRef names a cluster. The name alone does not tell it from one that was created again.
 type ClusterRef struct {
-	Name string
-	ID   string `json:",omitempty"` // in hex; empty if the cluster has none, or it is not known
+	Name string `json:"Name"`
+	ID   string `json:"ID,omitempty"` // in hex; empty if the cluster has none, or it is not known
 }
 
 // String returns the name, with the id if there is one.

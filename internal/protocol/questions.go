@@ -25,13 +25,13 @@ const (
 
 // A Question is a read. What it asks says which of the other fields count.
 type Question struct {
-	Number uint64
-	What   string
-	Group  int             `json:",omitzero"`
-	Name   string          `json:",omitzero"`
-	Prefix string          `json:",omitzero"`
-	After  string          `json:",omitzero"` // the last name that was read
-	Hosted *HostedQuestion `json:",omitempty"`
+	Number uint64          `json:"Number"`
+	What   string          `json:"What"`
+	Group  int             `json:"Group,omitzero"`
+	Name   string          `json:"Name,omitzero"`
+	Prefix string          `json:"Prefix,omitzero"`
+	After  string          `json:"After,omitzero"` // the last name that was read
+	Hosted *HostedQuestion `json:"Hosted,omitempty"`
 }
 
 // Clipped cuts off what is too long to change the answer, since a question may be kept for long.
@@ -62,12 +62,12 @@ const (
 
 // An Answer to a question. A watch has many.
 type Answer struct {
-	Number  uint64
-	Failed  bool `json:",omitzero"` // the replica could not tell in time: another one may
-	Unknown bool `json:",omitzero"` // it does not know the question
-	Last    bool `json:",omitzero"` // the replica has forgotten the question, and needs no AskEnd
+	Number  uint64 `json:"Number"`
+	Failed  bool   `json:"Failed,omitzero"`  // the replica could not tell in time: another one may
+	Unknown bool   `json:"Unknown,omitzero"` // it does not know the question
+	Last    bool   `json:"Last,omitzero"`    // the replica has forgotten the question, and needs no AskEnd
 	Refusal
-	Body json.RawMessage
+	Body json.RawMessage `json:"Body"`
 }
 
 // Err returns the error of a question that another replica would not answer either, or nil.
@@ -81,34 +81,40 @@ func (a *Answer) Err() error {
 // A SentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
 type SentEvent struct {
 	locktype.Event
-	Cause lockfsm.Cause `json:",omitempty"`
-	Note  string        `json:",omitempty"`
+	Cause lockfsm.Cause `json:"Cause,omitempty"`
+	Note  string        `json:"Note,omitempty"`
 }
 
 // A HostedQuestion is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
 // for it, and keeps nothing of it: the next call may come to another replica.
 type HostedQuestion struct {
-	Op                        wire.Op          // Take, Release or Close
-	Session                   string           // by which the owner knows it
-	Owner, Guest, Lock, Value string           `json:",omitzero"`
-	Token                     fencing.Token    `json:",omitzero"` // to be released
-	TTL, Wait, Delay          time.Duration    `json:",omitzero"`
-	Mode                      queue.Mode       `json:",omitzero"`
-	Permits, Limit            int              `json:",omitzero"`
-	MaxQueue                  uint32           `json:",omitzero"`
-	Quotas                    []locktype.Quota `json:",omitzero"` // which the owner counts for each slot by itself
+	Op       wire.Op          `json:"Op"`      // Take, Release or Close
+	Session  string           `json:"Session"` // by which the owner knows it
+	Owner    string           `json:"Owner,omitzero"`
+	Guest    string           `json:"Guest,omitzero"`
+	Lock     string           `json:"Lock,omitzero"`
+	Value    string           `json:"Value,omitzero"`
+	Token    fencing.Token    `json:"Token,omitzero"` // to be released
+	TTL      time.Duration    `json:"TTL,omitzero"`
+	Wait     time.Duration    `json:"Wait,omitzero"`
+	Delay    time.Duration    `json:"Delay,omitzero"`
+	Mode     queue.Mode       `json:"Mode,omitzero"`
+	Permits  int              `json:"Permits,omitzero"`
+	Limit    int              `json:"Limit,omitzero"`
+	MaxQueue uint32           `json:"MaxQueue,omitzero"`
+	Quotas   []locktype.Quota `json:"Quotas,omitzero"` // which the owner counts for each slot by itself
 
-	Number uint64        // of the claim, in a numbered session
-	Age    time.Duration // for how long the asking replica has had the request
-	Rejoin bool          `json:",omitzero"` // it has asked before, and the caller may have released the lock since
+	Number uint64        `json:"Number"`          // of the claim, in a numbered session
+	Age    time.Duration `json:"Age"`             // for how long the asking replica has had the request
+	Rejoin bool          `json:"Rejoin,omitzero"` // it has asked before, and the caller may have released the lock since
 }
 
 // A HostedAnswer is the answer to a HostedQuestion.
 type HostedAnswer struct {
-	Grant link.Grant           `json:",omitzero"`
-	Why   lockfsm.Cause        `json:",omitzero"`
-	Held  *locktype.HeldError  `json:",omitempty"`
-	Mode  *locktype.ModeError  `json:",omitempty"`
-	Quota *locktype.QuotaError `json:",omitempty"`
-	Late  bool                 `json:",omitempty"` // see lockservice.ErrDelayed
+	Grant link.Grant           `json:"Grant,omitzero"`
+	Why   lockfsm.Cause        `json:"Why,omitzero"`
+	Held  *locktype.HeldError  `json:"Held,omitempty"`
+	Mode  *locktype.ModeError  `json:"Mode,omitempty"`
+	Quota *locktype.QuotaError `json:"Quota,omitempty"`
+	Late  bool                 `json:"Late,omitempty"` // see lockservice.ErrDelayed
 }

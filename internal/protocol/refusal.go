@@ -12,9 +12,9 @@ import (
 
 // A Refusal is why a replica does not do what a client asks. The zero Refusal is none.
 type Refusal struct {
-	Denied string               `json:",omitempty"` // by the application, and why
-	Busy   string               `json:",omitempty"`
-	Quota  *locktype.QuotaError `json:",omitempty"`
+	Denied string               `json:"Denied,omitempty"` // by the application, and why
+	Busy   string               `json:"Busy,omitempty"`
+	Quota  *locktype.QuotaError `json:"Quota,omitempty"`
 }
 
 // RefusalFor returns the refusal that carries err over a link.
@@ -55,12 +55,14 @@ func (r *Refusal) Kind() locktype.Refusal {
 // A Verdict says why a replica took a request out of a batch.
 type Verdict struct {
 	RequestID
-	Late bool // it is not decided yet, and another verdict follows
+	Late bool `json:"Late"` // it is not decided yet, and another verdict follows
 	Refusal
 }
 
 // A RequestID identifies an acquire or a call of a client by its number.
 type RequestID struct {
-	Group               int
-	Session, Hold, Call uint64
+	Group   int    `json:"Group"`
+	Session uint64 `json:"Session"`
+	Hold    uint64 `json:"Hold"`
+	Call    uint64 `json:"Call"`
 }
