@@ -47,7 +47,7 @@ func current() []goleak.Option {
 	return []goleak.Option{
 		goleak.IgnoreCurrent(),
 		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/engine/peer.(*Transport).serve"),
-		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/engine/peer.(*Conn).heed"),
+		goleak.IgnoreAnyFunction("github.com/quorumlock/quorumlock/internal/engine/peer.(*Conn).readAcks"),
 		goleak.IgnoreAnyFunction("github.com/lni/dragonboat/v4/internal/transport.(*Transport).processMessages"),
 	}
 }

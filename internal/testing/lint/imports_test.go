@@ -33,7 +33,7 @@ var mayImport = map[string][]string{
 	"internal/engine/raftlog": {},
 	"internal/engine/memlog":  {"internal/engine/raft"},
 	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/typed"},
-	"internal/engine/replica": {"internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
+	"internal/engine/replica": {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
 
 	// The roles of a node.
 	"internal/protocol":          role("internal/link"),
@@ -55,7 +55,7 @@ var mayImport = map[string][]string{
 
 	// Packages built on the public API.
 	"app":                {".", "fencing", "internal/pkg/hostport", "internal/typed"},
-	"election":           {".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"},
+	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"},
 	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/...":      {}, // programs that read the JSON link no Raft
 	"cmd/...":            {".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
