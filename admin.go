@@ -144,21 +144,21 @@ func (a *Admin) TransferLeadership(ctx context.Context, to uint64, groups ...int
 // ErrClosed; or an error matching ctx's error if ctx ended first. It is then unknown
 // whether the hold ends: see ErrNoQuorum.
 func (a *Admin) ForceRelease(ctx context.Context, name string, token fencing.Token, audit Audit) error {
-	return a.force(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, More: &wire.More{Token: token}})
+	return a.force(ctx, name, audit, wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
 }
 
 // ForceClose ends a session without its owner's consent, and with it all its holds and
 // waits. It returns ErrNotHeld if there is no such session; other errors are those of
 // ForceRelease.
 func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) error {
-	return a.force(ctx, "", audit, wire.Command{Op: wire.Evict, More: &wire.More{Who: id}})
+	return a.force(ctx, "", audit, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: id}})
 }
 
 // RequestYield asks the holders of a name to give it up: they receive the request on
 // Hold.YieldRequests, and decide. It returns ErrNotHeld if nobody holds the name; other
 // errors are those of ForceRelease.
 func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) error {
-	return a.force(ctx, name, audit, wire.Command{Op: wire.Ask, Name: name, More: &wire.More{}})
+	return a.force(ctx, name, audit, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{}})
 }
 
 // Resize changes the number of permits of a counted lock that is in use. Added permits are
@@ -171,13 +171,13 @@ func (a *Admin) RequestYield(ctx context.Context, name string, audit Audit) erro
 // an error matching ctx's error if ctx ended first; or on a client ErrNoQuorum if its link ended
 // first. In the last two cases it is unknown whether the limit changes.
 func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
-	if err := check.Call(ctx, name); err != nil {
+	if err := check.ContextAndName(ctx, name); err != nil {
 		return err
 	}
 	if limit < 1 || limit > wire.MaxPermits {
 		return check.InvalidLimit(limit)
 	}
-	return a.manage(ctx, name, wire.Command{Op: wire.Resize, Name: name, More: &wire.More{Of: uint64(limit)}})
+	return a.manage(ctx, name, wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: uint64(limit)}})
 }
 
 // Members returns the replicas of the cluster in the order of their ids. It is
@@ -213,10 +213,10 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error {
 // It returns ErrNotHeld for an unknown job, and on a client ErrNoQuorum if its link ended before
 // the answer: the job may be forgotten or not. Other errors are those of ClaimTick.
 func (a *Admin) ForgetJob(ctx context.Context, job string) error {
-	if err := check.Call(ctx, job); err != nil {
+	if err := check.ContextAndName(ctx, job); err != nil {
 		return err
 	}
-	return a.node.impl().Manager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.Forget, Name: job, More: &wire.More{}})
+	return a.node.impl().Manager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.ForgetJob, Name: job, Extras: &wire.Extras{}})
 }
 
 // Backup writes the state of the cluster to w while the cluster goes on: everything that
@@ -256,10 +256,10 @@ func (a *Admin) force(ctx context.Context, name string, audit Audit, c wire.Comm
 	if err := check.Audit(audit); err != nil {
 		return err
 	}
-	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.Ask { // the owner of a slot would end the link
+	if _, isClient := a.node.impl().Client(); isClient && c.Op != wire.RequestYield { // the owner of a slot would end the link
 		return fmt.Errorf("%s %q: %w", c.Op, name, ErrNotReplica)
 	}
-	c.More.By, c.More.Reason = audit.By, audit.Reason
+	c.Extras.By, c.Extras.Reason = audit.By, audit.Reason
 	if c.Op != wire.Evict {
 		return a.manage(ctx, name, c)
 	}

@@ -39,7 +39,7 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
 		revoked := &RevokedError{Audit: Audit{By: s, Reason: s}}
 		all := map[string]error{
-			"HeldError":     errs.EndWait(&HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
+			"HeldError":     errs.HeldWithContext(&HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
 			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
 			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
 			"RevokedError":  revoked,
@@ -54,7 +54,7 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 			requirePrintable(t, err)
 		}
 		requirePrintable(t, &TickError{Job: s})
-		requirePrintable(t, &peer.Refusal{By: 1, Text: s})
+		requirePrintable(t, &peer.Rejection{By: 1, Text: s})
 		require.NotContains(t, lockfsm.Effect{Kind: lockfsm.Lost, Name: s, Note: s + "\x00" + s}.String(), "\x1b")
 		for _, name := range errorTypes(t) {
 			require.Contains(t, all, name, "add it here")

@@ -128,7 +128,7 @@ func (n *Node) TryAcquireAll(ctx context.Context, names []string, opts ...Acquir
 
 // acquire checks the arguments of an acquire, and runs it for the node's default session.
 func (n *Node) acquire(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
-	r, err := n.impl().Manager().CheckRequest(ctx, names, opts)
+	r, err := n.impl().Manager().CheckAcquire(ctx, names, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func (n *Node) Admin() *Admin { return &Admin{n} }
 func (n *Node) Resumed() []*Hold {
 	var holds []*Hold
 	if c, ok := n.impl().Client(); ok {
-		for _, h := range c.Holder.Resumed() {
+		for _, h := range c.Manager.Resumed() {
 			holds = append(holds, (*Hold)(h))
 		}
 	}

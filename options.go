@@ -242,7 +242,7 @@ func (o Options) complete() (Options, error) {
 	if o.Groups < 1 || o.Groups > MaxGroups {
 		fault("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
 	}
-	check.Process(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
+	check.CommonOptions(fault, o.Owner, o.SessionTTL, o.ElectionTimeout)
 	quota.Check(fault, o.Quotas)
 	if err := o.loadTLS(); err != nil {
 		fault("%w", err)
@@ -298,7 +298,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 	if len(o.Members) == 0 {
 		return // whether that will do depends on what Dir holds
 	}
-	replica.CheckPlaces(fault, "Members", o.Members)
+	replica.CheckAddresses(fault, "Members", o.Members)
 	switch own, ok := o.Members[o.ReplicaID]; {
 	case !ok && o.ReplicaID != 0:
 		fault("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
@@ -310,7 +310,7 @@ func (o *Options) checkMembers(fault func(string, ...any)) {
 // checkContacts compares them with this replica's own address only: Members may be out of
 // date, which is what Contacts are for.
 func (o *Options) checkContacts(fault func(string, ...any)) {
-	replica.CheckPlaces(fault, "Contacts", o.Contacts)
+	replica.CheckAddresses(fault, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
 		if hostport.Same(o.Contacts[id], o.Address) {
 			fault("Contacts[%d] is %q, the Address of this replica, %d: it must be where replica %d is", id, o.Contacts[id], o.ReplicaID, id)
@@ -371,8 +371,8 @@ func (o *Options) config() replica.Config {
 		OnFatal:         o.OnFatal,
 		Level:           o.overrides.MaxLevel,
 		SnapshotEntries: o.overrides.SnapshotEntries,
-		Allowance:       o.scheduling.Allowance,
-		Paced:           wire.IsBundle,
+		SchedulingSlack: o.scheduling.Slack,
+		IsPaced:         wire.IsBundle,
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,
@@ -383,7 +383,7 @@ func (o *Options) config() replica.Config {
 func (o *Options) nodeConfig() node.Config {
 	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
-		MaxLevel: o.overrides.MaxLevel, Log: o.Logger, Clock: o.overrides.Clock, Trust: o.overrides.LeaseClock, Jitter: o.overrides.Jitter,
+		MaxLevel: o.overrides.MaxLevel, Log: o.Logger, Clock: o.overrides.Clock, LeaseClock: o.overrides.LeaseClock, Jitter: o.overrides.Jitter,
 		Scheduling: o.scheduling,
 	}}
 	if f := o.OnJeopardy; f != nil {

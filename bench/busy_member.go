@@ -77,8 +77,8 @@ func (m *member) slowSyncs(ctx context.Context, o order, values map[string]float
 	if slowDisk == nil {
 		return errors.New("the replica was not opened on a disk that can be slowed")
 	}
-	slowDisk.Slow(slowSync)
-	defer slowDisk.Slow(0)
+	slowDisk.SetSyncDelay(slowSync)
+	defer slowDisk.SetSyncDelay(0)
 	wait(ctx, o.For)
 	m.noteSlowness(values)
 	return ctx.Err()

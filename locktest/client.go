@@ -18,7 +18,7 @@ type Client struct {
 	*quorumlock.Node
 
 	replicas []uint64
-	route    *lab.Way
+	route    *lab.Route
 	clock    *lab.Clock
 }
 
@@ -30,8 +30,8 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 		return nil, errNilContext()
 	}
 	client := &Client{replicas: c.Replicas(), clock: lab.NewClock()}
-	client.route = c.links.NewWay(client.replicas...)
-	probe.Install(&o, &lab.Hardware{Clock: client.clock.Show})
+	client.route = c.links.NewRoute(client.replicas...)
+	probe.Install(&o, &lab.Hardware{Clock: client.clock.Convert})
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}
@@ -64,25 +64,25 @@ func (c *Cluster) closeClients() (err error) {
 
 // Cut breaks the client's link. From then on the client can reach only the given replicas, or none if none is given.
 func (c *Client) Cut(reachable ...uint64) {
-	c.route.Reach(reachable...)
+	c.route.SetReachable(reachable...)
 	c.route.Cut()
 }
 
 // Swallow silently drops all traffic between the client and its replica, on new links too. Neither side gets an error.
-func (c *Client) Swallow() { c.route.Is(lab.Faults{Lose: [2]bool{true, true}}) }
+func (c *Client) Swallow() { c.route.SetFaults(lab.Faults{Drop: [2]bool{true, true}}) }
 
 // Delay delays all traffic between the client and its replica by d.
-func (c *Client) Delay(d time.Duration) { c.route.Is(lab.Faults{Delay: [2]time.Duration{d, d}}) }
+func (c *Client) Delay(d time.Duration) { c.route.SetFaults(lab.Faults{Delay: [2]time.Duration{d, d}}) }
 
 // Pause holds back all traffic to and from the client, as if its process were suspended. Its clock keeps running.
 // Unlike in a suspended process, its timers and callers keep running too.
-func (c *Client) Pause() { c.route.Hold(true) }
+func (c *Client) Pause() { c.route.SetPaused(true) }
 
 // Heal undoes Cut, Swallow, Delay and Pause. Traffic that Pause held back is delivered.
 func (c *Client) Heal() {
-	c.route.Is(lab.Faults{})
-	c.route.Reach(c.replicas...)
-	c.route.Hold(false)
+	c.route.SetFaults(lab.Faults{})
+	c.route.SetReachable(c.replicas...)
+	c.route.SetPaused(false)
 }
 
 // MoveClock is Cluster.MoveClock for the client's own leases.

@@ -148,7 +148,7 @@ func (c *Cluster) Close() error {
 		c.Heal() // a replica cannot close while its disk is stalled
 		err := c.closeClients()
 		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.machines[id].stop(false) }))
-		c.links.Served.Wait()
+		c.links.Serving.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
 	})
 	<-c.closed

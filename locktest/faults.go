@@ -19,7 +19,7 @@ func (c *Cluster) Partition(groups ...[]uint64) {
 			group[id] = i + 1
 		}
 	}
-	c.network.Join()
+	c.network.Reconnect()
 	all := c.Replicas()
 	for i, a := range all {
 		for _, b := range all[i+1:] {
@@ -75,7 +75,7 @@ func (c *Cluster) Heal() {
 	}
 	c.mu.Unlock()
 	for _, id := range c.Replicas() {
-		c.machine(id).disk.Slow(0)
+		c.machine(id).disk.SetSyncDelay(0)
 		c.machine(id).clock.SetRate(1)
 		c.Resume(id)
 	}
@@ -87,16 +87,16 @@ func (c *Cluster) Heal() {
 // another replica.
 func (c *Cluster) Pause(replica uint64) {
 	m := c.machine(replica)
-	c.links.Hold(replica, true)
+	c.links.SetPaused(replica, true)
 	c.network.Pause(replica)
-	m.disk.Stop()
+	m.disk.Stall()
 }
 
 // Resume undoes Pause. The messages that were held back are delivered.
 func (c *Cluster) Resume(replica uint64) {
 	m := c.machine(replica)
-	m.disk.Go()
-	c.links.Hold(replica, false)
+	m.disk.Resume()
+	c.links.SetPaused(replica, false)
 	c.network.Resume(replica)
 }
 
@@ -135,7 +135,9 @@ func (c *Cluster) Followers(ctx context.Context) ([]uint64, error) {
 
 // SlowDisk adds a delay to each sync of a replica's log, including syncs in progress. A delay of 0 removes it. As in
 // production, a leader loses its followers if the delay exceeds a third of the election timeout.
-func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) { c.machine(replica).disk.Slow(delay) }
+func (c *Cluster) SlowDisk(replica uint64, delay time.Duration) {
+	c.machine(replica).disk.SetSyncDelay(delay)
+}
 
 // FailDisk breaks the disk that holds a replica's log. At its next write the replica dies, as in Crash. The returned
 // channel is closed once the replica is down for any reason. A replica writes when a lock is acquired or released
@@ -158,7 +160,7 @@ func moveClock(clock *lab.Clock, d time.Duration) {
 	if d < 0 {
 		panic(fmt.Sprintf("locktest: MoveClock by %v", d))
 	}
-	clock.Move(d)
+	clock.Advance(d)
 }
 
 // ClockRate sets the rate of the clock that a replica uses for its own leases. A correct clock has rate 1. The

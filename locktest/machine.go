@@ -49,8 +49,8 @@ func (m *machine) start() error {
 		Dial:    m.net.Dial,
 		Faults:  m.net.PeerFaults,
 		Disk:    m.disk,
-		Clock:   m.clock.Show,
-		Closing: m.onClose,
+		Clock:   m.clock.Convert,
+		OnClose: m.onClose,
 	})
 	n, err := quorumlock.Open(o)
 	if err != nil {
@@ -59,7 +59,7 @@ func (m *machine) start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.node, m.running, m.crashing, m.stopped = n, true, false, make(chan struct{})
-	m.links.Hold(o.ReplicaID, false)
+	m.links.SetPaused(o.ReplicaID, false)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (m *machine) stopLocked(crash bool) error {
 		return nil
 	}
 	defer close(stopped)
-	m.links.Hold(m.options.ReplicaID, crash) // a crashed replica does not notify its clients
+	m.links.SetPaused(m.options.ReplicaID, crash) // a crashed replica does not notify its clients
 	err := n.Close()
 	m.net.Resume(m.options.ReplicaID) // discards the held-back messages, since the node is closed
 	return err
@@ -121,5 +121,5 @@ func (m *machine) onClose() {
 		m.disk.PowerOff()
 		return
 	}
-	m.disk.Go()
+	m.disk.Resume()
 }

@@ -172,7 +172,7 @@ func (e *HeldError) Unwrap() []error {
 }
 
 func init() {
-	errs.EndWait = func(held, ctxErr error) error {
+	errs.HeldWithContext = func(held, ctxErr error) error {
 		ended := *held.(*HeldError)
 		ended.ctxErr = ctxErr
 		return &ended

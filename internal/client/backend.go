@@ -53,11 +53,11 @@ func (u *Conn) ackPushed(out *outbox, group int, number uint64) {
 
 // Barrier implements session.Backend.
 func (u *Conn) Barrier(ctx context.Context, group int) error {
-	return u.ask(ctx, protocol.Question{What: protocol.AskQuorum, Group: group}, new(any))
+	return u.ask(ctx, protocol.Query{Kind: protocol.QueryQuorum, Group: group}, new(any))
 }
 
-// Hears implements session.Backend.
-func (u *Conn) Hears(group int) bool {
+// InContact implements session.Backend.
+func (u *Conn) InContact(group int) bool {
 	leader, _ := u.Leader(group)
 	return leader != 0 && u.Linked()
 }
@@ -84,19 +84,19 @@ func (u *Conn) Reconnected(since time.Duration) bool {
 }
 
 // Holds implements session.Backend.
-func (u *Conn) Holds(ctx context.Context, c session.ClaimRef) (bool, error) {
+func (u *Conn) Holds(ctx context.Context, c session.RequestRef) (bool, error) {
 	info, err := u.Describe(ctx, c.Name)
 	return slices.ContainsFunc(info.Holders, func(x locktype.Holder) bool { return x.Session == c.Session && x.Hold == c.Seq }), err
 }
 
 // Blocker implements session.Backend. A client knows only what the notices of a claim have said.
-func (u *Conn) Blocker(c session.ClaimRef) *locktype.HeldError {
+func (u *Conn) Blocker(c session.RequestRef) *locktype.HeldError {
 	return &locktype.HeldError{Name: c.Name}
 }
 
 // LastTick implements session.Backend. It asks once: the claim has its answer already.
 func (u *Conn) LastTick(ctx context.Context, job string) (info locktype.JobInfo) {
-	if a, ok := u.try(ctx, protocol.Question{What: protocol.AskTick, Name: job}); ok && !a.Failed && a.Err() == nil {
+	if a, ok := u.try(ctx, protocol.Query{Kind: protocol.QueryTick, Name: job}); ok && !a.Failed && a.Err() == nil {
 		_ = json.Unmarshal(a.Body, &info)
 	}
 	return info

@@ -59,7 +59,7 @@ type slotRoute struct {
 func (cs *carriers) add(replica uint64, out *outbox, idleTimeout time.Duration) *carrier {
 	c := &carrier{replica: replica, out: out, Conn: mux.New(mux.Config{
 		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
-		Go:        func(f func()) bool { return cs.u.Holder.Go(f) },
+		Go:        func(f func()) bool { return cs.u.Manager.Go(f) },
 		MaxUnread: math.MaxInt, // an excerpt may have any size
 	})}
 	cs.mu.Lock()
@@ -75,7 +75,7 @@ func (cs *carriers) add(replica uint64, out *outbox, idleTimeout time.Duration) 
 func (cs *carriers) usableLocked(owner uint64) (usable []*carrier) {
 	for _, c := range cs.all {
 		switch {
-		case c.Closed() || c.Silence() > cs.u.Holder.ElectionTimeout/2:
+		case c.Closed() || c.AckWait() > cs.u.Manager.ElectionTimeout/2:
 		case c.replica == owner:
 			usable = slices.Insert(usable, 0, c)
 		default:
@@ -161,7 +161,7 @@ func (cs *carriers) improveLocked(slot int) {
 	if ways := cs.usableLocked(r.owner); len(ways) == 0 || l.over != nil && ways[0].replica != r.owner {
 		return
 	}
-	hr := cs.u.Holder
+	hr := cs.u.Manager
 	wait := max(hr.ElectionTimeout/4, 2*backoff.DefaultMax) // a link that ends sooner is followed by a pause
 	if r.moved != 0 {
 		wait = max(wait, r.moved+retryElections*hr.ElectionTimeout-hr.Age())
@@ -180,7 +180,7 @@ func (cs *carriers) reachesLocked(replica uint64) bool {
 // exploreLocked tries all addresses if no carrier leads to a replica, since only its answer tells which one is at an address.
 // It keeps a carrier to each. Those that no link uses end by themselves.
 func (cs *carriers) exploreLocked(replica uint64) {
-	hr := cs.u.Holder
+	hr := cs.u.Manager
 	if cs.exploring > 0 || cs.explored != 0 && hr.Age()-cs.explored < retryElections*hr.ElectionTimeout ||
 		replica == 0 || !cs.u.multiplexes.Load() || cs.addresses() < 2 || cs.reachesLocked(replica) {
 		return
@@ -222,7 +222,7 @@ func (cs *carriers) exploreAgain() {
 // awaitOwner gives the first link to a slot a moment to find its owner: a relayed one would have to be made again. Later links
 // do not wait, since they may have holds.
 func (cs *carriers) awaitOwner(ctx context.Context, slot int) {
-	hr, r := cs.u.Holder, &cs.routes[slot]
+	hr, r := cs.u.Manager, &cs.routes[slot]
 	for until := hr.Age() + hr.ElectionTimeout/2; hr.Age() < until && ctx.Err() == nil; {
 		changed := cs.changed.Wait()
 		cs.mu.Lock()
@@ -240,7 +240,7 @@ func (cs *carriers) awaitOwner(ctx context.Context, slot int) {
 
 // dial makes a carrier to the next address, unless there is one to its replica.
 func (cs *carriers) dial() error {
-	u, hr, r := cs.u, cs.u.Holder, cs.u.home.now.Load()
+	u, hr, r := cs.u, cs.u.Manager, cs.u.home.now.Load()
 	ctx, cancel := context.WithTimeout(hr.Ctx, retryElections*hr.ElectionTimeout) // nobody waits for it
 	defer cancel()
 	s, err := u.home.dialSlots(ctx)
@@ -256,7 +256,7 @@ func (cs *carriers) dial() error {
 		s.Close()
 		return err
 	}
-	c := cs.add(v.Replica, newOutbox(u.metered.Stream(s)), limits.FastIdle*hr.ElectionTimeout)
+	c := cs.add(v.Replica, newOutbox(u.metered.Stream(s)), limits.FastIdleElections*hr.ElectionTimeout)
 	if !hr.Go(func() {
 		defer context.AfterFunc(r.left, c.Close)()
 		c.Serve(hr.Ctx, c.out.Receive)
@@ -267,8 +267,8 @@ func (cs *carriers) dial() error {
 }
 
 // greetCarrier asks a replica to carry links. One of an older version or another cluster does not vouch.
-func greetCarrier(s link.Stream, r *residence) (v protocol.Vouch, err error) {
-	if err := s.Send(protocol.JSONFrame(protocol.FrameCarrier, protocol.SlotHello{Home: &r.cluster, Secret: r.secret})); err != nil {
+func greetCarrier(s link.Stream, r *residence) (v protocol.ClusterConfirmation, err error) {
+	if err := s.Send(protocol.JSONFrame(protocol.FrameMux, protocol.SlotHello{Cluster: &r.cluster, Secret: r.secret})); err != nil {
 		return v, err
 	}
 	frame, err := s.Receive()

@@ -25,7 +25,7 @@ import (
 // another. It also provides the routes to the slots of the fast tier.
 type Client struct {
 	*Conn
-	Holder *session.RemoteManager
+	Manager *session.RemoteManager
 
 	first     established // the first link, for Start
 	home      *home       // the cluster that the client belongs to
@@ -52,12 +52,12 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	c := new(Client)
 	c.Conn = newConn(cfg.Process, c)
 	if id := route.Identity; id != nil {
-		c.hello.Secret, c.hello.Mark, c.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
+		c.hello.Secret, c.hello.ResumeNonce, c.release = id.Secret, 1+mathrand.Uint64N(sessions.Numbers/2), id.Release
 	}
 	c.home, c.carriers.u = newHome(route, c.hello.Secret), c
 	l, e, err := c.open(ctx, cfg.Process, cfg.Quotas, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Home = c.home.attempt(0)
+			c.hello.Cluster = c.home.attempt(0)
 			return route.Dial(ctx)
 		},
 		verify: c.verifyFirst,
@@ -67,12 +67,12 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 	if err != nil {
 		return nil, err
 	}
-	c.first, c.home.since = c.multiplex(l), e.Trust()
-	c.Holder = session.NewRemote(e, session.Config{
+	c.first, c.home.since = c.multiplex(l), e.LeaseClock()
+	c.Manager = session.NewRemote(e, session.Config{
 		Groups: l.welcome.Groups, Quotas: quota.New(e.Now, cfg.Quotas), OnJeopardy: cfg.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "client", self.Replica, "epoch", self.Epoch) },
 	}, c.hello.TTL, c.Resumable(), c)
-	c.attach(c.Holder, c.Holder, &l.welcome)
+	c.attach(c.Manager, c.Manager, &l.welcome)
 	return c, nil
 }
 
@@ -81,26 +81,26 @@ func Connect(ctx context.Context, cfg Config, route link.Route) (*Client, error)
 func (c *Client) Start(ctx context.Context, onMove func()) error {
 	c.onMove = onMove
 	c.start(c.first)
-	c.Holder.Goroutines.Go(func() { health.LogAndSample(c.Holder.Env, c) })
+	c.Manager.Goroutines.Go(func() { health.LogAndSample(c.Manager.Env, c) })
 	if !c.Resumable() {
 		return nil
 	}
-	if err := c.Holder.TakeOver(ctx, c.first.welcome.Relied); err != nil {
-		return errors.Join(err, c.Holder.Close())
+	if err := c.Manager.TakeOver(ctx, c.first.welcome.PreviousActive); err != nil {
+		return errors.Join(err, c.Manager.Close())
 	}
 	return nil
 }
 
 // Resumable reports whether the client keeps its identity for its next incarnation.
-func (c *Client) Resumable() bool { return c.hello.Mark != 0 }
+func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
 
 func (c *Client) reconnect() (established, error) {
-	l, err := c.connect(c.Holder.Ctx, handshake{
+	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial: func(ctx context.Context) (link.Stream, error) {
-			c.hello.Home = c.home.attempt(c.renewed())
+			c.hello.Cluster = c.home.attempt(c.renewed())
 			return c.redial(ctx, c.nextStream)
 		},
-		verify: c.verifyNext, schedule: failover{c.Conn, c.starvationSlack}, outage: c.Holder.Outage(),
+		verify: c.verifyNext, schedule: failover{c.Conn, c.starvationSlack}, outage: c.Manager.Outage(),
 	})
 	if err != nil {
 		return l, err
@@ -137,7 +137,7 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 		if c.detaching.Load() {
 			err = errDetached
 		}
-		c.Holder.Fail(err)
+		c.Manager.Fail(err)
 	}
 	if err == nil {
 		err = c.checkNotBehind(w)
@@ -165,7 +165,7 @@ func (c *Client) serve(stream link.Stream, done <-chan struct{}) error {
 		defer c.carrier.Close()
 	}
 	defer c.departure.wanted.Store(false)
-	c.Holder.Goroutines.Go(func() { c.watch(stream, done) })
+	c.Manager.Goroutines.Go(func() { c.watch(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
 }
 
@@ -199,12 +199,12 @@ func (c *Client) handleFrame(frame []byte) error {
 // watch closes a link over which no renewal is acknowledged in time, while enough of the lease is left to try others. The
 // replica may be partitioned, or the link may be dropping data.
 func (c *Client) watch(stream link.Stream, done <-chan struct{}) {
-	m := c.Holder
+	m := c.Manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done) && !c.leaveSlow(stream); {
 		wait = m.ElectionTimeout // a session that is opened meanwhile lives for at least five of these
 		for _, g := range m.Groups() {
 			// A replica of an older version holds even the first renewal back for a full round.
-			l, batching := g.Lease(), protocol.RenewalRound(c.hello.TTL, m.ElectionTimeout)
+			l, batching := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
 			wait = min(wait, c.ackTimeLeft(l, l.Renewed, batching)+c.starvationSlack(acknowledgeWaits))
 		}
 		if wait <= 0 {
@@ -221,7 +221,7 @@ func (c *Client) beforeQuery() {}
 
 // logLevel lowers the level during an outage, when no link lasts and health.Log says why.
 func (c *Client) logLevel(usual slog.Level) slog.Level {
-	if c.Holder.Silence() >= c.Holder.LossTimeout() {
+	if c.Manager.Silence() >= c.Manager.LossTimeout() {
 		return slog.LevelDebug
 	}
 	return usual
@@ -247,13 +247,13 @@ func (c *Client) Release() error {
 	return nil
 }
 
-// Shutdown closes the sessions, and then the client. leaveTier is as in session.Holder.CloseSessions.
+// Shutdown closes the sessions, and then the client. leaveTier is as in session.Manager.CloseSessions.
 func (c *Client) Shutdown(ctx context.Context, leaveTier func(context.Context) error) error {
 	quorumLost, err := c.closeSessions(ctx, leaveTier)
 	if quorumLost {
-		c.Holder.WarnQuorumLost()
+		c.Manager.WarnQuorumLost()
 	}
-	return errors.Join(err, c.Holder.Close())
+	return errors.Join(err, c.Manager.Close())
 }
 
 // errDetached closes a client that is rejected as taken over after it has asked to detach. Detaching starts an empty
@@ -262,13 +262,13 @@ var errDetached = fmt.Errorf("%w", errs.ErrClosed)
 
 // Detach closes a resumable client, and leaves its sessions in the cluster for the next incarnation.
 func (c *Client) Detach(ctx context.Context) error {
-	err := c.Holder.Detach(ctx)
+	err := c.Manager.Detach(ctx)
 	if err == nil {
 		c.detaching.Store(true)
-		err = c.ask(ctx, protocol.Question{What: protocol.AskDetach}, new(any))
+		err = c.ask(ctx, protocol.Query{Kind: protocol.QueryDetach}, new(any))
 	}
 	if errors.Is(err, errDetached) || errors.Is(err, errs.ErrTakenOver) { // the response was lost, or the next incarnation has started
 		err = nil
 	}
-	return errors.Join(err, c.Holder.Close())
+	return errors.Join(err, c.Manager.Close())
 }

@@ -48,7 +48,7 @@ type Conn struct {
 	since     time.Duration               // when it started or ended, by the lease clock
 	pushed    []pushedBatch               // by group
 	asked     uint64                      // the number of the last query
-	questions map[uint64]chan protocol.Answer
+	questions map[uint64]chan protocol.Response
 }
 
 // A role is the part of a connection that differs between a Client and a SlotClient.
@@ -75,7 +75,7 @@ type inbox interface {
 func newConn(c proc.Config, r role) *Conn {
 	return &Conn{
 		role: r, jitter: c.Jitter, scheduling: cmp.Or(c.Scheduling, proc.NewSchedulingMeter(nil)), log: c.Log,
-		questions: make(map[uint64]chan protocol.Answer),
+		questions: make(map[uint64]chan protocol.Response),
 		hello:     protocol.Hello{Secret: newSecret(), TTL: min(c.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL), Level: c.MaxLevel},
 	}
 }
@@ -101,7 +101,7 @@ func (u *Conn) open(ctx context.Context, c proc.Config, quotas []locktype.Quota,
 	}
 	c.ReplicaID, c.ElectionTimeout = l.welcome.Client.Replica, l.welcome.ElectionTimeout
 	if err := check.Collect(func(fault func(string, ...any)) {
-		check.Process(fault, c.Owner, c.SessionTTL, c.ElectionTimeout)
+		check.CommonOptions(fault, c.Owner, c.SessionTTL, c.ElectionTimeout)
 		quota.Check(fault, quotas)
 	}); err != nil {
 		l.stream.Close()
@@ -116,7 +116,7 @@ func (u *Conn) attach(m *session.RemoteManager, in inbox, w *protocol.Welcome) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.IdentifyLocked(sessions.ID{Replica: w.Client.Replica, Epoch: w.Client.Epoch}, "")
-	m.CountFromLocked(w.First)
+	m.CountFromLocked(w.FirstBatch)
 }
 
 // start starts the session manager on the first link.
@@ -157,7 +157,7 @@ func (u *Conn) serveLink(l established) error {
 	if client := l.welcome.Client; client != m.ID() || u.moved {
 		u.moved = false
 		u.log.Warn("the cluster has forgotten this client: it begins anew", "client", client.Replica)
-		m.BeginIncarnation(client, u.hello.First)
+		m.BeginIncarnation(client, u.hello.FirstBatch)
 	}
 	u.use(l.stream)
 	defer u.use(nil)
@@ -170,7 +170,7 @@ func (u *Conn) serveLink(l established) error {
 func (u *Conn) use(stream link.Stream) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.since = u.manager.Trust()
+	u.since = u.manager.LeaseClock()
 	u.stream.Store(nil)
 	clear(u.pushed)
 	if stream != nil {
@@ -213,7 +213,7 @@ func sendOver(stream link.Stream, frame []byte) {
 	}
 }
 
-// closeSessions is session.Holder.CloseSessions. A client does not know the voters, so it assumes that the quorum is lost
+// closeSessions is session.Manager.CloseSessions. A client does not know the voters, so it assumes that the quorum is lost
 // once its sessions have expired.
 func (u *Conn) closeSessions(ctx context.Context, leaveTier func(context.Context) error) (quorumLost bool, err error) {
 	m := u.manager

@@ -41,7 +41,7 @@ type firstConnect struct {
 }
 
 func (s firstConnect) timeout(_, timeouts int) time.Duration {
-	return protocol.HandshakeTimeout(s.electionTimeout)<<min(timeouts/IllAttempts, s.maxDoublings) + s.scheduling.Allowance(greetWaits)
+	return protocol.HandshakeTimeout(s.electionTimeout)<<min(timeouts/IllAttempts, s.maxDoublings) + s.scheduling.Slack(greetWaits)
 }
 
 func (firstConnect) delay(usual time.Duration, _ int, _ bool) time.Duration { return usual }
@@ -97,7 +97,7 @@ func (u *Conn) trustLeft() time.Duration {
 	for _, g := range u.manager.Groups() {
 		until = min(until, g.Lease().TrustEnd)
 	}
-	return until - u.manager.Trust()
+	return until - u.manager.LeaseClock()
 }
 
 // shortestTTL returns the shortest TTL of the client and its sessions.
@@ -112,7 +112,7 @@ func (u *Conn) shortestTTL() time.Duration {
 // starvationSlack returns the extra time that an operation needs if it waits so many times for a processor in a CPU-starved
 // process. Half of the remaining lease is kept for trying another replica.
 func (u *Conn) starvationSlack(waits int) time.Duration {
-	slack := u.scheduling.Allowance(waits)
+	slack := u.scheduling.Slack(waits)
 	if slack > 0 {
 		if left := u.trustLeft(); left > 0 {
 			return min(slack, left/2)
@@ -130,7 +130,7 @@ func (u *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) 
 	wait := l.ShortestTTL / 2
 	switch left := l.TrustEnd - u.since; {
 	case lastActive >= u.since: // this link has worked
-		return lastActive + wait - m.Trust()
+		return lastActive + wait - m.LeaseClock()
 	case left > 0:
 		// Nothing shows yet that this link is better than the last, so half of the lease is kept for another. But a
 		// healthy replica needs time to respond.
@@ -138,5 +138,5 @@ func (u *Conn) ackTimeLeft(l session.Lease, lastActive, batching time.Duration) 
 	default: // nothing is at stake, and the last owner of a slot may have granted almost no time
 		wait = max(wait, m.ElectionTimeout)
 	}
-	return u.since + wait - m.Trust()
+	return u.since + wait - m.LeaseClock()
 }

@@ -81,7 +81,7 @@ func (u *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 	begun := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	u.hello.Link++
+	u.hello.Attempt++
 	if l.stream, err = h.dial(ctx); err != nil {
 		if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 			err = errors.Join(err, ctx.Err())
@@ -93,7 +93,7 @@ func (u *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		err = h.verify(l.stream, &l.welcome)
 	}
 	if err == nil {
-		u.hello.Client, u.hello.First = l.welcome.Client.Replica, l.welcome.First
+		u.hello.Client, u.hello.FirstBatch = l.welcome.Client.Replica, l.welcome.FirstBatch
 	}
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
@@ -132,9 +132,9 @@ func (u *Conn) exchange(stream link.Stream) (w protocol.Welcome, err error) {
 // state can omit the snapshot.
 func (u *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) {
 	stream, err := dial(ctx)
-	if u.hello.Known = nil; err == nil && !u.moved {
+	if u.hello.Digests = nil; err == nil && !u.moved {
 		for _, g := range u.manager.Groups() {
-			u.hello.Known = append(u.hello.Known, g.Checksum())
+			u.hello.Digests = append(u.hello.Digests, g.Checksum())
 		}
 	}
 	return stream, err
@@ -142,19 +142,19 @@ func (u *Conn) redial(ctx context.Context, dial link.Dial) (link.Stream, error) 
 
 // checkWelcome returns an error if the server has rejected the client, or if its welcome is unusable.
 func (u *Conn) checkWelcome(w *protocol.Welcome) error {
-	switch err := w.Refusal.Err(); {
+	switch err := w.Rejection.Err(); {
 	case err != nil:
 		return err
 	case w.TakenOver:
 		return errs.ErrTakenOver
-	case w.Refused != "":
-		if missing, ok := strings.CutPrefix(w.Refused, errs.ErrNoQuorum.Error()+": "); ok {
+	case w.RejectReason != "":
+		if missing, ok := strings.CutPrefix(w.RejectReason, errs.ErrNoQuorum.Error()+": "); ok {
 			return outageRefusal(missing)
 		}
-		return errors.New(w.Refused)
+		return errors.New(w.RejectReason)
 	case w.Groups < 1 || w.Groups > limits.MaxGroups:
 		return fmt.Errorf("%w: a welcome with %d groups, must be 1 to %d", protocol.ErrMalformed, w.Groups, limits.MaxGroups)
-	case u.hello.Mark != 0 && w.First == 0:
+	case u.hello.ResumeNonce != 0 && w.FirstBatch == 0:
 		return errNoIdentity
 	}
 	return nil

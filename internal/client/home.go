@@ -103,7 +103,7 @@ func (h *home) attempt(renewed time.Duration) *protocol.ClusterRef {
 // matches reports whether a welcome fits what is known of the client's cluster: its name, and its ID if it has one.
 func (h *home) matches(w *protocol.Welcome) bool {
 	own := h.now.Load().cluster
-	return !w.Stranger && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
+	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ID == own.ID)
 }
 
 // observe records the result of the current handshake, and returns own, which says whether w is of the client's cluster.
@@ -117,7 +117,7 @@ func (h *home) observe(w *protocol.Welcome, own bool) bool {
 
 // succeededBy reports whether the survey shows that the cluster of w has taken the place of the client's.
 func (h *home) succeededBy(w *protocol.Welcome) bool {
-	if !w.Serves && w.Refused != "" || len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
+	if !w.Healthy && w.RejectReason != "" || len(h.survey) < h.surveyLength() || h.route.Cluster != "" && w.Cluster != h.route.Cluster {
 		return false
 	}
 	// Every address was tried between two answers of it. So it was not just the first to answer when this host's network came back.
@@ -141,7 +141,7 @@ func (h *home) succeededBy(w *protocol.Welcome) bool {
 
 // renewed returns when the last renewal was sent that the cluster acknowledged.
 func (u *Client) renewed() (last time.Duration) {
-	for _, g := range u.Holder.Groups() {
+	for _, g := range u.Manager.Groups() {
 		last = max(last, g.Lease().Renewed)
 	}
 	return last
@@ -149,22 +149,22 @@ func (u *Client) renewed() (last time.Duration) {
 
 // trusts reports whether the client may still rely on its cluster, for itself or for a session.
 func (u *Client) trusts() bool {
-	return u.Holder.TrustsSessions() || u.Holder.Trust() < u.home.since+sessions.Trust(u.hello.TTL)
+	return u.Manager.TrustsSessions() || u.Manager.LeaseClock() < u.home.since+sessions.Trust(u.hello.TTL)
 }
 
 // isHome is home.matches for a client that has been linked before, and so knows more.
 func (u *Client) isHome(w *protocol.Welcome) bool {
-	hr := u.Holder
+	hr := u.Manager
 	switch {
 	case !u.home.matches(w), w.Groups != len(hr.Groups()):
 		return false
-	case u.home.now.Load().cluster.ID != "", u.moved, w.Refused != "":
+	case u.home.now.Load().cluster.ID != "", u.moved, w.RejectReason != "":
 		return true
 	}
 	// A replica of an older version enrols anybody. The client's own cluster never lowers its number, and does not forget it
 	// within its trust.
 	l, self := hr.Groups()[0].Lease(), hr.ID()
-	known := l.Acked && hr.Trust() < l.Renewed+sessions.Trust(u.hello.TTL)
+	known := l.Acked && hr.LeaseClock() < l.Renewed+sessions.Trust(u.hello.TTL)
 	return w.Client == self || w.Client.Replica > self.Replica && !known
 }
 
@@ -186,7 +186,7 @@ func (u *Client) skipForeign(w *protocol.Welcome) error {
 func (u *Client) follow(w *protocol.Welcome) {
 	other := protocol.ClusterRef{Name: w.Cluster, ID: w.ID}
 	u.log.Warn("the cluster of this client is gone: it follows the one in its place", "err", fmt.Errorf("%w: %s", errForeign, other))
-	u.hello.Former, u.hello.Client = max(u.hello.Former, u.hello.Client), 0
+	u.hello.MaxPreviousNumber, u.hello.Client = max(u.hello.MaxPreviousNumber, u.hello.Client), 0
 	if !u.Resumable() {
 		u.hello.Secret = newSecret()
 	}
@@ -195,13 +195,13 @@ func (u *Client) follow(w *protocol.Welcome) {
 
 // move is follow for a running client, which loses all its sessions. It returns the error of the current handshake.
 func (u *Client) move(w *protocol.Welcome) error {
-	hr := u.Holder
+	hr := u.Manager
 	if w.Groups != len(hr.Groups()) { // names would be looked for in the wrong groups
 		hr.Fail(fmt.Errorf("%w: the cluster has %d now, and had %d: open the client anew", errs.ErrGroups, w.Groups, len(hr.Groups())))
 		return errs.ErrGroups
 	}
 	u.follow(w)
-	u.moved, u.home.since = true, hr.Trust()
+	u.moved, u.home.since = true, hr.LeaseClock()
 	u.onMove()
 	hr.LoseAll()
 	return errMoved

@@ -41,7 +41,7 @@ func FuzzSlotLink(f *testing.F) {
 			}
 			var w protocol.Welcome
 			require.NoError(t, protocol.ReadJSON(frame, &w))
-			require.True(t, w.Refused != "" || id == "" && strings.HasPrefix(w.Cluster, "fuzz, "), "%q", frame)
+			require.True(t, w.RejectReason != "" || id == "" && strings.HasPrefix(w.Cluster, "fuzz, "), "%q", frame)
 		})
 	})
 }

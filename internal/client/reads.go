@@ -21,37 +21,37 @@ import (
 
 // Describe implements protocol.Reader and session.Backend.
 func (u *Conn) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	return fetch[locktype.LockInfo](ctx, u, protocol.Question{What: protocol.AskLock, Name: name}, u.manager.GroupOf(name))
+	return fetch[locktype.LockInfo](ctx, u, protocol.Query{Kind: protocol.QueryLock, Name: name}, u.manager.GroupOf(name))
 }
 
 // Sessions implements protocol.Reader.
 func (u *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
-	return Ask[[]locktype.SessionInfo](ctx, u, protocol.Question{What: protocol.AskSessions})
+	return Ask[[]locktype.SessionInfo](ctx, u, protocol.Query{Kind: protocol.QuerySessions})
 }
 
 // Jobs implements protocol.Reader.
 func (u *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return Ask[[]locktype.JobInfo](ctx, u, protocol.Question{What: protocol.AskJobs, Prefix: prefix})
+	return Ask[[]locktype.JobInfo](ctx, u, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
 }
 
 // Clients returns the clients that the cluster knows.
 func (u *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
-	return Ask[[]locktype.ClientInfo](ctx, u, protocol.Question{What: protocol.AskClients})
+	return Ask[[]locktype.ClientInfo](ctx, u, protocol.Query{Kind: protocol.QueryClients})
 }
 
 // Members returns the replicas of the cluster.
 func (u *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
-	return fetch[[]locktype.Member](ctx, u, protocol.Question{What: protocol.AskMembers})
+	return fetch[[]locktype.Member](ctx, u, protocol.Query{Kind: protocol.QueryMembers})
 }
 
 // Ask is fetch for a question about all groups.
-func Ask[T any](ctx context.Context, u *Conn, q protocol.Question) (T, error) {
+func Ask[T any](ctx context.Context, u *Conn, q protocol.Query) (T, error) {
 	return fetch[T](ctx, u, q, u.manager.Groups()...)
 }
 
 // fetch has the replica behind the link of a client answer, once what calls of this process left to be done in some
 // groups is done.
-func fetch[T any](ctx context.Context, u *Conn, q protocol.Question, groups ...*session.Group) (v T, err error) {
+func fetch[T any](ctx context.Context, u *Conn, q protocol.Query, groups ...*session.Group) (v T, err error) {
 	if err = check.Context(ctx); err != nil {
 		return v, err
 	}
@@ -62,7 +62,7 @@ func fetch[T any](ctx context.Context, u *Conn, q protocol.Question, groups ...*
 }
 
 // ask has a replica answer a question, and another one if need be, and reads the answer into v.
-func (u *Conn) ask(ctx context.Context, q protocol.Question, v any) error {
+func (u *Conn) ask(ctx context.Context, q protocol.Query, v any) error {
 	hr, begun := u.manager, u.manager.Age()
 	for {
 		linked := hr.Changed.Wait()
@@ -86,7 +86,7 @@ func (u *Conn) ask(ctx context.Context, q protocol.Question, v any) error {
 }
 
 // try asks once.
-func (u *Conn) try(ctx context.Context, q protocol.Question) (a protocol.Answer, ok bool) {
+func (u *Conn) try(ctx context.Context, q protocol.Query) (a protocol.Response, ok bool) {
 	i := u.pose(ctx, q, 1)
 	if i == nil {
 		return a, false
@@ -100,20 +100,20 @@ type inquiry struct {
 	u       *Conn
 	stream  link.Stream
 	number  uint64
-	offset  uint64               // of the link's outbox, before the question
-	answers chan protocol.Answer // closed when the link ends
+	offset  uint64                 // of the link's outbox, before the question
+	answers chan protocol.Response // closed when the link ends
 
 	ended bool // the replica has sent its last answer
 }
 
 // pose sends a question that has so many answers at once, at most. It returns nil if there is no link, or if ctx ends while the
 // link is full.
-func (u *Conn) pose(ctx context.Context, q protocol.Question, answers int) *inquiry {
+func (u *Conn) pose(ctx context.Context, q protocol.Query, answers int) *inquiry {
 	if !outboxOf(u.Current()).awaitRoom(ctx) {
 		return nil
 	}
 	u.mu.Lock()
-	i := &inquiry{u: u, stream: u.Current(), answers: make(chan protocol.Answer, answers)}
+	i := &inquiry{u: u, stream: u.Current(), answers: make(chan protocol.Response, answers)}
 	if i.stream == nil {
 		u.mu.Unlock()
 		return nil
@@ -128,13 +128,13 @@ func (u *Conn) pose(ctx context.Context, q protocol.Question, answers int) *inqu
 	return i
 }
 
-func (i *inquiry) followUp(q protocol.Question) {
+func (i *inquiry) followUp(q protocol.Query) {
 	q.Number = i.number
-	sendOver(i.stream, protocol.JSONFrame(protocol.FrameQuestion, q))
+	sendOver(i.stream, protocol.JSONFrame(protocol.FrameQuery, q))
 }
 
 // nextAnswer returns the next answer, unless the link, ctx or the node ends.
-func (i *inquiry) nextAnswer(ctx context.Context) (a protocol.Answer, ok bool) {
+func (i *inquiry) nextAnswer(ctx context.Context) (a protocol.Response, ok bool) {
 	select {
 	case a, ok = <-i.answers:
 		if ok {
@@ -153,7 +153,7 @@ func (i *inquiry) drop() {
 }
 
 // answered passes an answer on to whoever still waits for it.
-func (u *Conn) answered(a protocol.Answer) error {
+func (u *Conn) answered(a protocol.Response) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	c := u.questions[a.Number]
@@ -171,8 +171,8 @@ func (u *Conn) answered(a protocol.Answer) error {
 // ListAfter implements protocol.Reader. When the link ends, another replica goes on after the last name.
 func (u *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		q, over := protocol.Question{What: protocol.AskLocks, Prefix: prefix, After: after}, false
-		err := Stream(ctx, u, func() *protocol.Question {
+		q, over := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}, false
+		err := Stream(ctx, u, func() *protocol.Query {
 			if over {
 				return nil
 			}
@@ -197,17 +197,17 @@ func (u *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 // all that the former one has told.
 func (u *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	begun, over := false, false
-	err := Stream(ctx, u, func() *protocol.Question {
+	err := Stream(ctx, u, func() *protocol.Query {
 		if over || begun && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			over = true
 			return nil
 		}
 		begun = false
-		return &protocol.Question{What: protocol.AskWatch, Prefix: prefix}
+		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix}
 	}, func(events []protocol.SentEvent) bool {
 		for _, e := range events {
 			if e.Cause != 0 {
-				e.Event.Cause = machine.EndOf(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
+				e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
 			}
 			if begun, over = true, !yield(e.Event, nil); over {
 				break
@@ -224,7 +224,7 @@ func (u *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 }
 
 // Stream asks a question that has many answers, over one link after the other, until there is none to ask.
-func Stream[T any](ctx context.Context, u *Conn, next func() *protocol.Question, each func(T) bool) error {
+func Stream[T any](ctx context.Context, u *Conn, next func() *protocol.Query, each func(T) bool) error {
 	hr, err := u.manager, check.Context(ctx)
 	for err == nil {
 		if err = hr.Flush(ctx); err != nil {
@@ -237,7 +237,7 @@ func Stream[T any](ctx context.Context, u *Conn, next func() *protocol.Question,
 		if i := u.pose(ctx, *q, protocol.StreamWindow); i != nil {
 			err = followAnswers(ctx, i, each)
 			if !i.ended {
-				i.followUp(protocol.Question{What: protocol.AskEnd})
+				i.followUp(protocol.Query{Kind: protocol.QueryCancel})
 			}
 			i.drop()
 		}
@@ -273,6 +273,6 @@ func followAnswers[T any](ctx context.Context, i *inquiry, each func(T) bool) er
 		if !each(v) {
 			return errOver
 		}
-		i.followUp(protocol.Question{What: protocol.AskMore})
+		i.followUp(protocol.Query{Kind: protocol.QueryAck})
 	}
 }

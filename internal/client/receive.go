@@ -30,7 +30,7 @@ func (u *Conn) handleFrame(frame []byte) error {
 	}
 	groups := len(u.manager.Groups())
 	switch frame[0] {
-	case protocol.FrameState:
+	case protocol.FrameSnapshot:
 		group, excerpt, err := protocol.SplitGroup(frame, groups)
 		if err != nil {
 			return err
@@ -41,14 +41,14 @@ func (u *Conn) handleFrame(frame []byte) error {
 	case protocol.FrameLeader:
 		_, err := u.handleLeader(frame)
 		return err
-	case protocol.FrameVerdict:
-		var v protocol.Verdict
+	case protocol.FrameRejection:
+		var v protocol.RequestRejection
 		if err := protocol.ReadJSON(frame, &v); err != nil || v.Group < 0 || v.Group >= groups {
 			return errors.Join(err, protocol.ErrMalformed)
 		}
 		u.manager.ApplyVerdict(&v)
-	case protocol.FrameAnswer:
-		var a protocol.Answer
+	case protocol.FrameResponse:
+		var a protocol.Response
 		if err := protocol.ReadJSON(frame, &a); err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ import (
 // table one replica, its owner, keeps in memory. Both replicas and Clients have a SlotClient for each slot that they use.
 type SlotClient struct {
 	*Conn
-	Holder *session.SlotManager
+	Manager *session.SlotManager
 
 	dial     link.Dial
 	table    string      // the name of the slot's table, which changes when the table is lost
@@ -29,7 +29,7 @@ type SlotClient struct {
 
 // OpenSlot returns a running client of a slot, for the process whose session manager in the strict tier is parent. host is
 // session.SlotConfig.Host.
-func OpenSlot(parent *session.Holder, slot int, dial link.Dial, host func() (sessions.ID, bool)) (*SlotClient, error) {
+func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (sessions.ID, bool)) (*SlotClient, error) {
 	cfg := parent.Config
 	cfg.Log = parent.Log.With("slot", slot)
 	c := &SlotClient{dial: dial}
@@ -41,16 +41,16 @@ func OpenSlot(parent *session.Holder, slot int, dial link.Dial, host func() (ses
 	if err != nil {
 		return nil, err
 	}
-	c.Holder = session.NewSlot(e, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
-	c.attach(c.Holder.RemoteManager, c.Holder, &l.welcome)
+	c.Manager = session.NewSlot(e, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
+	c.attach(c.Manager.RemoteManager, c.Manager, &l.welcome)
 	c.start(c.prepare(l))
 	return c, nil
 }
 
 func (c *SlotClient) reconnect() (established, error) {
-	l, err := c.connect(c.Holder.Ctx, handshake{
+	l, err := c.connect(c.Manager.Ctx, handshake{
 		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
-		verify: c.verifyNext, schedule: failover{c.Conn, c.slack}, outage: c.Holder.Outage(),
+		verify: c.verifyNext, schedule: failover{c.Conn, c.slack}, outage: c.Manager.Outage(),
 	})
 	if err != nil {
 		return l, err
@@ -62,7 +62,7 @@ func (c *SlotClient) reconnect() (established, error) {
 func (c *SlotClient) checkOwner(stream link.Stream, w *protocol.Welcome) (table string, err error) {
 	table = w.Cluster
 	if l, ok := stream.(*slotLink); ok {
-		if table = l.table(table); w.Refused == "" {
+		if table = l.table(table); w.RejectReason == "" {
 			l.ways.welcomed(l, w.Replica)
 		}
 	}
@@ -105,16 +105,16 @@ func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}) error {
 	l, _ := stream.(*slotLink)
 	inline := func(frame []byte) bool { return (l == nil || l.of.left.Err() == nil) && c.handleFrame(frame) == nil }
 	if s := carried(stream); s != nil {
-		s.Inline(inline)
+		s.SetInlineHandler(inline)
 	}
 	link.Direct(stream, inline, c)
-	c.Holder.Goroutines.Go(func() { c.watch(stream, done) })
+	c.Manager.Goroutines.Go(func() { c.watch(stream, done) })
 	return receiveLoop(stream, c.handleFrame)
 }
 
 // watch is like Client.watch, but exits while the client is dormant: idle, and not renewing.
 func (c *SlotClient) watch(stream link.Stream, done <-chan struct{}) {
-	m := c.Holder
+	m := c.Manager
 	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
 		if m.ParkWatch(func() { c.watch(stream, done) }, done) {
 			return
@@ -138,9 +138,9 @@ func (c *SlotClient) watch(stream link.Stream, done <-chan struct{}) {
 // only cost it the grants that it has not seen yet. Long round trips are capped, since they may have spanned an outage.
 func (c *SlotClient) slack(waits int) time.Duration {
 	const trips, usualElections, maxElections = 4, 2, 4
-	m := c.Holder
+	m := c.Manager
 	if more := trips*m.CongestedRoundTrip() - usualElections*m.ElectionTimeout; more > 0 && !m.HasStake() {
-		return c.scheduling.Allowance(waits) + min(more, maxElections*m.ElectionTimeout)
+		return c.scheduling.Slack(waits) + min(more, maxElections*m.ElectionTimeout)
 	}
 	return c.starvationSlack(waits)
 }
@@ -149,15 +149,15 @@ func (c *SlotClient) slack(waits int) time.Duration {
 // nothing until the slot has an owner again. The next call opens another client.
 func (c *SlotClient) linkEnded(stream link.Stream) (reconnect bool) {
 	l, _ := stream.(*slotLink)
-	if (l == nil || !l.moving.Load()) && c.Holder.Dormant() && c.Retire() {
+	if (l == nil || !l.moving.Load()) && c.Manager.Dormant() && c.Retire() {
 		return false
 	}
-	c.Holder.Wake()
+	c.Manager.Wake()
 	return true
 }
 
 // beforeQuery ends dormancy, since only renewals show that the link still works.
-func (c *SlotClient) beforeQuery() { c.Holder.Wake() }
+func (c *SlotClient) beforeQuery() { c.Manager.Wake() }
 
 // logLevel is always debug: links to slots are many, and the end of one matters only if a session is lost.
 func (c *SlotClient) logLevel(slog.Level) slog.Level { return slog.LevelDebug }
@@ -179,7 +179,7 @@ func (c *SlotClient) Push(group int, e wire.Entry) {
 }
 
 // ApplyNotices implements protocol.InProcessClient.
-func (c *SlotClient) ApplyNotices(notices []wire.Notice) { c.Holder.ApplyNotices(0, notices) }
+func (c *SlotClient) ApplyNotices(notices []wire.Notice) { c.Manager.ApplyNotices(0, notices) }
 
 // Accepts implements session.Backend. A replica also uses its SlotClient to release locks by force.
 func (c *SlotClient) Accepts(self sessions.ID, cmd wire.Command) bool {
@@ -198,7 +198,7 @@ func (c *SlotClient) Release() error { return nil }
 
 // LastAsked returns a number that grows with each lock request and each query.
 func (c *SlotClient) LastAsked() uint64 {
-	requests := c.Holder.LastClaim()
+	requests := c.Manager.LastClaim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return requests + c.asked
@@ -206,7 +206,7 @@ func (c *SlotClient) LastAsked() uint64 {
 
 // Retire makes the client refuse further use, unless it has a lock request or a query. It reports whether it did.
 func (c *SlotClient) Retire() bool {
-	return c.Holder.Retire(func() bool {
+	return c.Manager.Retire(func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return len(c.questions) > 0
@@ -216,5 +216,5 @@ func (c *SlotClient) Retire() bool {
 // Shutdown closes the sessions, and then the client.
 func (c *SlotClient) Shutdown(ctx context.Context) error {
 	_, err := c.closeSessions(ctx, nil)
-	return errors.Join(err, c.Holder.Close())
+	return errors.Join(err, c.Manager.Close())
 }

@@ -32,7 +32,7 @@ func (u *Client) dialSlot(ctx context.Context, hello protocol.SlotHello) (_ link
 		return nil, err
 	}
 	l.of = u.home.now.Load()
-	hello.Home, hello.Secret = &l.of.cluster, l.of.secret
+	hello.Cluster, hello.Secret = &l.of.cluster, l.of.secret
 	if err := l.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
 		l.Stream.Close()
 		return nil, err
@@ -62,7 +62,7 @@ func (l *slotLink) Receive() ([]byte, error) {
 	}
 	l.checked = true
 	if len(frame) > 0 && frame[0] == protocol.FrameCluster { // the replica has compared
-		var v protocol.Vouch
+		var v protocol.ClusterConfirmation
 		if protocol.ReadJSON(frame, &v) == nil {
 			l.ways.noteOwners(v.Owners)
 		}
@@ -72,7 +72,7 @@ func (l *slotLink) Receive() ([]byte, error) {
 	var w protocol.Welcome
 	own := l.of.cluster
 	if len(frame) == 0 || protocol.ReadJSON(frame, &w) != nil ||
-		w.Refused == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
+		w.RejectReason == "" && (own.ID != "" || !strings.HasPrefix(w.Cluster, own.Name+", ")) {
 		return nil, fmt.Errorf("%w than %s", errForeign, own)
 	}
 	return frame, nil

@@ -40,7 +40,7 @@ func (d *departure) due(now, election time.Duration) bool {
 // leaveSlow ends the link to a slow replica, and reports whether it did. It does so only once it has a connection that was made
 // quickly: a slow replica is better than none, and may be too slow for another handshake.
 func (u *Client) leaveSlow(stream link.Stream) bool {
-	hr, d := u.Holder, &u.departure
+	hr, d := u.Manager, &u.departure
 	if !d.due(hr.Age(), hr.ElectionTimeout) || u.carriers.addresses() < 2 {
 		return false
 	}

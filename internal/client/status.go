@@ -10,7 +10,7 @@ import (
 
 // AddStatus fills in the health, the leaders and the link.
 func (u *Client) AddStatus(s *locktype.Status) {
-	s.Health, s.Groups = u.Poll(), make([]locktype.GroupStatus, len(u.Holder.Groups()))
+	s.Health, s.Groups = u.Poll(), make([]locktype.GroupStatus, len(u.Manager.Groups()))
 	for i := range s.Groups {
 		s.Groups[i].Leader, s.Groups[i].Term = u.Leader(i)
 	}
@@ -28,7 +28,7 @@ func (u *Client) AddStats(s *locktype.Stats) {
 
 // Poll implements health.Source. A client does not know the voters.
 func (u *Client) Poll() locktype.Health {
-	hr := u.Holder
+	hr := u.Manager
 	silence, now := hr.Silence(), hr.Clock.Now().Round(0)
 	h := health.Assess(nil, hr.IsReady(), silence >= hr.LossTimeout(), now.Add(-silence), now)
 	switch err := hr.Err(); {
@@ -42,9 +42,9 @@ func (u *Client) Poll() locktype.Health {
 	return h
 }
 
-// WarnNoMajority implements health.Source.
-func (u *Client) WarnNoMajority(h *locktype.Health) {
-	u.Holder.Log.Warn("nothing can be locked", "health", h.String())
+// WarnNoQuorum implements health.Source.
+func (u *Client) WarnNoQuorum(h *locktype.Health) {
+	u.Manager.Log.Warn("nothing can be locked", "health", h.String())
 }
 
 // Available implements health.Source. A client has nothing to add.

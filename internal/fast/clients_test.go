@@ -37,8 +37,8 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 		for what, command := range map[string]wire.Command{
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
-			"several names":   {Op: wire.Take, More: &wire.More{Names: []string{"fast/job", "fast/job2"}}},
-			"a scheduled job": {Op: wire.Claim, Name: "fast/job", More: &wire.More{Call: 1}},
+			"several names":   {Op: wire.Take, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
+			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{Call: 1}},
 		} {
 			command.Session, command.Hold, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
 			require.NoError(t, h.Validate(ctx)) // over the last link
@@ -90,7 +90,7 @@ func TestPausedSlotDelaysNoOtherStream(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, slot := simtest.Soon(t), shard.SlotOf("fast/job")
 		owner := simtest.SlotOrder(l.Nodes[1], slot)[0]
-		l.Way.Reach(owner)
+		l.Way.SetReachable(owner)
 		_, err := l.Nodes[owner].Describe(ctx, "fast/job")
 		require.NoError(t, err)
 		c := client()

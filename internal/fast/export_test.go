@@ -65,7 +65,7 @@ func (s SlotProbe) DropSpareTokens() {
 }
 
 // OpenHosted does what a call does that has found its hosted session unknown in the slot.
-func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.HostedQuestion) error {
+func (s SlotProbe) OpenHosted(ctx context.Context, q *protocol.ServiceQuery) error {
 	return lockservice.ProbeOpenHosted(ctx, s.o.service, q)
 }
 

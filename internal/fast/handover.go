@@ -50,7 +50,7 @@ func (o *ownedSlot) rebalance() {
 func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 	ls := o.t.local
 	before := slices.DeleteFunc(o.t.order(o.slot), func(id uint64) bool {
-		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.t.monitor.Delays.Avoided(id)
+		return CompareOwners(o.slot, id, ls.ReplicaID()) >= 0 || o.t.monitor.Delays.ShouldAvoid(id)
 	})
 	if len(before) == 0 { // as a rule
 		return p
@@ -66,7 +66,7 @@ func (o *ownedSlot) first(ctx context.Context) (p sessions.ID) {
 func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	ls := o.t.local
 	// If it does not answer, there is time for another one.
-	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Allowance(connectWaits))
+	some, done := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2+ls.Scheduling.Slack(connectWaits))
 	s, err := ls.Host().Connect(some, to)
 	done()
 	if err != nil {
@@ -89,7 +89,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	// From here on there is no way back. If the next owner is not told, all is lost: so there is time for as long as anybody relies on
 	// the slot.
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Allowance(proposalWaits))
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, o.hold.Remaining()+ls.Scheduling.Slack(proposalWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err = o.hold.HandOverTo(ctx, heir); err == nil {
@@ -106,7 +106,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 // slot is served.
 func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (heir sessions.ID, err error) {
 	ls := o.t.local
-	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Allowance(handOverWaits))
+	ctx, cancel := ls.Clock.WithTimeout(ctx, 2*ls.ElectionTimeout+ls.Scheduling.Slack(handOverWaits))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(o.slot)}, uint64(o.delay))); err != nil {
@@ -131,7 +131,7 @@ func (o *ownedSlot) sendTable(ctx context.Context, s link.Stream) error {
 	ls := o.t.local
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := ls.ElectionTimeout + ls.Scheduling.Allowance(handOverWaits)
+	timeout := ls.ElectionTimeout + ls.Scheduling.Slack(handOverWaits)
 	watched := watchedStream{Stream: s, timeout: timeout, stalled: ls.Clock.AfterFunc(timeout, cancel)}
 	defer watched.stalled.Stop()
 	inTime := context.AfterFunc(ctx, s.Close)
@@ -180,7 +180,7 @@ func (o *ownedSlot) awaits(heir sessions.ID) (yes bool) {
 // inherit becomes the owner in the place of the present one, with its table. The lock delay is at least that of the present one.
 func (o *ownedSlot) inherit(s link.Stream, delay time.Duration) error {
 	ls := o.t.local
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.TTLElections*ls.ElectionTimeout)
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, limits.MinTTLElections*ls.ElectionTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := o.t.legacy.prepareHandOver(ctx, o.slot); err != nil {

@@ -61,12 +61,12 @@ func (t *Tier) release(ctx context.Context, slot int) error {
 	if c == nil {
 		return nil
 	}
-	defer c.Holder.Close()
+	defer c.Manager.Close()
 	released := func() bool {
-		holds, waits := c.Holder.InUse()
+		holds, waits := c.Manager.InUse()
 		return holds+waits == 0
 	}
-	_, err := c.Holder.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
+	_, err := c.Manager.CloseSessions(ctx, func(ctx context.Context, lapsed func() bool) bool {
 		for t.holder.Sleep(t.holder.ElectionTimeout, ctx.Done()) && ctx.Err() == nil {
 			if released() || lapsed() || t.vacant(ctx, slot) {
 				return true
@@ -137,7 +137,7 @@ func (o *ownedSlot) findHeir(ctx context.Context) (err error) {
 			}
 		}
 		majority := 2*remaining > len(ls.Engine(0).Members())
-		overdue := ls.Age()-begun >= 2*limits.TTLElections*ls.ElectionTimeout
+		overdue := ls.Age()-begun >= 2*limits.MinTTLElections*ls.ElectionTimeout
 		switch {
 		case !majority && (overdue || !reached):
 			return nil

@@ -34,7 +34,7 @@ func (x *fastSim) nameOfAnother() (name string, owner uint64) {
 // stillHeld checks that the hold outlasts the trust that any former owner has given.
 func (x *fastSim) stillHeld() {
 	x.t.Helper()
-	simtest.Elapse(limits.TTLElections * electionTimeout)
+	simtest.Elapse(limits.MinTTLElections * electionTimeout)
 	require.NoError(x.t, x.hold.Validate(x.ctx))
 }
 
@@ -61,7 +61,7 @@ func TestShutdownBesideADeadOwner(t *testing.T) {
 		require.NotContains(t, []uint64{0, 1}, simtest.SlotOwner(x.nodes[5], x.slot))
 		require.Less(t, time.Since(begun), electionTimeout)
 		require.NoError(t, <-result)
-		require.LessOrEqual(t, time.Since(begun), limits.TTLElections*electionTimeout, "it waits for the expiry, not for the lock delay")
+		require.LessOrEqual(t, time.Since(begun), limits.MinTTLElections*electionTimeout, "it waits for the expiry, not for the lock delay")
 		x.stillHeld()
 	})
 }
@@ -132,14 +132,14 @@ func TestShutdownOfAllOwners(t *testing.T) {
 func TestShutdownOfAClientReleasesFastLocksOrSaysSo(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Minute, 3 * electionTimeout / 2} {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-			ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+			ctx, other, way := simtest.Soon(t), client(), l.NewRoute(1, 2, 3, 4, 5)
 			c, err := simtest.OpenClient(ctx, quorumlock.Options{SessionTTL: time.Minute}, way.Dial)
 			require.NoError(t, err)
 			defer c.Close()
 			_, err = c.Acquire(ctx, "fast/job")
 			require.NoError(t, err)
-			way.Is(lab.Faults{Lose: [2]bool{true, true}})
-			defer time.AfterFunc(2*electionTimeout, func() { way.Is(lab.Faults{}); way.Cut() }).Stop()
+			way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
+			defer time.AfterFunc(2*electionTimeout, func() { way.SetFaults(lab.Faults{}); way.Cut() }).Stop()
 			bounded, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			if err := c.Shutdown(bounded); timeout < time.Minute {
@@ -156,15 +156,15 @@ func TestShutdownOfAClientReleasesFastLocksOrSaysSo(t *testing.T) {
 // A strict session with a short TTL lapses first. That says nothing about the fast lock, which has a longer one.
 func TestShutdownOutlastsAShortSession(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+		ctx, other, way := simtest.Soon(t), client(), l.NewRoute(1, 2, 3, 4, 5)
 		c, err := simtest.OpenClient(ctx, quorumlock.Options{SessionTTL: 20 * electionTimeout}, way.Dial)
 		require.NoError(t, err)
 		defer c.Close()
 		_, err = c.Acquire(ctx, "fast/job")
 		require.NoError(t, err)
-		_, err = c.OpenSession(ctx, quorumlock.TTL(limits.TTLElections*electionTimeout))
+		_, err = c.OpenSession(ctx, quorumlock.TTL(limits.MinTTLElections*electionTimeout))
 		require.NoError(t, err)
-		way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 		require.NoError(t, c.Shutdown(ctx))
 		_, err = other.TryAcquire(ctx, "fast/job")
 		require.NoError(t, err)
@@ -188,11 +188,11 @@ func TestShutdownOutlastsTheSessionOfASlot(t *testing.T) {
 func TestCallsOutlastTheContextOfTheirOwnHold(t *testing.T) {
 	for _, name := range []string{"job", "fast/job"} {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-			ctx, other, way := simtest.Soon(t), client(), l.NewWay(1, 2, 3, 4, 5)
+			ctx, other, way := simtest.Soon(t), client(), l.NewRoute(1, 2, 3, 4, 5)
 			c, err := simtest.OpenClient(ctx, quorumlock.Options{}, way.Dial)
 			require.NoError(t, err)
 			defer c.Close()
-			way.Is(lab.Faults{Delay: [2]time.Duration{10 * time.Millisecond, 0}})
+			way.SetFaults(lab.Faults{Delay: [2]time.Duration{10 * time.Millisecond, 0}})
 			free := func() {
 				h, err := other.TryAcquire(ctx, name)
 				require.NoError(t, err)

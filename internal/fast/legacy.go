@@ -29,7 +29,7 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 		return nil
 	}
 	err := proc.Parallel(l.local.Groups, func(g *local.Group) error {
-		_, err := g.Exchange(ctx, shard.FastPrefix, wire.Command{Op: wire.Reserve, More: &wire.More{}})
+		_, err := g.Exchange(ctx, shard.FastPrefix, wire.Command{Op: wire.Reserve, Extras: &wire.Extras{}})
 		return err
 	})
 	if err == nil {
@@ -53,7 +53,7 @@ func (l *legacyLocks) firstTable(ctx context.Context, slot int) (io.Reader, erro
 	}
 	l.local.Log.Info("fast names are delayed until their strict locks from before the upgrade end", "slot", slot, "locks", len(names))
 	// A lingering hold uses tokens that the counter does not show yet, and each delay takes a number.
-	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.Block+len(names))); err != nil {
+	if err := l.advanceTokens(ctx, slot, fencing.Token(wire.LingerBlock+len(names))); err != nil {
 		return nil, err
 	}
 	return bytes.NewReader(lockfsm.DelayedSnapshot(names, l.local.ElectionTimeout)), nil
@@ -97,7 +97,7 @@ func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencin
 	if current >= floor {
 		return nil
 	}
-	return own.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.Advance, More: &wire.More{Token: floor}})
+	return own.Call(ctx, shard.SlotName(slot), wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
 }
 
 // inUse reports whether the strict tier has a hold, a waiter or a lock delay on a name.
@@ -107,8 +107,8 @@ func (l *legacyLocks) inUse(name string) (used bool) {
 }
 
 // extendDelays postpones the lock delays of a slot on names that the strict tier still has, and returns the rest of due.
-func (l *legacyLocks) extendDelays(slot *local.Group, due []lockfsm.TimeID) []lockfsm.TimeID {
-	return slices.DeleteFunc(due, func(id lockfsm.TimeID) bool {
+func (l *legacyLocks) extendDelays(slot *local.Group, due []lockfsm.TimerID) []lockfsm.TimerID {
+	return slices.DeleteFunc(due, func(id lockfsm.TimerID) bool {
 		var name string
 		slot.Machine.View(func(state lockfsm.View) { name = state.DelayedName(id) })
 		if name == "" || !l.inUse(name) {

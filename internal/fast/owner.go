@@ -49,7 +49,7 @@ type Owner struct {
 // NewOwner returns the tier of a replica.
 func NewOwner(ls *local.Replica, mon *members.Monitor) *Owner {
 	t := &Owner{local: ls, monitor: mon, legacy: legacyLocks{local: ls}, trunks: trunks{local: ls}}
-	t.Tier = NewTier(ls.Holder, ls, t.Dial)
+	t.Tier = NewTier(ls.Manager, ls, t.Dial)
 	t.binding = func() (sessions.ID, bool) { return t.self, t.binds.Load() }
 	return t
 }
@@ -84,8 +84,8 @@ func (t *Owner) AddStats(s *locktype.Stats) {
 
 // Describe implements protocol.Reader.
 func (t *Owner) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	if protocol.IsStale(ctx) && shard.IsFast(name) && check.Call(ctx, name) == nil {
-		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, t.local.Holder.LastOutage())
+	if protocol.IsStale(ctx) && shard.IsFast(name) && check.ContextAndName(ctx, name) == nil {
+		return locktype.LockInfo{}, fmt.Errorf("%q: a replica keeps no copy of the fast tier: %w", name, t.local.Manager.LastOutage())
 	}
 	return t.Tier.Describe(ctx, name)
 }
@@ -109,10 +109,10 @@ func (t *Owner) Forward(ctx context.Context, slot int, call *lockservice.SlotCal
 				return nil
 			}
 			if ctx.Err() != nil {
-				return c.Holder.NoAnswer(ctx.Err())
+				return c.Manager.NoAnswer(ctx.Err())
 			}
 		}
-		return client.Stream(ctx, c.Conn, func() *protocol.Question { return call.Next(c.Linked()) }, call.Answer)
+		return client.Stream(ctx, c.Conn, func() *protocol.Query { return call.Next(c.Linked()) }, call.Answer)
 	})
 }
 
@@ -183,7 +183,7 @@ func (t *Owner) OwnerOf(slot int) (owner uint64) {
 
 // order returns in which order replicas are asked to own a slot. Slow ones come last.
 func (t *Owner) order(slot int) []uint64 {
-	departed := t.local.Host().Departed()
+	departed := t.local.Host().LeftGracefully()
 	var ids []uint64
 	for id := range t.local.Engine(0).Members() {
 		if !departed[id] {
@@ -191,7 +191,7 @@ func (t *Owner) order(slot int) []uint64 {
 		}
 	}
 	slices.SortFunc(ids, func(a, b uint64) int { return CompareOwners(slot, a, b) })
-	t.monitor.Delays.AvoidedLast(ids)
+	t.monitor.Delays.SortAvoidedLast(ids)
 	return ids
 }
 
@@ -205,7 +205,7 @@ func CompareOwners(slot int, a, b uint64) int {
 func (t *Owner) Accept(from uint64, s raft.Stream) {
 	ls := t.local
 	defer s.Close()
-	if !ls.Enter() {
+	if !ls.TrackGoroutine() {
 		return
 	}
 	defer ls.Goroutines.Done()
@@ -219,7 +219,7 @@ func (t *Owner) Accept(from uint64, s raft.Stream) {
 		if h, err := protocol.ReadSlotHello(frame); err == nil {
 			t.serve(from, h, s)
 		}
-	case protocol.FrameCarrier:
+	case protocol.FrameMux:
 		t.acceptTrunk(from, s)
 	case protocol.FrameOffer:
 		if frame[1] < shard.Slots {
@@ -278,7 +278,7 @@ func (t *Owner) sessions(ctx context.Context) (busy []locktype.SessionInfo) {
 			continue
 		}
 		asked.Go(func() {
-			own, err := askOwner[[]locktype.SessionInfo](ctx, t.Tier, slot, protocol.Question{What: protocol.AskSessions, Prefix: shard.FastPrefix})
+			own, err := askOwner[[]locktype.SessionInfo](ctx, t.Tier, slot, protocol.Query{Kind: protocol.QuerySessions, Prefix: shard.FastPrefix})
 			if err != nil {
 				t.local.Log.Debug("sessions of a slot not shown", "slot", slot, "err", err)
 			}

@@ -19,17 +19,19 @@ func (t *Owner) NoteLevelLocked(level byte) {
 		return
 	}
 	for c := range t.clients { // their sessions were opened before an upgrade
-		t.local.Goroutines.Go(c.Holder.Bind)
+		t.local.Goroutines.Go(c.Manager.Bind)
 	}
 }
 
 // orphans returns the expiries of those clients of a slot whose replica has started again. The directory is locked, so the
 // former process is gone, and relies on nothing.
 func orphans(g, strict *local.Group) (over []sessions.Expiry) {
-	var bound []wire.Binding
+	var bound []wire.ClientBinding
 	g.Machine.View(func(state lockfsm.View) { bound = state.Bindings() })
 	strict.Machine.View(func(state lockfsm.View) {
-		bound = slices.DeleteFunc(bound, func(b wire.Binding) bool { return state.Registry().Present(b.Parent.Replica).Epoch <= b.Parent.Epoch })
+		bound = slices.DeleteFunc(bound, func(b wire.ClientBinding) bool {
+			return state.Registry().Present(b.Parent.Replica).Epoch <= b.Parent.Epoch
+		})
 	})
 	g.Machine.View(func(state lockfsm.View) {
 		for _, b := range bound {

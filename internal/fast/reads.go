@@ -18,7 +18,7 @@ import (
 
 // Describe implements protocol.Reader.
 func (t *Tier) Describe(ctx context.Context, name string) (info locktype.LockInfo, err error) {
-	if err := check.Call(ctx, name); err != nil {
+	if err := check.ContextAndName(ctx, name); err != nil {
 		return info, err
 	}
 	if !shard.IsFast(name) {
@@ -197,7 +197,7 @@ func (t *Tier) watchSlot(ctx context.Context, slot int, prefix string, yield fun
 }
 
 // askOwner asks the owner of a slot something. It has an election timeout to answer.
-func askOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Question) (v T, err error) {
+func askOwner[T any](ctx context.Context, t *Tier, slot int, q protocol.Query) (v T, err error) {
 	ctx, cancel := t.holder.Clock.WithTimeout(ctx, t.holder.ElectionTimeout)
 	defer cancel()
 	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
@@ -218,7 +218,7 @@ func (t *Tier) Slots(ctx context.Context) ([]locktype.SlotInfo, error) {
 		if s := &all[i]; s.Owner != 0 {
 			asked.Go(func() {
 				var own locktype.SlotInfo
-				own, s.Err = askOwner[locktype.SlotInfo](ctx, t, s.Slot, protocol.Question{What: protocol.AskSlot, Prefix: shard.FastPrefix})
+				own, s.Err = askOwner[locktype.SlotInfo](ctx, t, s.Slot, protocol.Query{Kind: protocol.QuerySlot, Prefix: shard.FastPrefix})
 				s.Names, s.Holds, s.Waits = own.Names, own.Holds, own.Waits
 			})
 		}

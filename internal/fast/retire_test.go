@@ -14,7 +14,7 @@ import (
 )
 
 // retirement is the time after which an unused client of a slot has been closed.
-const retirement = (2*limits.FastIdle + 5) * electionTimeout
+const retirement = (2*limits.FastIdleElections + 5) * electionTimeout
 
 func TestSessionOfAFastHoldOutlastsRetirement(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
@@ -35,7 +35,7 @@ func TestFastWatchOutlastsRetirement(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*retirement)
 		defer cancel()
-		way := l.NewWay(1, 2, 3, 4, 5)
+		way := l.NewRoute(1, 2, 3, 4, 5)
 		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, way.Dial)
 		require.NoError(t, err)
 		defer c.Close()
@@ -53,11 +53,11 @@ func TestFastWatchOutlastsRetirement(t *testing.T) {
 		}
 		await(quorumlock.EventSynced)
 
-		way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 		_, err = client().Acquire(ctx, "fast/meanwhile")
 		require.NoError(t, err)
 		simtest.Elapse(2 * retirement)
-		way.Is(lab.Faults{})
+		way.SetFaults(lab.Faults{})
 		await(quorumlock.EventMissed)
 		var shown []quorumlock.LockInfo
 		for _, e := range await(quorumlock.EventSynced) {

@@ -133,7 +133,7 @@ func TestFastHeirRestarts(t *testing.T) {
 // offer offers the slot in the place of its owner, up to where the next owner waits for the lock and has the table, but for its end.
 func (x *fastSim) offer(to uint64) (s link.Stream, heir sessions.ID) {
 	o := x.slotAt(1)
-	delay := sessions.Lease(limits.TTLElections * probe.Options(x.nodes[1]).ElectionTimeout)
+	delay := sessions.Lease(limits.MinTTLElections * probe.Options(x.nodes[1]).ElectionTimeout)
 	s, err := probe.Host(x.nodes[1]).Connect(x.ctx, to)
 	require.NoError(x.t, err)
 	require.NoError(x.t, s.Send(binary.AppendUvarint([]byte{protocol.FrameOffer, byte(x.slot)}, uint64(delay))))
@@ -188,7 +188,7 @@ func TestFastHeirIsGone(t *testing.T) {
 // The owner dies after it has sent the table. The next owner gives up before it could be granted the slot like anybody else who waits: it
 // would have to lose it again, and nobody could have the slot for a second lock delay.
 func TestFastOwnerDiesHandingOver(t *testing.T) {
-	delay := sessions.Lease(limits.TTLElections * quorumlock.DefaultElectionTimeout)
+	delay := sessions.Lease(limits.MinTTLElections * quorumlock.DefaultElectionTimeout)
 	for name, test := range map[string]struct {
 		die    func(x *fastSim, heir sessions.ID)
 		within time.Duration
@@ -311,7 +311,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		}
 		key := [16]byte{1}
 		enrol := wire.Entry{Replica: 1, Epoch: uint64(o.Hold().Token()), At: time.Now().UnixMilli(),
-			Commands: []wire.Command{{Op: wire.Enrol, TTL: 60_000, More: &wire.More{Storage: key}}}}
+			Commands: []wire.Command{{Op: wire.Enroll, TTL: 60_000, Extras: &wire.Extras{Key: key}}}}
 		require.NoError(t, log.Propose(x.ctx, wire.AppendEntry(nil, &enrol)))
 		o.View(func(state lockfsm.View) { me = state.Client(key) })
 		require.NotZero(t, me)
@@ -321,7 +321,7 @@ func TestFastTokensOutlastABatch(t *testing.T) {
 		var commands []wire.Command
 		for hold := uint64(1); hold <= limits.MaxBatchCommands/2; hold++ {
 			name := fmt.Sprint("fast/lingers/", hold)
-			commands = append(commands, wire.Command{Op: wire.Linger, Session: 1, Hold: hold, Mode: uint8(queue.Exclusive), More: &wire.More{Names: []string{name}}},
+			commands = append(commands, wire.Command{Op: wire.Linger, Session: 1, Hold: hold, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{name}}},
 				wire.Command{Op: wire.Release, Session: 1, Hold: hold, Lock: lockfsm.Hash(name)})
 		}
 		say(commands...)
@@ -380,9 +380,9 @@ func TestFastHostedSessionIsOpenedTwice(t *testing.T) {
 		o := x.slotAt(1)
 		f := simtest.ForgeInSlot(t, x.nodes[2], 1, x.slot)
 		defer f.Close()
-		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
+		q := &protocol.ServiceQuery{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: x.hold.Name(), Mode: quorumlock.ModeExclusive}
 		var told struct{ Grant link.Grant }
-		require.NoError(t, json.Unmarshal(f.Ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q}).Body, &told))
+		require.NoError(t, json.Unmarshal(f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q}).Body, &told))
 		require.Greater(t, told.Grant.Lease, time.Second)
 		o.Log().Stop()
 		gone, cancel := context.WithTimeout(x.ctx, time.Millisecond)

@@ -37,8 +37,8 @@ type ownedSlot struct {
 	hold    *session.Hold
 	log     *memlog.Log
 	table   *local.State // nil until it is open
-	server  *server.SlotServer
-	service *lockservice.SlotService
+	server  *server.Slot
+	service *lockservice.Slot
 
 	stopping chan struct{} // has a token while it is stopped
 	better   sessions.ID   // who was to have the slot at the last look
@@ -68,7 +68,7 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 		}
 	}
 	if o.table != nil {
-		_ = o.table.Holder.Close()
+		_ = o.table.Manager.Close()
 	}
 	t.mu.Lock()
 	t.owned[o.slot] = nil
@@ -83,14 +83,14 @@ func (o *ownedSlot) run(take func(*ownedSlot) error) {
 // keep returns once this replica owns the slot no more, or nobody needs it.
 func (o *ownedSlot) keep() {
 	ls := o.t.local
-	idle := ls.Clock.Ticker(limits.FastIdle * ls.ElectionTimeout)
+	idle := ls.Clock.Ticker(limits.FastIdleElections * ls.ElectionTimeout)
 	defer idle.Stop()
 	for {
 		select {
 		case <-o.hold.Done():
 		case <-o.table.Ctx.Done():
 		case <-ls.Ctx.Done():
-		case <-o.t.monitor.Delays.Outpaced.Wait():
+		case <-o.t.monitor.Delays.SlowSignal.Wait():
 			o.leaveToFaster()
 			continue
 		case <-idle.C:
@@ -129,7 +129,7 @@ func (o *ownedSlot) goOn() {
 	if o.hold.Err() == nil {
 		o.log.Resume()
 	} else {
-		o.table.Holder.Fail(errs.ErrClosed)
+		o.table.Manager.Fail(errs.ErrClosed)
 	}
 	<-o.stopping
 }
@@ -141,13 +141,13 @@ func (o *ownedSlot) idle() (idle bool) {
 }
 
 // enter opens the session under which the slot is to be owned, and returns what is to be asked for in it.
-func (o *ownedSlot) enter(ctx context.Context) (r session.Request, err error) {
-	so := o.t.local.Holder.SessionDefaults()
-	so.TTL, so.Remote, so.ClosesLast = limits.TTLElections*o.t.local.ElectionTimeout, true, true
+func (o *ownedSlot) enter(ctx context.Context) (r session.AcquireArgs, err error) {
+	so := o.t.local.Manager.SessionDefaults()
+	so.TTL, so.Remote, so.ClosesLast = limits.MinTTLElections*o.t.local.ElectionTimeout, true, true
 	so.FirstGroup = o.group().Group // else its end might be a close there, with no lock delay, after it has been granted the slot
-	o.session, err = o.t.local.Holder.OpenSessionWith(ctx, so)
+	o.session, err = o.t.local.Manager.OpenSessionWith(ctx, so)
 	o.delay = max(o.delay, sessions.Lease(so.TTL))
-	r = session.Request{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
+	r = session.AcquireArgs{Name: shard.SlotName(o.slot), Options: session.OptionsOf(nil)}
 	r.Options.Delay = o.delay
 	return r, err
 }
@@ -157,7 +157,7 @@ func (o *ownedSlot) take() (err error) {
 	if o.t.OwnerOf(o.slot) != 0 {
 		return errNotOwner
 	}
-	ctx, cancel := o.t.local.Clock.WithTimeout(o.t.local.Ctx, 2*limits.TTLElections*o.t.local.ElectionTimeout)
+	ctx, cancel := o.t.local.Clock.WithTimeout(o.t.local.Ctx, 2*limits.MinTTLElections*o.t.local.ElectionTimeout)
 	defer cancel()
 	waiting, stop := context.WithCancel(ctx) // a shutdown does not wait for a lock delay
 	defer stop()
@@ -193,7 +193,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 		Spare: func(ending []sessions.Expiry) []sessions.Expiry { return o.server.SpareDormant(ending) },
 	})
 	tenants := tenant.NewRegistry(ls, shard.Slots)
-	service := lockservice.NewSlotService(ls, tenants, o.hold.Remaining)
+	service := lockservice.NewSlot(ls, tenants, o.hold.Remaining)
 	srv := server.NewSlot(ls, tenants, server.SlotConfig{Slot: o.slot, Log: o.log, Remaining: o.hold.Remaining, Forwarded: service.Answer})
 	id := raft.Identity{Epoch: uint64(o.hold.Token())}
 	if err := o.openLog(ctx, ls.Groups[0], table, id.Epoch); err != nil {
@@ -203,7 +203,7 @@ func (o *ownedSlot) open(ctx context.Context, cluster string, table io.Reader) e
 	ls.Identify(id)
 	o.table, o.server, o.service = ls, srv, service
 	ls.Start()
-	return ls.Holder.Ready(ctx)
+	return ls.Manager.Ready(ctx)
 }
 
 // openLog loads the table, and begins the log of this owner at the feature level of the cluster.
@@ -217,7 +217,7 @@ func (o *ownedSlot) openLog(ctx context.Context, g *local.Group, table io.Reader
 	o.provide(fsm)
 	g.OnLeader(self, 1)
 	o.log.Start(fsm, func() (<-chan struct{}, error) { return o.admit(fsm) })
-	return o.log.Propose(ctx, wire.AppendEntryOf(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
+	return o.log.Propose(ctx, wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: self, Epoch: epoch}))
 }
 
 // amendOverdue adds what the strict tier knows to what is over in the slot.

@@ -18,14 +18,14 @@ func (o *ownedSlot) leaveToFaster() {
 	if ls.Age() < o.retryAt {
 		return
 	}
-	heirs := delays.Heirs(raft.DutySlots, o.t.order(o.slot))
+	heirs := delays.TransferTargets(raft.DutySlots, o.t.order(o.slot))
 	if len(heirs) == 0 {
 		return
 	}
 	to := heirs[o.failures%len(heirs)]
 	ls.Log.Warn("this replica is much slower than another: handing over a slot of the fast tier", "slot", o.slot, "to", to,
-		"delay", proc.RoundDelay(delays.Own().Scheduling))
-	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout+ls.Scheduling.Allowance(handOverWaits))
+		"delay", proc.RoundDelay(delays.Local().Scheduling))
+	ctx, cancel := ls.Clock.WithTimeout(ls.Ctx, ls.ElectionTimeout+ls.Scheduling.Slack(handOverWaits))
 	defer cancel()
 	if err := o.handOver(ctx, to); err != nil {
 		ls.Log.Info("slot not handed over", "slot", o.slot, "to", to, "err", err)
@@ -33,13 +33,13 @@ func (o *ownedSlot) leaveToFaster() {
 		o.failures++
 		return
 	}
-	delays.HandedOver(raft.DutySlots)
+	delays.RecordHandover(raft.DutySlots)
 }
 
 // checkQuorum returns an error if the log does not answer. A badly starved owner does without, since the slot stands still meanwhile. It
 // has just seen its heir's request applied, which is as recent as an answer would be.
 func (o *ownedSlot) checkQuorum(ctx context.Context) error {
-	if ls := o.t.local; ls.Scheduling.Allowance(raft.ReadWaits) > ls.ElectionTimeout {
+	if ls := o.t.local; ls.Scheduling.Slack(raft.ReadWaits) > ls.ElectionTimeout {
 		return nil
 	}
 	return o.group().ReadBarrier(ctx)

@@ -19,7 +19,7 @@ type fastCount struct {
 }
 
 // begins has a client of a slot counted.
-func (f *fastCount) begins(c *client.SlotClient, parent *session.Holder) {
+func (f *fastCount) begins(c *client.SlotClient, parent *session.Manager) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.clients == nil {
@@ -27,7 +27,7 @@ func (f *fastCount) begins(c *client.SlotClient, parent *session.Holder) {
 	}
 	f.clients[c] = struct{}{}
 	if parent.IsCounting() {
-		c.Holder.Stats()
+		c.Manager.Stats()
 	}
 }
 
@@ -35,7 +35,7 @@ func (f *fastCount) ended(c *client.SlotClient) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.clients, c)
-	addFast(&f.past, c.Holder.Stats())
+	addFast(&f.past, c.Manager.Stats())
 }
 
 // addTo adds what was counted in slots.
@@ -44,7 +44,7 @@ func (f *fastCount) addTo(s *locktype.Stats) {
 	defer f.mu.Unlock()
 	addFast(s, f.past)
 	for c := range f.clients {
-		own := c.Holder.Stats()
+		own := c.Manager.Stats()
 		addFast(s, own)
 		s.Busiest = append(s.Busiest, own.Busiest...)
 	}

@@ -30,7 +30,7 @@ const FastLevel = 8
 type Tier struct {
 	protocol.Reader // of the strict tier; Tier overrides the reads that may concern fast names
 
-	holder  *session.Holder // in the strict tier
+	holder  *session.Manager // in the strict tier
 	dialer  func(protocol.SlotHello) link.Dial
 	binding func() (sessions.ID, bool)                     // see session.SlotConfig.Host
 	using   [shard.Slots]atomic.Pointer[client.SlotClient] // its clients of slots; nil while it uses none
@@ -44,7 +44,7 @@ type Tier struct {
 }
 
 // NewTier returns the tier of a client. dialer returns the way to the owner of a slot.
-func NewTier(hr *session.Holder, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
+func NewTier(hr *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
 	t := &Tier{Reader: strict, holder: hr, dialer: dialer, binding: func() (sessions.ID, bool) { return sessions.ID{}, false }}
 	t.staying, t.beginLeave = context.WithCancel(hr.Ctx)
 	return t
@@ -62,11 +62,11 @@ func (t *Tier) clients(yield func(*client.SlotClient) bool) {
 // HasSession reports whether an acquire in a slot need not open a link or a session first. A nil s stands for the node's own.
 func (t *Tier) HasSession(slot int, s *session.Session) bool {
 	c := t.using[slot].Load()
-	return c != nil && c.Holder.HasChildOf(s)
+	return c != nil && c.Manager.HasChildOf(s)
 }
 
 // Acquire takes a lock of the tier, for a session or, if that is nil, this process's own.
-func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Request, wait bool) (h *session.Hold, queued bool, err error) {
+func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
 	if len(r.Names) > 0 {
 		return nil, false, check.Invalid("names", fmt.Sprintf("%d names", len(r.Names)),
 			fmt.Sprintf("names that begin with %q must be acquired one by one", shard.FastPrefix))
@@ -89,10 +89,10 @@ func (t *Tier) Acquire(ctx context.Context, s *session.Session, r session.Reques
 }
 
 func (t *Tier) acquireOnce(
-	ctx context.Context, slot int, s *session.Session, r session.Request, wait bool,
+	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
 	if c := t.using[slot].Load(); c != nil && s == nil { // as nearly always
-		if h, queued, err = c.Holder.Acquire(ctx, nil, r, wait); !clientEnded(err) {
+		if h, queued, err = c.Manager.Acquire(ctx, nil, r, wait); !clientEnded(err) {
 			return h, queued, err
 		}
 	}
@@ -100,16 +100,16 @@ func (t *Tier) acquireOnce(
 }
 
 func (t *Tier) acquireIn(
-	ctx context.Context, slot int, s *session.Session, r session.Request, wait bool,
+	ctx context.Context, slot int, s *session.Session, r session.AcquireArgs, wait bool,
 ) (h *session.Hold, queued bool, err error) {
 	err = t.ask(ctx, slot, func(c *client.SlotClient) (err error) {
 		var own *session.Session
 		if s != nil {
-			if own, err = c.Holder.ChildOf(ctx, s); err != nil {
+			if own, err = c.Manager.ChildOf(ctx, s); err != nil {
 				return fmt.Errorf("acquire %s: %w", r.Quoted(), err)
 			}
 		}
-		h, queued, err = c.Holder.Acquire(ctx, own, r, wait)
+		h, queued, err = c.Manager.Acquire(ctx, own, r, wait)
 		return err
 	})
 	return h, queued, err
@@ -128,7 +128,7 @@ func (t *Tier) ask(ctx context.Context, slot int, question func(c *client.SlotCl
 		switch failed := t.holder.Err(); {
 		case failed != nil && !errors.Is(err, failed): // why the node has ended says more
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, failed)
-		case failed != nil, c.Holder.Err() == nil && !c.Holder.Retired():
+		case failed != nil, c.Manager.Err() == nil && !c.Manager.Retired():
 			return err
 		}
 		t.using[slot].CompareAndSwap(c, nil) // it ended since nobody used it, while this call began
@@ -208,14 +208,14 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 		return
 	}
 	defer t.counts.ended(c)
-	for last, now := uint64(0), uint64(1); hr.Sleep(limits.FastIdle*hr.ElectionTimeout, c.Holder.Ctx.Done()); last = now {
-		if now = c.LastAsked(); c.Holder.Err() != nil || now == last && c.Retire() {
+	for last, now := uint64(0), uint64(1); hr.Sleep(limits.FastIdleElections*hr.ElectionTimeout, c.Manager.Ctx.Done()); last = now {
+		if now = c.LastAsked(); c.Manager.Err() != nil || now == last && c.Retire() {
 			t.using[slot].CompareAndSwap(c, nil)
 			break
 		}
 	}
 	if err := hr.Err(); err != nil {
-		c.Holder.Fail(err)
+		c.Manager.Fail(err)
 	}
 	_ = c.Shutdown(hr.Ctx)
 }
@@ -223,21 +223,21 @@ func (t *Tier) use(slot int, opening *slotOpening) {
 // LoseAll ends every session in the tier, since this client has left its cluster.
 func (t *Tier) LoseAll() {
 	for c := range t.clients {
-		c.Holder.LoseAll()
+		c.Manager.LoseAll()
 	}
 }
 
 // AddStatus adds the holds and waits in the tier.
 func (t *Tier) AddStatus(s *locktype.Status) {
 	for c := range t.clients {
-		holds, waits := c.Holder.InUse()
+		holds, waits := c.Manager.InUse()
 		s.Holds, s.Waits = s.Holds+holds, s.Waits+waits
 	}
 }
 
 // Manage asks the owner of a fast name's slot for an operator's command about it.
 func (t *Tier) Manage(ctx context.Context, name string, c wire.Command) error {
-	return t.ask(ctx, shard.SlotOf(name), func(own *client.SlotClient) error { return own.Holder.GroupOf(name).Call(ctx, name, c) })
+	return t.ask(ctx, shard.SlotOf(name), func(own *client.SlotClient) error { return own.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
 // Evict ends a session of a slot. No two slots have a client with the same number, and neither has the strict tier.
@@ -250,7 +250,7 @@ func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 		if s.Owner == 0 {
 			continue
 		}
-		if err := t.ask(ctx, s.Slot, func(own *client.SlotClient) error { return own.Holder.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+		if err := t.ask(ctx, s.Slot, func(own *client.SlotClient) error { return own.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 const (
 	// EntryTokens is what one entry may need beside two tokens for each claim in a queue: two for each command, three blocks
 	// of lingering holds that end, and the block of one that begins.
-	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.Block
+	EntryTokens = 2*limits.MaxBatchCommands + 4*wire.LingerBlock
 	// MinTokenBlock is how many tokens an owner reserves at first, and if the clock has not passed them.
 	MinTokenBlock = 1 << 13
 )
@@ -46,7 +46,7 @@ var errTokens = errors.New("quorumlock: one entry of a slot needed more tokens t
 
 // guard returns an error if a grant in the slot could use a token that was not reserved.
 func (s *tokenSupply) guard(state lockfsm.View) error {
-	if state.Token()+wire.Block > s.ceiling {
+	if state.Token()+wire.LingerBlock > s.ceiling {
 		return errTokens
 	}
 	return nil
@@ -69,9 +69,9 @@ func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 		if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
 			return nil
 		}
-		c := wire.Command{Op: wire.Advance, More: &wire.More{Token: ceiling}}
+		c := wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: ceiling}}
 		if g.Level() < wire.AdvanceLevel {
-			c = wire.Command{Op: wire.Reserve, More: &wire.More{Of: uint64(min(ceiling-counter, wire.MaxReserve))}}
+			c = wire.Command{Op: wire.Reserve, Extras: &wire.Extras{Total: uint64(min(ceiling-counter, wire.MaxReserve))}}
 		}
 		if _, err := g.Exchange(ctx, name, c); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (o *ownedSlot) reserveFirst(ctx context.Context) error {
 // provide has the table of a new owner go on with these tokens.
 func (o *ownedSlot) provide(fsm *machine.Machine) {
 	fsm.Update(func() {
-		fsm.ReachLocked(o.slot, o.supply.first)
+		fsm.InitSlotLocked(o.slot, o.supply.first)
 		o.supply.clients = fsm.ViewLocked().Clients().Last
 	})
 }

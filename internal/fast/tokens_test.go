@@ -27,9 +27,9 @@ func TestFastCeilingCoversClients(t *testing.T) {
 		engine, view := owned.Log(), owned.View
 		var next uint64
 		view(func(state lockfsm.View) { next, _ = state.NextClient() })
-		enrol := wire.Command{Op: wire.Enrol, TTL: 60_000, Replica: next + ahead, More: &wire.More{Storage: [16]byte{1}}}
+		enrol := wire.Command{Op: wire.Enroll, TTL: 60_000, Replica: next + ahead, Extras: &wire.Extras{Key: [16]byte{1}}}
 		e := wire.Entry{Replica: 1, Epoch: 1, At: time.Now().UnixMilli(), Commands: []wire.Command{enrol}}
-		require.NoError(t, engine.Propose(x.ctx, wire.AppendEntryOf(wire.Version, nil, &e)))
+		require.NoError(t, engine.Propose(x.ctx, wire.AppendEntryVersion(wire.Version, nil, &e)))
 		var client sessions.ID
 		view(func(state lockfsm.View) { client = state.Client([16]byte{1}) })
 		require.Equal(t, next+ahead, client.Replica)

@@ -44,7 +44,7 @@ func (ts *trunks) get(to uint64) *trunk {
 	case !proc.IsClosed(t.done):
 		return t
 	case t.err != nil:
-	case !t.conn.Closed() && t.conn.Silence() < ts.local.ElectionTimeout/4+ts.local.Scheduling.Allowance(4):
+	case !t.conn.Closed() && t.conn.AckWait() < ts.local.ElectionTimeout/4+ts.local.Scheduling.Slack(4):
 		return t
 	default:
 		t.conn.Close()
@@ -83,8 +83,8 @@ func (ts *trunks) run(t *trunk, to uint64) {
 	s, err := ts.dial(to)
 	if t.err = err; err == nil {
 		t.conn = mux.New(mux.Config{
-			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.FastIdle * ls.ElectionTimeout,
-			MayYield: func() bool { return ls.Scheduling.Allowance(1) == 0 },
+			Send: s.Send, Close: s.Close, Go: ls.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.FastIdleElections * ls.ElectionTimeout,
+			MayYield: func() bool { return ls.Scheduling.Slack(1) == 0 },
 		})
 	}
 	close(t.done)
@@ -115,7 +115,7 @@ func (ts *trunks) dial(to uint64) (raft.Stream, error) {
 }
 
 // trunkHello is the first frame of a trunk, in both directions.
-var trunkHello = protocol.JSONFrame(protocol.FrameCarrier, struct{}{})
+var trunkHello = protocol.JSONFrame(protocol.FrameMux, struct{}{})
 
 // maxTrunkUnread is how many bytes of one stream may wait at an owner. A replica's own link has the calls of all its hosted sessions.
 const maxTrunkUnread = 32 << 20

@@ -38,7 +38,7 @@ func (g *serviceGroup) hosted(s hostedSession, which link.Claim) (own hostedClai
 		if s.numbered {
 			c = state.NumberedClaim(s.id, which.Name, which.Number)
 		} else {
-			c = state.Hosted(s.id, which.Name)
+			c = state.ServiceClaim(s.id, which.Name)
 		}
 		if c != nil {
 			own = hostedClaim{c.Seq, c.Token, machine.Permits(c.Slots), c.Mode == queue.Shared, c.Is(queue.Tries), state.Abandoned(s.id, c.Seq)}
@@ -51,9 +51,9 @@ func (g *serviceGroup) hosted(s hostedSession, which link.Claim) (own hostedClai
 func (h hosting) newAcquire(
 	ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption,
 ) (x *hostedCall, err error) {
-	x = &hostedCall{srv: h.srv, relay: h.relay, number: c.Number, begun: h.srv.Trust()}
+	x = &hostedCall{srv: h.srv, relay: h.relay, number: c.Number, begun: h.srv.LeaseClock()}
 	x.until = x.begun + wait
-	if x.request, err = h.srv.local.Holder.CheckRequest(ctx, []string{c.Name}, options); err != nil {
+	if x.request, err = h.srv.local.Manager.CheckAcquire(ctx, []string{c.Name}, options); err != nil {
 		return nil, err
 	}
 	if x.session, err = h.find(ctx, secret); err != nil {
@@ -79,7 +79,7 @@ type hostedCall struct {
 	group   *serviceGroup
 	session hostedSession
 	use     *hostedUse
-	request session.Request
+	request session.AcquireArgs
 	number  uint64              // the caller's; 0 for none
 	news    chan struct{}       // has a token when something was done to the session's claim
 	counted *tenant.Reservation // what its guest's quotas have of it until the session has a claim; Env.Mu guards it
@@ -135,7 +135,7 @@ func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error
 		switch {
 		case ctx.Err() != nil: // there is nobody to be told
 			err = fmt.Errorf("acquire %q: %w", x.request.Name, x.group.NoAnswer(ctx.Err()))
-		case own.seq != x.asked.hold && x.group.Level() < lockfsm.NumberedLevel && x.srv.Trust() < x.until:
+		case own.seq != x.asked.hold && x.group.Level() < lockfsm.NumberedLevel && x.srv.LeaseClock() < x.until:
 			if err = x.count(); err != nil { // under the former rules, the late cancel of another call ends the wait
 				return link.Grant{}, x.request.Refused(err)
 			}
@@ -151,7 +151,7 @@ func (x *hostedCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error
 			if lease, err = x.srv.tier.grantLease(ctx, x); err == nil {
 				return link.Grant{Token: own.token, Slots: own.slots, Lease: lease}, nil
 			}
-		case x.session.numbered && x.srv.Trust() >= x.due() && (own.tries || x.srv.Trust() < x.until):
+		case x.session.numbered && x.srv.LeaseClock() >= x.due() && (own.tries || x.srv.LeaseClock() < x.until):
 			return link.Grant{Waiting: true}, x.refused(errHeld)
 		default:
 			err = x.wait(ctx, own)
@@ -170,13 +170,13 @@ func (x *hostedCall) ask(ctx context.Context, op wire.Op) error {
 	o := &x.request.Options
 	c := x.session.about(op, x.request.Name, x.number)
 	c.Mode, c.Wait, c.Limit = uint8(o.Mode), x.until > x.begun, uint64(o.MaxQueue)
-	c.More.Permits, c.More.Of, c.More.Delay, c.More.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
-	x.sent, x.relayAlive = x.srv.Trust(), nil
+	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = uint64(o.Permits), uint64(o.Limit), session.Milliseconds(o.Delay), o.Value
+	x.sent, x.relayAlive = x.srv.LeaseClock(), nil
 	said, err := x.srv.speakInAll(ctx, x.session, x.group, c)
 	if said.hold != 0 { // also if the session is over in another group, or there is no answer from there
 		x.asked = said
 	}
-	if no, ok := err.(*hostedRefusal); ok && no.why == lockfsm.CauseGone { // there was nothing to rejoin
+	if no, ok := err.(*hostedRefusal); ok && no.why == lockfsm.CauseNotFound { // there was nothing to rejoin
 		return errHeld
 	}
 	return err
@@ -214,7 +214,7 @@ func (x *hostedCall) mayRenew() bool {
 // wait waits for news, and does what is due: it ends the wait when its time is over, and renews a session without numbers
 // with its wait. One that only tries waits for the word of a process that may have the lock idle.
 func (x *hostedCall) wait(ctx context.Context, own hostedClaim) error {
-	now := x.srv.Trust()
+	now := x.srv.LeaseClock()
 	switch {
 	case now >= x.until && !own.tries:
 		c := x.session.cancel(x.request.Name, x.asked)
@@ -250,7 +250,7 @@ func (g *serviceGroup) undoLocked(c *wire.Command, hold uint64) {
 	if c.Op != wire.OnBehalf {
 		g.srv.tier.undoOpenLocked(g, c)
 	} else if hold != 0 && c.Hold == 0 { // a numbered claim is its caller's to end
-		g.RevertLocked(hostedSession{id: c.More.Who}.cancel(c.Name, spoken{hold, c.More.Call}))
+		g.RevertLocked(hostedSession{id: c.Extras.Target}.cancel(c.Name, spoken{hold, c.Extras.Call}))
 	}
 }
 

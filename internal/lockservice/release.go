@@ -23,7 +23,7 @@ const hangUpTime = 5 * time.Millisecond
 func (h hosting) newRelease(
 	ctx context.Context, secret string, c link.Claim, token fencing.Token, arrived time.Duration,
 ) (r hostedRelease, err error) {
-	if err := check.Call(ctx, c.Name); err != nil {
+	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return r, err
 	}
 	s, err := h.find(ctx, secret)
@@ -93,7 +93,7 @@ func (r *hostedRelease) byName(ctx context.Context) error {
 			continue
 		}
 		if r.token == 0 || own.shared {
-			if srv.Trust()-r.arrived > srv.ElectionTimeout/2 {
+			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
 				return ErrDelayed
 			}
 			srv.Sleep(hangUpTime, ctx.Done())

@@ -21,28 +21,28 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A ReplicaService is the lock service of a replica. It serves strict names itself, and forwards calls about fast names to
+// A Replica is the lock service of a replica. It serves strict names itself, and forwards calls about fast names to
 // the owners of their slots.
-type ReplicaService struct {
+type Replica struct {
 	*service
 	reader protocol.Reader // reads both tiers
 	slots  Forwarder
 }
 
-// NewReplicaService returns the lock service of a replica, and makes it an observer of the state.
-func NewReplicaService(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder) *ReplicaService {
-	r := &ReplicaService{reader: reader, slots: slots}
+// NewReplica returns the lock service of a replica, and makes it an observer of the state.
+func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, slots Forwarder) *Replica {
+	r := &Replica{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
 	return r
 }
 
 // Hosting returns the lock service as one caller sees it.
-func (r *ReplicaService) Hosting(caller *link.Caller) link.NumberedHosting {
+func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
 	return router{hosting{srv: r.service, caller: caller}, r}
 }
 
 // AddStats adds the number of sessions that were opened here.
-func (r *ReplicaService) AddStats(s *locktype.Stats) {
+func (r *Replica) AddStats(s *locktype.Stats) {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	for _, t := range r.tenants.AllLocked() {
@@ -50,37 +50,37 @@ func (r *ReplicaService) AddStats(s *locktype.Stats) {
 	}
 }
 
-func (r *ReplicaService) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+func (r *Replica) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return g.awaitLevel(ctx, lockfsm.NumberedLevel, "numbered sessions")
 	}
 	return g.awaitLevel(ctx, protocol.ClientLevel, "sessions over the wire")
 }
 
-func (r *ReplicaService) limitLease(lease, _ time.Duration) time.Duration { return lease }
+func (r *Replica) limitLease(lease, _ time.Duration) time.Duration { return lease }
 
 // grantLease may renew the session once more. A lease counts from before the request, less an eighth of the wait for clock
 // drift, so little or nothing may be left after a long wait. The renewal then adds a grace period for what the TTL does not
 // cover. That is at most the lease of twice the TTL, since a dead caller keeps all its locks for so long.
-func (r *ReplicaService) grantLease(ctx context.Context, x *hostedCall) (time.Duration, error) {
+func (r *Replica) grantLease(ctx context.Context, x *hostedCall) (time.Duration, error) {
 	s := x.session
-	lease, waited, least := r.leaseOf(s, x.begun, x.sent), r.Trust()-x.begun, sessions.Trust(s.ttl)/2
+	lease, waited, least := r.leaseOf(s, x.begun, x.sent), r.LeaseClock()-x.begun, sessions.Trust(s.ttl)/2
 	if lease-waited >= least || s.numbered ||
 		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.Level() < lockfsm.NumberedLevel }) {
 		return lease, nil
 	}
 	c, covered := s.about(wire.Renew, "", 0), sessions.Trust(s.ttl)
-	margin := waited - session.Trusted(waited)
+	margin := waited - session.DiscountDrift(waited)
 	grace := min((least+margin)*8/7+time.Millisecond, sessions.Lease(2*s.ttl)).Truncate(time.Millisecond)
-	if session.Trusted(grace) > max(covered, margin) {
-		c.More.Delay, covered = session.Milliseconds(grace), session.Trusted(grace)
+	if session.DiscountDrift(grace) > max(covered, margin) {
+		c.Extras.Delay, covered = session.Milliseconds(grace), session.DiscountDrift(grace)
 	}
 	_, err := r.speakInAll(ctx, s, nil, c)
-	return session.Trusted(waited) + covered, err
+	return session.DiscountDrift(waited) + covered, err
 }
 
-func (r *ReplicaService) undoOpenLocked(g *serviceGroup, open *wire.Command) {
-	s := hostedSession{id: g.Machine.ViewLocked().Client(open.More.Storage)}
+func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
+	s := hostedSession{id: g.Machine.ViewLocked().Client(open.Extras.Key)}
 	s.id.Seq = 1
 	g.RevertLocked(s.about(wire.Close, "", 0))
 }
@@ -88,7 +88,7 @@ func (r *ReplicaService) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 // A router implements link.NumberedHosting. It takes each call to the tier of its name.
 type router struct {
 	hosting
-	replica *ReplicaService
+	replica *Replica
 }
 
 func (h router) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
@@ -104,7 +104,7 @@ func (h router) AcquireClaim(ctx context.Context, secret string, c link.Claim, w
 		return h.acquire(ctx, wire.Take, x)
 	}
 	o := &x.request.Options
-	return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.HostedQuestion{
+	return h.askSlot(ctx, shard.SlotOf(c.Name), x.session, secret, x.begun, protocol.ServiceQuery{
 		Op: wire.Take, Lock: c.Name, Number: c.Number, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
@@ -115,7 +115,7 @@ func (h router) Release(ctx context.Context, secret, name string, token fencing.
 }
 
 func (h router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
-	r, err := h.newRelease(ctx, secret, c, token, h.srv.Trust())
+	r, err := h.newRelease(ctx, secret, c, token, h.srv.LeaseClock())
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (h router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, t
 		return r.run(ctx)
 	}
 	_, err = h.askSlot(ctx, shard.SlotOf(c.Name), r.session, secret, r.arrived,
-		protocol.HostedQuestion{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
+		protocol.ServiceQuery{Op: wire.Release, Lock: c.Name, Number: c.Number, Token: token})
 	return err
 }
 

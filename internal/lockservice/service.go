@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// A service keeps sessions in one state for processes that do not run this library. ReplicaService and SlotService are
+// A service keeps sessions in one state for processes that do not run this library. Replica and Slot are
 // built on it.
 type service struct {
 	*proc.Env
@@ -50,7 +50,7 @@ func newService(ls *local.State, tenants *tenant.Registry, t tier) *service {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
 	ls.Observe(srv)
-	ls.Holder.OnAbandoned(func(group int, c *wire.Command, hold uint64) { srv.groups[group].undoLocked(c, hold) })
+	ls.Manager.OnAbandoned(func(group int, c *wire.Command, hold uint64) { srv.groups[group].undoLocked(c, hold) })
 	return srv
 }
 

@@ -33,7 +33,7 @@ type hosting struct {
 
 // Open implements link.NumberedHosting for router, as do the other exported methods.
 func (h hosting) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openAs(ctx, wire.OpenHosted, owner, ttl)
+	return h.openAs(ctx, wire.OpenService, owner, ttl)
 }
 
 func (h hosting) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
@@ -54,7 +54,7 @@ func (h hosting) openAs(ctx context.Context, op wire.Op, owner string, ttl time.
 		return "", 0, err
 	}
 	secret := rand.Text()
-	s, err := h.open(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, More: &wire.More{Storage: h.key(secret)}})
+	s, err := h.open(ctx, wire.Command{Op: op, TTL: session.Milliseconds(ttl), Owner: owner, Extras: &wire.Extras{Key: h.key(secret)}})
 	if h.use(s, true); err != nil {
 		return "", 0, err
 	}
@@ -73,7 +73,7 @@ func (h hosting) open(ctx context.Context, c wire.Command) (s hostedSession, err
 	if err := groups[0].openHosted(ctx, c); err != nil {
 		return s, err
 	}
-	if s.id = groups[0].Client(c.More.Storage); s.id.IsZero() {
+	if s.id = groups[0].Client(c.Extras.Key); s.id.IsZero() {
 		return s, errNotHosted
 	}
 	s.id.Seq, c.Replica = 1, s.id.Replica
@@ -110,7 +110,7 @@ func (g *serviceGroup) openHosted(ctx context.Context, c wire.Command) error {
 		var expected uint64
 		expected, c.Replica = g.nextClient()
 		_, err := g.speak(ctx, c)
-		if refusal, ok := errors.AsType[*hostedRefusal](err); !ok || refusal.why != lockfsm.CauseStranger {
+		if refusal, ok := errors.AsType[*hostedRefusal](err); !ok || refusal.why != lockfsm.CauseUnknownProcess {
 			return err
 		}
 		if next, _ := g.nextClient(); next == expected { // else another client took the number first
@@ -139,7 +139,7 @@ func (h hosting) use(s hostedSession, isNew bool) (u *hostedUse) {
 			}
 			srv.hosted[s.id.Replica] = u
 			g.Served++
-			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.HostedEpoch})
+			g.AddClientLocked(sessions.ID{Replica: s.id.Replica, Epoch: wire.ServiceEpoch})
 		} else if isNew {
 			g.Opened--
 			srv.tenants.RemoveIfIdleLocked(g)
@@ -184,8 +184,8 @@ type spoken struct {
 // speak has the cluster do something for a hosted session.
 func (g *serviceGroup) speak(ctx context.Context, c wire.Command) (spoken, error) {
 	for {
-		more := *c.More
-		c.More = &more
+		more := *c.Extras
+		c.Extras = &more
 		a, err := g.Exchange(ctx, c.Name, c)
 		switch {
 		case err != nil:
@@ -196,9 +196,9 @@ func (g *serviceGroup) speak(ctx context.Context, c wire.Command) (spoken, error
 			return spoken{}, &hostedRefusal{a.Cause}
 		}
 		// It was applied, and a snapshot hid the answer. Without a number, a second Take could follow the caller's release.
-		if wire.Op(more.What) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
-			c.More = new(more)
-			c.More.What = uint8(wire.Rejoin)
+		if wire.Op(more.Kind) == wire.Take && c.Hold == 0 && g.Level() >= lockfsm.NumberedLevel {
+			c.Extras = new(more)
+			c.Extras.Kind = uint8(wire.Rejoin)
 		}
 	}
 }
@@ -253,13 +253,13 @@ func (h hosting) KeepAlive(ctx context.Context, secret string) (time.Duration, e
 }
 
 func (h hosting) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {
-	begun := h.srv.Trust()
+	begun := h.srv.LeaseClock()
 	s, err := h.find(ctx, secret)
 	if err != nil {
 		return 0, nil, err
 	}
 	h.srv.Sleep(h.srv.untilRound(s.ttl, 0), ctx.Done())
-	sent := h.srv.Trust()
+	sent := h.srv.LeaseClock()
 	if _, err := h.srv.speakInAll(ctx, s, nil, s.about(wire.Renew, "", 0)); err != nil {
 		return 0, nil, err
 	}
@@ -328,7 +328,7 @@ func (srv *service) speakInAll(ctx context.Context, s hostedSession, in *service
 // leaseOf returns for how long the caller may rely on the session, counted from before it sent a request that came when the call
 // began. This replica sent the last renewal later.
 func (srv *service) leaseOf(s hostedSession, begun, sent time.Duration) time.Duration {
-	return srv.tier.limitLease(sessions.Trust(s.ttl)+session.Trusted(sent-begun), begun)
+	return srv.tier.limitLease(sessions.Trust(s.ttl)+session.DiscountDrift(sent-begun), begun)
 }
 
 // close closes a session in all groups.
@@ -350,7 +350,7 @@ type hostedSession struct {
 
 // about is a command for the session.
 func (s hostedSession) about(op wire.Op, name string, hold uint64) wire.Command {
-	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, More: &wire.More{Who: s.id, What: uint8(op)}}
+	return wire.Command{Op: wire.OnBehalf, Name: name, Hold: hold, Extras: &wire.Extras{Target: s.id, Kind: uint8(op)}}
 }
 
 // check returns an error unless a call has a number exactly if its session is numbered.

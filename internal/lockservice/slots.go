@@ -37,18 +37,18 @@ type Forwarder interface {
 type SlotCall struct {
 	srv      *service
 	session  hostedSession
-	question protocol.HostedQuestion
+	question protocol.ServiceQuery
 	arrived  time.Duration // by the trust clock
 	wait     time.Duration // for how long from then on it may wait
 
-	asked  bool                   // it was sent over some link
-	closed bool                   // its session has ended
-	told   *protocol.HostedAnswer // nil until the owner has answered
+	asked  bool                      // it was sent over some link
+	closed bool                      // its session has ended
+	told   *protocol.ServiceResponse // nil until the owner has answered
 }
 
 // Next returns the query to send, or nil to stop. It is called again whenever the link to the owner ends. linked says whether
 // there is a link now.
-func (c *SlotCall) Next(linked bool) *protocol.Question {
+func (c *SlotCall) Next(linked bool) *protocol.Query {
 	if c.told != nil {
 		return nil
 	}
@@ -57,23 +57,23 @@ func (c *SlotCall) Next(linked bool) *protocol.Question {
 	if c.closed = q.Op == wire.Take && s.numbered && !srv.groups[0].HasSessions(s.id.Replica, s.id.Epoch); c.closed {
 		return nil
 	}
-	q.Age = srv.Trust() - c.arrived
+	q.Age = srv.LeaseClock() - c.arrived
 	q.Wait = max(c.wait-q.Age, 0)
 	// A call that only meets a slot on the move goes on: its caller has had no time to repeat it.
 	q.Rejoin = c.asked && q.Number == 0 && q.Age > srv.ElectionTimeout/2
 	c.asked = c.asked || linked
-	return &protocol.Question{What: protocol.AskHosted, Hosted: q}
+	return &protocol.Query{Kind: protocol.QueryService, Service: q}
 }
 
 // Answer records the response, and reports that no more are wanted.
-func (c *SlotCall) Answer(a protocol.HostedAnswer) bool {
+func (c *SlotCall) Answer(a protocol.ServiceResponse) bool {
 	c.told = &a
 	return false
 }
 
 // AskDirectly asks an owner in this process, in the calling goroutine. It reports whether the owner has answered.
-func (c *SlotCall) AskDirectly(ctx context.Context, owner *SlotService) bool {
-	if !owner.Enter() {
+func (c *SlotCall) AskDirectly(ctx context.Context, owner *Slot) bool {
+	if !owner.TrackGoroutine() {
 		return false
 	}
 	defer owner.Goroutines.Done()
@@ -81,7 +81,7 @@ func (c *SlotCall) AskDirectly(ctx context.Context, owner *SlotService) bool {
 	if q == nil {
 		return true
 	}
-	a, ok := owner.Answer(ctx, q.Hosted, nil)
+	a, ok := owner.Answer(ctx, q.Service, nil)
 	if ok {
 		c.told = &a
 	}
@@ -90,10 +90,10 @@ func (c *SlotCall) AskDirectly(ctx context.Context, owner *SlotService) bool {
 
 // askSlot has the owner of a slot do something for a hosted session, whose request arrived at a moment of the trust clock.
 func (h router) askSlot(
-	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.HostedQuestion,
+	ctx context.Context, slot int, s hostedSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
 ) (link.Grant, error) {
 	key := h.key(secret)
-	q.Session, q.Owner, q.TTL, q.Guest = hex.EncodeToString(key[:]), s.owner, s.ttl, h.caller.Guest()
+	q.Session, q.Owner, q.TTL, q.Tenant = hex.EncodeToString(key[:]), s.owner, s.ttl, h.caller.Guest()
 	q.Quotas, _ = h.caller.Quotas.([]locktype.Quota)
 	c := &SlotCall{srv: h.srv, session: s, question: q, arrived: arrived, wait: q.Wait}
 	err := h.replica.slots.Forward(ctx, slot, c)
@@ -111,12 +111,12 @@ func (h router) askSlot(
 		err = told.Quota
 	case told.Late:
 		err = ErrDelayed
-	case told.Why == lockfsm.CauseEnded:
+	case told.Cause == lockfsm.CauseEnded:
 		err = errClaimEnded(q.Lock, q.Number)
-	case told.Why != 0:
-		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Why))
+	case told.Cause != 0:
+		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(told.Cause))
 	case q.Op == wire.Take: // the owner counts from when it was asked, and the caller from before the request arrived here
-		told.Grant.Lease += session.Trusted(c.question.Age)
+		told.Grant.Lease += session.DiscountDrift(c.question.Age)
 	}
 	return told.Grant, err
 }
@@ -130,7 +130,7 @@ func (h router) closeInSlots(ctx context.Context, secret string) error {
 		all.Go(func() error {
 			for h.replica.slots.OwnerOf(slot) != 0 {
 				try, cancel := srv.Clock.WithTimeout(ctx, srv.ElectionTimeout/2)
-				_, err := h.askSlot(try, slot, hostedSession{}, secret, srv.Trust(), protocol.HostedQuestion{Op: wire.Close})
+				_, err := h.askSlot(try, slot, hostedSession{}, secret, srv.LeaseClock(), protocol.ServiceQuery{Op: wire.Close})
 				again := try.Err() != nil && ctx.Err() == nil
 				cancel()
 				switch {
@@ -146,23 +146,23 @@ func (h router) closeInSlots(ctx context.Context, secret string) error {
 	return all.Wait()
 }
 
-// A SlotService is the lock service of one slot of the fast tier, on the replica that owns the slot. It serves the calls that
+// A Slot is the lock service of one slot of the fast tier, on the replica that owns the slot. It serves the calls that
 // replicas forward to it. Each session here stands for a session of the strict tier.
-type SlotService struct {
+type Slot struct {
 	*service
 	remaining func() time.Duration // how long this replica certainly still owns the slot
 }
 
-// NewSlotService returns the lock service of a slot, and makes it an observer of the slot's state.
-func NewSlotService(ls *local.State, tenants *tenant.Registry, remaining func() time.Duration) *SlotService {
-	sl := &SlotService{remaining: remaining}
+// NewSlot returns the lock service of a slot, and makes it an observer of the slot's state.
+func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Duration) *Slot {
+	sl := &Slot{remaining: remaining}
 	sl.service = newService(ls, tenants, sl)
 	return sl
 }
 
 // awaitLevel does not wait for numbered sessions. The session in the strict tier shows that the cluster has their level, and the
 // entry raises that of the slot.
-func (sl *SlotService) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
+func (sl *Slot) awaitLevel(ctx context.Context, g *serviceGroup, numbered bool) error {
 	if numbered {
 		return nil
 	}
@@ -170,33 +170,33 @@ func (sl *SlotService) awaitLevel(ctx context.Context, g *serviceGroup, numbered
 }
 
 // limitLease ends a lease before this replica can lose the slot.
-func (sl *SlotService) limitLease(lease, begun time.Duration) time.Duration {
-	now := sl.Trust()
-	return max(min(lease, session.Trusted(now-begun+sl.remaining())), 0)
+func (sl *Slot) limitLease(lease, begun time.Duration) time.Duration {
+	now := sl.LeaseClock()
+	return max(min(lease, session.DiscountDrift(now-begun+sl.remaining())), 0)
 }
 
-func (sl *SlotService) grantLease(_ context.Context, x *hostedCall) (time.Duration, error) {
+func (sl *Slot) grantLease(_ context.Context, x *hostedCall) (time.Duration, error) {
 	return sl.leaseOf(x.session, x.begun, x.sent), nil
 }
 
 // undoOpenLocked leaves the session to expire, since another call may have opened the same one.
-func (sl *SlotService) undoOpenLocked(*serviceGroup, *wire.Command) {}
+func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // Answer serves a forwarded call. It returns false for a failure that is not about the lock, after which the next owner is to be
 // asked. relay is as in hosting.
-func (sl *SlotService) Answer(ctx context.Context, q *protocol.HostedQuestion, relay *proc.Broadcast) (a protocol.HostedAnswer, ok bool) {
+func (sl *Slot) Answer(ctx context.Context, q *protocol.ServiceQuery, relay *proc.Broadcast) (a protocol.ServiceResponse, ok bool) {
 	var err error
-	h := hosting{sl.service, &link.Caller{Host: "hosted, " + q.Guest, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
+	h := hosting{sl.service, &link.Caller{Host: "hosted, " + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relay}
 	a.Grant, err = h.inSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &a.Held), errors.As(err, &a.Mode), errors.As(err, &a.Quota):
 	case err == ErrDelayed:
-		a.Late, a.Why = true, lockfsm.CauseGone // which is what a replica of an older version reads
+		a.Late, a.Cause = true, lockfsm.CauseNotFound // which is what a replica of an older version reads
 	case errors.Is(err, link.ErrClaimEnded):
-		a.Why = lockfsm.CauseEnded
+		a.Cause = lockfsm.CauseEnded
 	default:
-		for a.Why = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(a.Why)); a.Why++ {
-			if a.Why == lockfsm.CauseNoWaiter {
+		for a.Cause = lockfsm.CauseHeld; !errors.Is(err, machine.ErrorOf(a.Cause)); a.Cause++ {
+			if a.Cause == lockfsm.CauseNoWaiter {
 				return a, false
 			}
 		}
@@ -205,8 +205,8 @@ func (sl *SlotService) Answer(ctx context.Context, q *protocol.HostedQuestion, r
 }
 
 // inSlot serves a question with the code for strict names.
-func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link.Grant, err error) {
-	arrived, c := h.srv.Trust()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
+func (h hosting) inSlot(ctx context.Context, q *protocol.ServiceQuery) (g link.Grant, err error) {
+	arrived, c := h.srv.LeaseClock()-q.Age, link.Claim{Name: q.Lock, Number: q.Number}
 	serve := func() {
 		switch q.Op {
 		case wire.Take:
@@ -247,9 +247,9 @@ func (h hosting) inSlot(ctx context.Context, q *protocol.HostedQuestion) (g link
 
 // openInSlot opens the session that stands for a hosted one in the slot. Its TTL bounds the lease of each lock, and no
 // owner can promise more than that of its own session.
-func (h hosting) openInSlot(ctx context.Context, q *protocol.HostedQuestion) error {
-	c := wire.Command{Op: wire.OpenHosted, TTL: session.Milliseconds(min(q.TTL, limits.TTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
-		More: &wire.More{Storage: h.key(q.Session)}}
+func (h hosting) openInSlot(ctx context.Context, q *protocol.ServiceQuery) error {
+	c := wire.Command{Op: wire.OpenService, TTL: session.Milliseconds(min(q.TTL, limits.MinTTLElections*h.srv.ElectionTimeout)), Owner: q.Owner,
+		Extras: &wire.Extras{Key: h.key(q.Session)}}
 	if q.Number != 0 {
 		c.Op = wire.OpenNumbered
 	}

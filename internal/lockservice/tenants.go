@@ -49,14 +49,14 @@ func (h hosting) enter(ctx context.Context) error {
 	}
 	patience, cancel := context.WithTimeout(ctx, srv.ElectionTimeout)
 	defer cancel()
-	if guest.Enrolments.Wait(patience) == nil {
+	if guest.Enrollments.Wait(patience) == nil {
 		return nil
 	}
 	h.use(hostedSession{}, true)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.MaxEnrolments)
+	return fmt.Errorf("%w: this caller opens more than %d sessions a second", errs.ErrBusy, tenant.MaxEnrollments)
 }
 
 // count admits the call to the bounds of its guest, unless it asks again for what the session has.
@@ -82,8 +82,8 @@ func (g *serviceGroup) tellHostedLocked(e *lockfsm.Effect) {
 		return
 	}
 	name := e.Name
-	if e.Kind == lockfsm.Timed && e.What == lockfsm.Grace { // a call that still waits is to rejoin the claim
-		name = g.Machine.ViewLocked().LapsingName(e.Session.Replica, e.Hold)
+	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.Grace { // a call that still waits is to rejoin the claim
+		name = g.Machine.ViewLocked().TimeoutName(e.Session.Replica, e.Hold)
 	}
 	for _, number := range [...]uint64{0, e.Hold} {
 		for _, x := range u.calls[link.Claim{Name: name, Number: number}] {
@@ -107,7 +107,7 @@ func (g *serviceGroup) recountHostedLocked(client uint64) {
 		return
 	}
 	u.wakeLocked()
-	p := g.Machine.ViewLocked().Registry().Process(client, wire.HostedEpoch)
+	p := g.Machine.ViewLocked().Registry().Process(client, wire.ServiceEpoch)
 	if p == nil {
 		p = new(sessions.Process)
 	}
@@ -124,7 +124,7 @@ func (srv *service) forgetHostedLocked(client uint64) {
 	}
 	delete(srv.hosted, client)
 	u.Clear()
-	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.HostedEpoch})
+	u.Tenant.RemoveClientLocked(sessions.ID{Replica: client, Epoch: wire.ServiceEpoch})
 	u.Tenant.Served--
 	if u.opened {
 		u.Tenant.Opened--

@@ -18,17 +18,17 @@ import (
 func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 	m := machine.New(wire.Version)
 	g := &serviceGroup{srv: &service{Env: new(proc.Env)}, Group: &local.Group{Group: &session.Group{Machine: m}}}
-	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.HostedEpoch, Seq: 1}
+	id := sessions.ID{Replica: sessions.FirstClient, Epoch: wire.ServiceEpoch, Seq: 1}
 	u := &hostedUse{calls: make(map[link.Claim][]*hostedCall)}
 	g.srv.hosted = map[uint64]*hostedUse{id.Replica: u}
 	var calls []*hostedCall
 	for number := range uint64(100) {
-		x := &hostedCall{srv: g.srv, use: u, request: session.Request{Name: "a"}, number: number + 1}
+		x := &hostedCall{srv: g.srv, use: u, request: session.AcquireArgs{Name: "a"}, number: number + 1}
 		x.listen()
 		calls = append(calls, x)
 	}
 	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, Hold: 7, Name: "a"})
-	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.Timed, What: lockfsm.Grace, Session: id, Hold: 200})
+	g.tellHostedLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.Grace, Session: id, Hold: 200})
 	var woken []uint64
 	for _, x := range calls {
 		if len(x.news) > 0 {

@@ -25,8 +25,8 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 	if err != nil {
 		return nil, err
 	}
-	tier := fast.NewTier(up.Holder.Holder, up, up.SlotDialer)
-	n := newNode(up.Holder.Holder, tier, tier, c.Tracer, &Client{up, tier})
+	tier := fast.NewTier(up.Manager.Manager, up, up.SlotDialer)
+	n := newNode(up.Manager.Manager, tier, tier, c.Tracer, &Client{up, tier})
 	if err := up.Start(ctx, tier.LoseAll); err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 }
 
 // Ready implements Role.
-func (c *Client) Ready(ctx context.Context) error { return c.Holder.Ready(ctx) }
+func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) }
 
 // Shutdown implements Role.
 func (c *Client) Shutdown(ctx context.Context) error { return c.Client.Shutdown(ctx, c.fast.Leave) }

@@ -20,7 +20,7 @@ import (
 // A Node is the parts that quorumlock.Node is made of. That type has the same fields, so they are unexported, and its methods
 // reach them through the accessors below.
 type Node struct {
-	holder *session.Holder
+	holder *session.Manager
 	tier   *fast.Tier
 	reader protocol.Reader
 	tracer Tracer // may be nil
@@ -43,14 +43,14 @@ type Role interface {
 	addStats(s *locktype.Stats)
 }
 
-func newNode(hr *session.Holder, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
+func newNode(hr *session.Manager, tier *fast.Tier, rd protocol.Reader, tracer Tracer, r Role) *Node {
 	n := &Node{holder: hr, tier: tier, reader: rd, tracer: tracer, role: r}
 	hr.SetRouter(n)
 	return n
 }
 
 // Manager returns the session manager of the strict tier.
-func (n *Node) Manager() *session.Holder { return n.holder }
+func (n *Node) Manager() *session.Manager { return n.holder }
 
 // Tier returns the node's access to the fast tier.
 func (n *Node) Tier() *fast.Tier { return n.tier }

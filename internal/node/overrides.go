@@ -13,7 +13,7 @@ import (
 // library's only test seam. A field that is zero keeps its production default.
 type Overrides struct {
 	Clock           clock.Clock          // drives the node's timers
-	LeaseClock      proc.TrustClock      // measures the node's local leases
+	LeaseClock      proc.LeaseClock      // measures the node's local leases
 	Jitter          *proc.Jitter         // randomizes delays
 	SchedulingDelay func() time.Duration // replaces the measured scheduling delay
 

@@ -11,12 +11,12 @@ import (
 
 // Parts are the roles of a node, for tests.
 type Parts struct {
-	Holder *session.Holder
-	Tier   *fast.Tier
+	Manager *session.Manager
+	Tier    *fast.Tier
 
 	// Of a replica alone.
 	Local        *local.Replica
-	Server       *server.ReplicaServer
+	Server       *server.Replica
 	Owner        *fast.Owner
 	Roster       *members.Roster
 	Dir          string
@@ -25,7 +25,7 @@ type Parts struct {
 
 // Parts returns the roles that the node is composed of.
 func (n *Node) Parts() Parts {
-	p := Parts{Holder: n.holder, Tier: n.tier}
+	p := Parts{Manager: n.holder, Tier: n.tier}
 	if r, ok := n.role.(*Replica); ok {
 		p.Local, p.Server, p.Owner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
 	}

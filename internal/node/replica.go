@@ -27,8 +27,8 @@ import (
 // A Replica is the composition of a replica: the state and its holder, the server for clients, the members, and the fast tier.
 type Replica struct {
 	local   *local.Replica
-	Server  *server.ReplicaServer
-	Service *lockservice.ReplicaService
+	Server  *server.Replica
+	Service *lockservice.Replica
 	Roster  *members.Roster
 	Monitor *members.Monitor
 	fast    *fast.Owner
@@ -55,7 +55,7 @@ func OpenReplica(c Config, engine replica.Config, open Opener) (*Node, error) {
 	}
 	r := newReplica(c, &engine)
 	r.open, r.restore, engine.OnListen = open, restore, r.listener.set
-	n := newNode(r.local.Holder, r.fast.Tier, r.fast, c.Tracer, r)
+	n := newNode(r.local.Manager, r.fast.Tier, r.fast, c.Tracer, r)
 	begin := r.openNow
 	if engine.ReplicaID == 0 {
 		begin = r.openOnceNamed
@@ -83,7 +83,7 @@ func (r *Replica) openNow(engine replica.Config) error {
 
 // openOnceNamed starts the engine of an empty directory in the background, once the other addresses have given it an id.
 func (r *Replica) openOnceNamed(engine replica.Config) error {
-	newcomer, err := replica.NewNewcomer(engine)
+	newcomer, err := replica.NewJoiner(engine)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (r *Replica) openOnceNamed(engine replica.Config) error {
 	ls.Goroutines.Go(func() {
 		if err := join(); err != nil && ls.Err() == nil {
 			ls.Log.Error("this replica has failed", "err", err)
-			ls.Holder.Fail(err)
+			ls.Manager.Fail(err)
 		}
 	})
 	return nil
@@ -115,16 +115,16 @@ func (r *Replica) openOnceNamed(engine replica.Config) error {
 
 func (r *Replica) openEngine(engine replica.Config) (raft.Host, raft.Identity, error) {
 	return r.open(engine, r.local.Machines(), raft.Events{
-		Leader: r.onLeader, Refused: r.local.Holder.Fail, Members: r.Roster.OnMembers, Departed: r.Roster.OnDeparted,
-		Connected: r.fast.Accept, Synced: r.onSynced, Admit: r.Roster.Admit, NoMajority: r.Monitor.OnNoMajority,
-		Ready: r.local.Holder.IsReady,
+		OnLeaderChange: r.onLeader, OnFailure: r.local.Manager.Fail, OnMembershipChange: r.Roster.OnMembers, OnPeerLeft: r.Roster.OnPeerLeft,
+		OnStream: r.fast.Accept, OnLogSync: r.onSynced, Admit: r.Roster.Admit, OnNoQuorum: r.Monitor.OnNoQuorum,
+		Ready: r.local.Manager.IsReady,
 	})
 }
 
 // start starts the roles on an engine that runs.
 func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.Startup) {
 	ls := r.local
-	r.fast.Identify(ls.Holder.ID())
+	r.fast.Identify(ls.Manager.ID())
 	startup.FirstToken = id.Backup == "" // what is restored from a backup brings its own tokens
 	ls.Start(startup)
 	r.Roster.Start(id, engine)
@@ -143,7 +143,7 @@ func (r *Replica) start(engine *replica.Config, id raft.Identity, startup local.
 // ready: only the log says whether the cluster has grown or shrunk since its bootstrap.
 func (r *Replica) warnIfAlone() {
 	ls := r.local
-	if ls.Holder.Ready(ls.Ctx) != nil {
+	if ls.Manager.Ready(ls.Ctx) != nil {
 		return
 	}
 	voters := ls.Engine(0).Members()
@@ -169,7 +169,7 @@ func newReplica(c Config, engine *replica.Config) *Replica {
 	}, local.Hooks{
 		NoQuorum: func() error { return r.Monitor.NoQuorum() },
 		OnLevel:  func(level byte) { r.fast.NoteLevelLocked(level) },
-		OnLead:   func(group int) { r.Roster.PairStorages(group) },
+		OnLead:   func(group int) { r.Roster.BindDiskIDs(group) },
 	})
 	r.Monitor = members.NewMonitor(r.local, engine)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
@@ -178,7 +178,7 @@ func newReplica(c Config, engine *replica.Config) *Replica {
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
 	})
-	r.Service = lockservice.NewReplicaService(r.local.State, tenants, r.fast, r.fast)
+	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast, r.fast)
 	return r
 }
 
@@ -193,13 +193,13 @@ func (r *Replica) onLeader(group int, leader, term uint64) {
 }
 
 func (r *Replica) onSynced(took time.Duration) {
-	r.local.Holder.CountSync(took)
-	r.Monitor.Delays.Synced(took)
+	r.local.Manager.CountSync(took)
+	r.Monitor.Delays.RecordSync(took)
 }
 
 // Ready implements Role. A replica with a list of peers also waits for its vote.
 func (r *Replica) Ready(ctx context.Context) error {
-	if err := r.local.Holder.Ready(ctx); err != nil {
+	if err := r.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
 	return r.Roster.AwaitVote(ctx)
@@ -230,7 +230,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.Identity().ID)
 	if r.certificates != nil {
-		s.Certificate = r.certificates.Until()
+		s.Certificate = r.certificates.NotAfter()
 	}
 	if r.cannotHeal() {
 		s.Warnings = append(s.Warnings, certificateRisk)

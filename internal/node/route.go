@@ -15,7 +15,7 @@ type Tracer interface {
 }
 
 // Route implements session.Router. It tells the tracer, if there is one.
-func (n *Node) Route(ctx context.Context, s *session.Session, r session.Request, wait bool) (*session.Hold, error) {
+func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (*session.Hold, error) {
 	if n.tracer == nil {
 		h, _, err := n.acquire(ctx, s, r, wait)
 		return h, err
@@ -32,7 +32,7 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.Request,
 	return h, err
 }
 
-func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Request, wait bool) (h *session.Hold, queued bool, err error) {
+func (n *Node) acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
 	if r.Options.Linger == 0 { // a lingering lock may be granted from memory
 		err := n.admit(ctx, s, &r)
 		defer r.Ticket.Release()
@@ -46,7 +46,7 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Reques
 	return n.holder.Acquire(ctx, s, r, wait)
 }
 
-func (n *Node) admit(ctx context.Context, s *session.Session, r *session.Request) error {
+func (n *Node) admit(ctx context.Context, s *session.Session, r *session.AcquireArgs) error {
 	if !r.IsFast() {
 		return n.holder.Admit(ctx, r, session.StrictLane, n.holder.HasSession(s))
 	}

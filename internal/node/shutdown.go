@@ -26,7 +26,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	left, stopped := make(chan error, 1), make(chan error, 1)
 	go func() {
 		left <- r.leave(ctx)
-		stopped <- ls.Holder.Close()
+		stopped <- ls.Manager.Close()
 	}()
 	var err error
 	select {
@@ -65,15 +65,15 @@ func receive(c <-chan error) error {
 // leave gives up, in this order, the locks, the slots and the leadership: each step needs what the later ones give up.
 func (r *Replica) leave(ctx context.Context) error {
 	ls := r.local
-	quorumLost, err := ls.Holder.CloseSessions(ctx, r.Roster.AwaitQuorumGone, r.fast.Leave)
+	quorumLost, err := ls.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLoss, r.fast.Leave)
 	if quorumLost {
-		ls.Holder.WarnQuorumLost()
+		ls.Manager.WarnQuorumLost()
 	}
 	r.Roster.DeclineLeadership(ctx)
 	said := make(chan struct{})
 	go func() { // now, so that a leader that has chosen this replica turns to the next
 		defer close(said)
-		ls.Host().Goodbye()
+		ls.Host().AnnounceLeave()
 	}()
 	if ctx.Err() == nil && ls.Err() == nil && !quorumLost {
 		r.Roster.TransferAll(ctx)
@@ -96,7 +96,7 @@ func (r *Replica) leave(ctx context.Context) error {
 func (r *Replica) abandon(ctx context.Context) error {
 	ls := r.local
 	pending := ls.Host().PendingWrite()
-	ls.Holder.Fail(errs.ErrClosed)
+	ls.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
 	// A role that waits for the disk would keep Close from reaching the engine, which might lead without expiring sessions.
 	ls.Clock.AfterFunc(goodbyeGrace, func() { _ = ls.Host().Close() })

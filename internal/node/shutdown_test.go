@@ -48,12 +48,12 @@ func requireAbandoned(t *testing.T, n *quorumlock.Node, network *lab.Network, wi
 func TestShutdownOfANewcomerWhoseStartHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, network, disk := alone(t)
-		disk.Stop()
+		disk.Stall()
 		n, err := quorumlock.Open(*o)
 		require.NoError(t, err)
 		defer n.Close()
 		time.Sleep(10 * time.Second)
-		requireAbandoned(t, n, network, 3*time.Second, disk.Go)
+		requireAbandoned(t, n, network, 3*time.Second, disk.Resume)
 	})
 }
 
@@ -78,7 +78,7 @@ func (h *stalledHost) PendingWrite() time.Duration {
 }
 
 func (h *stalledHost) Unreachable() map[uint64]error { h.wait(); return h.Host.Unreachable() }
-func (h *stalledHost) Goodbye()                      { h.wait(); h.Host.Goodbye() }
+func (h *stalledHost) AnnounceLeave()                { h.wait(); h.Host.AnnounceLeave() }
 func (h *stalledHost) Close() error                  { h.wait(); return h.Host.Close() }
 
 func (h *stalledHost) Alive(ctx context.Context, ids []uint64) map[uint64]bool {

@@ -12,21 +12,21 @@ import (
 
 // The first byte of a frame says what follows.
 const (
-	FrameHello    = 'h' // client: a hello
-	FrameEntry    = 'e' // client: the number of a group, and an entry for its log
-	FrameQuestion = 'q' // client: a question
-	FrameWelcome  = 'w' // replica: a welcome
-	FrameState    = 's' // replica: the number of a group, and an excerpt of its state
-	FrameNotices  = 'n' // replica: effects that came after it
-	FrameLeader   = 'l' // replica: a LeaderNotice
-	FrameAnswer   = 'a' // replica: an answer
-	FrameVerdict  = 'v' // replica: a verdict
-	FrameOffer    = 'o' // replica to replica, first of all: which slot it hands over
-	FrameSlot     = 'f' // to a replica, first of all: a SlotHello
-	FrameCluster  = 'c' // replica: a ClusterRef, once the cluster has an id, and first of all over a link to a slot
-	FrameConfirm  = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
-	FrameCarrier  = 't' // to a replica, first of all: a SlotHello without a slot, for a connection that has only streams
-	FrameStreams  = 'x' // either end: records of the streams that the connection carries; see package mux
+	FrameHello     = 'h' // client: a hello
+	FrameEntry     = 'e' // client: the number of a group, and an entry for its log
+	FrameQuery     = 'q' // client: a question
+	FrameWelcome   = 'w' // replica: a welcome
+	FrameSnapshot  = 's' // replica: the number of a group, and an excerpt of its state
+	FrameNotices   = 'n' // replica: effects that came after it
+	FrameLeader    = 'l' // replica: a LeaderNotice
+	FrameResponse  = 'a' // replica: an answer
+	FrameRejection = 'v' // replica: a verdict
+	FrameOffer     = 'o' // replica to replica, first of all: which slot it hands over
+	FrameSlot      = 'f' // to a replica, first of all: a SlotHello
+	FrameCluster   = 'c' // replica: a ClusterRef, once the cluster has an id, and first of all over a link to a slot
+	FrameConfirm   = 'y' // replica, before it begins an incarnation: is the client still there? Client: it is
+	FrameMux       = 't' // to a replica, first of all: a SlotHello without a slot, for a connection that has only streams
+	FrameStreams   = 'x' // either end: records of the streams that the connection carries; see package mux
 )
 
 // IsStreams reports whether a frame is of the kind FrameStreams.
@@ -82,11 +82,11 @@ func EffectOf(x *wire.Notice) lockfsm.Effect {
 // replicas alone.
 func ClientMayPropose(client uint64, c *wire.Command) bool {
 	switch c.Op {
-	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.Take, wire.Linger, wire.Settle, wire.Start,
-		wire.Downgrade, wire.Publish, wire.HandOver, wire.Claim, wire.Ask, wire.Resize, wire.Forget:
+	case wire.Open, wire.Close, wire.Acquire, wire.Release, wire.Cancel, wire.Take, wire.Linger, wire.WriteBack, wire.Start,
+		wire.Downgrade, wire.Publish, wire.HandOver, wire.ClaimTick, wire.RequestYield, wire.Resize, wire.ForgetJob:
 		return true
 	case wire.Evict:
-		return c.More.Who.Replica == client
+		return c.Extras.Target.Replica == client
 	}
 	return false
 }
@@ -100,9 +100,9 @@ type LeaderNotice struct {
 	Slow    bool   `json:"Slow,omitempty"` // the replica that speaks is much slower than another
 }
 
-// RenewalRound is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more
+// RenewalBatchDelay is how long a replica gathers renewals of clients with a TTL. A client renews after a quarter of it, and once more
 // if it hears nothing for an election timeout. Even the second renewal is to be in time: the client gives the link up after
 // half its TTL. No honest client has a TTL that asks for more than four rounds in an election timeout.
-func RenewalRound(ttl, election time.Duration) time.Duration {
+func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }

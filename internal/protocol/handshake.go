@@ -19,16 +19,16 @@ type Hello struct {
 	TTL    time.Duration `json:"TTL"`
 	Level  byte          `json:"Level"` // the highest feature level that it speaks
 
-	Mark   uint64 `json:"Mark"`   // of a client that can be resumed: tells its incarnation from those that begin at the same time
-	Client uint64 `json:"Client"` // which it was, and from where it counted, over a link before
-	First  uint64 `json:"First"`
+	ResumeNonce uint64 `json:"Mark"`   // of a client that can be resumed: tells its incarnation from those that begin at the same time
+	Client      uint64 `json:"Client"` // which it was, and from where it counted, over a link before
+	FirstBatch  uint64 `json:"First"`
 
-	Known []lockfsm.Sum `json:"Known"` // by group: what it knows to have there
+	Digests []lockfsm.Digest `json:"Known"` // by group: what it knows to have there
 
 	// Older versions send none of these.
-	Link   uint64      `json:"Link"`             // counts the attempts of the process, from 1
-	Home   *ClusterRef `json:"Home,omitempty"`   // the cluster that it wants; nil for any
-	Former uint64      `json:"Former,omitempty"` // its highest number in other clusters
+	Attempt           uint64      `json:"Link"`             // counts the attempts of the process, from 1
+	Cluster           *ClusterRef `json:"Home,omitempty"`   // the cluster that it wants; nil for any
+	MaxPreviousNumber uint64      `json:"Former,omitempty"` // its highest number in other clusters
 
 	Dormancy bool `json:"Dormancy,omitempty"` // to a slot: the client would send no renewal while it is idle
 }
@@ -40,23 +40,23 @@ type Welcome struct {
 	Replica         uint64        `json:"Replica"` // that speaks
 	Groups          int           `json:"Groups"`
 	ElectionTimeout time.Duration `json:"ElectionTimeout"`
-	Refused         string        `json:"Refused"` // why not, or ""
-	Refusal
+	RejectReason    string        `json:"Refused"` // why not, or ""
+	Rejection
 
-	ID       string `json:"ID,omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
-	Parent   string `json:"Parent,omitempty"`
-	Stranger bool   `json:"Stranger,omitempty"` // the client is of another cluster
-	Serves   bool   `json:"Serves,omitempty"`   // and that is the only reason to refuse it
+	ID      string `json:"ID,omitempty"` // of the cluster, and of the one whose backup it restored, if they have one
+	Parent  string `json:"Parent,omitempty"`
+	Foreign bool   `json:"Stranger,omitempty"` // the client is of another cluster
+	Healthy bool   `json:"Serves,omitempty"`   // and that is the only reason to refuse it
 
 	Streams  bool     `json:"Streams,omitempty"`  // the link may carry links to slots
 	Owners   []uint64 `json:"Owners,omitempty"`   // as in Vouch
 	Dormancy bool     `json:"Dormancy,omitempty"` // of a slot: the client does not expire while it is linked and idle
 
 	// To a client that can be resumed:
-	First     uint64        `json:"First"`     // from where this incarnation counts its batches
-	TTL       time.Duration `json:"TTL"`       // by which the cluster knows it
-	Relied    bool          `json:"Relied"`    // a former incarnation has not given up what it holds
-	TakenOver bool          `json:"TakenOver"` // another one has begun after this one
+	FirstBatch     uint64        `json:"First"`     // from where this incarnation counts its batches
+	TTL            time.Duration `json:"TTL"`       // by which the cluster knows it
+	PreviousActive bool          `json:"Relied"`    // a former incarnation has not given up what it holds
+	TakenOver      bool          `json:"TakenOver"` // another one has begun after this one
 }
 
 // A SlotHello says to which slot of the fast tier a client is to be linked. A replica that passes the link on says whose it is.
@@ -66,8 +66,8 @@ type SlotHello struct {
 	Host string `json:"Host"`
 
 	// From a client, unless it is of an older version: its cluster, and its secret there.
-	Home   *ClusterRef `json:"Home,omitempty"`
-	Secret []byte      `json:"Secret,omitempty"`
+	Cluster *ClusterRef `json:"Home,omitempty"`
+	Secret  []byte      `json:"Secret,omitempty"`
 }
 
 // ReadSlotHello decodes a frame with a SlotHello.
@@ -78,8 +78,8 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 	return h, err
 }
 
-// A Vouch answers a SlotHello of a client of the replica's own cluster.
-type Vouch struct {
+// A ClusterConfirmation answers a SlotHello of a client of the replica's own cluster.
+type ClusterConfirmation struct {
 	ClusterRef
 	// Older versions send neither.
 	Replica uint64   `json:"Replica"` // that speaks

@@ -23,19 +23,19 @@ const (
 	FirstStreamBatch = 16
 )
 
-// A Question is a read. What it asks says which of the other fields count.
-type Question struct {
-	Number uint64          `json:"Number"`
-	What   string          `json:"What"`
-	Group  int             `json:"Group,omitzero"`
-	Name   string          `json:"Name,omitzero"`
-	Prefix string          `json:"Prefix,omitzero"`
-	After  string          `json:"After,omitzero"` // the last name that was read
-	Hosted *HostedQuestion `json:"Hosted,omitempty"`
+// A Query is a read. What it asks says which of the other fields count.
+type Query struct {
+	Number  uint64        `json:"Number"`
+	Kind    string        `json:"What"`
+	Group   int           `json:"Group,omitzero"`
+	Name    string        `json:"Name,omitzero"`
+	Prefix  string        `json:"Prefix,omitzero"`
+	After   string        `json:"After,omitzero"` // the last name that was read
+	Service *ServiceQuery `json:"Hosted,omitempty"`
 }
 
 // Clipped cuts off what is too long to change the answer, since a question may be kept for long.
-func (q Question) Clipped() Question {
+func (q Query) Clipped() Query {
 	for _, text := range []*string{&q.Name, &q.Prefix, &q.After} {
 		*text = strings.Clone((*text)[:min(len(*text), wire.MaxName+1)])
 	}
@@ -44,38 +44,38 @@ func (q Question) Clipped() Question {
 
 // What a question can ask.
 const (
-	AskLock     = "lock"  // Name
-	AskLocks    = "locks" // Prefix, After: page after page, and then an empty one
-	AskSessions = "sessions"
-	AskClients  = "clients"
-	AskMembers  = "members"
-	AskJobs     = "jobs"   // Prefix
-	AskTick     = "tick"   // Name: the last one of a job, as the replica has it
-	AskQuorum   = "quorum" // Group: whether a majority answers
-	AskWatch    = "watch"  // Prefix: events in answer after answer
-	AskMore     = "more"   // Number, of a question with many answers: one was read
-	AskEnd      = "end"    // Number, of such a question
-	AskHosted   = "hosted" // Hosted: of a replica, what a hosted session wants in a slot
-	AskSlot     = "slot"   // of the owner of one: how much is in it
-	AskDetach   = "detach" // nothing: the client gives up what it holds, for its next incarnation
+	QueryLock     = "lock"  // Name
+	QueryLocks    = "locks" // Prefix, After: page after page, and then an empty one
+	QuerySessions = "sessions"
+	QueryClients  = "clients"
+	QueryMembers  = "members"
+	QueryJobs     = "jobs"   // Prefix
+	QueryTick     = "tick"   // Name: the last one of a job, as the replica has it
+	QueryQuorum   = "quorum" // Group: whether a majority answers
+	QueryWatch    = "watch"  // Prefix: events in answer after answer
+	QueryAck      = "more"   // Number, of a question with many answers: one was read
+	QueryCancel   = "end"    // Number, of such a question
+	QueryService  = "hosted" // Hosted: of a replica, what a hosted session wants in a slot
+	QuerySlot     = "slot"   // of the owner of one: how much is in it
+	QueryDetach   = "detach" // nothing: the client gives up what it holds, for its next incarnation
 )
 
-// An Answer to a question. A watch has many.
-type Answer struct {
+// An Response to a question. A watch has many.
+type Response struct {
 	Number  uint64 `json:"Number"`
 	Failed  bool   `json:"Failed,omitzero"`  // the replica could not tell in time: another one may
 	Unknown bool   `json:"Unknown,omitzero"` // it does not know the question
-	Last    bool   `json:"Last,omitzero"`    // the replica has forgotten the question, and needs no AskEnd
-	Refusal
+	Last    bool   `json:"Last,omitzero"`    // the replica has forgotten the question, and needs no QueryCancel
+	Rejection
 	Body json.RawMessage `json:"Body"`
 }
 
 // Err returns the error of a question that another replica would not answer either, or nil.
-func (a *Answer) Err() error {
+func (a *Response) Err() error {
 	if a.Unknown {
 		return fmt.Errorf("%w: the replica behind the link is of an older version, which cannot answer this: upgrade it", errs.ErrFormat)
 	}
-	return a.Refusal.Err()
+	return a.Rejection.Err()
 }
 
 // A SentEvent is an event on its way to a client. JSON takes its Cause for that of the Event.
@@ -85,13 +85,13 @@ type SentEvent struct {
 	Note  string        `json:"Note,omitempty"`
 }
 
-// A HostedQuestion is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
+// A ServiceQuery is what a hosted session wants in a slot of the fast tier. Its replica asks the owner, which has a session of its own
 // for it, and keeps nothing of it: the next call may come to another replica.
-type HostedQuestion struct {
+type ServiceQuery struct {
 	Op       wire.Op          `json:"Op"`      // Take, Release or Close
 	Session  string           `json:"Session"` // by which the owner knows it
 	Owner    string           `json:"Owner,omitzero"`
-	Guest    string           `json:"Guest,omitzero"`
+	Tenant   string           `json:"Guest,omitzero"`
 	Lock     string           `json:"Lock,omitzero"`
 	Value    string           `json:"Value,omitzero"`
 	Token    fencing.Token    `json:"Token,omitzero"` // to be released
@@ -109,10 +109,10 @@ type HostedQuestion struct {
 	Rejoin bool          `json:"Rejoin,omitzero"` // it has asked before, and the caller may have released the lock since
 }
 
-// A HostedAnswer is the answer to a HostedQuestion.
-type HostedAnswer struct {
+// A ServiceResponse is the answer to a ServiceQuery.
+type ServiceResponse struct {
 	Grant link.Grant           `json:"Grant,omitzero"`
-	Why   lockfsm.Cause        `json:"Why,omitzero"`
+	Cause lockfsm.Cause        `json:"Why,omitzero"`
 	Held  *locktype.HeldError  `json:"Held,omitempty"`
 	Mode  *locktype.ModeError  `json:"Mode,omitempty"`
 	Quota *locktype.QuotaError `json:"Quota,omitempty"`

@@ -10,26 +10,26 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Refusal is why a replica does not do what a client asks. The zero Refusal is none.
-type Refusal struct {
+// A Rejection is why a replica does not do what a client asks. The zero Refusal is none.
+type Rejection struct {
 	Denied string               `json:"Denied,omitempty"` // by the application, and why
 	Busy   string               `json:"Busy,omitempty"`
 	Quota  *locktype.QuotaError `json:"Quota,omitempty"`
 }
 
-// RefusalFor returns the refusal that carries err over a link.
-func RefusalFor(err error) (r Refusal) {
+// RejectionFor returns the refusal that carries err over a link.
+func RejectionFor(err error) (r Rejection) {
 	switch {
 	case err == nil, errors.As(err, &r.Quota):
 		return r
 	case errors.Is(err, link.ErrCrowded):
-		return Refusal{Busy: err.Error()}
+		return Rejection{Busy: err.Error()}
 	}
-	return Refusal{Denied: cmp.Or(err.Error(), "no reason given")}
+	return Rejection{Denied: cmp.Or(err.Error(), "no reason given")}
 }
 
 // Err returns the error that the refusal carries, or nil.
-func (r *Refusal) Err() error {
+func (r *Rejection) Err() error {
 	switch {
 	case r.Denied != "":
 		return fmt.Errorf("%w: %s", errs.ErrDenied, r.Denied)
@@ -42,7 +42,7 @@ func (r *Refusal) Err() error {
 }
 
 // Kind is what the refusal counts as.
-func (r *Refusal) Kind() locktype.Refusal {
+func (r *Rejection) Kind() locktype.Refusal {
 	switch {
 	case r.Denied != "":
 		return locktype.RefusalDenied
@@ -52,11 +52,11 @@ func (r *Refusal) Kind() locktype.Refusal {
 	return locktype.RefusalBusy
 }
 
-// A Verdict says why a replica took a request out of a batch.
-type Verdict struct {
+// A RequestRejection says why a replica took a request out of a batch.
+type RequestRejection struct {
 	RequestID
-	Late bool `json:"Late"` // it is not decided yet, and another verdict follows
-	Refusal
+	Pending bool `json:"Late"` // it is not decided yet, and another verdict follows
+	Rejection
 }
 
 // A RequestID identifies an acquire or a call of a client by its number.

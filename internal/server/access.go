@@ -42,21 +42,21 @@ func (s *served) admit(g *serverGroup, entry []byte, e *wire.Entry) []byte {
 			kept = append(kept, c)
 			continue
 		}
-		v := protocol.Verdict{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Refusal: protocol.RefusalFor(err)}
-		if c.More != nil && c.More.Call != 0 {
-			v.RequestID = protocol.RequestID{Group: g.Index, Call: c.More.Call}
+		v := protocol.RequestRejection{RequestID: protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}, Rejection: protocol.RejectionFor(err)}
+		if c.Extras != nil && c.Extras.Call != 0 {
+			v.RequestID = protocol.RequestID{Group: g.Index, Call: c.Extras.Call}
 		}
 		if !decided {
 			s.await(v, asked[i])
 			continue
 		}
-		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
 	}
 	if len(kept) == len(e.Commands) {
 		return entry
 	}
 	e.Commands = kept
-	return wire.AppendEntryOf(wire.VersionOf(entry), nil, e)
+	return wire.AppendEntryVersion(wire.VersionOf(entry), nil, e)
 }
 
 // Accesses returns for what the client needs permission.
@@ -65,30 +65,30 @@ func Accesses(c *wire.Command) (verb string, names []string) {
 	case wire.Acquire:
 		return link.VerbAcquire, []string{c.Name}
 	case wire.Take, wire.Linger:
-		return link.VerbAcquire, c.More.Names
-	case wire.Claim:
+		return link.VerbAcquire, c.Extras.Names
+	case wire.ClaimTick:
 		return link.VerbClaim, []string{c.Name}
-	case wire.Ask, wire.Resize, wire.Forget:
+	case wire.RequestYield, wire.Resize, wire.ForgetJob:
 		return link.VerbManage, []string{c.Name}
 	}
 	return "", nil
 }
 
 // await tells the client that something is not decided yet, and later what was decided.
-func (s *served) await(v protocol.Verdict, asked []*link.Decision) {
+func (s *served) await(v protocol.RequestRejection, asked []*link.Decision) {
 	select {
 	case s.late <- struct{}{}:
 	default: // too much waits already
-		v.Refusal = protocol.RefusalFor(link.ErrCrowded)
-		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+		v.Rejection = protocol.RejectionFor(link.ErrCrowded)
+		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
 		return
 	}
-	v.Late = true
-	s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+	v.Pending = true
+	s.put(protocol.JSONFrame(protocol.FrameRejection, v))
 	s.work.Go(func() {
 		defer func() { <-s.late }()
-		v.Late, v.Refusal = false, protocol.RefusalFor(link.Wait(s.ctx, asked))
-		s.put(protocol.JSONFrame(protocol.FrameVerdict, v))
+		v.Pending, v.Rejection = false, protocol.RejectionFor(link.Wait(s.ctx, asked))
+		s.put(protocol.JSONFrame(protocol.FrameRejection, v))
 	})
 }
 

@@ -14,9 +14,9 @@ import (
 )
 
 // hearQuestion has a question answered beside. What else the client says, its renewals above all, never waits for that.
-func (s *served) hearQuestion(q protocol.Question) error {
-	switch q.What {
-	case protocol.AskWatch, protocol.AskLocks, protocol.AskHosted, protocol.AskMore, protocol.AskEnd:
+func (s *served) hearQuestion(q protocol.Query) error {
+	switch q.Kind {
+	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService, protocol.QueryAck, protocol.QueryCancel:
 		return s.hearOfStream(q)
 	}
 	select {
@@ -28,18 +28,18 @@ func (s *served) hearQuestion(q protocol.Question) error {
 			s.reply(s.answerTo(ctx, q))
 		})
 	default:
-		s.reply(protocol.Answer{Number: q.Number, Failed: true})
+		s.reply(protocol.Response{Number: q.Number, Failed: true})
 	}
 	return nil
 }
 
-func (s *served) reply(a protocol.Answer) { s.put(protocol.JSONFrame(protocol.FrameAnswer, a)) }
+func (s *served) reply(a protocol.Response) { s.put(protocol.JSONFrame(protocol.FrameResponse, a)) }
 
 // replyLast sends the last answer of a stream and forgets the stream, so that the client need not end it. It writes in the
 // calling goroutine unless another one is writing.
-func (s *served) replyLast(a protocol.Answer) {
+func (s *served) replyLast(a protocol.Response) {
 	a.Last = true
-	frame := protocol.JSONFrame(protocol.FrameAnswer, a)
+	frame := protocol.JSONFrame(protocol.FrameResponse, a)
 	s.srv.Mu.Lock()
 	delete(s.streams, a.Number)
 	writes := !s.writing
@@ -52,17 +52,17 @@ func (s *served) replyLast(a protocol.Answer) {
 }
 
 // answerTo answers a question, if the client may ask it.
-func (s *served) answerTo(ctx context.Context, q protocol.Question) protocol.Answer {
-	a := protocol.Answer{Number: q.Number}
+func (s *served) answerTo(ctx context.Context, q protocol.Query) protocol.Response {
+	a := protocol.Response{Number: q.Number}
 	var v any
 	err := s.mayAsk(ctx, q, "")
 	switch {
 	case ctx.Err() != nil: // an empty answer would say that nobody has the lock
 		err = ctx.Err()
 	case err != nil:
-		a.Refusal = protocol.RefusalFor(err)
+		a.Rejection = protocol.RejectionFor(err)
 		return a
-	case q.What == protocol.AskDetach:
+	case q.Kind == protocol.QueryDetach:
 		err = s.detach(ctx)
 	default:
 		v, err = s.read(ctx, q)
@@ -77,19 +77,19 @@ func (s *served) answerTo(ctx context.Context, q protocol.Question) protocol.Ans
 }
 
 // mayAsk asks the application whether the client may ask something. whole is the prefix of all that is behind the link.
-func (s *served) mayAsk(ctx context.Context, q protocol.Question, whole string) error {
-	switch q.What {
-	case protocol.AskLock:
+func (s *served) mayAsk(ctx context.Context, q protocol.Query, whole string) error {
+	switch q.Kind {
+	case protocol.QueryLock:
 		return s.may(ctx, link.VerbDescribe, q.Name)
-	case protocol.AskTick:
+	case protocol.QueryTick:
 		return s.may(ctx, link.VerbClaim, q.Name)
-	case protocol.AskQuorum, protocol.AskDetach:
+	case protocol.QueryQuorum, protocol.QueryDetach:
 		return nil
-	case protocol.AskLocks:
+	case protocol.QueryLocks:
 		if q.Prefix == shard.SlotPrefix { // who owns the slots is no secret: a client has to know it for any list of the fast tier
 			return nil
 		}
-	case protocol.AskWatch, protocol.AskJobs:
+	case protocol.QueryWatch, protocol.QueryJobs:
 	default: // no prefix narrows the answer
 		q.Prefix = whole
 	}
@@ -97,18 +97,18 @@ func (s *served) mayAsk(ctx context.Context, q protocol.Question, whole string) 
 }
 
 // read answers a query as this replica would answer its own process.
-func (s *served) read(ctx context.Context, q protocol.Question) (any, error) {
+func (s *served) read(ctx context.Context, q protocol.Query) (any, error) {
 	srv := s.srv
-	switch q.What {
-	case protocol.AskLock:
+	switch q.Kind {
+	case protocol.QueryLock:
 		return srv.reader.Describe(ctx, q.Name)
-	case protocol.AskSessions:
+	case protocol.QuerySessions:
 		return srv.reader.Sessions(ctx)
-	case protocol.AskJobs:
+	case protocol.QueryJobs:
 		return srv.reader.Jobs(ctx, q.Prefix)
-	case protocol.AskTick:
+	case protocol.QueryTick:
 		return srv.local.LastTick(ctx, q.Name), nil
-	case protocol.AskQuorum:
+	case protocol.QueryQuorum:
 		if q.Group >= 0 && q.Group < len(srv.groups) {
 			return nil, srv.groups[q.Group].Barrier(ctx)
 		}
@@ -117,20 +117,20 @@ func (s *served) read(ctx context.Context, q protocol.Question) (any, error) {
 }
 
 // hearOfStream begins a stream of answers, ends it, or goes on with it. What has ended already is of no interest.
-func (s *served) hearOfStream(q protocol.Question) error {
+func (s *served) hearOfStream(q protocol.Query) error {
 	s.srv.Mu.Lock()
 	defer s.srv.Mu.Unlock()
 	w := s.streams[q.Number]
-	switch q.What {
-	case protocol.AskWatch, protocol.AskLocks, protocol.AskHosted:
+	switch q.Kind {
+	case protocol.QueryWatch, protocol.QueryLocks, protocol.QueryService:
 		switch {
 		case w != nil:
 			return fmt.Errorf("%w: a question twice", protocol.ErrMalformed)
-		case q.What == protocol.AskHosted && q.Hosted == nil, q.Hosted != nil && !s.caller.Replica:
+		case q.Kind == protocol.QueryService && q.Service == nil, q.Service != nil && !s.caller.Replica:
 			return fmt.Errorf("%w: no replica asks", protocol.ErrMalformed)
 		case len(s.streams) >= maxStreams && !s.caller.Replica:
-			busy := protocol.Answer{Number: q.Number, Refusal: protocol.Refusal{Busy: "too many watches and lists at once"}}
-			s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameAnswer, busy)})
+			busy := protocol.Response{Number: q.Number, Rejection: protocol.Rejection{Busy: "too many watches and lists at once"}}
+			s.putLocked(outgoing{frame: protocol.JSONFrame(protocol.FrameResponse, busy)})
 			return nil
 		}
 		w = &answering{s: s, question: q, room: make(chan struct{}, protocol.StreamWindow)}
@@ -140,12 +140,12 @@ func (s *served) hearOfStream(q protocol.Question) error {
 		w.ctx, w.end = context.WithCancel(s.ctx)
 		s.streams[q.Number] = w
 		s.work.Go(w.run)
-	case protocol.AskEnd:
+	case protocol.QueryCancel:
 		if w != nil {
 			w.end()
 			delete(s.streams, q.Number)
 		}
-	case protocol.AskMore:
+	case protocol.QueryAck:
 		if w == nil {
 			return nil
 		}
@@ -161,7 +161,7 @@ func (s *served) hearOfStream(q protocol.Question) error {
 // An answering is a question of a client that has many answers.
 type answering struct {
 	s        *served
-	question protocol.Question
+	question protocol.Query
 	ctx      context.Context
 	end      context.CancelFunc
 	room     chan struct{} // has a token for each answer that may be sent
@@ -173,10 +173,10 @@ func (w *answering) run() {
 	switch {
 	case w.ctx.Err() != nil:
 	case err != nil:
-		w.s.reply(protocol.Answer{Number: w.question.Number, Refusal: protocol.RefusalFor(err)})
-	case w.question.What == protocol.AskWatch:
+		w.s.reply(protocol.Response{Number: w.question.Number, Rejection: protocol.RejectionFor(err)})
+	case w.question.Kind == protocol.QueryWatch:
 		w.tellEvents()
-	case w.question.What == protocol.AskHosted:
+	case w.question.Kind == protocol.QueryService:
 		w.s.replyLast(w.s.answerTo(w.ctx, w.question))
 	default:
 		w.tellLocks()
@@ -191,7 +191,7 @@ func (w *answering) tellSome(v any) bool {
 		return false
 	}
 	body, err := json.Marshal(v)
-	w.s.reply(protocol.Answer{Number: w.question.Number, Failed: err != nil, Body: body})
+	w.s.reply(protocol.Response{Number: w.question.Number, Failed: err != nil, Body: body})
 	return err == nil
 }
 

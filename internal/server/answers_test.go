@@ -21,9 +21,9 @@ func TestOwnerForgetsAnAnsweredQuestion(t *testing.T) {
 		relay, owner := s.Bystander(name)
 		f := simtest.ForgeInSlot(s.T, s.Nodes[relay], owner, shard.SlotOf(name))
 		defer f.Close()
-		q := &protocol.HostedQuestion{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
+		q := &protocol.ServiceQuery{Op: wire.Take, Session: "worker", TTL: 10 * time.Second, Lock: name, Mode: quorumlock.ModeExclusive}
 		for range 2 {
-			a := f.Ask(protocol.Question{Number: 1, What: protocol.AskHosted, Hosted: q})
+			a := f.Ask(protocol.Query{Number: 1, Kind: protocol.QueryService, Service: q})
 			require.False(s.T, a.Failed)
 			require.True(s.T, a.Last)
 		}

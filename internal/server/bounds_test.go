@@ -47,16 +47,16 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Cut(1)
 		long := strings.Repeat("x", 1<<16)
-		for _, q := range []protocol.Question{{Prefix: long}, {Name: long, After: long}, {Hosted: &protocol.HostedQuestion{Value: long}}} {
-			q.What = protocol.AskWatch
-			require.NoError(t, simtest.Forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
+		for _, q := range []protocol.Query{{Prefix: long}, {Name: long, After: long}, {Service: &protocol.ServiceQuery{Value: long}}} {
+			q.Kind = protocol.QueryWatch
+			require.NoError(t, simtest.Forge(l, t).Send(protocol.JSONFrame(protocol.FrameQuery, q)))
 		}
 		simtest.Elapse(time.Second)
 		synctest.Wait()
 		kept := server.ProbeOpenQuestions(probe.Parts(l.Nodes[1]).Server)
 		require.Len(t, kept, 2)
 		for _, q := range kept {
-			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuestion, q)), 4*quorumlock.MaxNameLen)
+			require.Less(t, len(protocol.JSONFrame(protocol.FrameQuery, q)), 4*quorumlock.MaxNameLen)
 		}
 		require.Equal(t, 2, l.Nodes[1].Stats().Links)
 	})
@@ -66,7 +66,7 @@ func TestWatchKeepsLittleOfItsQuestion(t *testing.T) {
 func TestUnexpectedGrantCountsAllNames(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		l.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 1}}}
-		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), More: &wire.More{Names: []string{"a", "few/1", "z"}}}
+		take := wire.Command{Op: wire.Take, Session: 1, Hold: 1, Mode: uint8(quorumlock.ModeExclusive), Extras: &wire.Extras{Names: []string{"a", "few/1", "z"}}}
 		f := simtest.Forge(l, t)
 		f.Entry.Batch, f.Entry.Commands = 1, []wire.Command{simtest.ForgedOpen, take}
 		other := probe.Engine(l.Nodes[2], 0) // over a former link, whose replica has let it pass

@@ -18,7 +18,7 @@ type linkedTo struct {
 }
 
 // Clients returns the clients that the cluster knows, in the order of their numbers.
-func (srv *ReplicaServer) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
+func (srv *Replica) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	live, err := srv.reader.Sessions(ctx)
 	if err != nil {
 		return nil, err
@@ -37,19 +37,19 @@ func (srv *ReplicaServer) Clients(ctx context.Context) ([]locktype.ClientInfo, e
 }
 
 // noteRouteLocked follows what an effect says of the links of clients. Env.Mu is held.
-func (srv *ReplicaServer) noteRouteLocked(e *lockfsm.Effect) {
+func (srv *Replica) noteRouteLocked(e *lockfsm.Effect) {
 	switch {
 	case e.Kind == lockfsm.Enrolled && e.Cause == 0:
 		srv.linkedLocked(e.Session.Replica, 0)
 	case e.Kind == lockfsm.Linked:
 		srv.linkedLocked(e.Session.Replica, e.N)
-	case e.Kind == lockfsm.Dropped:
+	case e.Kind == lockfsm.ClientForgotten:
 		delete(srv.routes, e.Session.Replica)
 	}
 }
 
 // linkedLocked notes through which replica a client speaks. Env.Mu is held.
-func (srv *ReplicaServer) linkedLocked(client, to uint64) {
+func (srv *Replica) linkedLocked(client, to uint64) {
 	if srv.routes == nil {
 		srv.routes = make(map[uint64]linkedTo)
 	}
@@ -65,7 +65,7 @@ func (srv *ReplicaServer) linkedLocked(client, to uint64) {
 }
 
 // describeClients tells which clients the group knows, without their sessions.
-func (srv *ReplicaServer) describeClients() (all []locktype.ClientInfo) {
+func (srv *Replica) describeClients() (all []locktype.ClientInfo) {
 	srv.groups[0].Machine.View(func(state lockfsm.View) {
 		srv.Mu.Lock()
 		defer srv.Mu.Unlock()

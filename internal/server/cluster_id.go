@@ -12,18 +12,18 @@ import (
 const IdentityLevel = 10
 
 // clusterRef returns the cluster of this replica.
-func (srv *ReplicaServer) clusterRef() protocol.ClusterRef {
+func (srv *Replica) clusterRef() protocol.ClusterRef {
 	return protocol.ClusterRef{Name: srv.Cluster, ID: protocol.FormatID(srv.local.Identity().ID)}
 }
 
 // lacksID reports whether the cluster could have an id and has none.
-func (srv *ReplicaServer) lacksID() bool {
+func (srv *Replica) lacksID() bool {
 	return srv.groups[0].Level() >= IdentityLevel && srv.clusterRef().ID == ""
 }
 
 // identify gives the cluster an id if it lacks one, and tries for an election timeout. The node must be ready: a restore
 // proposes the id itself, with its parent.
-func (srv *ReplicaServer) identify(ctx context.Context) error {
+func (srv *Replica) identify(ctx context.Context) error {
 	for g, begun := srv.groups[0], srv.Age(); srv.lacksID(); {
 		switch {
 		case ctx.Err() != nil:
@@ -40,8 +40,8 @@ func (srv *ReplicaServer) identify(ctx context.Context) error {
 }
 
 // IdentityLoop waits until the cluster has an id, and tells it to the clients that were linked before. The leader proposes it.
-func (srv *ReplicaServer) IdentityLoop() {
-	if srv.local.Holder.Ready(srv.Ctx) != nil {
+func (srv *Replica) IdentityLoop() {
+	if srv.local.Manager.Ready(srv.Ctx) != nil {
 		return
 	}
 	for srv.clusterRef().ID == "" {

@@ -10,8 +10,8 @@ import (
 )
 
 // maxDormancy is for how many election timeouts a linked client may send no renewal. It closes a link that it has not used
-// for two limits.FastIdle, so by then it is frozen or cut off.
-const maxDormancy = 3 * limits.FastIdle
+// for two limits.FastIdleElections, so by then it is frozen or cut off.
+const maxDormancy = 3 * limits.FastIdleElections
 
 // A reprieve is the time for which a dormant client has been spared.
 type reprieve struct {
@@ -21,7 +21,7 @@ type reprieve struct {
 
 // SpareDormant postpones the expiry of dormant clients of a slot, and returns the rest of those whose lease ends soon. Those are linked, and hold and
 // wait for nothing, so nobody waits for them either. A later expiry is always safe.
-func (srv *SlotServer) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
+func (srv *Slot) SpareDormant(ending []sessions.Expiry) []sessions.Expiry {
 	g := srv.groups[0]
 	return slices.DeleteFunc(ending, func(e sessions.Expiry) (spared bool) {
 		if g.HasClaims(e.Replica, e.Epoch) {

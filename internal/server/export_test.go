@@ -15,18 +15,18 @@ type GuestUse struct {
 }
 
 // ProbeGuests are the guests of a replica, by name.
-func ProbeGuests(srv *ReplicaServer) map[string]GuestUse {
+func ProbeGuests(srv *Replica) map[string]GuestUse {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	all := make(map[string]GuestUse)
 	for name, g := range srv.tenants.AllLocked() {
-		all[name] = GuestUse{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrolments: g.Enrolments}
+		all[name] = GuestUse{Links: g.Links, Quotas: quota.ProbeShared(g.Quotas), Enrolments: g.Enrollments}
 	}
 	return all
 }
 
 // ProbeBoundGuests sets how many locks, waits and sessions each present guest of a replica may have.
-func ProbeBoundGuests(srv *ReplicaServer, most int) {
+func ProbeBoundGuests(srv *Replica, most int) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, g := range srv.tenants.AllLocked() {
@@ -35,7 +35,7 @@ func ProbeBoundGuests(srv *ReplicaServer, most int) {
 }
 
 // ProbeOpenQuestions are the questions with many answers that a replica keeps for its clients.
-func ProbeOpenQuestions(srv *ReplicaServer) (kept []protocol.Question) {
+func ProbeOpenQuestions(srv *Replica) (kept []protocol.Query) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, s := range srv.served {

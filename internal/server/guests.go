@@ -47,7 +47,7 @@ func (s *served) leave() {
 	srv := s.srv
 	for _, g := range srv.groups {
 		if g.HasSessions(s.id.Replica, s.id.Epoch) { // a client that shuts down closes them first
-			srv.local.Holder.CountBrokenLink()
+			srv.local.Manager.CountBrokenLink()
 			break
 		}
 	}
@@ -76,7 +76,7 @@ func (s *served) weigh(g *serverGroup, e *wire.Entry) error {
 		case wire.Acquire:
 			more++
 		case wire.Take, wire.Linger:
-			more += len(c.More.Names)
+			more += len(c.Extras.Names)
 		}
 	}
 	if s.full = nil; opens+more > 0 {

@@ -71,7 +71,7 @@ func TestFloodOfUselessBatchesIsCutOff(t *testing.T) {
 // What many clients say at once shares an entry of the log, unless that takes no time.
 func TestClientsShareEntries(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		l.Way.Reach(1)
+		l.Way.SetReachable(1)
 		var clients []*quorumlock.Node
 		for range 30 {
 			clients = append(clients, client())
@@ -127,7 +127,7 @@ func TestComplaintsAboutClientsAreFew(t *testing.T) {
 	lines := new(lineCounter)
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Logger = slog.New(lines) }, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		l := simtest.NewLinks(nodes)
-		l.Way.Reach(1)
+		l.Way.SetReachable(1)
 		for range 1000 {
 			stream, err := l.Dial(t.Context())
 			require.NoError(t, err)
@@ -135,7 +135,7 @@ func TestComplaintsAboutClientsAreFew(t *testing.T) {
 			_, err = stream.Receive()
 			require.Error(t, err)
 		}
-		l.Served.Wait()
+		l.Serving.Wait()
 		synctest.Wait()
 		require.Greater(t, int(lines.n.Load()), 1)
 		require.Less(t, int(lines.n.Load()), 20)
@@ -162,11 +162,11 @@ func (c *lineCounter) Handle(_ context.Context, r slog.Record) error {
 func TestFullReplicaIsShared(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		var ways []*lab.Way
+		var ways []*lab.Route
 		as := func(ctx context.Context, name string) (*quorumlock.Node, error) {
 			own := simtest.NewLinks(l.Nodes)
 			own.Caller = link.Caller{Name: name, MaxClients: 4}
-			own.Way.Reach(1)
+			own.Way.SetReachable(1)
 			ways = append(ways, own.Way)
 			c, err := simtest.OpenClient(ctx, quorumlock.Options{}, own.Dial)
 			if err == nil {
@@ -193,7 +193,7 @@ func TestFullReplicaIsShared(t *testing.T) {
 
 		acquire("modest", "modest")
 		for _, way := range ways {
-			way.Reach(2, 3) // for the one that had to go
+			way.SetReachable(2, 3) // for the one that had to go
 		}
 		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
 		for _, h := range holds {
@@ -297,10 +297,10 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 		ctx, s := simtest.Soon(t), simtest.NewLog(1, 1) // one replica, since each would keep all the sessions
 		nodes := s.OpenAll(t)
 		l := simtest.NewLinks(nodes)
-		defer l.Served.Wait()
+		defer l.Serving.Wait()
 		defer nodes[1].Close()
 		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
-		l.Way.Reach(1)
+		l.Way.SetReachable(1)
 		b, err := simtest.OpenClient(ctx, quorumlock.Options{}, l.Dial)
 		require.NoError(t, err)
 		defer b.Close()

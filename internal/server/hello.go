@@ -28,20 +28,20 @@ func (s *served) welcome(frame []byte) (w protocol.Welcome, err error) {
 	}
 	srv := s.srv
 	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
-	if s.hello.Mark != 0 {
+	if s.hello.ResumeNonce != 0 {
 		s.readAhead()
 	}
 	if err = srv.role.screen(s, &w, full); err == nil {
 		s.id, err = s.enrol()
 	}
-	if err == nil && s.hello.Mark != 0 {
+	if err == nil && s.hello.ResumeNonce != 0 {
 		err = s.resume(&w)
 	}
 	if s.ctx.Err() != nil { // an error that the end of the link has caused is no rejection
 		return w, context.Cause(s.ctx)
 	}
 	if err != nil {
-		w.Refused, w.TakenOver = err.Error(), err == errs.ErrTakenOver
+		w.RejectReason, w.TakenOver = err.Error(), err == errs.ErrTakenOver
 		return w, errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, w)))
 	}
 	w.Client = s.id
@@ -58,10 +58,10 @@ func (s *served) authorize(w *protocol.Welcome, full error) (allowed bool, err e
 		return false, full
 	}
 	if err := s.may(s.ctx, link.VerbConnect, ""); err != nil {
-		w.Refusal = protocol.RefusalFor(err)
+		w.Rejection = protocol.RejectionFor(err)
 		return false, err
 	}
-	if !s.srv.local.Holder.IsReady() { // a backup may have to be restored before anything is granted
+	if !s.srv.local.Manager.IsReady() { // a backup may have to be restored before anything is granted
 		return true, errEarly
 	}
 	return true, nil
@@ -129,17 +129,17 @@ func (s *served) enrolIn(g *serverGroup, first sessions.ID, deadline time.Durati
 		case srv.Age() > deadline:
 			return id, srv.local.NoQuorum()
 		}
-		if err := s.usage.Tenant.Enrolments.Wait(ctx); err != nil {
+		if err := s.usage.Tenant.Enrollments.Wait(ctx); err != nil {
 			return id, err
 		}
 		number := first.Replica
 		if first.IsZero() {
-			if number, err = srv.role.clientNumber(g, max(h.Client, h.Former)); err != nil {
+			if number, err = srv.role.clientNumber(g, max(h.Client, h.MaxPreviousNumber)); err != nil {
 				return id, err
 			}
 		}
 		g.ProposeCommands(wire.Command{
-			Op: wire.Enrol, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), More: &wire.More{Storage: key}})
+			Op: wire.Enroll, Replica: number, TTL: uint64(min(h.TTL, limits.MaxClientTTL) / time.Millisecond), Extras: &wire.Extras{Key: key}})
 		if g.Client(key).IsZero() { // it was dropped
 			srv.Sleep(backoff.DefaultMin, ctx.Done())
 		}

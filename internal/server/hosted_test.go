@@ -50,8 +50,8 @@ func TestHostedSessionsAreBounded(t *testing.T) {
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
 		enrolments := server.ProbeGuests(probe.Parts(n).Server)["greedy"].Enrolments
-		enrolments.ReserveN(time.Now(), tenant.EnrolmentBurst)
-		enrolments.ReserveN(time.Now(), 2*tenant.MaxEnrolments)
+		enrolments.ReserveN(time.Now(), tenant.EnrollmentBurst)
+		enrolments.ReserveN(time.Now(), 2*tenant.MaxEnrollments)
 		_, _, err = greedy.Open(ctx, "", 10*time.Second)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
 		require.Equal(t, 1, n.Stats().Hosted)

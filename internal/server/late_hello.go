@@ -50,7 +50,7 @@ func (s *served) receive() ([]byte, error) {
 // confirm returns nil if the client still waits for its welcome. The caller has chosen the number of the incarnation before. An attempt
 // that begins after this one was given up gets that number at least, so this one cannot follow it.
 func (s *served) confirm() error {
-	if s.hello.Link == 0 { // an older version cannot be asked
+	if s.hello.Attempt == 0 { // an older version cannot be asked
 		s.srv.Sleep(helloPause, s.ctx.Done())
 		return s.ctx.Err()
 	}
@@ -66,5 +66,5 @@ func (s *served) confirm() error {
 
 // follows reports whether s is a later link of its client than other.
 func (s *served) follows(other *served) bool {
-	return cmp.Or(cmp.Compare(s.first/sessions.Numbers, other.first/sessions.Numbers), cmp.Compare(s.hello.Link, other.hello.Link)) > 0
+	return cmp.Or(cmp.Compare(s.first/sessions.Numbers, other.first/sessions.Numbers), cmp.Compare(s.hello.Attempt, other.hello.Attempt)) > 0
 }

@@ -68,7 +68,7 @@ type served struct {
 func (srv *Server) serve(
 	ctx context.Context, caller *link.Caller, stream link.Stream, run func(s *served, first []byte, handshakeTimer *clock.Timer) error,
 ) error {
-	if !srv.Enter() {
+	if !srv.TrackGoroutine() {
 		return srv.Err()
 	}
 	defer srv.Goroutines.Done()
@@ -112,7 +112,7 @@ func (srv *Server) newServed(ctx context.Context, caller *link.Caller, stream li
 	s := &served{
 		srv: srv, caller: caller, stream: stream, carried: carried,
 		shown: make([]bool, len(srv.groups)), renewals: make([]passedRenewal, len(srv.groups)),
-		under: make(chan struct{}, 2*limits.Window*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
+		under: make(chan struct{}, 2*limits.MaxInflightBatches*len(srv.groups)), questions: make(chan struct{}, maxQuestions),
 		late: make(chan struct{}, maxLate), listing: semaphore.NewWeighted(1), near: caller.Replica && link.IsDirect(stream),
 		streams: make(map[uint64]*answering), batch: make([]uint64, len(srv.groups)), active: make([]int64, len(srv.groups)),
 	}
@@ -151,8 +151,8 @@ func (s *served) handleFrame(frame []byte, mayBlock bool) error {
 				return err
 			}
 			return s.srv.role.handleEntry(s, s.srv.groups[group], entry, mayBlock)
-		case protocol.FrameQuestion:
-			var q protocol.Question
+		case protocol.FrameQuery:
+			var q protocol.Query
 			if err := protocol.ReadJSON(frame, &q); err != nil {
 				return err
 			}

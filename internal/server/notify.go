@@ -78,16 +78,16 @@ func (g *serverGroup) showLocked(s *served) {
 	s.batch[g.Index] = p.Batch
 	s.usage.Recount(g.Index, state, p)
 	var excerpt []byte // none if the client knows it all
-	sum, recalls := state.Sum(p, s.hello.Level)
-	known := !s.shown[g.Index] && g.Index < len(s.hello.Known) && s.hello.Known[g.Index] == sum
+	sum, recalls := state.Digest(p, s.hello.Level)
+	known := !s.shown[g.Index] && g.Index < len(s.hello.Digests) && s.hello.Digests[g.Index] == sum
 	if !known {
-		excerpt, recalls = state.Excerpt(s.id, s.hello.Level)
+		excerpt, recalls = state.ClientSnapshot(s.id, s.hello.Level)
 	}
 	s.shown[g.Index] = true
 	if _, limited := s.srv.role.leaseLimit(); known || limited { // a snapshot shows the renewal, but no limit
 		g.tellLocked(&lockfsm.Effect{Kind: lockfsm.Renewed, Session: s.id, N: p.Renewal})
 	}
-	s.putLocked(outgoing{frame: protocol.GroupFrame(protocol.FrameState, g.Index, excerpt)})
+	s.putLocked(outgoing{frame: protocol.GroupFrame(protocol.FrameSnapshot, g.Index, excerpt)})
 	for i := range recalls {
 		notice := protocol.NoticeOf(g.Index, &recalls[i])
 		s.tellLocked(&notice)
@@ -101,9 +101,9 @@ func (g *serverGroup) tellLocked(e *lockfsm.Effect) {
 		return
 	}
 	switch e.Kind {
-	case lockfsm.Timed, lockfsm.Untimed, lockfsm.Enrolled, lockfsm.Linked:
+	case lockfsm.TimerStarted, lockfsm.TimerStopped, lockfsm.Enrolled, lockfsm.Linked:
 		return
-	case lockfsm.Dropped:
+	case lockfsm.ClientForgotten:
 		s.end(errForgotten)
 		return
 	case lockfsm.Resumed:
@@ -181,6 +181,6 @@ func (g *serverGroup) tellLeaderLocked() {
 func (g *serverGroup) leaderFrameLocked() []byte {
 	leader, term := g.LeaderLocked()
 	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
-		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Holder.Outage(), Slow: g.srv.slow,
+		Group: g.Index, Replica: leader, Term: term, Missing: g.srv.local.Manager.Outage(), Slow: g.srv.slow,
 	})
 }

@@ -66,7 +66,7 @@ func (s *served) putLocked(o outgoing) {
 		s.out = nil // an entry is told whole or not at all: what the client misses of it, it takes for left out
 		return
 	}
-	if len(o.frame) == 0 || o.frame[0] != protocol.FrameState {
+	if len(o.frame) == 0 || o.frame[0] != protocol.FrameSnapshot {
 		s.size += int(unsafe.Sizeof(o)) + len(o.frame) + len(o.notices)
 	}
 	if o.held != nil {

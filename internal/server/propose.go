@@ -17,7 +17,7 @@ import (
 )
 
 // handleEntry implements role. A replica handles no frame inline, so it may always block.
-func (r *ReplicaServer) handleEntry(s *served, g *serverGroup, entry []byte, _ bool) error {
+func (r *Replica) handleEntry(s *served, g *serverGroup, entry []byte, _ bool) error {
 	var e wire.Entry
 	if err := s.decode(g, entry, &e, checkStrictCommand); err != nil {
 		return err
@@ -90,7 +90,7 @@ type relayed struct {
 	entry []byte
 }
 
-// add has an entry of a client proposed. Only limits.Window entries are under way: what comes meanwhile is gathered, and shares
+// add has an entry of a client proposed. Only limits.MaxInflightBatches entries are under way: what comes meanwhile is gathered, and shares
 // the next one. So the log has as many entries for a thousand clients as for one.
 func (g *relay) add(r relayed) {
 	g.srv.Mu.Lock()
@@ -99,7 +99,7 @@ func (g *relay) add(r relayed) {
 	p := &g.pacer
 	p.count(g.srv.Age(), &r.of.active[g.Index])
 	held := p.holdsBack(len(g.waiting)) && (g.senders > 0 || p.pausing)
-	if g.senders < limits.Window && !held {
+	if g.senders < limits.MaxInflightBatches && !held {
 		g.addSenderLocked()
 	}
 }
@@ -204,7 +204,7 @@ func (g *relay) passOn(s *served, renewal uint64) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	shortest := srv.ElectionTimeout / 20
-	round := max(protocol.RenewalRound(s.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Allowance(renewalWaits), shortest)
+	round := max(protocol.RenewalBatchDelay(s.hello.TTL, srv.ElectionTimeout)-srv.Scheduling.Slack(renewalWaits), shortest)
 	if last := &s.renewals[g.Index]; renewal > 0 {
 		if last.passed == 0 || last.applied < last.passed {
 			round = shortest
@@ -227,9 +227,9 @@ func (g *relay) passAll() {
 	srv.Mu.Lock()
 	renewals := slices.Collect(maps.Values(g.renewals))
 	g.renewals = nil
-	srv.local.Holder.CountRenewalsLocked(len(renewals))
+	srv.local.Manager.CountRenewalsLocked(len(renewals))
 	srv.Mu.Unlock()
-	if !srv.Enter() {
+	if !srv.TrackGoroutine() {
 		return
 	}
 	defer srv.Goroutines.Done()

@@ -15,9 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A ReplicaServer serves the clients of a replica. It proposes their entries to the Raft log in bundles, rejects clients of
+// A Replica serves the clients of a replica. It proposes their entries to the Raft log in bundles, rejects clients of
 // other clusters, and connects clients to the slots of the fast tier.
-type ReplicaServer struct {
+type Replica struct {
 	*Server
 	cfg    ReplicaConfig
 	relays []*relay // by group
@@ -28,7 +28,7 @@ type ReplicaServer struct {
 	acquaintances acquaintances       // clients that are no longer in the state
 }
 
-// A ReplicaConfig has what a ReplicaServer needs from the rest of the node.
+// A ReplicaConfig has what a Replica needs from the rest of the node.
 type ReplicaConfig struct {
 	Reader  protocol.Reader // reads both tiers
 	Members func(ctx context.Context) ([]locktype.Member, error)
@@ -49,8 +49,8 @@ type Slots interface {
 }
 
 // NewReplica returns the server of a replica, and makes it an observer of the state.
-func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *ReplicaServer {
-	r := &ReplicaServer{cfg: cfg}
+func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *Replica {
+	r := &Replica{cfg: cfg}
 	r.Server = newServer(ls, tenants, cfg.Reader, r)
 	for _, g := range r.groups {
 		r.relays = append(r.relays, &relay{serverGroup: g})
@@ -60,9 +60,9 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *R
 }
 
 // Serve serves a client until its link or this node ends.
-func (r *ReplicaServer) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+func (r *Replica) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
 	return r.serve(ctx, caller, stream, func(s *served, first []byte, handshakeTimer *clock.Timer) error {
-		if s.carried || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameCarrier) {
+		if s.carried || len(first) > 0 && (first[0] == protocol.FrameSlot || first[0] == protocol.FrameMux) {
 			handshakeTimer.Stop()
 			return r.serveFastTier(s, first)
 		}
@@ -80,26 +80,26 @@ func (r *ReplicaServer) Serve(ctx context.Context, caller *link.Caller, stream l
 }
 
 // describe implements role.
-func (r *ReplicaServer) describe(_ *served, w *protocol.Welcome) {
+func (r *Replica) describe(_ *served, w *protocol.Welcome) {
 	w.Streams, w.Owners = true, r.cfg.Slots.LikelyOwners()
 }
 
 // leaseLimit implements role. A session of the strict tier is limited by its TTL alone.
-func (r *ReplicaServer) leaseLimit() (time.Duration, bool) { return 0, false }
+func (r *Replica) leaseLimit() (time.Duration, bool) { return 0, false }
 
 // query implements role.
-func (r *ReplicaServer) query(ctx context.Context, _ *served, q protocol.Question) (any, error) {
-	switch q.What {
-	case protocol.AskClients:
+func (r *Replica) query(ctx context.Context, _ *served, q protocol.Query) (any, error) {
+	switch q.Kind {
+	case protocol.QueryClients:
 		return r.Clients(ctx)
-	case protocol.AskMembers:
+	case protocol.QueryMembers:
 		return r.cfg.Members(ctx)
 	}
 	return nil, protocol.ErrMalformed
 }
 
 // EffectApplied implements local.Observer.
-func (r *ReplicaServer) EffectApplied(group int, e *lockfsm.Effect) {
+func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 	if group == 0 { // the first group knows all clients
 		r.noteRouteLocked(e)
 	}
@@ -108,7 +108,7 @@ func (r *ReplicaServer) EffectApplied(group int, e *lockfsm.Effect) {
 
 // checkQuorum returns an error that names the missing replicas if this one knows that it has no quorum. The caller must not
 // hold Env.Mu.
-func (r *ReplicaServer) checkQuorum() error {
+func (r *Replica) checkQuorum() error {
 	if r.cfg.Quorum().Err() != nil {
 		return r.local.NoQuorum()
 	}
@@ -116,7 +116,7 @@ func (r *ReplicaServer) checkQuorum() error {
 }
 
 // endWithQuorum closes a link when this replica loses its quorum, after a notice that names the missing replicas.
-func (r *ReplicaServer) endWithQuorum(s *served) (stop func() bool) {
+func (r *Replica) endWithQuorum(s *served) (stop func() bool) {
 	quorum := r.cfg.Quorum()
 	return context.AfterFunc(quorum, func() {
 		why := context.Cause(quorum)
@@ -130,7 +130,7 @@ func (r *ReplicaServer) endWithQuorum(s *served) (stop func() bool) {
 }
 
 // AddStats fills in the counters of links. The first call starts the counting of bytes.
-func (r *ReplicaServer) AddStats(s *locktype.Stats) {
+func (r *Replica) AddStats(s *locktype.Stats) {
 	r.metered.On.Store(true)
 	r.Mu.Lock()
 	defer r.Mu.Unlock()

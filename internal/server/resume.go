@@ -18,7 +18,7 @@ import (
 func (s *served) resume(w *protocol.Welcome) error {
 	groups := s.srv.groups
 	if s.hello.Client == s.id.Replica {
-		s.first = s.hello.First
+		s.first = s.hello.FirstBatch
 	}
 	processes := make([]sessions.Process, len(groups))
 	resumeIn := func(g *serverGroup) (err error) {
@@ -32,12 +32,12 @@ func (s *served) resume(w *protocol.Welcome) error {
 		return err
 	}
 	for _, p := range processes {
-		w.Relied = w.Relied || p.Renewal%sessions.Numbers != 0
+		w.PreviousActive = w.PreviousActive || p.Renewal%sessions.Numbers != 0
 		if w.TTL == 0 || p.TTL < w.TTL {
 			w.TTL = p.TTL
 		}
 	}
-	w.First = s.first
+	w.FirstBatch = s.first
 	return nil
 }
 
@@ -47,22 +47,22 @@ func (s *served) resumeIn(g *serverGroup) (sessions.Process, error) {
 	for begun, next, confirmed := srv.Age(), uint64(0), false; ; {
 		p, err := g.processOf(s.id)
 		turn := p.Batch / sessions.Numbers
-		if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.Mark { // this attempt has begun it, or one whose welcome got lost
+		if s.first == 0 && turn > 0 && p.Batch%sessions.Numbers == h.ResumeNonce { // this attempt has begun it, or one whose welcome got lost
 			s.first = p.Batch
 		}
 		if s.first != 0 {
 			next = s.first
 		} else if next == 0 {
-			next = (turn+1)*sessions.Numbers + h.Mark
+			next = (turn+1)*sessions.Numbers + h.ResumeNonce
 		}
 		switch {
 		case err != nil:
 			return p, err
 		case s.first == 0 && h.Client > s.id.Replica && turn > 0: // this replica has not heard yet that it was forgotten
 			return p, errForgotten
-		case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.First != 0 && turn > 0:
+		case s.first != 0 && turn > next/sessions.Numbers, s.first == 0 && h.FirstBatch != 0 && turn > 0:
 			return p, errs.ErrTakenOver
-		case s.first == 0 && p.Batch > next-h.Mark:
+		case s.first == 0 && p.Batch > next-h.ResumeNonce:
 			return p, errRace
 		case turn == next/sessions.Numbers && p.Batch >= next:
 			return p, nil
@@ -106,7 +106,7 @@ func (s *served) detach(ctx context.Context) error {
 // beginFrom proposes that another incarnation of a client begins, once.
 func (g *serverGroup) beginFrom(s *served, first uint64) {
 	g.ProposeCommands(wire.Command{
-		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, More: new(wire.More)})
+		Op: wire.Resume, Replica: s.id.Replica, Epoch: s.id.Epoch, Renewal: first, Extras: new(wire.Extras)})
 	if p, err := g.processOf(s.id); err == nil && p.Batch < first { // it was dropped
 		g.srv.Sleep(backoff.DefaultMin, s.ctx.Done())
 	}

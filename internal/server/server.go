@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Server serves Go clients from a local.State. It has what ReplicaServer and SlotServer share: the links of clients, their
+// A Server serves Go clients from a local.State. It has what Replica and Slot share: the links of clients, their
 // handshakes, their queries and their notices.
 type Server struct {
 	*proc.Env
@@ -47,7 +47,7 @@ type role interface {
 	// leaseLimit returns the longest lease that an acknowledgement may give now, or false if there is no limit.
 	leaseLimit() (time.Duration, bool)
 	// query answers the queries that only this role knows. For any other it returns protocol.ErrMalformed.
-	query(ctx context.Context, s *served, q protocol.Question) (any, error)
+	query(ctx context.Context, s *served, q protocol.Query) (any, error)
 }
 
 // A serverGroup is one group of a server's state.

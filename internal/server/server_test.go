@@ -32,7 +32,7 @@ func TestEndOfALinkIsNoDenial(t *testing.T) {
 	srv := newTestServer()
 	s := srv.newServed(t.Context(), caller, nil)
 	s.writing = true // nobody reads
-	s.await(protocol.Verdict{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
+	s.await(protocol.RequestRejection{}, []*link.Decision{s.gate.Ask(link.VerbAcquire, "a")})
 	require.Len(t, s.out, 1, "it is late")
 	s.end(errOtherLink)
 	s.work.Wait()
@@ -44,7 +44,7 @@ func TestQuestionOverALinkThatEnds(t *testing.T) {
 	s := &served{srv: newTestServer(), caller: new(link.Caller), writing: true}
 	s.ctx, s.end = context.WithCancelCause(t.Context())
 	s.end(errOtherLink)
-	for _, q := range []protocol.Question{{What: protocol.AskLock, Name: "a"}, {What: protocol.AskSessions}} {
+	for _, q := range []protocol.Query{{Kind: protocol.QueryLock, Name: "a"}, {Kind: protocol.QuerySessions}} {
 		require.True(t, s.answerTo(s.ctx, q).Failed)
 	}
 }
@@ -53,11 +53,11 @@ func TestQuestionOverALinkThatEnds(t *testing.T) {
 func TestRenewalOfAClientMayBeLost(t *testing.T) {
 	const election = time.Second
 	for ttl := 5 * election; ttl < 100*election; ttl += election / 2 {
-		round := protocol.RenewalRound(ttl, election)
+		round := protocol.RenewalBatchDelay(ttl, election)
 		require.Less(t, round, election, "or it is sent again although it is under way")
 		require.LessOrEqual(t, sessions.RenewEvery(ttl)+election+round, ttl/2, "TTL %v", ttl)
 	}
-	require.Equal(t, election/4, protocol.RenewalRound(time.Millisecond, election), "or each renewal is an entry of its own")
+	require.Equal(t, election/4, protocol.RenewalBatchDelay(time.Millisecond, election), "or each renewal is an entry of its own")
 }
 
 // saidTo is the replica's end of a link that notes what is sent over it.

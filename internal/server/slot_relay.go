@@ -22,7 +22,7 @@ import (
 
 // serveFastTier serves a link to a slot, or a carrier of such links, for as long as this replica has a quorum. Without one
 // it may not reach the owner either. hello is the first frame.
-func (srv *ReplicaServer) serveFastTier(s *served, hello []byte) error {
+func (srv *Replica) serveFastTier(s *served, hello []byte) error {
 	if len(hello) == 0 || hello[0] != protocol.FrameSlot && s.carried {
 		return fmt.Errorf("%w: a stream that leads to no slot", protocol.ErrMalformed)
 	}
@@ -30,18 +30,18 @@ func (srv *ReplicaServer) serveFastTier(s *served, hello []byte) error {
 	if err != nil {
 		return err
 	}
-	refuse := func(err error, r protocol.Refusal) error {
-		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Refused: err.Error(), Refusal: r})))
+	refuse := func(err error, r protocol.Rejection) error {
+		return errors.Join(err, s.stream.Send(protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{RejectReason: err.Error(), Rejection: r})))
 	}
 	if err := srv.checkQuorum(); err != nil {
-		return refuse(err, protocol.Refusal{})
+		return refuse(err, protocol.Rejection{})
 	}
 	quorum := srv.cfg.Quorum()
 	defer context.AfterFunc(quorum, func() { s.end(context.Cause(quorum)) })()
 	defer srv.leaveSlot(s)
 	vouch := func() error {
 		if err := srv.vouch(s, &h); err != nil {
-			return refuse(err, protocol.Refusal{})
+			return refuse(err, protocol.Rejection{})
 		}
 		return nil
 	}
@@ -50,12 +50,12 @@ func (srv *ReplicaServer) serveFastTier(s *served, hello []byte) error {
 			err = s.may(s.ctx, link.VerbConnect, "")
 		}
 		if err != nil {
-			return refuse(err, protocol.RefusalFor(err))
+			return refuse(err, protocol.RejectionFor(err))
 		}
 		return nil
 	}
-	first, second := vouch, admit          // the client of a link believes a refusal only from its own cluster
-	if hello[0] == protocol.FrameCarrier { // that of a carrier takes the vouch for its acceptance
+	first, second := vouch, admit      // the client of a link believes a refusal only from its own cluster
+	if hello[0] == protocol.FrameMux { // that of a carrier takes the vouch for its acceptance
 		first, second = admit, vouch
 	}
 	if err := first(); err != nil {
@@ -66,7 +66,7 @@ func (srv *ReplicaServer) serveFastTier(s *served, hello []byte) error {
 	}
 	h.Name, h.Host = s.caller.Name, cmp.Or(s.caller.Host, "client")
 	switch slots := srv.cfg.Slots; {
-	case hello[0] == protocol.FrameCarrier:
+	case hello[0] == protocol.FrameMux:
 		return srv.carry(s)
 	case s.gate == nil && !s.usage.HasQuotas() && slots.OwnerOf(h.Slot) == srv.ReplicaID(): // there is nothing to decide
 		slots.Serve(h, s.stream)
@@ -79,7 +79,7 @@ var errSlotEnded = errors.New("quorumlock: the link to the slot has ended")
 
 // relay links a client of this replica to the owner of a slot. This replica decides what the client may do, and the owner
 // bounds what it can use up.
-func (srv *ReplicaServer) relay(s *served, h protocol.SlotHello) error {
+func (srv *Replica) relay(s *served, h protocol.SlotHello) error {
 	to, err := srv.cfg.Slots.Dial(h)(s.ctx)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (srv *ReplicaServer) relay(s *served, h protocol.SlotHello) error {
 				s.end(err)
 				return
 			}
-			if counts && frame[0] == protocol.FrameState && !proc.IsClosed(shown) {
+			if counts && frame[0] == protocol.FrameSnapshot && !proc.IsClosed(shown) {
 				close(shown)
 			}
 			s.put(frame)
@@ -145,16 +145,16 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 		err := protocol.ReadJSON(frame, &h)
 		delete(h, "Known")
 		return protocol.JSONFrame(protocol.FrameHello, h), err
-	case frame[0] == protocol.FrameQuestion && s.gate != nil:
-		var q protocol.Question
+	case frame[0] == protocol.FrameQuery && s.gate != nil:
+		var q protocol.Query
 		if err := protocol.ReadJSON(frame, &q); err != nil {
 			return nil, err
 		}
-		if q.What == protocol.AskMore || q.What == protocol.AskEnd {
+		if q.Kind == protocol.QueryAck || q.Kind == protocol.QueryCancel {
 			break
 		}
 		if err := s.mayAsk(s.ctx, q.Clipped(), shard.FastPrefix); err != nil {
-			s.reply(protocol.Answer{Number: q.Number, Refusal: protocol.RefusalFor(err)})
+			s.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(err)})
 			return nil, nil
 		}
 	}
@@ -163,7 +163,7 @@ func (s *served) allowed(frame []byte) ([]byte, error) {
 
 // enterSlot finds room for a link to a slot. There is room for one to each slot beside the link of each client, and half of it for one
 // guest at most, unless it has more clients here.
-func (srv *ReplicaServer) enterSlot(s *served) error {
+func (srv *Replica) enterSlot(s *served) error {
 	all := shard.Slots * s.caller.MaxClients
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
@@ -177,7 +177,7 @@ func (srv *ReplicaServer) enterSlot(s *served) error {
 	return nil
 }
 
-func (srv *ReplicaServer) leaveSlot(s *served) {
+func (srv *Replica) leaveSlot(s *served) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	if g := s.usage.Tenant; g != nil {
@@ -200,8 +200,8 @@ func (s *served) countTold(client *sessions.ID, frame []byte) error {
 		err := protocol.ReadJSON(frame, &w)
 		*client = w.Client
 		return err
-	case protocol.FrameState:
-		state, err := lockfsm.RestoreExcerpt(bytes.NewReader(frame[2:]), wire.Version)
+	case protocol.FrameSnapshot:
+		state, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(frame[2:]), wire.Version)
 		if err != nil {
 			return err
 		}

@@ -21,14 +21,14 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A SlotServer serves the clients of one slot of the fast tier, on the replica that owns the slot. The slot's log is in
+// A Slot serves the clients of one slot of the fast tier, on the replica that owns the slot. The slot's log is in
 // memory, so an entry is applied in the goroutine that receives it.
-type SlotServer struct {
+type Slot struct {
 	*Server
 	cfg SlotConfig
 }
 
-// A SlotConfig has what a SlotServer needs from the slot's owner.
+// A SlotConfig has what a Slot needs from the slot's owner.
 type SlotConfig struct {
 	Slot int
 	Log  *memlog.Log
@@ -36,19 +36,19 @@ type SlotConfig struct {
 	Remaining func() time.Duration
 	// Forwarded answers a call of the lock service that another replica has forwarded, or returns false if that replica should
 	// ask the next owner. alive is notified of each entry from that replica.
-	Forwarded func(ctx context.Context, q *protocol.HostedQuestion, alive *proc.Broadcast) (protocol.HostedAnswer, bool)
+	Forwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
 }
 
 // NewSlot returns the server of a slot, and makes it an observer of the slot's state.
-func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *SlotServer {
-	sl := &SlotServer{cfg: cfg}
+func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
+	sl := &Slot{cfg: cfg}
 	sl.Server = newServer(ls, tenants, ls, sl)
 	ls.Observe(sl)
 	return sl
 }
 
 // Serve serves a client until its link ends or the slot is closed.
-func (sl *SlotServer) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
+func (sl *Slot) Serve(ctx context.Context, caller *link.Caller, stream link.Stream) error {
 	return sl.serve(ctx, caller, stream, func(s *served, first []byte, handshakeTimer *clock.Timer) error {
 		_, err := s.welcome(first)
 		if handshakeTimer.Stop(); err != nil {
@@ -58,7 +58,7 @@ func (sl *SlotServer) Serve(ctx context.Context, caller *link.Caller, stream lin
 			link.Direct(stream, s.handleInline, inProcessClient{sl, s})
 		}
 		if inner, ok := stream.(*mux.Stream); ok {
-			inner.Inline(s.handleInline)
+			inner.SetInlineHandler(s.handleInline)
 		}
 		return s.receiveLoop(nil)
 	})
@@ -68,7 +68,7 @@ func (sl *SlotServer) Serve(ctx context.Context, caller *link.Caller, stream lin
 // returns false to leave the frame to receiveLoop: an entry that the slot cannot apply now, because it is paused or short of
 // tokens, and most queries. Those of clients are rate-limited, and those from this process could outlive the link.
 func (s *served) handleInline(frame []byte) (handled bool) {
-	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuestion || !s.carried || !s.caller.Replica) {
+	if len(frame) == 0 || frame[0] != protocol.FrameEntry && (frame[0] != protocol.FrameQuery || !s.carried || !s.caller.Replica) {
 		return false
 	}
 	err := s.handleFrame(frame, false)
@@ -82,7 +82,7 @@ func (s *served) handleInline(frame []byte) (handled bool) {
 }
 
 // handleEntry implements role.
-func (sl *SlotServer) handleEntry(s *served, g *serverGroup, entry []byte, mayBlock bool) error {
+func (sl *Slot) handleEntry(s *served, g *serverGroup, entry []byte, mayBlock bool) error {
 	if !s.caller.Replica { // a replica is trusted
 		var e wire.Entry
 		if err := s.decode(g, entry, &e, sl.checkCommand); err != nil {
@@ -105,7 +105,7 @@ func (sl *SlotServer) handleEntry(s *served, g *serverGroup, entry []byte, mayBl
 
 // An inProcessClient is the link of a client that runs in the owner's process. Its entries need no encoding.
 type inProcessClient struct {
-	server *SlotServer
+	server *Slot
 	link   *served
 }
 
@@ -134,13 +134,13 @@ func (s *served) applyAndNotify(apply func() error) error {
 }
 
 // checkCommand rejects a command that belongs elsewhere. It would only take up memory, and appear in lists.
-func (sl *SlotServer) checkCommand(_ *serverGroup, c *wire.Command) error {
+func (sl *Slot) checkCommand(_ *serverGroup, c *wire.Command) error {
 	name, ok := c.Name, true
 	switch c.Op {
-	case wire.Claim, wire.Forget: // jobs are in the strict tier
+	case wire.ClaimTick, wire.ForgetJob: // jobs are in the strict tier
 		ok = false
 	case wire.Take, wire.Linger:
-		name, ok = c.More.Names[0], len(c.More.Names) == 1
+		name, ok = c.Extras.Names[0], len(c.Extras.Names) == 1
 	case wire.Acquire:
 	default:
 		return nil
@@ -152,30 +152,30 @@ func (sl *SlotServer) checkCommand(_ *serverGroup, c *wire.Command) error {
 }
 
 // screen implements role. The replica that relays the link has checked the client's cluster.
-func (sl *SlotServer) screen(s *served, w *protocol.Welcome, full error) error {
+func (sl *Slot) screen(s *served, w *protocol.Welcome, full error) error {
 	_, err := s.authorize(w, full)
 	return err
 }
 
 // clientNumber implements role. Each table of a slot has numbers of its own, which use up tokens.
-func (sl *SlotServer) clientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
+func (sl *Slot) clientNumber(g *serverGroup, _ uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) { _, request = state.NextClient() })
 	return request, nil
 }
 
 // describe implements role.
-func (sl *SlotServer) describe(s *served, w *protocol.Welcome) { w.Dormancy = s.hello.Dormancy }
+func (sl *Slot) describe(s *served, w *protocol.Welcome) { w.Dormancy = s.hello.Dormancy }
 
 // leaseLimit implements role. No client may use a lock for longer than this replica owns the slot.
-func (sl *SlotServer) leaseLimit() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
+func (sl *Slot) leaseLimit() (time.Duration, bool) { return max(sl.cfg.Remaining(), 0), true }
 
 // query implements role.
-func (sl *SlotServer) query(ctx context.Context, s *served, q protocol.Question) (any, error) {
-	switch q.What {
-	case protocol.AskSlot:
+func (sl *Slot) query(ctx context.Context, s *served, q protocol.Query) (any, error) {
+	switch q.Kind {
+	case protocol.QuerySlot:
 		return sl.info(), nil
-	case protocol.AskHosted:
-		if a, ok := sl.cfg.Forwarded(ctx, q.Hosted, &s.entries); ok {
+	case protocol.QueryService:
+		if a, ok := sl.cfg.Forwarded(ctx, q.Service, &s.entries); ok {
 			return a, nil
 		}
 		return nil, errAskNextOwner
@@ -186,7 +186,7 @@ func (sl *SlotServer) query(ctx context.Context, s *served, q protocol.Question)
 var errAskNextOwner = errors.New("quorumlock: the slot cannot answer")
 
 // info counts the names, holds and waits in the slot.
-func (sl *SlotServer) info() (s locktype.SlotInfo) {
+func (sl *Slot) info() (s locktype.SlotInfo) {
 	sl.groups[0].Machine.View(func(state lockfsm.View) {
 		s.Names = state.Locks()
 		for p := range state.Registry().Processes() {

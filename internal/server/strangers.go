@@ -71,16 +71,16 @@ type probation struct {
 }
 
 // rememberLocked remembers a client beyond its time in the state. The state machine's lock and Env.Mu are held.
-func (srv *ReplicaServer) rememberLocked(client uint64) {
+func (srv *Replica) rememberLocked(client uint64) {
 	registry := srv.groups[0].Machine.ViewLocked().Registry()
-	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.HostedEpoch {
+	if id := registry.Present(client); !id.IsZero() && id.Epoch != wire.ServiceEpoch {
 		srv.acquaintances.remember(registry.Process(id.Replica, id.Epoch).Key)
 	}
 }
 
 // isStranger reports whether a client may be of another cluster. home is the cluster that it asks for, if it names one. A
 // client that returns and knows no id is judged by whether this log has seen its secret.
-func (srv *ReplicaServer) isStranger(s *served, home *protocol.ClusterRef, secret []byte, returns bool) bool {
+func (srv *Replica) isStranger(s *served, home *protocol.ClusterRef, secret []byte, returns bool) bool {
 	switch {
 	case home != nil && home.ID != "":
 		return *home != srv.clusterRef()
@@ -99,7 +99,7 @@ func (srv *ReplicaServer) isStranger(s *served, home *protocol.ClusterRef, secre
 }
 
 // screen implements role. It also fills in what the client needs to choose its cluster.
-func (srv *ReplicaServer) screen(s *served, w *protocol.Welcome, full error) error {
+func (srv *Replica) screen(s *served, w *protocol.Welcome, full error) error {
 	h := &s.hello
 	allowed, err := s.authorize(w, full)
 	if err == nil {
@@ -110,11 +110,11 @@ func (srv *ReplicaServer) screen(s *served, w *protocol.Welcome, full error) err
 	}
 	id := srv.local.Identity()
 	w.ID, w.Parent = protocol.FormatID(id.ID), protocol.FormatID(id.Parent)
-	if w.Stranger = srv.isStranger(s, h.Home, h.Secret, h.Client != 0); !w.Stranger {
+	if w.Foreign = srv.isStranger(s, h.Cluster, h.Secret, h.Client != 0); !w.Foreign {
 		return err
 	}
-	if h.Link != 0 { // it decides for itself, and comes back as a new client
-		w.Serves = err == nil
+	if h.Attempt != 0 { // it decides for itself, and comes back as a new client
+		w.Healthy = err == nil
 		return cmp.Or(err, errStranger)
 	}
 	srv.Mu.Lock()
@@ -124,15 +124,15 @@ func (srv *ReplicaServer) screen(s *served, w *protocol.Welcome, full error) err
 		return nil
 	}
 	// A client of an older version goes over to any cluster that it sees in a welcome, unless that has a refusal.
-	if err = cmp.Or(err, errStranger); w.Refusal.Err() == nil {
-		w.Refusal = protocol.Refusal{Busy: err.Error()}
+	if err = cmp.Or(err, errStranger); w.Rejection.Err() == nil {
+		w.Rejection = protocol.Rejection{Busy: err.Error()}
 	}
 	return err
 }
 
 // clientNumber implements role. It returns what an Enrol must request for the client to get a higher number than it had, here or in another
 // cluster. With the same number it would take this cluster's renewals for those of its sessions.
-func (srv *ReplicaServer) clientNumber(g *serverGroup, former uint64) (request uint64, err error) {
+func (srv *Replica) clientNumber(g *serverGroup, former uint64) (request uint64, err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		var next uint64
 		if next, request = state.NextClient(); next > former {
@@ -150,15 +150,15 @@ func (srv *ReplicaServer) clientNumber(g *serverGroup, former uint64) (request u
 }
 
 // vouch tells a client that wants a slot that this replica is of its cluster. It returns errStranger if it is not.
-func (srv *ReplicaServer) vouch(s *served, h *protocol.SlotHello) error {
-	home, secret := h.Home, h.Secret
-	h.Home, h.Secret = nil, nil // they do not concern the owner
+func (srv *Replica) vouch(s *served, h *protocol.SlotHello) error {
+	home, secret := h.Cluster, h.Secret
+	h.Cluster, h.Secret = nil, nil // they do not concern the owner
 	switch {
 	case home == nil: // of an older version
 		return nil
 	case srv.isStranger(s, home, secret, true):
 		return errStranger
 	}
-	v := protocol.Vouch{ClusterRef: srv.clusterRef(), Replica: srv.ReplicaID(), Owners: srv.cfg.Slots.LikelyOwners()}
+	v := protocol.ClusterConfirmation{ClusterRef: srv.clusterRef(), Replica: srv.ReplicaID(), Owners: srv.cfg.Slots.LikelyOwners()}
 	return s.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

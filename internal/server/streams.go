@@ -30,9 +30,9 @@ type streams struct {
 }
 
 // handleStreams acts on a frame of the streams of this connection.
-func (r *ReplicaServer) handleStreams(s *served, frame []byte) error {
+func (r *Replica) handleStreams(s *served, frame []byte) error {
 	if s.streamsOf.Conn == nil {
-		pace, idle := rate.NewLimiter(maxRecords, maxRecords), 2*limits.FastIdle*s.srv.ElectionTimeout
+		pace, idle := rate.NewLimiter(maxRecords, maxRecords), 2*limits.FastIdleElections*s.srv.ElectionTimeout
 		if s.id.Replica != 0 { // the client's own link ends with its lease
 			idle = 0
 		}
@@ -68,7 +68,7 @@ func (s *served) transmit(frame []byte) error {
 }
 
 // carry serves a connection that has only streams.
-func (r *ReplicaServer) carry(s *served) error {
+func (r *Replica) carry(s *served) error {
 	if err := r.handleStreams(s, []byte{protocol.FrameStreams}); err != nil { // which starts the idle timeout
 		return err
 	}

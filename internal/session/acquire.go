@@ -31,7 +31,7 @@ func (s *Session) TryAcquireAll(ctx context.Context, names []string, opts ...Acq
 }
 
 func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []AcquireOption) (*Hold, error) {
-	r, err := s.holder.CheckRequest(ctx, names, opts)
+	r, err := s.holder.CheckAcquire(ctx, names, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *Session) ask(ctx context.Context, names []string, wait bool, opts []Acq
 
 // Acquire takes what is asked for, for a session or, if that is nil, the node's own. It
 // also tells whether a claim waited in the queue.
-func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool) (h *Hold, queued bool, err error) {
+func (hr *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
 		if h := hr.fromMemory(ctx.Done(), s, &r); h != nil {
 			return h, false, nil
@@ -61,13 +61,13 @@ func (hr *Holder) Acquire(ctx context.Context, s *Session, r Request, wait bool)
 }
 
 // AcquireIn claims what is asked for of one group and waits for the answer.
-func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold, queued bool, err error) {
+func (s *Session) AcquireIn(ctx context.Context, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	hr := s.holder
 	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
 		return nil, false, hr.notAdmitted(&r, err)
 	}
 	h, answer, next, err := hr.beginClaim(s, r, wait)
-	r.Ticket.Enqueued()
+	r.Ticket.MarkEnqueued()
 	if err != nil {
 		hr.answers.Put(answer) // nobody knows of it
 		return nil, false, fmt.Errorf("acquire %s: %w", r.Quoted(), err)
@@ -104,7 +104,7 @@ func (s *Session) AcquireIn(ctx context.Context, r Request, wait bool) (h *Hold,
 
 // beginClaim queues a claim to be sent, and returns what will have a token when it was
 // answered. What its caller is to send for it is in next: see dispatchInlineLocked.
-func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
+func (hr *Manager) beginClaim(s *Session, r AcquireArgs, wait bool) (h *Hold, told chan struct{}, next wire.Entry, err error) {
 	g := hr.GroupOf(r.Name)
 	if r.Options.Linger > 0 && (g.Level() < LingerLevel || hr.resumable) {
 		r.Options.Linger = 0 // a replica of an older version would stop at it, and whoever resumes a client is to find what it held
@@ -132,7 +132,7 @@ func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told ch
 		return nil, told, next, errs.ErrBusy
 	}
 	hr.kept.vacateLocked(&r)
-	if err := hr.quotas.Admit(quota.Ticket{Account: s.quota, Rule: h.rule, Names: r.Names}, wait); err != nil {
+	if err := hr.quotas.Admit(quota.Request{Account: s.quota, Rule: h.rule, Names: r.Names}, wait); err != nil {
 		hr.stats.refused(locktype.RefusalQuota)
 		return nil, told, next, err
 	}
@@ -143,7 +143,7 @@ func (hr *Holder) beginClaim(s *Session, r Request, wait bool) (h *Hold, told ch
 }
 
 // gaveUp tells a caller whose ctx ended what it had waited for, and whether in the queue.
-func (hr *Holder) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
+func (hr *Manager) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
 	if !h.waited || !h.wait { // neither changes any more; a try may have waited for word of a lock that lies idle
 		return false, fmt.Errorf("acquire %q: %w", h.name, h.session.g.NoAnswer(ctxErr))
 	}
@@ -151,7 +151,7 @@ func (hr *Holder) gaveUp(h *Hold, ctxErr error) (queued bool, err error) {
 	if held == nil {
 		held = hr.backend.Blocker(h.ref())
 	}
-	return true, errs.EndWait(held, ctxErr)
+	return true, errs.HeldWithContext(held, ctxErr)
 }
 
 // whenQueued returns who had the lock when a claim was queued, if a notice said so.
@@ -166,7 +166,7 @@ func (c *claim) whenQueued() *locktype.HeldError {
 
 // newAnswer returns a channel on which one token is sent to one call, which then puts
 // it back: by then nobody else may send or receive on it.
-func (hr *Holder) newAnswer() chan struct{} {
+func (hr *Manager) newAnswer() chan struct{} {
 	if c := hr.answers.Get(); c != nil {
 		return c.(chan struct{})
 	}

@@ -34,14 +34,14 @@ func TestAnsweredClaimDoesNotChange(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrSessionClosed)
 		})
 		synctest.Wait()
-		require.Equal(t, 1, session.ProbeClaims(probe.Parts(n).Holder))
+		require.Equal(t, 1, session.ProbeClaims(probe.Parts(n).Manager))
 		stats := n.Stats()
 		require.Equal(t, []int{0, 1}, []int{stats.Unsent, stats.UnderWay}, "it is under way")
 		wg.Go(func() { require.NoError(t, own.Close(simtest.Soon(t))) })
 		synctest.Wait()
 		s.Pause(1, false)
 		wg.Wait()
-		require.Zero(t, session.ProbeClaims(probe.Parts(n).Holder))
+		require.Zero(t, session.ProbeClaims(probe.Parts(n).Manager))
 		require.Zero(t, n.Stats().Waiting)
 	})
 }
@@ -55,7 +55,7 @@ func TestBusy(t *testing.T) {
 		require.NoError(t, err)
 		s.Cut(1)
 		var wg sync.WaitGroup
-		for i := range limits.Window { // as many batches are under way as may be: nothing is taken from the queue
+		for i := range limits.MaxInflightBatches { // as many batches are under way as may be: nothing is taken from the queue
 			wg.Go(func() {
 				_, err := n.Acquire(simtest.Soon(t), fmt.Sprint("under way ", i))
 				require.NoError(t, err)
@@ -117,7 +117,7 @@ func TestAcquireAllOverGroups(t *testing.T) {
 			require.ErrorIs(t, err, quorumlock.ErrHeld)
 			require.NoError(t, h.Release(ctx))
 		}
-		require.Zero(t, session.ProbeClaims(probe.Parts(nodes[3]).Holder))
+		require.Zero(t, session.ProbeClaims(probe.Parts(nodes[3]).Manager))
 
 		require.NoError(t, all.Release(ctx))
 		require.NoError(t, all.Release(ctx))

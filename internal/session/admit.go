@@ -17,14 +17,14 @@ import (
 const StrictLane = shard.Slots
 
 // HasSession reports whether an acquire for s, or for the node's own session if that is nil, need not open one here first.
-func (hr *Holder) HasSession(s *Session) bool {
+func (hr *Manager) HasSession(s *Session) bool {
 	s = cmp.Or(s, hr.own.Load())
 	return s != nil && !proc.IsClosed(s.done)
 }
 
 // Admit waits until an overloaded cluster can take an acquire. Unless the call can be enqueued at once, it gets a ticket that keeps
 // its arrival order. The caller releases r.Ticket when the acquire returns, also after an error.
-func (hr *Holder) Admit(ctx context.Context, r *Request, lane int, hasSession bool) (err error) {
+func (hr *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSession bool) (err error) {
 	if hasSession && hr.gate.IsOpen(lane) {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (hr *Holder) Admit(ctx context.Context, r *Request, lane int, hasSession bo
 }
 
 // notAdmitted counts a call that was refused or gave up before it was enqueued, and returns its error.
-func (hr *Holder) notAdmitted(r *Request, err error) error {
+func (hr *Manager) notAdmitted(r *AcquireArgs, err error) error {
 	refusal := locktype.RefusalBusy
 	if !errors.Is(err, errs.ErrBusy) {
 		refusal, err = locktype.RefusalGaveUp, hr.NoAnswer(err)
@@ -54,4 +54,4 @@ func (hr *Holder) notAdmitted(r *Request, err error) error {
 }
 
 // CongestedRoundTrip returns how long a client's batches take while its cluster is overloaded, and otherwise 0.
-func (hr *Holder) CongestedRoundTrip() time.Duration { return hr.gate.RoundTrip() }
+func (hr *Manager) CongestedRoundTrip() time.Duration { return hr.gate.RoundTrip() }

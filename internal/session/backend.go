@@ -18,8 +18,8 @@ type Backend interface {
 	Barrier(ctx context.Context, group int) error
 	// Accepts reports whether this process may propose a command. Env.Mu is held.
 	Accepts(self sessions.ID, c wire.Command) bool
-	// Hears reports whether a group has a leader that hears a quorum, as far as this process can tell.
-	Hears(group int) bool
+	// InContact reports whether a group has a leader that hears a quorum, as far as this process can tell.
+	InContact(group int) bool
 	// RoundTrip returns the measured round trip to the leader of a group, or from the leader to a quorum. It is 0 if unknown.
 	RoundTrip(group int) time.Duration
 	// NoQuorum returns ErrNoQuorum with who is missing. Env.Mu is not held.
@@ -30,9 +30,9 @@ type Backend interface {
 	// Describe is a linearizable read of a lock.
 	Describe(ctx context.Context, name string) (locktype.LockInfo, error)
 	// Holds is a linearizable read of whether a claim holds its lock.
-	Holds(ctx context.Context, c ClaimRef) (bool, error)
+	Holds(ctx context.Context, c RequestRef) (bool, error)
 	// Blocker tells who is in the way of a claim that waits, without asking anybody.
-	Blocker(c ClaimRef) *locktype.HeldError
+	Blocker(c RequestRef) *locktype.HeldError
 	// LastTick returns what the replica has applied of a job, or the zero JobInfo.
 	LastTick(ctx context.Context, job string) locktype.JobInfo
 
@@ -40,8 +40,8 @@ type Backend interface {
 	Release() error
 }
 
-// A ClaimRef identifies a claim in the log.
-type ClaimRef struct {
+// A RequestRef identifies a claim in the log.
+type RequestRef struct {
 	Session sessions.ID
 	Name    string // of several, the first
 	Seq     uint64
@@ -49,5 +49,5 @@ type ClaimRef struct {
 
 // A Router takes an acquire to the tier of its name. A nil session stands for the node's own.
 type Router interface {
-	Route(ctx context.Context, s *Session, r Request, wait bool) (*Hold, error)
+	Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error)
 }

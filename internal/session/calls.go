@@ -24,7 +24,7 @@ func (c *calls) begin(command wire.Command) *pendingCall {
 		c.under = make(map[uint64]*pendingCall)
 	}
 	c.last++
-	command.More.Call = c.last
+	command.Extras.Call = c.last
 	x := &pendingCall{command: command, answer: make(chan Reply, 1)}
 	c.under[c.last] = x
 	return x
@@ -64,7 +64,7 @@ func (c *calls) restart() {
 		switch op := x.command.Op; {
 		case op == wire.Downgrade, op == wire.Publish, op == wire.HandOver: // their hold has ended
 			c.answer(number, Reply{Cause: lockfsm.CauseExpired})
-		case x.batch != 0 && (op == wire.Resize || op == wire.Forget):
+		case x.batch != 0 && (op == wire.Resize || op == wire.ForgetJob):
 			c.refuse(x, errDoubt)
 		default:
 			c.refuse(x, errRepeat)
@@ -81,7 +81,7 @@ func (c *calls) abandon() {
 
 func (c *calls) refuse(x *pendingCall, why error) {
 	x.refused = why
-	c.answer(x.command.More.Call, Reply{})
+	c.answer(x.command.Extras.Call, Reply{})
 }
 
 // errRepeat makes Exchange repeat a call. No caller sees it.
@@ -139,7 +139,7 @@ func (g *Group) Exchange(ctx context.Context, name string, c wire.Command) (Repl
 		if ctx.Err() != nil {
 			return Reply{}, fmt.Errorf("%s %q: %w", c.Op, name, g.NoAnswer(ctx.Err()))
 		}
-		c.More = new(*c.More) // the call gets another number, and a sender may still encode the former one
+		c.Extras = new(*c.Extras) // the call gets another number, and a sender may still encode the former one
 	}
 }
 
@@ -183,14 +183,14 @@ func (g *Group) hearAnswer(ctx context.Context, name string, x *pendingCall) (r 
 func (g *Group) withdraw(x *pendingCall) bool {
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
-	if g.calls.under[x.command.More.Call] != x { // a new incarnation may use the number again
+	if g.calls.under[x.command.Extras.Call] != x { // a new incarnation may use the number again
 		return false
 	}
-	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenHosted || x.command.Op == wire.OpenNumbered) {
+	if x.batch != 0 && (x.command.Op == wire.OnBehalf || x.command.Op == wire.OpenService || x.command.Op == wire.OpenNumbered) {
 		x.answer = nil // it will be applied, and what comes of it is taken back then
 		return true
 	}
-	delete(g.calls.under, x.command.More.Call)
+	delete(g.calls.under, x.command.Extras.Call)
 	if x.batch == 0 && x.command.Op != wire.HandOver {
 		g.proposer.withdrawAsk()
 	}
@@ -204,9 +204,9 @@ func (g *Group) outcome(name string, c wire.Command, why lockfsm.Cause) error {
 	}
 	switch c.Op {
 	case wire.Evict:
-		return fmt.Errorf("session %s: %w", c.More.Who, machine.ErrorOf(why))
+		return fmt.Errorf("session %s: %w", c.Extras.Target, machine.ErrorOf(why))
 	case wire.Revoke:
-		return fmt.Errorf("%s %q, token %s: %w", c.Op, name, c.More.Token, machine.ErrorOf(why))
+		return fmt.Errorf("%s %q, token %s: %w", c.Op, name, c.Extras.Token, machine.ErrorOf(why))
 	}
 	return fmt.Errorf("%s %q: %w", c.Op, name, machine.ErrorOf(why))
 }
@@ -225,15 +225,15 @@ func (g *Group) RevertLocked(c wire.Command) { g.proposer.say(c) }
 
 // OnAbandoned has undo called, with Env.Mu held, when a command for a hosted session is applied after its caller has gone.
 // hold is the claim that it made, if any.
-func (hr *Holder) OnAbandoned(undo func(group int, c *wire.Command, hold uint64)) { hr.undo = undo }
+func (hr *Manager) OnAbandoned(undo func(group int, c *wire.Command, hold uint64)) { hr.undo = undo }
 
 // Evict ends a session in every group where it is.
-func (hr *Holder) Evict(ctx context.Context, c wire.Command) error {
+func (hr *Manager) Evict(ctx context.Context, c wire.Command) error {
 	faults := make([]error, len(hr.groups))
 	var all sync.WaitGroup
 	for i, g := range hr.groups {
-		own, more := c, *c.More
-		own.More = &more
+		own, more := c, *c.Extras
+		own.Extras = &more
 		all.Go(func() { faults[i] = g.Call(ctx, "", own) })
 	}
 	all.Wait()

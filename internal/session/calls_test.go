@@ -13,22 +13,22 @@ import (
 // none that was not applied.
 func TestCalls(t *testing.T) {
 	var c calls
-	command := func() (x *pendingCall) { return c.begin(wire.Command{Op: wire.Ask, More: &wire.More{}}) }
+	command := func() (x *pendingCall) { return c.begin(wire.Command{Op: wire.RequestYield, Extras: &wire.Extras{}}) }
 	a, b, unsent := command(), command(), command()
-	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.More.Call, b.command.More.Call, unsent.command.More.Call})
+	require.Equal(t, []uint64{1, 2, 3}, []uint64{a.command.Extras.Call, b.command.Extras.Call, unsent.command.Extras.Call})
 	c.sent(1, 7)
 	c.sent(2, 8)
 	c.sent(99, 8) // of another life, or a start
 	var asked []uint64
-	outcome := func(x wire.Command) lockfsm.Cause { asked = append(asked, x.More.Call); return lockfsm.CauseGone }
+	outcome := func(x wire.Command) lockfsm.Cause { asked = append(asked, x.Extras.Call); return lockfsm.CauseNotFound }
 	c.settle(6, outcome)
 	require.Empty(t, asked)
 	c.settle(7, outcome)
 	c.settle(7, outcome)
 	require.Equal(t, []uint64{1}, asked)
-	require.Equal(t, Reply{Cause: lockfsm.CauseGone}, <-a.answer)
+	require.Equal(t, Reply{Cause: lockfsm.CauseNotFound}, <-a.answer)
 	c.answer(2, Reply{})
-	c.answer(2, Reply{Cause: lockfsm.CauseGone})
+	c.answer(2, Reply{Cause: lockfsm.CauseNotFound})
 	c.answer(42, Reply{})
 	require.Equal(t, Reply{}, <-b.answer)
 	c.settle(100, outcome)

@@ -66,10 +66,10 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 		require.NoError(t, err)
 		defer c.Close()
 		self := probe.Self(c)
-		shownBy := func(id uint64, group int) (sum lockfsm.Sum, excerpt []byte) {
+		shownBy := func(id uint64, group int) (sum lockfsm.Digest, excerpt []byte) {
 			probe.View(l.Nodes[id], group, func(state lockfsm.View) {
-				sum, _ = state.Sum(state.Registry().Process(self.Replica, self.Epoch), wire.Version)
-				excerpt, _ = state.Excerpt(self, wire.Version)
+				sum, _ = state.Digest(state.Registry().Process(self.Replica, self.Epoch), wire.Version)
+				excerpt, _ = state.ClientSnapshot(self, wire.Version)
 			})
 			return sum, excerpt
 		}
@@ -104,16 +104,16 @@ func TestClientKnowsWhatItWouldBeShown(t *testing.T) {
 			synctest.Wait()
 			for group := range 2 {
 				sum, excerpt := shownBy(1+uint64(i%5), group)
-				known, before := session.ProbeOwnState(probe.Parts(c).Holder, group)
+				known, before := session.ProbeOwnState(probe.Parts(c).Manager, group)
 				require.Equal(t, sum, known)
-				heard <- protocol.GroupFrame(protocol.FrameState, group, excerpt)
+				heard <- protocol.GroupFrame(protocol.FrameSnapshot, group, excerpt)
 				synctest.Wait()
 				require.NotZero(t, c.Stats().Links, "it has accepted the excerpt")
-				_, after := session.ProbeOwnState(probe.Parts(c).Holder, group)
+				_, after := session.ProbeOwnState(probe.Parts(c).Manager, group)
 				require.Equal(t, before, after)
 			}
 		}
-		require.NotZero(t, session.ProbeClaims(probe.Parts(c).Holder))
+		require.NotZero(t, session.ProbeClaims(probe.Parts(c).Manager))
 		require.EqualValues(t, 1, dials.Load())
 	})
 }
@@ -126,7 +126,7 @@ func TestNextLinkSaysNothingTwice(t *testing.T) {
 			stream, err := l.Dial(ctx)
 			return simtest.Overheard{Stream: stream, Tell: func(frame []byte) {
 				switch {
-				case frame[0] != protocol.FrameState:
+				case frame[0] != protocol.FrameSnapshot:
 				case len(frame) == 2:
 					empty.Add(1)
 				default:
@@ -151,7 +151,7 @@ func TestNextLinkSaysNothingTwice(t *testing.T) {
 		l.Cut()
 		require.NoError(t, l.Nodes[1].Admin().ForceRelease(ctx, "revoked", revoked.Token(), quorumlock.Audit{By: "test", Reason: "test"}))
 		simtest.Elapse(100 * time.Millisecond) // until every replica has applied it
-		l.Way.Reach(4)
+		l.Way.SetReachable(4)
 		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
 		require.EqualValues(t, 2, full.Load())
 		require.ErrorIs(t, revoked.Err(), quorumlock.ErrLost)

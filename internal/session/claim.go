@@ -117,7 +117,7 @@ func (c *claim) answer() (queued bool, refusal error) {
 	if c.token.IsZero() {
 		refusal = c.over()
 	}
-	if r, ok := refusal.(*machine.Refusal); ok {
+	if r, ok := refusal.(*machine.Rejection); ok {
 		refusal = r.HeldError() // here, since the apply loop must not list the holders
 	}
 	return c.waited, refusal
@@ -384,7 +384,7 @@ func (c *claim) releasePartsLocked() {
 			p.overLocked(claimLost, errs.ErrNotHeld)
 		case c.state() == claimLost && p.moreLocked().Delay > 0: // a release would skip the lock delay, and a hand-over to nobody does not
 			p.overLocked(claimReleasing, errs.ErrNotHeld)
-			p.session.g.proposer.say(p.about(wire.Command{Op: wire.HandOver, More: new(wire.More)}))
+			p.session.g.proposer.say(p.about(wire.Command{Op: wire.HandOver, Extras: new(wire.Extras)}))
 		default:
 			p.overLocked(claimReleasing, errs.ErrNotHeld)
 			p.sayLocked(wire.Release)
@@ -456,7 +456,7 @@ func (c *claim) freedLocked() chan struct{} {
 // overdue reports whether MaxHold has ended for the holder.
 func (c *claim) overdue() bool {
 	m := c.more.Load()
-	return m != nil && m.until != 0 && c.session.holder.Trust() >= m.until
+	return m != nil && m.until != 0 && c.session.holder.LeaseClock() >= m.until
 }
 
 // obtainLocked notes what a grant brought, and reports whether it was all that was asked
@@ -480,9 +480,9 @@ func (c *claim) obtainLocked(m *holdMore, name string, token fencing.Token, src 
 	}
 	if m.MaxHold > 0 {
 		// The leader counts from when it applied the start, which is later.
-		m.until = hr.Trust() + Trusted(m.MaxHold)
-		c.session.g.proposer.say(c.about(wire.Command{Op: wire.Start, More: &wire.More{}}))
-		m.timer = hr.Clock.AfterFunc(Trusted(m.MaxHold), func() { c.checkMaxHold(m) })
+		m.until = hr.LeaseClock() + DiscountDrift(m.MaxHold)
+		c.session.g.proposer.say(c.about(wire.Command{Op: wire.Start, Extras: &wire.Extras{}}))
+		m.timer = hr.Clock.AfterFunc(DiscountDrift(m.MaxHold), func() { c.checkMaxHold(m) })
 	}
 	return true
 }
@@ -497,7 +497,7 @@ func (c *claim) checkMaxHold(m *holdMore) {
 	case c.overdue():
 		c.loseLocked(errs.ErrMaxHold)
 	default:
-		m.timer.Reset(max(m.until-hr.Trust(), time.Millisecond))
+		m.timer.Reset(max(m.until-hr.LeaseClock(), time.Millisecond))
 	}
 }
 
@@ -522,11 +522,11 @@ func (c *claim) inLog(state lockfsm.View) *queue.Claim {
 	return state.Claim(c.session.id, c.name, c.seq)
 }
 
-func (c *claim) ref() ClaimRef { return ClaimRef{Session: c.session.id, Name: c.name, Seq: c.seq} }
+func (c *claim) ref() RequestRef { return RequestRef{Session: c.session.id, Name: c.name, Seq: c.seq} }
 
 // ticket returns what the claim counts for in the quotas.
-func (c *claim) ticket() quota.Ticket {
-	t := quota.Ticket{Account: c.session.quota, Rule: c.rule}
+func (c *claim) ticket() quota.Request {
+	t := quota.Request{Account: c.session.quota, Rule: c.rule}
 	if m := c.more.Load(); m != nil {
 		t.Names = m.names
 	}
@@ -591,8 +591,8 @@ func (x *claim) command() wire.Command {
 	if m.Linger > 0 {
 		c.Op = wire.Linger
 	}
-	c.More = &wire.More{
-		Names: m.names, Permits: uint64(m.Permits), Of: uint64(m.Limit), MaxWaits: x.session.maxWaits,
+	c.Extras = &wire.Extras{
+		Names: m.names, Permits: uint64(m.Permits), Total: uint64(m.Limit), MaxWaits: x.session.maxWaits,
 		MaxHold: Milliseconds(m.MaxHold), MinHold: Milliseconds(m.MinHold), Delay: Milliseconds(m.Delay), Value: m.Value,
 	}
 	return c
@@ -648,7 +648,7 @@ type holdMore struct {
 	whole *claim  // the set that this hold is a part of
 }
 
-func newHoldMore(r Request) *holdMore {
+func newHoldMore(r AcquireArgs) *holdMore {
 	m := &holdMore{asked: true, names: r.Names, AcquireOptions: r.Options}
 	if len(m.names) == 0 {
 		m.names = []string{r.Name}

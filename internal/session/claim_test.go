@@ -43,8 +43,8 @@ var claimSteps = []struct {
 }
 
 // newTestHolder returns a holder without groups, whose trust clock stands still.
-func newTestHolder(clk clock.Clock) *Holder {
-	return New(proc.New(proc.Config{Clock: clk, Trust: func() time.Duration { return 0 }}), Config{}, acceptsAll{})
+func newTestHolder(clk clock.Clock) *Manager {
+	return New(proc.New(proc.Config{Clock: clk, LeaseClock: func() time.Duration { return 0 }}), Config{}, acceptsAll{})
 }
 
 // acceptsAll is a backend that is only asked whether a command may be proposed.
@@ -147,7 +147,7 @@ func TestClaimReleaseAfterMaxHold(t *testing.T) {
 		for _, step := range []func(){c.askLocked, func() { c.sendLocked(1) }, func() { c.grantLocked("job", 1, false, nil) }} {
 			step()
 		}
-		c.session.holder.Trust = func() time.Duration { return 2 * time.Second }
+		c.session.holder.LeaseClock = func() time.Duration { return 2 * time.Second }
 		c.moreLocked().until = time.Second
 		c.loseLocked(cause)
 		require.ErrorIs(t, c.releaseLocked(), cause)
@@ -167,7 +167,7 @@ func TestHandOverComesBeforeTheEndOfItsSession(t *testing.T) {
 	var over []error
 	g.proposer.wake = func() { // the node's mutex is held
 		over = append(over, h.over())
-		g.calls.answer(g.proposer.urgent[0].More.Call, Reply{})
+		g.calls.answer(g.proposer.urgent[0].Extras.Call, Reply{})
 	}
 	require.NoError(t, h.HandOverTo(t.Context(), sessions.ID{Replica: 2, Epoch: 1, Seq: 1}))
 	require.Equal(t, []error{nil}, over, "it was over before that was said")
@@ -181,7 +181,7 @@ func TestClosedSessionsAreNoLostQuorum(t *testing.T) {
 	c, _ := newTestClaim()
 	s, hr := c.session.Session, c.session.holder
 	s.inGroups = []*groupSession{c.session}
-	hr.Trust = func() time.Duration { return time.Hour }
+	hr.LeaseClock = func() time.Duration { return time.Hour }
 	require.True(t, hr.lapsed([]*Session{s}, time.Second), "while the cluster has still to close it")
 	c.session.gone = true
 	require.False(t, hr.lapsed([]*Session{s}, time.Second))

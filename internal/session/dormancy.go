@@ -131,7 +131,7 @@ func (m *SlotManager) wakeLocked() {
 	if !d.dormant {
 		return
 	}
-	now := m.Trust()
+	now := m.LeaseClock()
 	d.dormant, d.unrenewed, d.sporadic, d.woke = false, true, now-d.woke >= busyGap, now
 	m.setAlarmLocked()
 }
@@ -156,7 +156,7 @@ func (m *SlotManager) ringAlarm() {
 	case !m.coastingLocked():
 		m.startLoopsLocked()
 	default:
-		if m.Trust()-max(d.woke, m.group.heartbeat.since) >= m.ElectionTimeout {
+		if m.LeaseClock()-max(d.woke, m.group.heartbeat.since) >= m.ElectionTimeout {
 			m.startWatchLocked()
 		}
 		m.setAlarmLocked()

@@ -20,7 +20,7 @@ type effectSource interface {
 type stateSource struct{ machine *machine.Machine }
 
 func (s stateSource) heldError(c *claim, name string) error {
-	return s.machine.RefusalLocked(c.inLog(s.machine.ViewLocked()), name)
+	return s.machine.RejectionLocked(c.inLog(s.machine.ViewLocked()), name)
 }
 
 func (s stateSource) lockMode(name string) (mode queue.Mode, limit int, ok bool) {

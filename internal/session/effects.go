@@ -50,7 +50,7 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		g.confirmLocked(g.sessions[e.Session.Seq])
 	case lockfsm.Ended:
 		if p := g.sessions[e.Session.Seq]; p != nil {
-			g.holder.forgetPartLocked(p, machine.EndOf(e))
+			g.holder.forgetPartLocked(p, machine.EffectError(e))
 		}
 	case lockfsm.Granted:
 		if c := g.claimLocked(e); c != nil {
@@ -66,11 +66,11 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		if c := g.claimLocked(e); c != nil {
 			c = c.presentLocked()
 			if e.Cause != 0 { // 0 for a wait that its caller gave up
-				c.endLocked(machine.EndOf(e))
+				c.endLocked(machine.EffectError(e))
 			}
 			c.goneLocked()
 		}
-	case lockfsm.Released, lockfsm.Gone, lockfsm.Kept:
+	case lockfsm.Released, lockfsm.NotFound, lockfsm.Kept:
 		if c := g.claimLocked(e); c != nil {
 			c.presentLocked().goneLocked()
 		}
@@ -82,14 +82,14 @@ func (g *Group) applyOwnLocked(e *lockfsm.Effect, src effectSource) {
 		if c := g.claimLocked(e); c != nil {
 			c.moreLocked().Mode = queue.Shared
 		}
-	case lockfsm.Asked:
+	case lockfsm.YieldRequested:
 		if c := g.claimLocked(e); c != nil {
 			if c = c.settleLocked(); c.granted() {
 				audit, _ := machine.AuditOf(e.Note)
 				c.passOnLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}
-	case lockfsm.Answered:
+	case lockfsm.CallCompleted:
 		if x := g.calls.under[e.Hold]; x != nil && x.answer == nil {
 			g.holder.undo(g.Index, &x.command, e.N)
 		}
@@ -116,7 +116,7 @@ func (g *Group) extendAllLocked() (complete bool) {
 // directory is open elsewhere too.
 func (g *Group) batchAppliedLocked(e *lockfsm.Effect) {
 	switch e.Cause {
-	case lockfsm.CauseStranger:
+	case lockfsm.CauseUnknownProcess:
 		g.holder.FailLocked(errReplaced(g.holder.self))
 	case lockfsm.CauseGap:
 	default:

@@ -17,7 +17,7 @@ type RetainedCounts struct {
 }
 
 // ProbeClaims is the number of a node's claims of which anything is left.
-func ProbeClaims(hr *Holder) (claims int) {
+func ProbeClaims(hr *Manager) (claims int) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	for _, g := range hr.groups {
@@ -32,7 +32,7 @@ func ProbeClaims(hr *Holder) (claims int) {
 func ProbeTrustedUntil(s *Session) time.Duration { return time.Duration(s.trusted.Load()) }
 
 // ProbeRetained is what a node keeps in memory for its own callers.
-func ProbeRetained(hr *Holder, group int) RetainedCounts {
+func ProbeRetained(hr *Manager, group int) RetainedCounts {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	g := hr.groups[group]
@@ -55,17 +55,17 @@ func ProbeFillAcquires(h *Hold) {
 }
 
 // ProbeFillCalls does the same to the queue of other calls, in group 0.
-func ProbeFillCalls(hr *Holder) {
+func ProbeFillCalls(hr *Manager) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	for range maxPending {
-		hr.groups[0].proposer.asks = append(hr.groups[0].proposer.asks, wire.Command{Op: wire.Claim, More: &wire.More{Call: 1 << 60}})
+		hr.groups[0].proposer.asks = append(hr.groups[0].proposer.asks, wire.Command{Op: wire.ClaimTick, Extras: &wire.Extras{Call: 1 << 60}})
 	}
 }
 
 // ProbeOwnState is what a client has in a group: the sum that its next hello would carry, and a sorted description of its sessions
 // and claims, as far as an excerpt can change them.
-func ProbeOwnState(hr *Holder, group int) (known lockfsm.Sum, has []string) {
+func ProbeOwnState(hr *Manager, group int) (known lockfsm.Digest, has []string) {
 	g := hr.groups[group]
 	known = g.Checksum()
 	hr.Mu.Lock()

@@ -19,7 +19,7 @@ type Group struct {
 	Index   int
 	Machine *machine.Machine // a client's has only the feature level, and an excerpt while that is adopted
 
-	holder *Holder
+	holder *Manager
 	booted chan struct{} // closed once this incarnation has begun in the log
 	ready  chan struct{} // closed once it may ask for anything
 
@@ -37,7 +37,7 @@ type Group struct {
 	inherited    bool            // it has seen what a former incarnation has left
 }
 
-func newGroup(hr *Holder, index int) *Group {
+func newGroup(hr *Manager, index int) *Group {
 	g := &Group{
 		holder:   hr,
 		Index:    index,
@@ -80,7 +80,7 @@ func (g *Group) Boot(commands []wire.Command) {
 // BootAbove is Boot for an incarnation that asks for nothing until it has raised the token counter to floor.
 func (g *Group) BootAbove(floor fencing.Token) {
 	g.holder.Mu.Lock()
-	b := g.proposer.alone(wire.Command{Op: wire.Advance, More: &wire.More{Token: floor}})
+	b := g.proposer.alone(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: floor}})
 	g.noteLocked(b)
 	g.holder.Mu.Unlock()
 	g.Boot([]wire.Command{{Op: wire.Boot}})
@@ -122,7 +122,7 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 			return hr.Err()
 		case ctx.Err() != nil:
 			return hr.NoAnswer(ctx.Err())
-		case hr.IsReady() && hr.Age() > 2*limits.TTLElections*hr.ElectionTimeout:
+		case hr.IsReady() && hr.Age() > 2*limits.MinTTLElections*hr.ElectionTimeout:
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}
@@ -164,7 +164,7 @@ func (g *Group) settleReadyLocked() {
 // the group for anything. The state machine's lock is held.
 func (g *Group) RestoringLocked() bool {
 	o := g.Machine.ViewLocked().Origin()
-	return g.holder.restored != "" && (o.Sum != g.holder.restored || o.Done < o.Of)
+	return g.holder.restored != "" && (o.Sum != g.holder.restored || o.Done < o.Total)
 }
 
 // restoredPartLocked hears that a part was restored, or was not needed.

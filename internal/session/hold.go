@@ -66,7 +66,7 @@ func (h *Hold) Remaining() time.Duration {
 	}
 	left := h.session.remaining()
 	if m := h.more.Load(); m != nil && m.until != 0 {
-		left = min(left, m.until-h.session.holder.Trust())
+		left = min(left, m.until-h.session.holder.LeaseClock())
 	}
 	return max(left, 0)
 }
@@ -167,7 +167,7 @@ func (h *Hold) ReleaseNoWait() (lost error) {
 
 // awaitFreed waits until a hold is free. It does not wait for the node's end beside
 // it: all callers would queue for that one channel. wakeLocked is called then.
-func (hr *Holder) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
+func (hr *Manager) awaitFreed(ctx context.Context, h *Hold, freed chan struct{}) error {
 	var alone bool
 	if ctxDone := ctx.Done(); ctxDone == nil {
 		_, alone = <-freed
@@ -263,7 +263,7 @@ func (h *Hold) YieldRequests() <-chan locktype.YieldRequest {
 
 // Downgrade implements quorumlock.Hold.Downgrade.
 func (h *Hold) Downgrade(ctx context.Context) error {
-	return h.change(ctx, wire.Command{Op: wire.Downgrade, More: &wire.More{}})
+	return h.change(ctx, wire.Command{Op: wire.Downgrade, Extras: &wire.Extras{}})
 }
 
 // SetValue implements quorumlock.Hold.SetValue.
@@ -271,7 +271,7 @@ func (h *Hold) SetValue(ctx context.Context, value string) error {
 	if !wire.ValidText(value, wire.MaxValue) {
 		return check.InvalidValue(value)
 	}
-	return h.change(ctx, wire.Command{Op: wire.Publish, More: &wire.More{Value: value}})
+	return h.change(ctx, wire.Command{Op: wire.Publish, Extras: &wire.Extras{Value: value}})
 }
 
 // HandOver implements quorumlock.Hold.HandOver.
@@ -307,7 +307,7 @@ func (h *Hold) HandOverTo(ctx context.Context, to sessions.ID) error {
 	err := h.firmLocked()
 	var x *pendingCall
 	if err == nil {
-		x, err = g.sayCallLocked(h.name, h.about(wire.Command{Op: wire.HandOver, More: &wire.More{Who: to}}))
+		x, err = g.sayCallLocked(h.name, h.about(wire.Command{Op: wire.HandOver, Extras: &wire.Extras{Target: to}}))
 	}
 	if err == nil { // in the same moment, since whoever hears of it may close the session, which must not come first
 		h.handOverLocked()
@@ -367,7 +367,7 @@ func (h *Hold) changeParts(ctx context.Context, c wire.Command) error {
 	}
 	for _, p := range h.parts() {
 		each := c
-		each.More = &wire.More{Value: strings.Clone(c.More.Value)}
+		each.Extras = &wire.Extras{Value: strings.Clone(c.Extras.Value)}
 		if err := p.change(ctx, each); err != nil {
 			if over := h.Err(); over != nil {
 				return over

@@ -20,9 +20,9 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A Holder is the session manager: it has the sessions, lock requests and holds of one process in one cluster. A replica
+// A Manager is the session manager: it has the sessions, lock requests and holds of one process in one cluster. A replica
 // uses it directly. RemoteManager extends it for a client.
-type Holder struct {
+type Manager struct {
 	*proc.Env
 	cfg     Config
 	backend Backend
@@ -74,16 +74,16 @@ type Config struct {
 }
 
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
-func New(e *proc.Env, cfg Config, b Backend) *Holder {
-	hr := newHolder(e, cfg, b, sendConfig{
-		window: limits.Window, idleSenders: limits.Window, batchRetry: backoff.Default(), retry: backoff.Default(),
+func New(e *proc.Env, cfg Config, b Backend) *Manager {
+	hr := newManager(e, cfg, b, sendConfig{
+		window: limits.MaxInflightBatches, idleSenders: limits.MaxInflightBatches, batchRetry: backoff.Default(), retry: backoff.Default(),
 	})
 	hr.policy, hr.gate = ttlLease{hr}, admission.New(e, shard.Slots)
 	return hr
 }
 
-func newHolder(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Holder {
-	hr := &Holder{
+func newManager(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Manager {
+	hr := &Manager{
 		Env: e, cfg: cfg, backend: b, sending: sending, quotas: cfg.Quotas, pacer: tokenPacer{clk: e.Clock},
 		sessions: make(map[uint64]*Session),
 		work:     make(chan *Group, sending.idleSenders),
@@ -98,16 +98,16 @@ func newHolder(e *proc.Env, cfg Config, b Backend, sending sendConfig) *Holder {
 }
 
 // SetRouter says where the acquires of sessions go. It is called before a session is handed out.
-func (hr *Holder) SetRouter(r Router) { hr.router = r }
+func (hr *Manager) SetRouter(r Router) { hr.router = r }
 
 // IdentifyLocked says which incarnation this is, and from which backup its cluster is bootstrapped, if any. Entries that
 // were applied before are of former incarnations: no effect matches a zero self.
-func (hr *Holder) IdentifyLocked(self sessions.ID, backup string) {
+func (hr *Manager) IdentifyLocked(self sessions.ID, backup string) {
 	hr.self, hr.restored = self, backup
 }
 
 // Start starts the senders and the renewals.
-func (hr *Holder) Start() {
+func (hr *Manager) Start() {
 	close(hr.started)
 	hr.Goroutines.Go(hr.renewLoop)
 	for range hr.sending.idleSenders {
@@ -116,7 +116,7 @@ func (hr *Holder) Start() {
 }
 
 // awaitStart waits until this incarnation has an id, which a replica with an empty directory gets only after Open has returned.
-func (hr *Holder) awaitStart(ctx context.Context) error {
+func (hr *Manager) awaitStart(ctx context.Context) error {
 	if hr.Started() {
 		return nil
 	}
@@ -131,20 +131,20 @@ func (hr *Holder) awaitStart(ctx context.Context) error {
 }
 
 // Started reports whether Start was called.
-func (hr *Holder) Started() bool { return proc.IsClosed(hr.started) }
+func (hr *Manager) Started() bool { return proc.IsClosed(hr.started) }
 
 // ID returns the replica and epoch of this incarnation.
-func (hr *Holder) ID() sessions.ID {
+func (hr *Manager) ID() sessions.ID {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	return hr.self
 }
 
 // Groups returns the groups in order. The caller must not change the slice.
-func (hr *Holder) Groups() []*Group { return hr.groups }
+func (hr *Manager) Groups() []*Group { return hr.groups }
 
 // Ready waits until this process may ask for something in every group.
-func (hr *Holder) Ready(ctx context.Context) error {
+func (hr *Manager) Ready(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
@@ -161,12 +161,12 @@ func (hr *Holder) Ready(ctx context.Context) error {
 }
 
 // IsReady reports whether this node may ask for something in every group.
-func (hr *Holder) IsReady() bool {
+func (hr *Manager) IsReady() bool {
 	return !slices.ContainsFunc(hr.groups, func(g *Group) bool { return !proc.IsClosed(g.ready) })
 }
 
 // GroupOf returns the group of a name.
-func (hr *Holder) GroupOf(name string) *Group {
+func (hr *Manager) GroupOf(name string) *Group {
 	if len(hr.groups) == 1 {
 		return hr.groups[0]
 	}
@@ -174,27 +174,27 @@ func (hr *Holder) GroupOf(name string) *Group {
 }
 
 // encode encodes an entry that this process speaks.
-func (hr *Holder) encode(e wire.Entry) []byte { return hr.encodeOf(1, e) }
+func (hr *Manager) encode(e wire.Entry) []byte { return hr.encodeOf(1, e) }
 
 // encodeOf encodes it in a version that is at least the one given.
-func (hr *Holder) encodeOf(version byte, e wire.Entry) []byte {
+func (hr *Manager) encodeOf(version byte, e wire.Entry) []byte {
 	if e.Replica == 0 {
 		e.Replica, e.Epoch = hr.self.Replica, hr.self.Epoch
 	}
 	e.At = hr.Clock.Now().UnixMilli()
-	return wire.AppendEntryOf(version, nil, &e)
+	return wire.AppendEntryVersion(version, nil, &e)
 }
 
 // Fail makes every call return err from now on, and every hold be lost. The first
 // error stays. It must not block: the engine calls it.
-func (hr *Holder) Fail(err error) {
+func (hr *Manager) Fail(err error) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	hr.FailLocked(err)
 }
 
 // FailLocked is Fail for those who hold Env.Mu.
-func (hr *Holder) FailLocked(err error) {
+func (hr *Manager) FailLocked(err error) {
 	if !hr.StopLocked(err) {
 		return
 	}
@@ -215,7 +215,7 @@ func (hr *Holder) FailLocked(err error) {
 }
 
 // InUse returns how many holds and waits this process has.
-func (hr *Holder) InUse() (holds, waits int) {
+func (hr *Manager) InUse() (holds, waits int) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	return hr.claimsLocked()
@@ -223,7 +223,7 @@ func (hr *Holder) InUse() (holds, waits int) {
 
 // claimsLocked is how many acquisitions of this process there are, those that are being given
 // up or back too.
-func (hr *Holder) claimsLocked() (holds, waits int) {
+func (hr *Manager) claimsLocked() (holds, waits int) {
 	for _, g := range hr.groups {
 		for _, p := range g.sessions {
 			for c := range p.claims.all() {
@@ -239,7 +239,7 @@ func (hr *Holder) claimsLocked() (holds, waits int) {
 }
 
 // AddStatus fills in what concerns this process, and the feature level.
-func (hr *Holder) AddStatus(s *locktype.Status) {
+func (hr *Manager) AddStatus(s *locktype.Status) {
 	s.MaxLevel, s.Level = int(hr.MaxLevel), math.MaxInt
 	for _, g := range hr.groups {
 		s.Level = min(s.Level, int(g.Level()))
@@ -251,7 +251,7 @@ func (hr *Holder) AddStatus(s *locktype.Status) {
 }
 
 // Idle reports whether nothing that callers asked for is under way.
-func (hr *Holder) Idle() bool {
+func (hr *Manager) Idle() bool {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	holds, waits := hr.claimsLocked()

@@ -94,13 +94,13 @@ func (g *remoteGroup) inheritLocked(state lockfsm.View, p *sessions.Process) {
 			name = strings.Clone(name)
 			if c := part.claims.get(x.Seq); c != nil { // on several names, which come in order
 				m := c.more.Load()
-				r := Request{Name: c.name, Names: append(m.names, name), Options: m.AcquireOptions}
+				r := AcquireArgs{Name: c.name, Names: append(m.names, name), Options: m.AcquireOptions}
 				c.more.Store(newHoldMore(r))
 				return
 			}
 			h := &Hold{claim{session: part, name: name, seq: x.Seq, batch: p.Batch, told: hr.newAnswer(), rule: hr.quotas.RuleOf(name, nil)}}
 			if !x.Plain() {
-				h.more.Store(newHoldMore(Request{Name: name, Options: inheritedOptions(x)}))
+				h.more.Store(newHoldMore(AcquireArgs{Name: name, Options: inheritedOptions(x)}))
 			}
 			h.to(claimSent)
 			part.claims.add(&h.claim)
@@ -150,8 +150,8 @@ func (hr *RemoteManager) TakeOver(ctx context.Context, relied bool) error {
 	if wait > 0 {
 		hr.Log.Info("waiting until the former process with this identity cannot rely on its locks", "at_most", wait)
 	}
-	for until := hr.Trust() + wait; hr.Trust() < until && ctx.Err() == nil; {
-		if !hr.Sleep(until-hr.Trust(), ctx.Done()) {
+	for until := hr.LeaseClock() + wait; hr.LeaseClock() < until && ctx.Err() == nil; {
+		if !hr.Sleep(until-hr.LeaseClock(), ctx.Done()) {
 			return hr.Err()
 		}
 	}

@@ -38,7 +38,7 @@ type leasePolicy interface {
 }
 
 // ttlLease derives the local lease from the session's TTL alone. Every batch is a renewal.
-type ttlLease struct{ hr *Holder }
+type ttlLease struct{ hr *Manager }
 
 func (ttlLease) durationLocked(ttl time.Duration) time.Duration        { return sessions.Trust(ttl) }
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }

@@ -161,7 +161,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		s.Cut(1)
 		ctx, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for i := range limits.Window { // so that nothing more is sent
+		for i := range limits.MaxInflightBatches { // so that nothing more is sent
 			wg.Go(func() { _, _ = n.ClaimTick(ctx, fmt.Sprint("job ", i), 1) })
 			synctest.Wait()
 		}
@@ -169,7 +169,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 			_, err := n.OpenSession(testenv.Canceled(t, time.Nanosecond))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		require.NoError(t, leftovers(n, 2*limits.Window))
+		require.NoError(t, leftovers(n, 2*limits.MaxInflightBatches))
 
 		for i := range many {
 			wg.Go(func() {
@@ -182,7 +182,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 		require.ErrorIs(t, own.Close(testenv.Canceled(t, time.Nanosecond)), quorumlock.ErrNoQuorum)
 		synctest.Wait()
 		require.Zero(t, n.Stats().Unsent)
-		require.NoError(t, leftovers(n, 2*limits.Window))
+		require.NoError(t, leftovers(n, 2*limits.MaxInflightBatches))
 		leave()
 		wg.Wait()
 		s.Heal()
@@ -193,7 +193,7 @@ func TestASessionTakesWithItWhatWasNotSent(t *testing.T) {
 // leftovers tells if a node keeps more than so many things for calls.
 func leftovers(n *quorumlock.Node, most int) error {
 	for group := range n.Status().Groups {
-		r := session.ProbeRetained(probe.Parts(n).Holder, group)
+		r := session.ProbeRetained(probe.Parts(n).Manager, group)
 		if max(r.Calls, r.Urgent, r.Asks, r.Acquires, r.GroupSessions, r.Claims, r.Sessions) > most {
 			return fmt.Errorf("group %d keeps %+v", group, r)
 		}
@@ -250,8 +250,8 @@ func TestThoseWhoStayAreServedInOrder(t *testing.T) {
 		}
 		simtest.Elapse(10 * time.Millisecond) // who goes has gone
 		require.NoError(t, leftovers(n, 2*400))
-		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Holder, 0).Asks, 2*len(stayed))
-		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Holder, 0).Acquires, 2*len(stayed))
+		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Manager, 0).Asks, 2*len(stayed))
+		require.LessOrEqual(t, session.ProbeRetained(probe.Parts(n).Manager, 0).Acquires, 2*len(stayed))
 		s.Heal()
 		require.NoError(t, first.Release(simtest.Soon(t)))
 		wg.Wait()
@@ -281,11 +281,11 @@ func TestBusyWithCalls(t *testing.T) {
 		})
 		synctest.Wait()
 		s.Cut(1)
-		for i := range limits.Window {
+		for i := range limits.MaxInflightBatches {
 			wg.Go(func() { _, _ = n.ClaimTick(simtest.Soon(t), fmt.Sprint("under way ", i), 1) })
 			synctest.Wait()
 		}
-		session.ProbeFillCalls(probe.Parts(n).Holder)
+		session.ProbeFillCalls(probe.Parts(n).Manager)
 		start := time.Now()
 		_, err = n.ClaimTick(simtest.Soon(t), "other", 1)
 		require.ErrorIs(t, err, quorumlock.ErrBusy)
@@ -319,14 +319,14 @@ func TestHandOverGoesOnWithoutItsCaller(t *testing.T) {
 				go func() { _, err := heir.Acquire(simtest.Soon(t), "job"); got <- err }()
 				synctest.Wait()
 				s.Alter(func() { s.Faults.Late = 1 }) // reads are answered
-				for i := range limits.Window {
+				for i := range limits.MaxInflightBatches {
 					if !c.sent {
 						go func() { _, _ = nodes[1].ClaimTick(simtest.Soon(t), fmt.Sprint("job ", i), 1) }()
 						synctest.Wait()
 					}
 				}
 				if c.busy {
-					session.ProbeFillCalls(probe.Parts(nodes[1]).Holder)
+					session.ProbeFillCalls(probe.Parts(nodes[1]).Manager)
 				}
 				err = h.HandOver(testenv.Canceled(t, time.Millisecond), heir.ID())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -354,7 +354,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, name)
 			require.Equal(t, 300*time.Millisecond, time.Since(started), name)
 		}
-		require.Zero(t, session.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Calls)
+		require.Zero(t, session.ProbeRetained(probe.Parts(nodes[1]).Manager, 0).Calls)
 		for _, call := range []func(ctx context.Context) error{
 			func(ctx context.Context) error { _, err := nodes[1].Sessions(ctx); return err },
 			func(ctx context.Context) error { _, err := nodes[1].AcquireAll(ctx, []string{"p", "q"}); return err },
@@ -392,6 +392,6 @@ func TestLingerForgetsWhatOthersHave(t *testing.T) {
 				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))
 			}
 		}
-		require.Less(t, session.ProbeRetained(probe.Parts(nodes[1]).Holder, 0).Lingering, 100)
+		require.Less(t, session.ProbeRetained(probe.Parts(nodes[1]).Manager, 0).Lingering, 100)
 	})
 }

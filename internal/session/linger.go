@@ -75,7 +75,7 @@ func (k *keptLock) endLocked() *claim {
 // settleLocked ends all grants from memory, and tells the cluster who has the lock now.
 func (k *keptLock) settleLocked() *claim {
 	c := k.endLocked()
-	c.session.g.proposer.say(c.about(wire.Command{Op: wire.Settle, More: &wire.More{Token: c.token, Idle: c.state() == claimReleasing}}))
+	c.session.g.proposer.say(c.about(wire.Command{Op: wire.WriteBack, Extras: &wire.Extras{Token: c.token, Idle: c.state() == claimReleasing}}))
 	return c
 }
 
@@ -133,7 +133,7 @@ func (l *keptLocks) makeRoomLocked(added *keptLock) {
 }
 
 // vacateLocked gives back what is asked for through the log although this process keeps it idle.
-func (l *keptLocks) vacateLocked(r *Request) {
+func (l *keptLocks) vacateLocked(r *AcquireArgs) {
 	if l.n == 0 {
 		return
 	}
@@ -161,9 +161,9 @@ func (l *keptLocks) removeLocked(k *keptLock) {
 	at.Store(k.next.Load()) // whoever stands at k still finds those behind it
 }
 
-func (l *keptLocks) againIn(hr *Holder, d time.Duration) {
+func (l *keptLocks) againIn(hr *Manager, d time.Duration) {
 	if l.timer == nil {
-		l.looked = hr.Trust()
+		l.looked = hr.LeaseClock()
 		l.timer = hr.Clock.AfterFunc(d, hr.lookAfterKept)
 		return
 	}
@@ -183,13 +183,13 @@ func (l *keptLocks) regrantsLocked() uint64 {
 
 // again grants a lock that this session keeps idle on the same terms, without the log, or
 // returns nil. If the name uses up tokens too fast, it says for how long to wait before the next try.
-func (s *Session) again(r *Request) (h *Hold, early time.Duration) {
+func (s *Session) again(r *AcquireArgs) (h *Hold, early time.Duration) {
 	k := s.holder.kept.find(r.Name)
 	if k == nil || k.session.Session != s || k.options != r.Options {
 		return nil, 0
 	}
 	last := k.last.Load()
-	if last == nil || last.state() != claimReturned || last.token-k.first >= wire.Block-1 {
+	if last == nil || last.state() != claimReturned || last.token-k.first >= wire.LingerBlock-1 {
 		return nil, 0
 	}
 	h = &Hold{claim{session: k.session, name: k.name, seq: k.seq, batch: last.batch, rule: k.rule, token: last.token + 1}}
@@ -198,7 +198,7 @@ func (s *Session) again(r *Request) (h *Hold, early time.Duration) {
 		return nil, 0
 	}
 	// One look at the clock, after the grant: what is handed out was held by then.
-	now := s.holder.Trust()
+	now := s.holder.LeaseClock()
 	early = time.Duration(h.token-k.first)*TokenTime - (now - k.granted) - tokenBurst*TokenTime
 	if now < time.Duration(s.trusted.Load()) && early <= 0 {
 		return h, 0
@@ -212,7 +212,7 @@ func (s *Session) again(r *Request) (h *Hold, early time.Duration) {
 }
 
 // fromMemory is again for a session or the node's own, and waits where it must.
-func (hr *Holder) fromMemory(done <-chan struct{}, s *Session, r *Request) *Hold {
+func (hr *Manager) fromMemory(done <-chan struct{}, s *Session, r *AcquireArgs) *Hold {
 	if s == nil {
 		if s = hr.own.Load(); s == nil {
 			return nil
@@ -248,7 +248,7 @@ func (c *claim) keepLocked() {
 	if l.buckets.Load() == nil {
 		l.buckets.Store(new([keptBuckets]atomic.Pointer[keptLock]))
 	}
-	now := hr.Trust()
+	now := hr.LeaseClock()
 	k := &keptLock{name: c.name, hash: lockfsm.Hash(c.name), options: c.more.Load().AcquireOptions, session: c.session,
 		seq: c.seq, rule: c.rule, first: c.token, granted: now, since: now}
 	k.last.Store(c)
@@ -334,10 +334,10 @@ func (h *Hold) firmLocked() error {
 
 // lookAfterKept gives back what has been idle for long enough. It knows of the time only what it saw at its
 // last looks, so that a release need not note it, and gives back too early rather than too late.
-func (hr *Holder) lookAfterKept() {
+func (hr *Manager) lookAfterKept() {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
-	l, now := &hr.kept, hr.Trust()
+	l, now := &hr.kept, hr.LeaseClock()
 	var used []*keptLock
 	l.order = slices.DeleteFunc(l.order, func(k *keptLock) bool {
 		last := k.last.Load()

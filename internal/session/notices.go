@@ -30,7 +30,7 @@ func (m *RemoteManager) Adopt(group int, excerpt []byte) error {
 	}
 	g.holder.Mu.Unlock()
 	if len(excerpt) > 0 {
-		if err := g.Machine.InstallExcerpt(excerpt); err != nil {
+		if err := g.Machine.InstallClientSnapshot(excerpt); err != nil {
 			return err
 		}
 	}
@@ -70,7 +70,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 		hr.Mu.Lock()
 		defer hr.Mu.Unlock()
 		hr.stats.entered()
-		applied := make([]*batch, 0, limits.Window)
+		applied := make([]*batch, 0, limits.MaxInflightBatches)
 		for i := range notices {
 			e := protocol.EffectOf(&notices[i])
 			if e.Session.Replica != hr.self.Replica || e.Session.Epoch != hr.self.Epoch {
@@ -92,7 +92,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 
 func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeSource) {
 	switch {
-	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseStranger: // the next link starts a new incarnation
+	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseUnknownProcess: // the next link starts a new incarnation
 	case e.Kind == lockfsm.Batch && e.Cause == lockfsm.CauseGap:
 		g.resendSoonLocked()
 	default:
@@ -114,8 +114,8 @@ func (g *remoteGroup) missLocked(b *batch) {
 			if o := (protocol.RequestID{Group: g.Index, Session: c.Session, Hold: c.Hold}); len(g.verdicts) > 0 || g.claimOf(o) != nil {
 				g.missedLocked(o)
 			}
-		case c.More != nil && c.More.Call != 0:
-			g.missedLocked(protocol.RequestID{Group: g.Index, Call: c.More.Call})
+		case c.Extras != nil && c.Extras.Call != 0:
+			g.missedLocked(protocol.RequestID{Group: g.Index, Call: c.Extras.Call})
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (g *remoteGroup) missedLocked(o protocol.RequestID) {
 	}
 	switch c, x := g.claimOf(o), g.calls.under[o.Call]; {
 	case c == nil && x == nil:
-	case v != nil && v.Late:
+	case v != nil && v.Pending:
 		return
 	case c != nil && why != nil:
 		g.holder.stats.refused(v.Kind())
@@ -166,7 +166,7 @@ func (g *remoteGroup) batchOf(o protocol.RequestID) uint64 {
 }
 
 // ApplyVerdict notes a verdict. It takes effect once the batch was applied: another replica may have let the request pass.
-func (m *RemoteManager) ApplyVerdict(v *protocol.Verdict) {
+func (m *RemoteManager) ApplyVerdict(v *protocol.RequestRejection) {
 	g := m.remoteGroups[v.Group]
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
@@ -175,7 +175,7 @@ func (m *RemoteManager) ApplyVerdict(v *protocol.Verdict) {
 		return
 	}
 	if g.verdicts == nil {
-		g.verdicts = make(map[protocol.RequestID]*protocol.Verdict)
+		g.verdicts = make(map[protocol.RequestID]*protocol.RequestRejection)
 	}
 	g.verdicts[v.RequestID] = v
 	if g.proposer.sent[batch] == nil {

@@ -91,8 +91,8 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 		d    time.Duration
 	}{{"MaxHold", o.MaxHold}, {"MinHold", o.MinHold}, {"LockDelay", o.Delay}} {
 		switch {
-		case x.d < 0 || x.d > wire.MaxTerm:
-			return check.Invalid(x.what, x.d.String(), fmt.Sprintf("must be 0 to %v", wire.MaxTerm))
+		case x.d < 0 || x.d > wire.MaxDuration:
+			return check.Invalid(x.what, x.d.String(), fmt.Sprintf("must be 0 to %v", wire.MaxDuration))
 		case x.d > 0 && x.d < electionTimeout:
 			return check.Invalid(x.what, x.d.String(), fmt.Sprintf("must be at least the election timeout, %v", electionTimeout))
 		}
@@ -100,7 +100,7 @@ func (o *AcquireOptions) check(electionTimeout time.Duration) error {
 	if err := o.checkLinger(); err != nil {
 		return err
 	}
-	if o.MaxHold > 0 && o.MinHold > Trusted(o.MaxHold) {
+	if o.MaxHold > 0 && o.MinHold > DiscountDrift(o.MaxHold) {
 		return check.Invalid("MinHold", o.MinHold.String(), fmt.Sprintf("must be at most seven eighths of MaxHold, %v", o.MaxHold))
 	}
 	return nil
@@ -111,8 +111,8 @@ func (o *AcquireOptions) checkLinger() error {
 	switch {
 	case o.Linger == 0:
 		return nil
-	case o.Linger < minLinger || o.Linger > wire.MaxTerm:
-		return check.Invalid("Linger", o.Linger.String(), fmt.Sprintf("must be %v to %v", minLinger, wire.MaxTerm))
+	case o.Linger < minLinger || o.Linger > wire.MaxDuration:
+		return check.Invalid("Linger", o.Linger.String(), fmt.Sprintf("must be %v to %v", minLinger, wire.MaxDuration))
 	case o.Mode != queue.Exclusive:
 		return check.Invalid("Linger", o.Linger.String(), "must not be combined with Shared or Limit: only an exclusive lock can linger")
 	case o.MaxHold+o.MinHold > 0:
@@ -138,13 +138,13 @@ type SessionOptions struct {
 const anyNumber = math.MaxUint64
 
 // SessionDefaults are the options of a session for which nothing was asked.
-func (hr *Holder) SessionDefaults() SessionOptions {
+func (hr *Manager) SessionDefaults() SessionOptions {
 	return SessionOptions{TTL: hr.SessionTTL, Owner: hr.Owner, MaxWaits: -1}
 }
 
-// Trusted is how long the holder of a lock relies on a MaxHold. It leaves room for
+// DiscountDrift is how long the holder of a lock relies on a MaxHold. It leaves room for
 // a clock of the leader that runs by an eighth faster than its own.
-func Trusted(maxHold time.Duration) time.Duration { return maxHold / 8 * 7 }
+func DiscountDrift(maxHold time.Duration) time.Duration { return maxHold / 8 * 7 }
 
 // Milliseconds rounds up: no time is cut short.
 func Milliseconds(d time.Duration) uint64 {

@@ -26,7 +26,7 @@ func noAnswer(ctxErr error, groups []*Group) error {
 }
 
 // NoAnswer is the error of a call to all groups whose ctx ended first.
-func (hr *Holder) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, hr.groups) }
+func (hr *Manager) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, hr.groups) }
 
 // NoAnswer is the error of a call to this group whose ctx ended first.
 func (g *Group) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, []*Group{g}) }
@@ -35,7 +35,7 @@ func (g *Group) NoAnswer(ctxErr error) error { return noAnswer(ctxErr, []*Group{
 // hears no majority, or what it sent has had no effect for an election timeout. In that
 // time a majority that is there elects a leader and answers.
 func (g *Group) silent() bool {
-	if !g.holder.backend.Hears(g.Index) {
+	if !g.holder.backend.InContact(g.Index) {
 		return true
 	}
 	hr := g.holder
@@ -53,12 +53,12 @@ func (g *Group) silent() bool {
 }
 
 // HearsLeaders reports whether each group has a leader that hears a majority, as far as this process can tell.
-func (hr *Holder) HearsLeaders() bool {
-	return !slices.ContainsFunc(hr.groups, func(g *Group) bool { return !hr.backend.Hears(g.Index) })
+func (hr *Manager) HearsLeaders() bool {
+	return !slices.ContainsFunc(hr.groups, func(g *Group) bool { return !hr.backend.InContact(g.Index) })
 }
 
 // Silence is for how long a group has had no leader, or none that hears a majority, as far as anyone has looked.
-func (hr *Holder) Silence() time.Duration {
+func (hr *Manager) Silence() time.Duration {
 	now := hr.Age()
 	if hr.HearsLeaders() {
 		hr.heard.Store(int64(now))
@@ -67,7 +67,7 @@ func (hr *Holder) Silence() time.Duration {
 }
 
 // LastOutage is ErrNoQuorum with who is missing, as far as it is known already.
-func (hr *Holder) LastOutage() error {
+func (hr *Manager) LastOutage() error {
 	if outage := hr.outage.Load(); outage != nil {
 		return outage
 	}
@@ -75,12 +75,12 @@ func (hr *Holder) LastOutage() error {
 }
 
 // SetOutage notes who is missing, or nil for nobody, and returns what was noted before.
-func (hr *Holder) SetOutage(outage *locktype.NoQuorumError) (before *locktype.NoQuorumError) {
+func (hr *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.NoQuorumError) {
 	return hr.outage.Swap(outage)
 }
 
 // Outage returns the summary of what SetOutage has noted, or "".
-func (hr *Holder) Outage() string {
+func (hr *Manager) Outage() string {
 	if outage := hr.outage.Load(); outage != nil {
 		return outage.Health.Summary
 	}

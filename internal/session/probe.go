@@ -6,12 +6,12 @@ import "github.com/quorumlock/quorumlock/internal/session/quota"
 
 // ProbeMiscounted tells in which quota more or less is counted than there is: the claims of all sessions, those that the
 // cluster has still to end too.
-func ProbeMiscounted(hr *Holder) string {
+func ProbeMiscounted(hr *Manager) string {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	var all []quota.LiveSession
 	for _, s := range hr.sessions {
-		own := quota.LiveSession{Id: s.id, Account: s.quota}
+		own := quota.LiveSession{ID: s.id, Account: s.quota}
 		s.eachLocked(func(p *groupSession) {
 			for c := range p.claims.all() {
 				// A lock that lay idle counts until it is given back, and not until it is free.

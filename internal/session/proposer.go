@@ -112,7 +112,7 @@ func (s *proposer) next() *batch {
 	full := func() bool { return len(b.commands) >= limits.MaxBatchCommands || bytes >= limits.MaxBatchBytes }
 	add := func(c wire.Command) {
 		bytes += len(c.Name) + len(c.Owner)
-		if m := c.More; m != nil {
+		if m := c.Extras; m != nil {
 			bytes += len(m.Value) + len(m.By) + len(m.Reason)
 		}
 		b.commands = append(b.commands, c)

@@ -51,7 +51,7 @@ func TestQuotasApplyTogether(t *testing.T) {
 		_, err = two.Acquire(simtest.Soon(t), "one more")
 		simtest.QuotaError(t, err, quorumlock.QuotaRate)
 		require.NoError(t, two.Close(simtest.Soon(t)))
-		require.Equal(t, 1, session.ProbeRetained(probe.Parts(n).Holder, 0).Sessions, "only the first")
+		require.Equal(t, 1, session.ProbeRetained(probe.Parts(n).Manager, 0).Sessions, "only the first")
 		require.Empty(t, probe.Miscounted(n))
 
 		use := n.Stats().Quotas

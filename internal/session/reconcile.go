@@ -127,7 +127,7 @@ func (g *Group) reconcileClaimLocked(state lockfsm.View, c *claim) {
 
 // Checksum sums up what a client knows to have in the group. If the replica behind its next link has just that,
 // reconcileExcerpt would find nothing to do. The zero Sum says that there is more to settle, and no replica has that.
-func (g *Group) Checksum() (sum lockfsm.Sum) {
+func (g *Group) Checksum() (sum lockfsm.Digest) {
 	level := g.Level()
 	g.holder.Mu.Lock()
 	defer g.holder.Mu.Unlock()
@@ -143,19 +143,19 @@ func (g *Group) Checksum() (sum lockfsm.Sum) {
 	if !proc.IsClosed(g.booted) {
 		return sum
 	}
-	sum = lockfsm.SumOf(level, g.holder.self, applied)
+	sum = lockfsm.NewDigest(level, g.holder.self, applied)
 	for _, p := range g.sessions {
 		switch {
 		case p.opened:
 			sum.Session(p.id.Seq)
 		case p.batch != 0 && p.batch <= applied:
-			return lockfsm.Sum{}
+			return lockfsm.Digest{}
 		}
 		for c := range p.claims.all() {
 			switch {
 			case c.batch == 0 || c.batch > applied:
 			case c.state() == claimSent:
-				return lockfsm.Sum{}
+				return lockfsm.Digest{}
 			default:
 				c.sumLocked(&sum)
 			}
@@ -164,7 +164,7 @@ func (g *Group) Checksum() (sum lockfsm.Sum) {
 	return sum
 }
 
-func (c *claim) sumLocked(sum *lockfsm.Sum) {
+func (c *claim) sumLocked(sum *lockfsm.Digest) {
 	m := c.more.Load()
 	if m == nil {
 		sum.Claim(c.session.id.Seq, c.seq, queue.Exclusive, c.token)
@@ -187,12 +187,12 @@ func (g *remoteGroup) doubtLocked(state lockfsm.View, applied uint64) {
 			continue
 		}
 		switch x.command.Op {
-		case wire.Claim, wire.Ask:
-			if x.command.Op == wire.Ask || state.Outcome(g.holder.self, x.command) != 0 {
+		case wire.ClaimTick, wire.RequestYield:
+			if x.command.Op == wire.RequestYield || state.Outcome(g.holder.self, x.command) != 0 {
 				x.batch = 0
 				g.proposer.ask(x.command)
 			}
-		case wire.Resize, wire.Forget:
+		case wire.Resize, wire.ForgetJob:
 			x.refused = errDoubt
 			g.calls.answer(number, Reply{})
 		}

@@ -14,7 +14,7 @@ import (
 // connection to a replica. In return it receives notices, which are the effects that concern it, and a snapshot of its own
 // part of the state at the start of each link.
 type RemoteManager struct {
-	*Holder
+	*Manager
 	remoteGroups []*remoteGroup
 
 	// The holds of the previous incarnation of a resumable client. Those in unsure have a MaxHold, of which nobody knows
@@ -33,8 +33,8 @@ type Link interface {
 type remoteGroup struct {
 	*Group
 	manager   *RemoteManager
-	resending bool                                     // a retransmission is scheduled
-	verdicts  map[protocol.RequestID]*protocol.Verdict // why a replica has removed requests from their batches
+	resending bool                                              // a retransmission is scheduled
+	verdicts  map[protocol.RequestID]*protocol.RequestRejection // why a replica has removed requests from their batches
 }
 
 // maxInline is the size of the largest batch that a caller sends to a replica itself.
@@ -50,8 +50,8 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 	return m
 }
 
-func newRemote(hr *Holder, processTTL time.Duration, l Link) *RemoteManager {
-	m := &RemoteManager{Holder: hr}
+func newRemote(hr *Manager, processTTL time.Duration, l Link) *RemoteManager {
+	m := &RemoteManager{Manager: hr}
 	m.processTTL, m.maxSessions = processTTL, limits.MaxClientSessions
 	// Propose returns as soon as an entry is sent, so a retry must leave time for its effects.
 	m.sending.push, m.sending.retry = l.Push, backoff.Exponential{Min: m.ElectionTimeout, Max: m.ElectionTimeout}

@@ -39,7 +39,7 @@ func (p *heartbeat) ack(k uint64) bool {
 
 // renewLoop renews in each group when nothing else that was sent to it has done so for
 // a while. Renewals stand outside the stream of batches: nothing delays them.
-func (hr *Holder) renewLoop() {
+func (hr *Manager) renewLoop() {
 	for {
 		wait, due, parked := hr.nextRenewals()
 		if parked {
@@ -66,7 +66,7 @@ func (hr *Holder) renewLoop() {
 
 // nextRenewals returns the groups in which a renewal is due, and how long it is until
 // the next one is: negative for never. The lease policy may need no loop for now.
-func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
+func (hr *Manager) nextRenewals() (wait time.Duration, due []*Group, parked bool) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	if hr.policy.pauseRenewalsLocked() {
@@ -81,7 +81,7 @@ func (hr *Holder) nextRenewals() (wait time.Duration, due []*Group, parked bool)
 		if shortest == 0 {
 			continue
 		}
-		left := g.heartbeat.since + hr.renewEvery(shortest) - hr.Trust()
+		left := g.heartbeat.since + hr.renewEvery(shortest) - hr.LeaseClock()
 		if hr.backend.Reconnected(g.heartbeat.since) {
 			left = 0
 		}
@@ -131,7 +131,7 @@ func (g *Group) nextRenewal() (speaker sessions.ID, k uint64) {
 func (g *Group) nextRenewalLocked() (k uint64) {
 	g.heartbeat.last++
 	k = g.heartbeat.last
-	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.holder.Trust()}
+	g.heartbeat.sent[k%uint64(len(g.heartbeat.sent))] = renewal{k, g.holder.LeaseClock()}
 	return k
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// A Request is what an acquire asks for, once it was checked.
-type Request struct {
+// A AcquireArgs is what an acquire asks for, once it was checked.
+type AcquireArgs struct {
 	Name    string   // the only name, or the first
 	Names   []string // all, if there are several
 	Options AcquireOptions
@@ -24,7 +24,7 @@ type Request struct {
 }
 
 // Quoted names the locks, for errors.
-func (r *Request) Quoted() string {
+func (r *AcquireArgs) Quoted() string {
 	if len(r.Names) == 0 {
 		return strconv.Quote(r.Name)
 	}
@@ -32,7 +32,7 @@ func (r *Request) Quoted() string {
 }
 
 // Refused is the error of a request that the cluster refused. It names a single lock once.
-func (r *Request) Refused(why error) error {
+func (r *AcquireArgs) Refused(why error) error {
 	switch why.(type) {
 	case *locktype.HeldError, *locktype.ModeError:
 		if len(r.Names) == 0 {
@@ -43,26 +43,26 @@ func (r *Request) Refused(why error) error {
 }
 
 // IsFast reports whether a name of the request is of the fast tier.
-func (r *Request) IsFast() bool {
+func (r *AcquireArgs) IsFast() bool {
 	return shard.IsFast(r.Name) || slices.ContainsFunc(r.Names, shard.IsFast)
 }
 
-// CheckRequest returns the request for the arguments of an acquire, or what is wrong with them.
-func (hr *Holder) CheckRequest(ctx context.Context, names []string, opts []AcquireOption) (Request, error) {
+// CheckAcquire returns the request for the arguments of an acquire, or what is wrong with them.
+func (hr *Manager) CheckAcquire(ctx context.Context, names []string, opts []AcquireOption) (AcquireArgs, error) {
 	if len(names) == 1 {
-		r := Request{Name: names[0], Options: OptionsOf(opts)}
+		r := AcquireArgs{Name: names[0], Options: OptionsOf(opts)}
 		return r, errors.Join(check.Context(ctx), check.Lockable(r.Name), r.Options.check(hr.ElectionTimeout))
 	}
 	t := OptionsOf(opts)
 	sorted, err := check.Names(names)
 	if err := errors.Join(check.Context(ctx), err, t.check(hr.ElectionTimeout)); err != nil {
-		return Request{}, err
+		return AcquireArgs{}, err
 	}
 	if t.Linger > 0 {
-		return Request{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
+		return AcquireArgs{}, check.Invalid("Linger", fmt.Sprintf("%d names", len(names)), "must be for one name")
 	}
 	if t.Mode != queue.Exclusive {
-		return Request{}, fmt.Errorf("%w: %d names at once can only be held exclusively: acquire them one by one", errs.ErrMode, len(names))
+		return AcquireArgs{}, fmt.Errorf("%w: %d names at once can only be held exclusively: acquire them one by one", errs.ErrMode, len(names))
 	}
-	return Request{Name: sorted[0], Names: sorted, Options: t}, nil
+	return AcquireArgs{Name: sorted[0], Names: sorted, Options: t}, nil
 }

@@ -140,7 +140,7 @@ func (g *Group) settledLocked(b *batch) {
 }
 
 // sendLoop is a sender. It sends the batches of g, one at a time, and then may wait to be assigned to another group.
-func (hr *Holder) sendLoop(g *Group) {
+func (hr *Manager) sendLoop(g *Group) {
 	for {
 		if g == nil {
 			select {
@@ -194,8 +194,8 @@ func (g *Group) noteLocked(b *batch) {
 		switch c := &b.commands[i]; {
 		case c.Op == wire.Open && g.sessions[c.Session] != nil:
 			g.sessions[c.Session].batch = b.number
-		case c.More != nil:
-			g.calls.sent(c.More.Call, b.number)
+		case c.Extras != nil:
+			g.calls.sent(c.Extras.Call, b.number)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func (g *Group) unwantedLocked(c *wire.Command) bool {
 	case c.Op == wire.HandOver: // it releases the lock even if the transfer fails
 		return false
 	}
-	return c.More != nil && c.More.Call != 0 && g.calls.under[c.More.Call] == nil
+	return c.Extras != nil && c.Extras.Call != 0 && g.calls.under[c.Extras.Call] == nil
 }
 
 // deliverBatch proposes a batch until it is applied.
@@ -296,6 +296,6 @@ func (g *Group) Flush(ctx context.Context) error {
 }
 
 // Flush flushes all groups.
-func (hr *Holder) Flush(ctx context.Context) error {
+func (hr *Manager) Flush(ctx context.Context) error {
 	return proc.Parallel(hr.groups, func(g *Group) error { return g.Flush(ctx) })
 }

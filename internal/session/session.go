@@ -24,7 +24,7 @@ import (
 
 // A Session owns claims in this process, in any of the groups. See quorumlock.Session.
 type Session struct {
-	holder *Holder
+	holder *Manager
 	id     sessions.ID
 	ttl    time.Duration
 	owner  string
@@ -43,17 +43,17 @@ type Session struct {
 
 	// guarded by Env.Mu
 	state    sessionState
-	inGroups []*groupSession      // by group; nil where it was never needed
-	left     int                  // parts that the cluster has not ended
-	former   bool                 // a former incarnation may still rely on it
-	dormant  bool                 // the lease policy lets it outlive its local lease, since it holds nothing
-	cause    error                // why it is over
-	timer    *clock.Timer         // wakes at the next moment at which trust may be in doubt
-	troubled bool                 // trust was in doubt since the last renewal
-	warned   bool                 // a goroutine calls OnJeopardy
-	warnFor  time.Time            // what it is to tell next; zero for nothing
-	quota    quota.Account        // of the quotas that are per session
-	children map[*Holder]*Session // the sessions that stand for this one in other managers
+	inGroups []*groupSession       // by group; nil where it was never needed
+	left     int                   // parts that the cluster has not ended
+	former   bool                  // a former incarnation may still rely on it
+	dormant  bool                  // the lease policy lets it outlive its local lease, since it holds nothing
+	cause    error                 // why it is over
+	timer    *clock.Timer          // wakes at the next moment at which trust may be in doubt
+	troubled bool                  // trust was in doubt since the last renewal
+	warned   bool                  // a goroutine calls OnJeopardy
+	warnFor  time.Time             // what it is to tell next; zero for nothing
+	quota    quota.Account         // of the quotas that are per session
+	children map[*Manager]*Session // the sessions that stand for this one in other managers
 }
 
 type sessionState uint8
@@ -65,7 +65,7 @@ const (
 )
 
 // OpenSession checks the options, and opens a session.
-func (hr *Holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
+func (hr *Manager) OpenSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
 	if err := check.Context(ctx); err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (hr *Holder) OpenSession(ctx context.Context, opts ...SessionOption) (*Sess
 }
 
 // OpenSessionWith opens a session with options that were checked.
-func (hr *Holder) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
+func (hr *Manager) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Session, err error) {
 	if err := hr.awaitStart(ctx); err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (hr *Holder) OpenSessionWith(ctx context.Context, o SessionOptions) (s *Ses
 	return s, err
 }
 
-func (hr *Holder) tryOpen(ctx context.Context, o SessionOptions) (*Session, error) {
+func (hr *Manager) tryOpen(ctx context.Context, o SessionOptions) (*Session, error) {
 	s, err := hr.beginSession(o)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (hr *Holder) tryOpen(ctx context.Context, o SessionOptions) (*Session, erro
 
 // abandonSession ends a session that is still being opened, and reports whether it
 // was.
-func (hr *Holder) abandonSession(s *Session) bool {
+func (hr *Manager) abandonSession(s *Session) bool {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	if s.state != sessionOpening {
@@ -127,7 +127,7 @@ func (hr *Holder) abandonSession(s *Session) bool {
 	return true
 }
 
-func (hr *Holder) beginSession(o SessionOptions) (*Session, error) {
+func (hr *Manager) beginSession(o SessionOptions) (*Session, error) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	switch {
@@ -157,7 +157,7 @@ func (hr *Holder) beginSession(o SessionOptions) (*Session, error) {
 	return s, nil
 }
 
-func (hr *Holder) newSessionLocked(number uint64, o SessionOptions) *Session {
+func (hr *Manager) newSessionLocked(number uint64, o SessionOptions) *Session {
 	s := &Session{
 		holder: hr, ttl: o.TTL.Truncate(time.Millisecond), owner: o.Owner,
 		id:       sessions.ID{Replica: hr.self.Replica, Epoch: hr.self.Epoch, Seq: number},
@@ -275,7 +275,7 @@ func (s *Session) groups() (groups []*Group) {
 
 // endSessionLocked ends a session for this process, in all groups: whatever arrives later, it
 // is over. The cluster is told, so that nobody waits for its locks. Env.Mu is held.
-func (hr *Holder) endSessionLocked(s *Session, cause error) {
+func (hr *Manager) endSessionLocked(s *Session, cause error) {
 	if s.state == sessionOver {
 		return
 	}
@@ -298,7 +298,7 @@ func (hr *Holder) endSessionLocked(s *Session, cause error) {
 }
 
 // tellEndLocked tells the cluster that a session is over. Env.Mu is held.
-func (hr *Holder) tellEndLocked(s *Session) {
+func (hr *Manager) tellEndLocked(s *Session) {
 	s.eachLocked(func(p *groupSession) {
 		if p.batch == 0 { // its opening was never sent, nor was anything that needs it
 			p.g.proposer.withdrawAsk()
@@ -311,7 +311,7 @@ func (hr *Holder) tellEndLocked(s *Session) {
 
 // forgetPartLocked is called once the cluster has ended a session in one group: it is then
 // over in all. Env.Mu is held.
-func (hr *Holder) forgetPartLocked(p *groupSession, cause error) {
+func (hr *Manager) forgetPartLocked(p *groupSession, cause error) {
 	p.gone = true
 	hr.endSessionLocked(p.Session, cause)
 	delete(p.g.sessions, p.id.Seq)
@@ -325,7 +325,7 @@ func (hr *Holder) forgetPartLocked(p *groupSession, cause error) {
 }
 
 // await waits until the cluster has ended a session.
-func (hr *Holder) await(ctx context.Context, s *Session) error {
+func (hr *Manager) await(ctx context.Context, s *Session) error {
 	if proc.IsClosed(s.ended) {
 		return nil
 	}
@@ -351,7 +351,7 @@ type opening struct {
 
 // ownSession returns the node's own session, opened at its first use and again
 // after it was lost.
-func (hr *Holder) ownSession(ctx context.Context) (*Session, error) {
+func (hr *Manager) ownSession(ctx context.Context) (*Session, error) {
 	if s := hr.own.Load(); s != nil && s.Err() == nil {
 		return s, nil
 	}
@@ -370,7 +370,7 @@ func (hr *Holder) ownSession(ctx context.Context) (*Session, error) {
 
 // openOwn opens the node's own session, unless that is under way, or was done since its
 // caller looked: one that nobody knows of would be renewed without an end.
-func (hr *Holder) openOwn() *opening {
+func (hr *Manager) openOwn() *opening {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	if s := hr.own.Load(); s != nil {
@@ -421,12 +421,12 @@ func (p *groupSession) endCommand(cause error) wire.Command {
 		return wire.Command{Op: wire.Close, Session: p.id.Seq}
 	}
 	if r := (*locktype.RevokedError)(nil); errors.As(cause, &r) {
-		return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id, By: r.By, Reason: r.Reason}}
+		return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: p.id, By: r.By, Reason: r.Reason}}
 	}
 	if p.remote || errors.Is(cause, errs.ErrSessionExpired) {
 		for c := range p.claims.all() {
 			if m := c.more.Load(); m != nil && m.Delay+m.MinHold > 0 {
-				return wire.Command{Op: wire.Evict, More: &wire.More{Who: p.id}}
+				return wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: p.id}}
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // split divides a request among the groups that its names belong to, in the order of
 // the groups.
-func (hr *Holder) split(r Request) (byGroup []Request) {
+func (hr *Manager) split(r AcquireArgs) (byGroup []AcquireArgs) {
 	names := make([][]string, len(hr.groups))
 	for _, name := range r.Names {
 		g := hr.GroupOf(name)
@@ -23,9 +23,9 @@ func (hr *Holder) split(r Request) (byGroup []Request) {
 		switch len(some) {
 		case 0:
 		case 1:
-			byGroup = append(byGroup, Request{Name: some[0], Options: r.Options})
+			byGroup = append(byGroup, AcquireArgs{Name: some[0], Options: r.Options})
 		default:
-			byGroup = append(byGroup, Request{Name: some[0], Names: some, Options: r.Options})
+			byGroup = append(byGroup, AcquireArgs{Name: some[0], Names: some, Options: r.Options})
 		}
 	}
 	return byGroup
@@ -35,7 +35,7 @@ func (hr *Holder) split(r Request) (byGroup []Request) {
 // in the same order, so two callers do not wait for each other; what is had already is
 // held while it waits for the rest. If something of it is lost meanwhile, or the rest
 // cannot be had, all is given back.
-func (s *Session) acquireSet(ctx context.Context, r Request, byGroup []Request, wait bool) (_ *Hold, queued bool, err error) {
+func (s *Session) acquireSet(ctx context.Context, r AcquireArgs, byGroup []AcquireArgs, wait bool) (_ *Hold, queued bool, err error) {
 	var parts []*Hold
 	inner := ctx // ends when a part is lost, too
 	for _, some := range byGroup {
@@ -58,7 +58,7 @@ func (s *Session) acquireSet(ctx context.Context, r Request, byGroup []Request, 
 
 // giveUp gives back what was had of a set, and returns why the set could not be had.
 // What a caller waited for that was lost meanwhile comes before what that led to.
-func (s *Session) giveUp(ctx context.Context, r Request, parts []*Hold, why error) error {
+func (s *Session) giveUp(ctx context.Context, r AcquireArgs, parts []*Hold, why error) error {
 	hr := s.holder
 	for _, p := range parts {
 		if err := p.Err(); err != nil {
@@ -81,7 +81,7 @@ func (s *Session) giveUp(ctx context.Context, r Request, parts []*Hold, why erro
 }
 
 // join makes one hold of those in several groups, or returns which one was lost.
-func (s *Session) join(r Request, parts []*Hold) (*Hold, error) {
+func (s *Session) join(r AcquireArgs, parts []*Hold) (*Hold, error) {
 	hr := s.holder
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()

@@ -17,7 +17,7 @@ import (
 // awaitQuorumLoss returns true once that is so, and false when its ctx ends first. lapsed tells it whether the sessions have
 // expired meanwhile. leaveTier, if not nil, runs once the program's sessions are closed and before those that own slots are, so
 // a slow slot delays no strict lock.
-func (hr *Holder) CloseSessions(
+func (hr *Manager) CloseSessions(
 	ctx context.Context, awaitQuorumLoss func(ctx context.Context, lapsed func() bool) bool, leaveTier func(context.Context) error,
 ) (quorumLost bool, err error) {
 	open := hr.drain(func(s *Session) bool { return !s.closesLast })
@@ -27,7 +27,7 @@ func (hr *Holder) CloseSessions(
 	defer stop(nil)
 	var tierLeft atomic.Bool // sessions in slots may have a longer TTL than these, and leaveTier waits for their lapse itself
 	watch.Go(func() {
-		begun := hr.Trust()
+		begun := hr.LeaseClock()
 		if awaitQuorumLoss(waiting, func() bool { return (leaveTier == nil || tierLeft.Load()) && hr.lapsed(open, begun) }) {
 			stop(errQuorumLost)
 		}
@@ -49,14 +49,14 @@ func (hr *Holder) CloseSessions(
 }
 
 // drain refuses new sessions, and ends those that match. It returns all that the cluster has not ended.
-func (hr *Holder) drain(match func(*Session) bool) []*Session {
+func (hr *Manager) drain(match func(*Session) bool) []*Session {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	hr.drainLocked(errs.ErrClosed, match)
 	return slices.Collect(maps.Values(hr.sessions))
 }
 
-func (hr *Holder) drainLocked(cause error, match func(*Session) bool) {
+func (hr *Manager) drainLocked(cause error, match func(*Session) bool) {
 	hr.draining = true
 	for _, s := range hr.sessions {
 		if match(s) {
@@ -66,7 +66,7 @@ func (hr *Holder) drainLocked(cause error, match func(*Session) bool) {
 }
 
 // WarnQuorumLost logs that CloseSessions has given up on the strict tier.
-func (hr *Holder) WarnQuorumLost() {
+func (hr *Manager) WarnQuorumLost() {
 	hr.Log.Warn("shutdown: no majority is left to free the locks of this node: " +
 		"they are free once replicas run again, at the latest after the TTL")
 }
@@ -75,7 +75,7 @@ var errQuorumLost = errors.New("quorumlock: no majority is left")
 
 // lapsed reports whether the cluster has ended some sessions without this node's doing, if
 // it is there: it has heard of no renewal of theirs for longer than they last.
-func (hr *Holder) lapsed(open []*Session, begun time.Duration) bool {
+func (hr *Manager) lapsed(open []*Session, begun time.Duration) bool {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	lapsed, pending := true, false
@@ -86,14 +86,14 @@ func (hr *Holder) lapsed(open []*Session, begun time.Duration) bool {
 			if since == 0 {
 				since = begun
 			}
-			lapsed = lapsed && hr.Trust() >= since+p.ttl+hr.ElectionTimeout
+			lapsed = lapsed && hr.LeaseClock() >= since+p.ttl+hr.ElectionTimeout
 		})
 	}
 	return lapsed && pending
 }
 
 // Close stops the node, and waits for the goroutines of all its roles.
-func (hr *Holder) Close() error {
+func (hr *Manager) Close() error {
 	hr.Fail(errs.ErrClosed)
 	return hr.Env.Finish(hr.backend.Release)
 }

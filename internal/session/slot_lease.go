@@ -51,7 +51,7 @@ func (m *SlotManager) stampLocked(g *Group, b *batch) (renewal uint64, at int64)
 }
 
 func (m *SlotManager) renewedLocked(g *Group, limit time.Duration) {
-	m.lease.limit = Trusted(limit)
+	m.lease.limit = DiscountDrift(limit)
 	g.extendAllLocked()
 	m.renewedAwakeLocked()
 }

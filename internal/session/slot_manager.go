@@ -20,8 +20,8 @@ import (
 // leasePolicy: a local lease never outlasts the owner's (slot_lease.go), and an idle manager stops renewing (dormancy.go).
 type SlotManager struct {
 	*RemoteManager
-	parent *Holder // the process's manager in the strict tier
-	group  *Group  // the only one
+	parent *Manager // the process's manager in the strict tier
+	group  *Group   // the only one
 	link   SlotLink
 	host   func() (sessions.ID, bool) // see SlotConfig.Host
 
@@ -48,8 +48,8 @@ type SlotConfig struct {
 }
 
 // NewSlot returns the session manager of parent's process in a slot.
-func NewSlot(e *proc.Env, parent *Holder, cfg SlotConfig, l SlotLink) *SlotManager {
-	hr := newHolder(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
+func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
+	hr := newManager(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, sendConfig{
 		// A process may have thousands of these managers, so no sender stays idle. A link loses nothing until it breaks, and
 		// retransmissions would only add to an overload.
 		window: 1, maxInline: math.MaxInt, batchRetry: backoff.Exponential{Min: noTimeout, Max: noTimeout},
@@ -62,7 +62,7 @@ func NewSlot(e *proc.Env, parent *Holder, cfg SlotConfig, l SlotLink) *SlotManag
 
 // Route implements Router. A session that the program got from a fast hold may ask for any name, so the request goes
 // through the parent.
-func (m *SlotManager) Route(ctx context.Context, s *Session, r Request, wait bool) (*Hold, error) {
+func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait bool) (*Hold, error) {
 	if err := s.Err(); err != nil && err != errs.ErrRetired {
 		return nil, r.Refused(err)
 	}
@@ -91,13 +91,13 @@ func (m *SlotManager) LastOutage() error {
 	if outage := m.parent.outage.Load(); outage != nil {
 		return outage
 	}
-	return m.Holder.LastOutage()
+	return m.Manager.LastOutage()
 }
 
 // ParentSession returns the session on whose behalf a fast name is acquired, given the caller's, which is nil for the
 // node's default session. It returns nil if each slot uses a default session of its own. With per-session quotas they
 // cannot, since one session must count both tiers.
-func (hr *Holder) ParentSession(ctx context.Context, s *Session) (*Session, error) {
+func (hr *Manager) ParentSession(ctx context.Context, s *Session) (*Session, error) {
 	if s == nil && hr.quotas.PerSession() {
 		return hr.ownSession(ctx)
 	}
@@ -113,11 +113,11 @@ func (m *SlotManager) HasChildOf(s *Session) bool {
 	if s = cmp.Or(s, m.parent.own.Load()); s == nil {
 		return false
 	}
-	child := s.child(m.Holder)
+	child := s.child(m.Manager)
 	return child != nil && m.HasSession(child)
 }
 
-func (s *Session) child(in *Holder) *Session {
+func (s *Session) child(in *Manager) *Session {
 	s.holder.Mu.Lock()
 	defer s.holder.Mu.Unlock()
 	return s.children[in]
@@ -125,7 +125,7 @@ func (s *Session) child(in *Holder) *Session {
 
 // ChildOf returns the session that stands for s in the slot, and opens it if necessary.
 func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error) {
-	if child := s.child(m.Holder); child != nil && child.Err() == nil {
+	if child := s.child(m.Manager); child != nil && child.Err() == nil {
 		return child, nil
 	}
 	o := SessionOptions{TTL: s.ttl, Owner: s.owner, MaxWaits: -1, Remote: s.remote}
@@ -140,7 +140,7 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 	discard := func() { m.Go(func() { _ = child.Close(m.Ctx) }) }
 	s.holder.Mu.Lock()
 	defer s.holder.Mu.Unlock()
-	switch other := s.children[m.Holder]; {
+	switch other := s.children[m.Manager]; {
 	case s.state == sessionOver:
 		err = s.cause
 	case other != nil && !proc.IsClosed(other.done): // a concurrent call was first
@@ -152,9 +152,9 @@ func (m *SlotManager) ChildOf(ctx context.Context, s *Session) (*Session, error)
 		return nil, cmp.Or(err, errs.ErrClosed)
 	}
 	if s.children == nil {
-		s.children = make(map[*Holder]*Session)
+		s.children = make(map[*Manager]*Session)
 	}
-	s.children[m.Holder] = child
+	s.children[m.Manager] = child
 	return child, nil
 }
 
@@ -181,7 +181,7 @@ func (s *Session) followParent() {
 // session, since the slot may have a new table, or the client a new number.
 func (m *SlotManager) openingLocked(g *Group) {
 	if host, ok := m.host(); ok {
-		g.proposer.say(wire.Command{Op: wire.Bind, More: &wire.More{Who: host}})
+		g.proposer.say(wire.Command{Op: wire.Bind, Extras: &wire.Extras{Target: host}})
 	}
 }
 

@@ -16,15 +16,15 @@ const (
 )
 
 // renewEvery is how long after a renewal the next one is due. A starved process sees it applied later, so it sends it earlier.
-func (hr *Holder) renewEvery(ttl time.Duration) time.Duration {
+func (hr *Manager) renewEvery(ttl time.Duration) time.Duration {
 	every := sessions.RenewEvery(ttl)
-	return max(every-hr.Scheduling.Allowance(renewalWaits), every/4)
+	return max(every-hr.Scheduling.Slack(renewalWaits), every/4)
 }
 
 // blameStarvation returns why a session with so much trust was not renewed. A starved process hears nobody in time, so what it
 // believes of the quorum is left out of the text.
-func (hr *Holder) blameStarvation(why error, trust time.Duration) error {
-	if worst := hr.Scheduling.Worst(); worst >= max(trust/blameShare, proc.StarvedAbove) {
+func (hr *Manager) blameStarvation(why error, trust time.Duration) error {
+	if worst := hr.Scheduling.MaxDelay(); worst >= max(trust/blameShare, proc.StarvationThreshold) {
 		return starvedError{worst, why}
 	}
 	if delay := hr.Scheduling.Starved(); delay > 0 {

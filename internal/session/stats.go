@@ -18,7 +18,7 @@ import (
 // takes no lock of its own, and no memory for each call.
 type stats struct {
 	locktype.Stats
-	node    *Holder
+	node    *Manager
 	entry   time.Duration // when the entry came whose effects are performed
 	busiest topk.Counter
 }
@@ -31,7 +31,7 @@ func (s *stats) entered() {
 }
 
 // asked notes an acquire.
-func (s *stats) asked(r *Request) {
+func (s *stats) asked(r *AcquireArgs) {
 	switch {
 	case s == nil:
 	case len(r.Names) == 0:
@@ -137,7 +137,7 @@ func (s *stats) made(b *batch) {
 }
 
 // Stats returns the counters without those of links and of the fast tier. The first call starts the counting.
-func (hr *Holder) Stats() locktype.Stats {
+func (hr *Manager) Stats() locktype.Stats {
 	var applies locktype.Histogram
 	for _, g := range hr.groups {
 		histogram.Add(&applies, g.Machine.ApplyTimes(hr.Clock.Now))
@@ -156,7 +156,7 @@ func (hr *Holder) Stats() locktype.Stats {
 		s.Unsent += g.proposer.acquiring()
 		s.UnderWay += len(g.proposer.sent)
 	}
-	s.Quotas = hr.quotas.InUse(hr.accountsLocked)
+	s.Quotas = hr.quotas.Usage(hr.accountsLocked)
 	for _, c := range hr.stats.busiest.List() {
 		s.Busiest = append(s.Busiest, locktype.NameCount(c))
 	}
@@ -164,7 +164,7 @@ func (hr *Holder) Stats() locktype.Stats {
 }
 
 // accountsLocked yields what each session has used of the quotas.
-func (hr *Holder) accountsLocked(yield func(quota.Account) bool) {
+func (hr *Manager) accountsLocked(yield func(quota.Account) bool) {
 	for _, s := range hr.sessions {
 		if !yield(s.quota) {
 			return
@@ -173,10 +173,10 @@ func (hr *Holder) accountsLocked(yield func(quota.Account) bool) {
 }
 
 // IsCounting reports whether anybody has asked for stats.
-func (hr *Holder) IsCounting() bool { return hr.counting.Load() }
+func (hr *Manager) IsCounting() bool { return hr.counting.Load() }
 
 // beginStatsLocked begins to count. Env.Mu is held.
-func (hr *Holder) beginStatsLocked() {
+func (hr *Manager) beginStatsLocked() {
 	now := hr.Clock.Now()
 	hr.stats = &stats{Stats: locktype.Stats{Since: now.Round(0)}, node: hr}
 	hr.kept.before = hr.kept.regrantsLocked()
@@ -201,7 +201,7 @@ func (hr *Holder) beginStatsLocked() {
 
 // asked returns when an acquire is asked for, if that is counted. It is called before
 // Env.Mu is taken: to read the clock takes as long as all else that is counted of it.
-func (hr *Holder) asked() (at time.Duration) {
+func (hr *Manager) asked() (at time.Duration) {
 	if hr.counting.Load() {
 		at = hr.Age()
 	}
@@ -209,7 +209,7 @@ func (hr *Holder) asked() (at time.Duration) {
 }
 
 // CountRenewalsLocked counts renewals of clients that this replica puts into the log.
-func (hr *Holder) CountRenewalsLocked(renewals int) {
+func (hr *Manager) CountRenewalsLocked(renewals int) {
 	if hr.stats != nil {
 		hr.stats.PassedOn += uint64(renewals)
 	}
@@ -232,7 +232,7 @@ func refusalOf(c lockfsm.Cause) locktype.Refusal {
 }
 
 // CountBrokenLink notes that a link broke.
-func (hr *Holder) CountBrokenLink() {
+func (hr *Manager) CountBrokenLink() {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	if hr.stats != nil {
@@ -241,7 +241,7 @@ func (hr *Holder) CountBrokenLink() {
 }
 
 // CountSync is called by the log, which waits for it.
-func (hr *Holder) CountSync(d time.Duration) {
+func (hr *Manager) CountSync(d time.Duration) {
 	if hr.counting.Load() {
 		hr.Mu.Lock()
 		defer hr.Mu.Unlock()

@@ -22,7 +22,7 @@ func TestCountingTakesNoMemory(t *testing.T) {
 	}
 	i := 0
 	took := testing.AllocsPerRun(1000, func() {
-		r := Request{Name: names[i%len(names)]}
+		r := AcquireArgs{Name: names[i%len(names)]}
 		h.at, i = hr.asked(), i+1
 		hr.Mu.Lock()
 		defer hr.Mu.Unlock()
@@ -54,7 +54,7 @@ func BenchmarkCounting(b *testing.B) {
 			h := new(claim)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				r := Request{Name: names[i%len(names)]}
+				r := AcquireArgs{Name: names[i%len(names)]}
 				h.at = hr.asked()
 				hr.stats.asked(&r)
 				hr.stats.granted(h)

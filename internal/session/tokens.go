@@ -56,7 +56,7 @@ func (p *tokenPacer) early(token fencing.Token) time.Duration {
 
 // admitLinger reports whether the block of a lingering grant may be used. If not, mayLinger reports false until it may.
 func (p *tokenPacer) admitLinger(first fencing.Token) bool {
-	last := first + wire.Block - 1
+	last := first + wire.LingerBlock - 1
 	if p.early(last) == 0 {
 		return true
 	}
@@ -69,7 +69,7 @@ func (p *tokenPacer) admitLinger(first fencing.Token) bool {
 func (p *tokenPacer) mayLinger() bool { return p.early(fencing.Token(p.lingered.Load())) == 0 }
 
 // paceGrant delays the caller of a hold whose token is early. The hold is renewed meanwhile, like any other.
-func (hr *Holder) paceGrant(h *Hold, done <-chan struct{}) {
+func (hr *Manager) paceGrant(h *Hold, done <-chan struct{}) {
 	if d := hr.pacer.early(h.token); d > 0 {
 		hr.Sleep(min(d, MaxTokenWait), done)
 	}

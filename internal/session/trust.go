@@ -13,27 +13,27 @@ import (
 // being opened has nothing to lose.
 func (s *Session) alive() bool {
 	until := s.trusted.Load()
-	return until == 0 || s.holder.Trust() < time.Duration(until)
+	return until == 0 || s.holder.LeaseClock() < time.Duration(until)
 }
 
 // remaining is how long the session can be trusted without another renewal.
 func (s *Session) remaining() time.Duration {
-	return time.Duration(s.trusted.Load()) - s.holder.Trust()
+	return time.Duration(s.trusted.Load()) - s.holder.LeaseClock()
 }
 
 // distrustLocked ends a session that can no longer be trusted by the clock. Env.Mu is held.
-func (hr *Holder) distrustLocked(s *Session) {
+func (hr *Manager) distrustLocked(s *Session) {
 	if s.state != sessionOpen || s.dormant || s.alive() {
 		return
 	}
-	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(hr.Scheduling.Worst()))
+	hr.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundDelay(hr.Scheduling.MaxDelay()))
 	why := hr.blameStarvation(hr.policy.expiryCauseLocked(), hr.policy.durationLocked(s.ttl))
 	hr.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, why))
 }
 
 // extendLocked counts the trust in a session's part from the last renewal that its group has
 // acknowledged. Env.Mu is held.
-func (hr *Holder) extendLocked(p *groupSession) {
+func (hr *Manager) extendLocked(p *groupSession) {
 	until := max(p.g.heartbeat.since+hr.policy.durationLocked(p.ttl), 1) // 0 would have no end: see alive
 	if !p.opened || p.state != sessionOpen || until <= p.until {
 		return
@@ -48,7 +48,7 @@ func (hr *Holder) extendLocked(p *groupSession) {
 
 // relyLocked counts the trust in a session: that in the part which can be trusted least. The
 // session is one, so it is lost in all groups when it is in one. Env.Mu is held.
-func (hr *Holder) relyLocked(s *Session) {
+func (hr *Manager) relyLocked(s *Session) {
 	until := time.Duration(math.MaxInt64)
 	s.eachLocked(func(p *groupSession) {
 		if p.opened {
@@ -69,7 +69,7 @@ func (hr *Holder) relyLocked(s *Session) {
 
 // doubtIn tells how long it is until trust in a session may be in doubt: half of
 // its trust is gone, or, when that was noticed, all of it.
-func (hr *Holder) doubtIn(s *Session) time.Duration {
+func (hr *Manager) doubtIn(s *Session) time.Duration {
 	if s.troubled {
 		return s.remaining()
 	}
@@ -77,7 +77,7 @@ func (hr *Holder) doubtIn(s *Session) time.Duration {
 }
 
 // doubt is called when trust in a session may be in doubt.
-func (hr *Holder) doubt(s *Session) {
+func (hr *Manager) doubt(s *Session) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	hr.distrustLocked(s)
@@ -96,7 +96,7 @@ func (hr *Holder) doubt(s *Session) {
 
 // warnLocked has OnJeopardy called, after the call that is under way for the session. Env.Mu is
 // held.
-func (hr *Holder) warnLocked(s *Session, until time.Time) {
+func (hr *Manager) warnLocked(s *Session, until time.Time) {
 	f := hr.cfg.OnJeopardy
 	if f == nil {
 		return
@@ -114,7 +114,7 @@ func (hr *Holder) warnLocked(s *Session, until time.Time) {
 }
 
 // nextWarning returns what became due while OnJeopardy was called, and is still true.
-func (hr *Holder) nextWarning(s *Session) (until time.Time, ok bool) {
+func (hr *Manager) nextWarning(s *Session) (until time.Time, ok bool) {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	until, s.warnFor = s.warnFor, time.Time{}
@@ -123,11 +123,11 @@ func (hr *Holder) nextWarning(s *Session) (until time.Time, ok bool) {
 }
 
 // TrustsSessions reports whether any session can still be relied on.
-func (hr *Holder) TrustsSessions() bool {
+func (hr *Manager) TrustsSessions() bool {
 	hr.Mu.Lock()
 	defer hr.Mu.Unlock()
 	for _, s := range hr.sessions {
-		if s.state == sessionOpen && hr.Trust() < time.Duration(s.trusted.Load()) {
+		if s.state == sessionOpen && hr.LeaseClock() < time.Duration(s.trusted.Load()) {
 			return true
 		}
 	}

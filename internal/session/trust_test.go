@@ -41,7 +41,7 @@ func TestMinorityHolderLosesFirst(t *testing.T) {
 			}
 			require.NoError(t, err)
 
-			clock := probe.Options(c.Node(majority)).Trust // one for all processes of a machine
+			clock := probe.Options(c.Node(majority)).LeaseClock // one for all processes of a machine
 			cut := clock()
 			for _, in := range minority {
 				for _, out := range c.IDs() {

@@ -85,7 +85,7 @@ func TestEveryCallReturnsByItsContext(t *testing.T) {
 			require.NoError(t, err)
 			simtest.Acquired(t, client, "eu/held")
 			simtest.Acquired(t, client, "fast/eu/job")
-			l.Way.Hold(true)
+			l.Way.SetPaused(true)
 			buffers.Stall(true)
 			callAll(t, New(map[string]Cluster{"eu": Node(client)}, nil), true)
 		})

@@ -26,7 +26,7 @@ func TestResumeAfterACrash(t *testing.T) {
 		secret := sha256.Sum256([]byte("an identity"))
 		connect := func(ctx context.Context) (*quorumlock.Node, error) { // remote.Connect without sockets
 			o := quorumlock.Options{SessionTTL: ttl}
-			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Show})
+			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Convert})
 			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
 				client, server := link.Pipe()
 				go link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server)

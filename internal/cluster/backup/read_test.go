@@ -77,10 +77,10 @@ func FuzzBackupFile(f *testing.F) {
 		rules := lockfsm.New(wire.Version)
 		for i := range r.numParts() {
 			part := r.part(i, time.UnixMilli(1_800_000_000_000))
-			rules.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: part}}}}))
+			rules.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: part}}}}))
 		}
 		state := rules.View()
-		require.Equal(t, wire.Origin{Sum: info.Sum, Done: r.numParts(), Of: r.numParts()}, state.Origin(), "the restore would never end")
+		require.Equal(t, wire.Origin{Sum: info.Sum, Done: r.numParts(), Total: r.numParts()}, state.Origin(), "the restore would never end")
 		require.Greater(t, state.Token(), info.Groups[0].Token)
 		for _, tick := range r.ticks {
 			require.GreaterOrEqual(t, state.Job(tick.Job).Tick, tick.Tick)

@@ -26,7 +26,7 @@ const (
 	// the time of the backup. It covers twelve days at a million grants per second, or years at a realistic rate.
 	TokenJump = 1 << 40
 	// ItemsPerPart is the maximum number of job ticks, and of lock delays, that one log entry restores.
-	PartItems = 500
+	ItemsPerPart = 500
 )
 
 // A Restoration holds the state that a new cluster takes over from a backup: the last fencing token, the job ticks that
@@ -129,12 +129,12 @@ func (r *Restoration) filter(belongs func(name string) bool) *Restoration {
 
 // numParts returns the number of log entries needed to restore r.
 func (r *Restoration) numParts() uint64 {
-	return uint64(max(1, (max(len(r.ticks), len(r.delays))+PartItems-1)/PartItems))
+	return uint64(max(1, (max(len(r.ticks), len(r.delays))+ItemsPerPart-1)/ItemsPerPart))
 }
 
 // part returns the payload of the i-th restore entry. now is the wall clock time.
-func (r *Restoration) part(i uint64, now time.Time) *wire.Part {
-	p := &wire.Part{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Of: r.numParts()}}
+func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
+	p := &wire.RestorePart{Origin: wire.Origin{Sum: r.info.Sum, Done: i, Total: r.numParts()}}
 	p.Ticks, p.Delays = slicePart(r.ticks, i), slicePart(r.delays, i)
 	if i == 0 {
 		p.Token = r.tokenUpperBound(now)
@@ -163,8 +163,8 @@ func filterSlice[T any](all []T, match func(T) bool) (matching []T) {
 }
 
 func slicePart[T any](all []T, i uint64) []T {
-	from := min(i*PartItems, uint64(len(all)))
-	return all[from:min(from+PartItems, uint64(len(all)))]
+	from := min(i*ItemsPerPart, uint64(len(all)))
+	return all[from:min(from+ItemsPerPart, uint64(len(all)))]
 }
 
 // Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
@@ -178,7 +178,7 @@ func (r *Restoration) Run(lr *local.Replica, sum string, grace time.Duration) {
 	for i, g := range lr.Groups {
 		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })
 	}
-	for ok := lr.Sleep(wait); ok && !lr.Holder.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
+	for ok := lr.Sleep(wait); ok && !lr.Manager.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
 		for _, g := range lr.Leading() {
 			perGroup[g.Index].proposeParts(g, lr.Clock)
 		}
@@ -187,9 +187,9 @@ func (r *Restoration) Run(lr *local.Replica, sum string, grace time.Duration) {
 
 // proposeParts proposes the remaining parts, until all are applied or a proposal makes no progress.
 func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
-	var last *wire.Part
+	var last *wire.RestorePart
 	for p := r.nextPart(g, clk); p != nil && (last == nil || p.Done != last.Done); p = r.nextPart(g, clk) {
-		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, More: &wire.More{Part: p}}}}
+		e := wire.Entry{Commands: []wire.Command{{Op: wire.Restore, Extras: &wire.Extras{Part: p}}}}
 		if g.Index == 0 && p.Done == 0 && r.parent != ([16]byte{}) { // before a ready replica can propose a cluster ID without a parent
 			e.Commands = append(e.Commands, local.IdentifyCommand(r.parent))
 		}
@@ -199,7 +199,7 @@ func (r *Restoration) proposeParts(g *local.Group, clk clock.Clock) {
 }
 
 // nextPart returns the next part to restore, or nil if the group's restore is complete.
-func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.Part) {
+func (r *Restoration) nextPart(g *local.Group, clk clock.Clock) (p *wire.RestorePart) {
 	g.Machine.View(func(state lockfsm.View) {
 		if g.RestoringLocked() {
 			p = r.part(state.Origin().Done, clk.Now())

@@ -48,7 +48,7 @@ func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: lr.Cluster, At: lr.Clock.Now().UnixMilli(), Groups: len(lr.Groups)})
 	for _, g := range lr.Groups {
 		_, term := g.RaftLog().Leader()
-		index, save := g.Machine.Mark()
+		index, save := g.Machine.BeginSnapshot()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {
 		case errors.Is(err, raft.ErrStopped) && lr.Err() != nil:

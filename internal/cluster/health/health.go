@@ -69,7 +69,7 @@ type Source interface {
 	// Poll returns the current health.
 	Poll() locktype.Health
 	// WarnNoQuorum logs that no lock can be acquired.
-	WarnNoMajority(h *locktype.Health)
+	WarnNoQuorum(h *locktype.Health)
 	// Available is called after each poll that found a quorum.
 	Available()
 }
@@ -94,7 +94,7 @@ func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 		h := source.Poll()
 		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Age() >= lossTimeout {
 			if e.Age() >= nextWarning {
-				source.WarnNoMajority(&h)
+				source.WarnNoQuorum(&h)
 				nextWarning = e.Age() + warnBackoff.Next()
 			}
 			continue

@@ -18,7 +18,7 @@ func (g *Group) applyEffects(effects []lockfsm.Effect) {
 	defer ls.Mu.Unlock()
 	if guard := ls.hooks.Guard; guard != nil {
 		if err := guard(g.Machine.ViewLocked()); err != nil {
-			ls.Holder.FailLocked(err) // and nobody is told of it
+			ls.Manager.FailLocked(err) // and nobody is told of it
 			return
 		}
 	}
@@ -47,13 +47,13 @@ func (g *Group) trackLocked(e *lockfsm.Effect) {
 		g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, e.N, g.local.Clock.Now())
 	case lockfsm.Opened:
 		g.leaseBeginsLocked(e.Session)
-	case lockfsm.Timed:
-		g.timers.begin(lockfsm.TimeID{Who: e.Session, Hold: e.Hold, What: e.What}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
-	case lockfsm.Untimed:
-		g.timers.end(lockfsm.TimeID{Who: e.Session, Hold: e.Hold, What: e.What})
+	case lockfsm.TimerStarted:
+		g.timers.begin(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer}, g.local.Clock.Now().Add(time.Duration(e.N)*time.Millisecond))
+	case lockfsm.TimerStopped:
+		g.timers.end(lockfsm.TimerID{Session: e.Session, Hold: e.Hold, Kind: e.Timer})
 	case lockfsm.Halted:
-		g.local.Holder.FailLocked(g.Machine.HaltedLocked())
-	case lockfsm.Raised:
+		g.local.Manager.FailLocked(g.Machine.HaltedLocked())
+	case lockfsm.LevelRaised:
 		g.noteLevelLocked()
 		if g.IsReady() { // else it may have been long ago
 			g.local.Log.Info("feature level raised", "level", e.N)
@@ -63,7 +63,7 @@ func (g *Group) trackLocked(e *lockfsm.Effect) {
 			g.monitor.Renewed(e.Session.Replica, e.Session.Epoch, 0, g.local.Clock.Now())
 			g.leaseBeginsLocked(e.Session)
 		}
-	case lockfsm.Dropped:
+	case lockfsm.ClientForgotten:
 		g.monitor.Forgotten(e.Session.Replica)
 	}
 }
@@ -84,7 +84,7 @@ func (g *Group) reconcile() {
 		g.monitor.Renewed(p.Replica, p.Epoch, p.Renewal, g.local.Clock.Now())
 	}
 	g.ahead = lookAhead{}
-	g.timers.keep(state.Times(), g.local.Clock.Now())
+	g.timers.keep(state.Timers(), g.local.Clock.Now())
 	for _, o := range g.local.observers {
 		o.StateReplaced(g.Index)
 	}

@@ -31,8 +31,8 @@ func (ls *State) Barrier(ctx context.Context, group int) error {
 // Accepts implements session.Backend. A replica may propose anything.
 func (ls *State) Accepts(sessions.ID, wire.Command) bool { return true }
 
-// Hears implements session.Backend.
-func (ls *State) Hears(group int) bool { return ls.Groups[group].RaftLog().Hears() }
+// InContact implements session.Backend.
+func (ls *State) InContact(group int) bool { return ls.Groups[group].RaftLog().InContact() }
 
 // RoundTrip implements session.Backend.
 func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }
@@ -44,7 +44,7 @@ func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }
 func (ls *State) Reconnected(time.Duration) bool { return false }
 
 // Holds implements session.Backend. There is never another claim with the same number.
-func (ls *State) Holds(ctx context.Context, c session.ClaimRef) (held bool, err error) {
+func (ls *State) Holds(ctx context.Context, c session.RequestRef) (held bool, err error) {
 	g := ls.GroupOf(c.Name)
 	if err := g.Barrier(ctx); err != nil {
 		return false, err
@@ -57,12 +57,12 @@ func (ls *State) Holds(ctx context.Context, c session.ClaimRef) (held bool, err 
 }
 
 // Blocker implements session.Backend.
-func (ls *State) Blocker(c session.ClaimRef) *locktype.HeldError {
-	var refusal *machine.Refusal
+func (ls *State) Blocker(c session.RequestRef) *locktype.HeldError {
+	var refusal *machine.Rejection
 	m := ls.GroupOf(c.Name).Machine
 	m.Update(func() {
 		own := m.ViewLocked().Claim(c.Session, c.Name, c.Seq)
-		refusal = m.RefusalLocked(own, firstBusy(own, c.Name))
+		refusal = m.RejectionLocked(own, firstBusy(own, c.Name))
 	})
 	return refusal.HeldError()
 }

@@ -20,7 +20,7 @@ import (
 // one says it in the same entry.
 
 // bootstrappedEmpty is the origin of a cluster that was bootstrapped without a backup.
-var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Of: 1}
+var bootstrappedEmpty = wire.Origin{Sum: strings.Repeat("0", 64), Total: 1}
 
 // A Startup says how an incarnation guards against another cluster that may have run in the place of its own. The argument is in
 // docs/design/tokens-and-backup.md, "Another cluster at the same addresses".
@@ -64,8 +64,8 @@ func (g bootstrap) begin(s Startup) {
 	switch {
 	case s.FirstToken && g.bootstraps():
 		if g.awaitGrace(s.Since + s.Grace) {
-			part := &wire.Part{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
-			g.Boot([]wire.Command{boot, {Op: wire.Restore, More: &wire.More{Part: part}}})
+			part := &wire.RestorePart{Origin: bootstrappedEmpty, Token: g.firstToken(g.local.Clock.Now())}
+			g.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
 		}
 	case s.Survey != nil && g.outwait(s.Survey, s.Grace) && g.canAdvance():
 		g.BootAbove(session.TokenAt(g.local.Clock.Now()))
@@ -96,7 +96,7 @@ func (ls *Replica) AnnounceGrace(left time.Duration) bool {
 
 // GraceLeft returns for how long the cluster still waits for the leases of a former one, or 0.
 func (ls *Replica) GraceLeft() time.Duration {
-	if ls.Holder.IsReady() {
+	if ls.Manager.IsReady() {
 		return 0
 	}
 	return max(time.Duration(ls.graceEnd.Load())-ls.Age(), 0)

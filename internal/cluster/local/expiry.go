@@ -61,7 +61,7 @@ func (ls *State) whileLeading(d time.Duration) bool {
 // An Overdue is what the leader finds to be over.
 type Overdue struct {
 	Sessions []sessions.Expiry
-	Times    []lockfsm.TimeID
+	Times    []lockfsm.TimerID
 	Level    byte // of a slot: the feature level to which the cluster has risen, or 0
 	// IdleExpected says that sessions without claims expire in the normal course of things, and are not logged.
 	IdleExpected bool
@@ -80,7 +80,7 @@ func (g *Group) findOverdue() (due Overdue, next time.Duration) {
 			registry = &nobody // the monitor must still see that this process runs
 		}
 		due.Sessions = g.monitor.Look(now, registry)
-		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Reprieved(e.Replica) })
+		due.Sessions = slices.DeleteFunc(due.Sessions, func(e sessions.Expiry) bool { return state.Extended(e.Replica) })
 		due.Times = g.timers.due(now, limits.MaxBatchCommands)
 		next = CheckEvery(g.local.ElectionTimeout, registry.ShortestTTL())
 	})
@@ -91,7 +91,7 @@ func (g *Group) findOverdue() (due Overdue, next time.Duration) {
 }
 
 // Postpone has a time that still runs end after d.
-func (g *Group) Postpone(id lockfsm.TimeID, d time.Duration) {
+func (g *Group) Postpone(id lockfsm.TimerID, d time.Duration) {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	g.timers.postpone(id, g.local.Clock.Now().Add(d))
@@ -135,7 +135,7 @@ func (g *Group) expire(due Overdue) {
 	}
 	for _, id := range due.Times {
 		e.Commands = append(e.Commands, wire.Command{
-			Op: wire.Due, Hold: id.Hold, More: &wire.More{Who: id.Who, What: uint8(id.What)},
+			Op: wire.FireTimer, Hold: id.Hold, Extras: &wire.Extras{Target: id.Session, Kind: uint8(id.Kind)},
 		})
 	}
 	g.ProposeOnce(max(due.Level, 1), e)

@@ -34,7 +34,7 @@ type Group struct {
 
 func newLocalGroup(ls *State, own *session.Group) *Group {
 	g := &Group{Group: own, local: ls, monitor: sessions.Monitor{Stall: ls.ElectionTimeout / 2}}
-	g.changes.bell, g.changes.kept = &ls.Changed, keeps(len(ls.Holder.Groups()))
+	g.changes.bell, g.changes.kept = &ls.Changed, keeps(len(ls.Manager.Groups()))
 	g.Machine.OnApply(g.applyEffects)
 	g.Machine.OnRestore(g.reconcile)
 	return g
@@ -56,7 +56,7 @@ func (g *Group) RetryRead(ctx context.Context, question func(context.Context) er
 			return err
 		}
 		attempt := timeout.Begin(ls.ElectionTimeout/4 + readRoundTrips*ls.RoundTrip(g.Index))
-		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Allowance(raft.ReadWaits))
+		try, cancel := ls.Clock.WithTimeout(ctx, attempt.Limit+ls.Scheduling.Slack(raft.ReadWaits))
 		err := question(try)
 		if try.Err() != nil {
 			attempt.Expire()
@@ -85,7 +85,7 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 		return false
 	}
 	if replica != 0 {
-		ls.Holder.SetOutage(nil)
+		ls.Manager.SetOutage(nil)
 	}
 	for _, o := range ls.observers {
 		o.LeaderChanged(g.Index)

@@ -248,7 +248,7 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		longest := make(chan int, 1)
 		longest <- 0
 		var o quorumlock.Options
-		probe.SetTrust(&o, probe.Trust(s.Options(1)))
+		probe.SetLeaseClock(&o, probe.LeaseClock(s.Options(1)))
 		opened, err := link.Open(simtest.Soon(t), &o, nil, func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.Dial(ctx)
 			return measured{stream, longest}, err
@@ -279,7 +279,7 @@ type stallsOnce struct {
 
 func (c stallsOnce) Err() error {
 	if c.left.Add(-1) == 0 {
-		simtest.Elapse(3 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
+		simtest.Elapse(3 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (g *Group) ReadBarrier(ctx context.Context) error {
 
 // Describe implements protocol.Reader and session.Backend.
 func (ls *State) Describe(ctx context.Context, name string) (locktype.LockInfo, error) {
-	if err := check.Call(ctx, name); err != nil {
+	if err := check.ContextAndName(ctx, name); err != nil {
 		return locktype.LockInfo{}, err
 	}
 	g := ls.GroupOf(name)
@@ -108,14 +108,14 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 	info := machine.Describe(state, l)
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
-	at := func(id lockfsm.TimeID) (until time.Time) {
+	at := func(id lockfsm.TimerID) (until time.Time) {
 		if until, ok := g.timers.when(id); ok {
 			return until.Round(0)
 		}
 		return time.Time{}
 	}
 	for _, b := range l.Delays() {
-		if until := at(lockfsm.TimeID{Hold: b.ID, What: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
+		if until := at(lockfsm.TimerID{Hold: b.ID, Kind: lockfsm.LockDelay}); until.After(info.DelayedUntil) {
 			info.DelayedUntil = until
 		}
 	}
@@ -123,8 +123,8 @@ func (g *Group) describeLocked(state lockfsm.View, l *queue.Queue) locktype.Lock
 	for c := range l.Holders() {
 		h := &info.Holders[i]
 		i++
-		h.HeldUntil = at(lockfsm.TimeID{Who: c.Session, Hold: c.Seq, What: lockfsm.MaxHold})
-		h.KeptUntil = at(lockfsm.TimeID{Who: c.Session, Hold: c.Seq, What: lockfsm.MinHold})
+		h.HeldUntil = at(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MaxHold})
+		h.KeptUntil = at(lockfsm.TimerID{Session: c.Session, Hold: c.Seq, Kind: lockfsm.MinHold})
 		if s := state.Registry().Session(c.Session); s != nil {
 			if renewed, ok := g.monitor.RenewedAt(c.Session.Replica, c.Session.Epoch); ok {
 				h.LeaseUntil = renewed.Add(sessions.Lease(s.TTL)).Round(0)

@@ -48,7 +48,7 @@ func (r *Replica) GroupStatus() []locktype.GroupStatus {
 	for i, g := range r.Groups {
 		s := &all[i]
 		s.Leader, s.Term = r.Engine(i).Leader()
-		s.Snapshot = r.Engine(i).Snapshotted()
+		s.Snapshot = r.Engine(i).SnapshotIndex()
 		g.Machine.View(func(state lockfsm.View) {
 			s.Applied, s.SnapshotAt = g.Machine.ProgressLocked()
 			s.Locks, s.Token, s.Waiting, s.Grants, s.Queued = state.Locks(), state.Token(), state.Waiting(), g.grants, g.queued

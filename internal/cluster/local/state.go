@@ -16,8 +16,8 @@ import (
 // on the slot's owner. It is the backend of a session manager.
 type State struct {
 	*proc.Env
-	Holder *session.Holder
-	Groups []*Group
+	Manager *session.Manager
+	Groups  []*Group
 
 	logs      Logs
 	hooks     Hooks
@@ -39,8 +39,8 @@ type Logs interface {
 // New returns an empty state and its session manager. The caller then calls Observe, Identify and Start.
 func New(e *proc.Env, cfg session.Config, logs Logs, hooks Hooks) *State {
 	ls := &State{Env: e, logs: logs, hooks: hooks, led: make(chan struct{}, 1)}
-	ls.Holder = session.New(e, cfg, ls)
-	for _, g := range ls.Holder.Groups() {
+	ls.Manager = session.New(e, cfg, ls)
+	for _, g := range ls.Manager.Groups() {
 		ls.Groups = append(ls.Groups, newLocalGroup(ls, g))
 	}
 	return ls
@@ -62,14 +62,14 @@ func (ls *State) Machines() []raft.StateMachine {
 func (ls *State) Identify(id raft.Identity) {
 	ls.Mu.Lock()
 	defer ls.Mu.Unlock()
-	ls.Holder.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
+	ls.Manager.IdentifyLocked(sessions.ID{Replica: ls.ReplicaID(), Epoch: id.Epoch}, id.Backup)
 }
 
 // Start boots this incarnation in each group, and expires leases in the groups that this process leads.
 func (ls *State) Start() { ls.start(func(g *Group) { g.Boot([]wire.Command{{Op: wire.Boot}}) }) }
 
 func (ls *State) start(boot func(*Group)) {
-	ls.Holder.Start()
+	ls.Manager.Start()
 	for _, g := range ls.Groups {
 		ls.Goroutines.Go(func() { boot(g) })
 	}
@@ -77,7 +77,7 @@ func (ls *State) start(boot func(*Group)) {
 }
 
 // GroupOf returns the group of a name.
-func (ls *State) GroupOf(name string) *Group { return ls.Groups[ls.Holder.GroupOf(name).Index] }
+func (ls *State) GroupOf(name string) *Group { return ls.Groups[ls.Manager.GroupOf(name).Index] }
 
 // Leading returns the groups that this replica leads.
 func (ls *State) Leading() (groups []*Group) {
@@ -101,5 +101,5 @@ func (ls *State) Identity() (id wire.Identity) {
 func IdentifyCommand(parent [16]byte) wire.Command {
 	id := &wire.Identity{Parent: parent}
 	_, _ = rand.Read(id.ID[:]) // it never fails
-	return wire.Command{Op: wire.Identify, More: &wire.More{Identity: id}}
+	return wire.Command{Op: wire.Identify, Extras: &wire.Extras{Identity: id}}
 }

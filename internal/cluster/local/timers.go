@@ -10,18 +10,18 @@ import (
 // timers are when the times that run are over, as this replica counts: from when
 // it applied what began them. Every replica keeps one; the leader's is acted on.
 type timers struct {
-	at   map[lockfsm.TimeID]*timer
+	at   map[lockfsm.TimerID]*timer
 	next timerHeap
 }
 
 type timer struct {
-	id    lockfsm.TimeID
+	id    lockfsm.TimerID
 	at    time.Time
 	place int // in the heap
 }
 
 // when tells when a time is over.
-func (a *timers) when(id lockfsm.TimeID) (at time.Time, ok bool) {
+func (a *timers) when(id lockfsm.TimerID) (at time.Time, ok bool) {
 	if x := a.at[id]; x != nil {
 		return x.at, true
 	}
@@ -29,9 +29,9 @@ func (a *timers) when(id lockfsm.TimeID) (at time.Time, ok bool) {
 }
 
 // begin notes that a time is over at a moment. Once noted it stays as it is.
-func (a *timers) begin(id lockfsm.TimeID, at time.Time) {
+func (a *timers) begin(id lockfsm.TimerID, at time.Time) {
 	if a.at == nil {
-		a.at = make(map[lockfsm.TimeID]*timer)
+		a.at = make(map[lockfsm.TimerID]*timer)
 	}
 	if a.at[id] == nil {
 		x := &timer{id: id, at: at}
@@ -41,7 +41,7 @@ func (a *timers) begin(id lockfsm.TimeID, at time.Time) {
 }
 
 // postpone moves the end of a time that still runs.
-func (a *timers) postpone(id lockfsm.TimeID, at time.Time) {
+func (a *timers) postpone(id lockfsm.TimerID, at time.Time) {
 	if x := a.at[id]; x != nil {
 		x.at = at
 		heap.Fix(&a.next, x.place)
@@ -49,7 +49,7 @@ func (a *timers) postpone(id lockfsm.TimeID, at time.Time) {
 }
 
 // end forgets a time.
-func (a *timers) end(id lockfsm.TimeID) {
+func (a *timers) end(id lockfsm.TimerID) {
 	if x := a.at[id]; x != nil {
 		heap.Remove(&a.next, x.place)
 		delete(a.at, id)
@@ -58,7 +58,7 @@ func (a *timers) end(id lockfsm.TimeID) {
 
 // keep makes the timers those of a state whose making was not seen: what runs there
 // and was not noted begins now, which is late and never early.
-func (a *timers) keep(running map[lockfsm.TimeID]time.Duration, now time.Time) {
+func (a *timers) keep(running map[lockfsm.TimerID]time.Duration, now time.Time) {
 	for id := range a.at {
 		if _, ok := running[id]; !ok {
 			a.end(id)
@@ -71,7 +71,7 @@ func (a *timers) keep(running map[lockfsm.TimeID]time.Duration, now time.Time) {
 
 // due returns what is over, at most so many. It stays noted until the log says that
 // it ended.
-func (a *timers) due(now time.Time, most int) (over []lockfsm.TimeID) {
+func (a *timers) due(now time.Time, most int) (over []lockfsm.TimerID) {
 	// A heap's children are no earlier than their parent.
 	look := []int{0}
 	for len(look) > 0 && len(over) < most {

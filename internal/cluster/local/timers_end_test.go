@@ -38,7 +38,7 @@ func TestNothingRunsForWhatIsOver(t *testing.T) {
 		simtest.Elapse(2 * time.Minute)
 		for id, n := range nodes {
 			var times int
-			probe.View(n, 0, func(state lockfsm.View) { times = len(state.Times()) })
+			probe.View(n, 0, func(state lockfsm.View) { times = len(state.Timers()) })
 			noted, next := local.ProbeTimers(probe.Parts(n).Local.State, 0)
 			require.Equal(t, []int{0, 0, 0}, []int{times, noted, next}, id)
 		}

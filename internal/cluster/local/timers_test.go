@@ -15,17 +15,17 @@ import (
 // A naiveTimers is a list, and nothing else.
 type naiveTimers []timer
 
-func (a *naiveTimers) begin(id lockfsm.TimeID, at time.Time) {
+func (a *naiveTimers) begin(id lockfsm.TimerID, at time.Time) {
 	if !slices.ContainsFunc(*a, func(x timer) bool { return x.id == id }) {
 		*a = append(*a, timer{id: id, at: at})
 	}
 }
 
-func (a *naiveTimers) end(id lockfsm.TimeID) {
+func (a *naiveTimers) end(id lockfsm.TimerID) {
 	*a = slices.DeleteFunc(*a, func(x timer) bool { return x.id == id })
 }
 
-func (a *naiveTimers) due(now time.Time) (over []lockfsm.TimeID) {
+func (a *naiveTimers) due(now time.Time) (over []lockfsm.TimerID) {
 	for _, x := range *a {
 		if !now.Before(x.at) {
 			over = append(over, x.id)
@@ -34,7 +34,7 @@ func (a *naiveTimers) due(now time.Time) (over []lockfsm.TimeID) {
 	return over
 }
 
-func byID(a, b lockfsm.TimeID) int { return cmp.Compare(a.Hold, b.Hold) }
+func byID(a, b lockfsm.TimerID) int { return cmp.Compare(a.Hold, b.Hold) }
 
 // Random times that begin, end, begin once more and are kept, against the list.
 func TestTimersAgainstNaive(t *testing.T) {
@@ -43,7 +43,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 	var naive naiveTimers
 	now := time.Now()
 	for range testenv.Sized(5_000, 1_000) {
-		id := lockfsm.TimeID{Hold: rng.Uint64N(60), What: lockfsm.MaxHold}
+		id := lockfsm.TimerID{Hold: rng.Uint64N(60), Kind: lockfsm.MaxHold}
 		switch rng.IntN(40) {
 		default:
 			at := now.Add(time.Duration(rng.IntN(100)) * time.Second)
@@ -55,9 +55,9 @@ func TestTimersAgainstNaive(t *testing.T) {
 		case 20, 21, 22, 23, 24:
 			now = now.Add(time.Duration(rng.IntN(10)) * time.Second)
 		case 25:
-			running := make(map[lockfsm.TimeID]time.Duration)
+			running := make(map[lockfsm.TimerID]time.Duration)
 			for range 20 {
-				running[lockfsm.TimeID{Hold: rng.Uint64N(60), What: lockfsm.MaxHold}] = time.Duration(rng.IntN(100)) * time.Second
+				running[lockfsm.TimerID{Hold: rng.Uint64N(60), Kind: lockfsm.MaxHold}] = time.Duration(rng.IntN(100)) * time.Second
 			}
 			a.keep(running, now)
 			naive = slices.DeleteFunc(naive, func(x timer) bool { _, ok := running[x.id]; return !ok })
@@ -80,7 +80,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 			require.True(t, ok)
 			require.Equal(t, x.at, at)
 		}
-		_, ok := a.when(lockfsm.TimeID{Hold: 99})
+		_, ok := a.when(lockfsm.TimerID{Hold: 99})
 		require.False(t, ok)
 	}
 }
@@ -90,13 +90,13 @@ func TestTimersAgainstNaive(t *testing.T) {
 func TestTimersIsNotPutOff(t *testing.T) {
 	var a timers
 	now := time.Now()
-	id, other := lockfsm.TimeID{Hold: 1, What: lockfsm.MinHold}, lockfsm.TimeID{Hold: 1, What: lockfsm.MaxHold}
+	id, other := lockfsm.TimerID{Hold: 1, Kind: lockfsm.MinHold}, lockfsm.TimerID{Hold: 1, Kind: lockfsm.MaxHold}
 	a.begin(id, now.Add(time.Second))
 	a.begin(other, now.Add(2*time.Second))
 	a.begin(id, now.Add(time.Hour))
-	a.keep(map[lockfsm.TimeID]time.Duration{id: time.Hour}, now)
-	require.Equal(t, []lockfsm.TimeID{id}, a.due(now.Add(time.Second), 9), "at the very moment, and it stays noted")
-	require.Equal(t, []lockfsm.TimeID{id}, a.due(now.Add(time.Hour), 9), "the other does not run")
+	a.keep(map[lockfsm.TimerID]time.Duration{id: time.Hour}, now)
+	require.Equal(t, []lockfsm.TimerID{id}, a.due(now.Add(time.Second), 9), "at the very moment, and it stays noted")
+	require.Equal(t, []lockfsm.TimerID{id}, a.due(now.Add(time.Hour), 9), "the other does not run")
 	require.Empty(t, a.due(now.Add(time.Second-1), 9))
 	a.end(id)
 	a.end(id)

@@ -156,7 +156,7 @@ func (c *changes) tell(t *told, first uint64, own func([]locktype.Event)) {
 		case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
 			e.Mode, e.Lingers = m.mode, e.Kind == locktype.EventGranted && more.n > 0
 		case e.Kind == locktype.EventLost, e.Kind == locktype.EventLeft && m.cause != 0:
-			e.Cause = machine.EndOf(&lockfsm.Effect{Cause: m.cause, Note: more.note})
+			e.Cause = machine.EffectError(&lockfsm.Effect{Cause: m.cause, Note: more.note})
 		case e.Kind == locktype.EventResized:
 			e.Limit = int(more.n)
 		}

@@ -40,33 +40,33 @@ type admissions struct {
 type pendingAdmission struct {
 	diskID [16]byte
 	done   chan struct{}
-	result raft.Admission
+	result raft.JoinResponse
 }
 
 // Admit handles the join request of a replica that started with an empty data directory and so has no replica ID. It
 // assigns a new ID and adds the replica to every group as a non-voter. A repeated request gets the same ID.
-func (ro *Roster) Admit(req raft.Applicant) raft.Admission {
-	if !ro.local.Holder.IsReady() { // a backup may still have to be restored; see memberChange.add
-		return raft.Admission{Why: "the member is not ready yet"}
+func (ro *Roster) Admit(req raft.JoinRequest) raft.JoinResponse {
+	if !ro.local.Manager.IsReady() { // a backup may still have to be restored; see memberChange.add
+		return raft.JoinResponse{Reason: "the member is not ready yet"}
 	}
 	adm := ro.getOrStartAdmission(req)
 	ro.Sleep(min(ro.ElectionTimeout, maxAdmissionWait), adm.done)
 	if !proc.IsClosed(adm.done) {
-		return raft.Admission{Why: "the member is still adding this replica"}
+		return raft.JoinResponse{Reason: "the member is still adding this replica"}
 	}
 	ro.admissions.mu.Lock()
 	defer ro.admissions.mu.Unlock()
 	if ro.admissions.pending[req.Address] == adm {
 		delete(ro.admissions.pending, req.Address)
 	}
-	if adm.diskID != req.Storage {
-		return raft.Admission{Why: "the member was adding an earlier directory at this address"}
+	if adm.diskID != req.DiskID {
+		return raft.JoinResponse{Reason: "the member was adding an earlier directory at this address"}
 	}
 	return adm.result
 }
 
 // getOrStartAdmission returns the pending admission for the joining replica's address, and starts one if there is none.
-func (ro *Roster) getOrStartAdmission(req raft.Applicant) *pendingAdmission {
+func (ro *Roster) getOrStartAdmission(req raft.JoinRequest) *pendingAdmission {
 	all := &ro.admissions
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -79,7 +79,7 @@ func (ro *Roster) getOrStartAdmission(req raft.Applicant) *pendingAdmission {
 	if all.limiters[req.Address] == nil {
 		all.limiters[req.Address] = rate.NewLimiter(rate.Every(AdmissionInterval*ro.ElectionTimeout), AdmissionBurst)
 	}
-	adm, limit := &pendingAdmission{diskID: req.Storage, done: make(chan struct{})}, all.limiters[req.Address]
+	adm, limit := &pendingAdmission{diskID: req.DiskID, done: make(chan struct{})}, all.limiters[req.Address]
 	all.pending[req.Address] = adm
 	ro.Go(func() {
 		defer close(adm.done)
@@ -89,7 +89,7 @@ func (ro *Roster) getOrStartAdmission(req raft.Applicant) *pendingAdmission {
 			return err
 		})
 		if err != nil {
-			adm.result = raft.Admission{Why: err.Error()}
+			adm.result = raft.JoinResponse{Reason: err.Error()}
 		}
 	})
 	return adm
@@ -98,54 +98,54 @@ func (ro *Roster) getOrStartAdmission(req raft.Applicant) *pendingAdmission {
 // admit binds a new replica ID to the joining replica's disk ID (the random ID of its data directory) in the log, and
 // then adds the replica. With this order, a repeated request finds its ID in the log, and a crash between the two steps
 // leaves no orphaned member.
-func (c *memberChange) admit(ctx context.Context, req raft.Applicant, limit *rate.Limiter) (raft.Admission, error) {
+func (c *memberChange) admit(ctx context.Context, req raft.JoinRequest, limit *rate.Limiter) (raft.JoinResponse, error) {
 	ro := c.roster
 	all, err := c.readAll(ctx, 0)
 	if err != nil {
-		return raft.Admission{}, err
+		return raft.JoinResponse{}, err
 	}
-	id := ro.boundID(req.Storage)
-	if id != 0 && slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] || m.Heard[id] || m.Votes(id) }) {
-		return raft.Admission{Spent: true}, nil
+	id := ro.boundID(req.DiskID)
+	if id != 0 && slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Removed[id] || m.Contacted[id] || m.IsVoter(id) }) {
+		return raft.JoinResponse{DiskIDUsed: true}, nil
 	}
 	c.admitted, c.replaces = true, slices.DeleteFunc(membersAt(all, req.Address), func(other uint64) bool { return other == id })
 	if err := c.checkAdmit(ctx, all, req); err != nil {
-		return raft.Admission{}, err
+		return raft.JoinResponse{}, err
 	}
 	if id == 0 {
-		if id, err = ro.bindNextID(ctx, all, req.Storage, limit); err != nil {
-			return raft.Admission{}, err
+		if id, err = ro.bindNextID(ctx, all, req.DiskID, limit); err != nil {
+			return raft.JoinResponse{}, err
 		}
 	}
 	for _, former := range c.replaces { // remove earlier non-voters at this address, or they would accumulate
-		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(former) }) {
+		if slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(former) }) {
 			continue
 		}
 		if err := c.runAll(ctx, removeNonVoter(former)); err != nil {
-			return raft.Admission{}, err
+			return raft.JoinResponse{}, err
 		}
 	}
 	if err := c.add(ctx, id, req.Address); err != nil {
-		return raft.Admission{}, err
+		return raft.JoinResponse{}, err
 	}
 	ro.Log.Info("empty directory admitted", "replica", id, "address", req.Address, "replaces", c.replaces)
-	return raft.Admission{Replica: id, Replaces: c.replaces}, nil
+	return raft.JoinResponse{Replica: id, Replaces: c.replaces}, nil
 }
 
 // removeNonVoter returns a plan that removes a member, unless the member has become a voter.
 func removeNonVoter(id uint64) plan {
 	return func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.Votes(id), nil
+		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id] || m.IsVoter(id), nil
 	}
 }
 
 // checkAdmit returns an error if the replica cannot join now.
-func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.Applicant) error {
+func (c *memberChange) checkAdmit(ctx context.Context, all []raft.Membership, req raft.JoinRequest) error {
 	for _, g := range c.roster.groups {
 		switch level := g.Level(); {
-		case level < PairLevel:
+		case level < BindingLevel:
 			return fmt.Errorf("the cluster has feature level %d, and healing needs %d: it rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, PairLevel, c.replaces)
+				"Run `quorumlock members remove ID` for each lost one; at this address: %v", level, BindingLevel, c.replaces)
 		case req.Level < level:
 			return fmt.Errorf("the cluster has feature level %d, and this version speaks %d: upgrade it", level, req.Level)
 		}
@@ -179,7 +179,7 @@ func membersAt(all []raft.Membership, address string) (ids []uint64) {
 
 // bindings returns a copy of the first group's map from replica ID to disk ID. The other groups follow that group.
 func (ro *Roster) bindings() (bindings map[uint64][16]byte) {
-	ro.groups[0].Machine.View(func(state lockfsm.View) { bindings = state.Storages() })
+	ro.groups[0].Machine.View(func(state lockfsm.View) { bindings = state.DiskIDs() })
 	return bindings
 }
 
@@ -194,7 +194,7 @@ func (ro *Roster) boundID(diskID [16]byte) (id uint64) {
 }
 
 var errNoIDs = fmt.Errorf("%w: the cluster has used up its replica ids, of which it has %d below 2^32: "+
-	"take a backup, and restore it into a new cluster", errs.ErrMember, wire.MaxPairs)
+	"take a backup, and restore it into a new cluster", errs.ErrMember, wire.MaxDiskBindings)
 
 // bindNextID proposes to bind the next unused replica ID to diskID, and returns that ID. It fails if a concurrent
 // admission binds the ID first.
@@ -203,7 +203,7 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 	if slices.Contains(slices.Collect(maps.Values(bindings)), diskID) { // bound since admit checked
 		return 0, errors.New("another member has just assigned an id to this directory")
 	}
-	seen, _ := ro.local.Host().Storages() // includes replicas that are waiting for AddReplica
+	seen, _ := ro.local.Host().DiskIDs() // includes replicas that are waiting for AddReplica
 	used := slices.AppendSeq(slices.Collect(maps.Keys(bindings)), maps.Keys(seen))
 	for _, m := range all {
 		used = slices.AppendSeq(append(used, m.IDs()...), maps.Keys(m.Removed))
@@ -211,14 +211,14 @@ func (ro *Roster) bindNextID(ctx context.Context, all []raft.Membership, diskID 
 	used = slices.DeleteFunc(append(used, 0), func(id uint64) bool { return id >= sessions.FirstClient })
 	id := slices.Max(used) + 1
 	switch {
-	case len(bindings) >= wire.MaxPairs || id >= sessions.FirstClient:
+	case len(bindings) >= wire.MaxDiskBindings || id >= sessions.FirstClient:
 		return 0, errNoIDs
 	case limit.TokensAt(ro.Clock.Now()) < 1:
 		return 0, fmt.Errorf("this address has come with an empty directory too often, and gets one new id in %v: Options.Dir must be on a persistent disk",
 			AdmissionInterval*ro.ElectionTimeout)
 	}
 	g := ro.groups[0]
-	g.ProposeOnce(1, wire.Entry{Commands: []wire.Command{{Op: wire.Pair, Replica: id, More: &wire.More{Storage: diskID}}}})
+	g.ProposeOnce(1, wire.Entry{Commands: []wire.Command{{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}}})
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

@@ -27,7 +27,7 @@ func TestAdmissionRate(t *testing.T) {
 			t.Helper()
 			for range 2 {
 				a := c.ask(1, m)
-				require.Equal(t, next, a.Replica, a.Why)
+				require.Equal(t, next, a.Replica, a.Reason)
 			}
 			next++
 		}
@@ -38,7 +38,7 @@ func TestAdmissionRate(t *testing.T) {
 		for range 2 {
 			c.wipe(m)
 			simtest.Elapse(interval - electionTimeout)
-			require.Contains(t, c.ask(1, m).Why, "too often, and gets one new id in "+interval.String())
+			require.Contains(t, c.ask(1, m).Reason, "too often, and gets one new id in "+interval.String())
 			require.NotContains(t, simtest.PairedIn(c.machines[1].node), next)
 			simtest.Elapse(electionTimeout + time.Millisecond)
 			admitted(m)
@@ -51,7 +51,7 @@ func TestAdmissionRate(t *testing.T) {
 // A copy of a directory from before its admission gets no id once the original has started, voted or been removed.
 func TestAdmissionOfASpentDiskID(t *testing.T) {
 	runListed(t, 1, 3, func(t *testing.T, c *listed) {
-		m, spent := c.machines[5], raft.Admission{Spent: true}
+		m, spent := c.machines[5], raft.JoinResponse{DiskIDUsed: true}
 		c.Alter(func() { c.Unmet = 6 }) // which keeps it from its vote
 		c.replace(1, m)
 		c.crash(m)
@@ -76,7 +76,7 @@ func TestAdmissionWaitsForSilence(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
 		twin := &machine{address: simlog.Address(5)}
 		c.wipe(twin)
-		require.Contains(t, c.ask(1, twin).Why, "replica 5, which had this address, must first be silent")
+		require.Contains(t, c.ask(1, twin).Reason, "replica 5, which had this address, must first be silent")
 		require.NotContains(t, simtest.PairedIn(c.machines[1].node), uint64(6))
 		c.requireVoters(1, 2, 3, 4, 5)
 	})
@@ -107,7 +107,7 @@ func TestAdmittedIDCannotBeAddedByHand(t *testing.T) {
 		err := admin.ReplaceReplica(simtest.Soon(t), quorumlock.Replacement{Dead: 5, ID: 6, Address: m.address})
 		require.ErrorIs(t, err, quorumlock.ErrUsedReplica)
 		c.requireVoters(1, 2, 3, 4, 5)
-		require.Equal(t, raft.Admission{Replica: 6, Replaces: []uint64{5}}, c.ask(2, m))
+		require.Equal(t, raft.JoinResponse{Replica: 6, Replaces: []uint64{5}}, c.ask(2, m))
 	})
 }
 
@@ -115,7 +115,7 @@ func TestAdmittedIDCannotBeAddedByHand(t *testing.T) {
 func TestAdmissionAtMaxBindings(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
 		var bindings []wire.Command
-		for id := uint64(1); id < wire.MaxPairs; id++ {
+		for id := uint64(1); id < wire.MaxDiskBindings; id++ {
 			bindings = append(bindings, pairOf(id, simlog.Storage(id)))
 		}
 		for _, id := range []uint64{4, 5} {
@@ -123,9 +123,9 @@ func TestAdmissionAtMaxBindings(t *testing.T) {
 			c.machines[id].disk = simlog.Disk{Storage: simlog.Storage(id << 32)}
 		}
 		c.pair(bindings...)
-		require.EqualValues(t, wire.MaxPairs, c.ask(1, c.machines[4]).Replica)
-		require.Contains(t, c.ask(1, c.machines[5]).Why, "used up its replica ids")
-		err := c.machines[1].node.Admin().AddReplica(simtest.Soon(t), wire.MaxPairs+1, simlog.Address(6))
+		require.EqualValues(t, wire.MaxDiskBindings, c.ask(1, c.machines[4]).Replica)
+		require.Contains(t, c.ask(1, c.machines[5]).Reason, "used up its replica ids")
+		err := c.machines[1].node.Admin().AddReplica(simtest.Soon(t), wire.MaxDiskBindings+1, simlog.Address(6))
 		require.ErrorIs(t, err, quorumlock.ErrMember)
 		require.ErrorContains(t, err, "used up its replica ids")
 	})
@@ -136,12 +136,12 @@ func TestAdmissionAfterTheHighestID(t *testing.T) {
 	runListed(t, 1, 1, func(t *testing.T, c *listed) {
 		require.NoError(t, c.machines[1].node.Admin().AddReplica(simtest.Soon(t), sessions.FirstClient-1, simlog.Address(6)))
 		c.wipe(c.machines[5])
-		require.Contains(t, c.ask(1, c.machines[5]).Why, "used up its replica ids")
+		require.Contains(t, c.ask(1, c.machines[5]).Reason, "used up its replica ids")
 	})
 }
 
 func pairOf(id uint64, diskID [16]byte) wire.Command {
-	return wire.Command{Op: wire.Pair, Replica: id, More: &wire.More{Storage: diskID}}
+	return wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}
 }
 
 // pair has replica 1 put pairs into the log of the first group.

@@ -12,13 +12,13 @@ type timeouts struct{ read, change, promotion, admission raft.Timeout }
 
 // promotionWaits is the number of scheduling delays (waits for a CPU) that a replica incurs while it handshakes with
 // the voters and commits its promotion.
-const promotionWaits = raft.GreetWaits + raft.ReadWaits
+const promotionWaits = raft.HandshakeWaits + raft.ReadWaits
 
 // attempt runs request once under the adaptive timeout t, and records the outcome in t. The timeout starts at base and
 // is extended by the given number of scheduling delays.
 func (ro *Roster) attempt(ctx context.Context, t *raft.Timeout, base time.Duration, waits int, request func(context.Context) error) error {
 	timeout, start := t.Begin(base), ro.Age()
-	timeout.Limit += ro.Scheduling.Allowance(waits)
+	timeout.Limit += ro.Scheduling.Slack(waits)
 	ctx, cancel := ro.Clock.WithTimeout(ctx, timeout.Limit)
 	defer cancel()
 	err := request(ctx)
@@ -36,7 +36,7 @@ func (g *memberGroup) tryMembership(ctx context.Context) (m raft.Membership, err
 }
 
 // tryChange makes one attempt to change the membership. The change takes effect only if at still identifies the group's
-// latest change (see raft.Membership.Last).
+// latest change (see raft.Membership.ConfigChangeID).
 func (g *memberGroup) tryChange(ctx context.Context, at uint64, c raft.Change) error {
 	ro := g.roster
 	change := func(ctx context.Context) error { return g.engine().Change(ctx, at, c) }

@@ -157,7 +157,7 @@ func (c *memberChange) checkBindable(first raft.Membership, id uint64) error {
 	if _, bound := bindings[id]; bound {
 		return fmt.Errorf("%w: %d was given to an empty directory", errs.ErrUsedReplica, id)
 	}
-	if len(bindings) >= wire.MaxPairs {
+	if len(bindings) >= wire.MaxDiskBindings {
 		return errNoIDs
 	}
 	return nil
@@ -188,7 +188,7 @@ func (c *memberChange) checkReplace(ctx context.Context, dead, id uint64, addres
 		if err := checkAddToGroup(m, id, address, dead); err != nil {
 			return err
 		}
-		if m.Member(dead) != nil && m.Votes(id) {
+		if m.Member(dead) != nil && m.IsVoter(id) {
 			return fmt.Errorf("%w: %d is a member with a vote: the new one needs an id that was never used", errs.ErrMember, id)
 		}
 		member = member || m.Member(dead) != nil
@@ -213,7 +213,7 @@ func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
 	if !slices.ContainsFunc(all, known) {
 		return fmt.Errorf("%w: %d, of %v", errs.ErrNotMember, id, all[0].IDs())
 	}
-	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.Votes(id) }) {
+	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
 		return nil
 	}
 	alive := c.probeMembers(ctx, all)
@@ -229,7 +229,7 @@ func (c *memberChange) checkRemove(ctx context.Context, id uint64) error {
 func checkRemoveFromGroup(m raft.Membership, id uint64, alive map[uint64]bool) error {
 	rest, up := otherVoters(m, id, alive)
 	switch {
-	case !m.Votes(id):
+	case !m.IsVoter(id):
 		return nil
 	case len(rest) == 0:
 		return fmt.Errorf("%w: %d; no other member of %v has a vote: add replicas first, and wait until they have one",
@@ -275,7 +275,7 @@ func (c *memberChange) run(ctx context.Context, g *memberGroup, p plan) error {
 			return err
 		}
 		if next != nil {
-			if err = g.tryChange(ctx, m.Last, *next); err == nil {
+			if err = g.tryChange(ctx, m.ConfigChangeID, *next); err == nil {
 				retry.Reset()
 				continue
 			}
@@ -304,7 +304,7 @@ func (c *memberChange) reportStep(replica uint64, step locktype.Step) {
 func (c *memberChange) add(ctx context.Context, id uint64, address string) error {
 	// Wait until any pending backup is restored (see the session manager's Ready). A joining replica does not know
 	// about the backup, and would be granted locks that the restore must withhold.
-	if err := c.roster.local.Holder.Ready(ctx); err != nil {
+	if err := c.roster.local.Manager.Ready(ctx); err != nil {
 		return err
 	}
 	if err := c.checkAdd(ctx, id, address); err != nil {
@@ -341,7 +341,7 @@ func (c *memberChange) announce(ctx context.Context, id uint64, address string) 
 	if c.announced {
 		return nil
 	}
-	err := c.roster.local.Host().Introduce(ctx, id, address)
+	err := c.roster.local.Host().AnnounceAddress(ctx, id, address)
 	c.announced = err == nil
 	return err
 }
@@ -353,7 +353,7 @@ func (c *memberChange) remove(ctx context.Context, id uint64) error {
 		if m.Removed[id] {
 			return nil, true, nil
 		}
-		if m.Votes(id) {
+		if m.IsVoter(id) {
 			if err := c.prepareVoterRemoval(ctx, g, m, id); err != nil {
 				return nil, false, err
 			}
@@ -410,7 +410,7 @@ func (c *memberChange) awaitPromotion(ctx context.Context, id uint64) error {
 			return nil, true, nil
 		case member.NonVoting:
 			return nil, false, fmt.Errorf("%w: replica %d is a member, and takes no vote: its Options.NonVoting is set", errs.ErrMember, id)
-		case m.Heard[id]:
+		case m.Contacted[id]:
 			c.reportStep(id, locktype.StepStarted)
 			c.setWaitingFor(id, "to catch up")
 		default:

@@ -35,7 +35,7 @@ type DelayMonitor struct {
 	dir   string // this replica's data directory
 	probe *readProbe
 	// SlowSignal is notified after each sample while Slow returns true.
-	Outpaced proc.Broadcast
+	SlowSignal proc.Broadcast
 
 	mu       sync.Mutex                  // guards the fields below; no other lock is taken while it is held
 	syncSum  time.Duration               // total duration of the log writes since the last sample
@@ -53,7 +53,7 @@ type DelayMonitor struct {
 }
 
 // RecordSync is called by the engine with the duration of each write to the log.
-func (d *DelayMonitor) Synced(took time.Duration) {
+func (d *DelayMonitor) RecordSync(took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncSum, d.syncs = d.syncSum+took, d.syncs+1
@@ -69,7 +69,7 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 		d.logStall(before, stall)
 		peers := d.local.Host().Delays()
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == d.ReplicaID() || r.Age > 2*d.LossTimeout()+d.Scheduling.Allowance(4)
+			return id == d.ReplicaID() || r.Age > 2*d.LossTimeout()+d.Scheduling.Slack(4)
 		})
 		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Age())
 		report.Stall, report.ReadStall = stall, d.probe.stall()
@@ -78,9 +78,9 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 			onChange(d.Slow())
 		}
 		if d.Slow() {
-			d.Outpaced.Notify()
+			d.SlowSignal.Notify()
 		}
-		if interval = d.LossTimeout() / 6; report.Total() >= proc.StarvedAbove {
+		if interval = d.LossTimeout() / 6; report.Total() >= proc.StarvationThreshold {
 			interval = d.LossTimeout() / 15
 		}
 	}
@@ -98,8 +98,8 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	}
 	d.medians, d.peers = raft.Delays{Scheduling: scheduling.Median(), Sync: d.syncTime.Median()}, peers
 	slower := len(d.fasterPeersLocked(raft.DutyLeader|raft.DutySlots)) > 0
-	if synced || !slower || d.medians.Scheduling >= proc.StarvedAbove { // otherwise the only evidence is stale sync times
-		changed = d.slow.Observe(slower, proc.Evidence(interval, d.medians.Scheduling), d.SustainTime())
+	if synced || !slower || d.medians.Scheduling >= proc.StarvationThreshold { // otherwise the only evidence is stale sync times
+		changed = d.slow.Observe(slower, proc.SampleWeight(interval, d.medians.Scheduling), d.SustainTime())
 	}
 	switch {
 	case now >= d.restUntil:
@@ -109,17 +109,17 @@ func (d *DelayMonitor) observe(scheduling *proc.DelayFilter, peers map[uint64]ra
 	case now-d.handoverAt <= d.LossTimeout():
 		d.relievedOf = d.handedOver
 	}
-	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), Resting: now < d.restUntil, RelievedOf: d.relievedOf}, changed
+	return raft.Delays{Scheduling: scheduling.Upper(), Sync: d.syncTime.Upper(), CoolingDown: now < d.restUntil, SlowedBy: d.relievedOf}, changed
 }
 
 // fasterPeersLocked returns the peers that are not starved and would perform one of the duties much faster. Disk delay
 // is ignored for slots, which do not write to disk. The caller must hold d.mu.
 func (d *DelayMonitor) fasterPeersLocked(duties raft.Duty) (ids []uint64) {
-	muchSlower := func(own, other time.Duration) bool { return own >= proc.StarvedAbove && own >= slowFactor*other }
+	muchSlower := func(own, other time.Duration) bool { return own >= proc.StarvationThreshold && own >= slowFactor*other }
 	for id, r := range d.peers {
 		leads := duties&raft.DutyLeader != 0 && muchSlower(d.medians.Total(), r.Total())
 		owns := duties&raft.DutySlots != 0 && muchSlower(d.medians.Scheduling, r.Scheduling)
-		if r.Scheduling < proc.StarvedAbove && (leads || owns) {
+		if r.Scheduling < proc.StarvationThreshold && (leads || owns) {
 			ids = append(ids, id)
 		}
 	}
@@ -136,25 +136,25 @@ func (d *DelayMonitor) Slow() bool {
 // TransferTargets returns the candidates that should take over a duty now. It preserves their order, except that
 // resting replicas come last. It returns nil if this replica is not slow, or if the duty itself recently slowed down
 // another replica, because it would slow down the next replica too.
-func (d *DelayMonitor) Heirs(duty raft.Duty, candidates []uint64) []uint64 {
+func (d *DelayMonitor) TransferTargets(duty raft.Duty, candidates []uint64) []uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.slow.On {
 		return nil
 	}
 	for _, r := range d.peers {
-		if r.RelievedOf&duty != 0 {
+		if r.SlowedBy&duty != 0 {
 			return nil
 		}
 	}
 	faster := d.fasterPeersLocked(duty)
 	targets := slices.DeleteFunc(slices.Clone(candidates), func(id uint64) bool { return !slices.Contains(faster, id) })
-	sortLast(targets, func(id uint64) bool { return d.peers[id].Resting })
+	sortLast(targets, func(id uint64) bool { return d.peers[id].CoolingDown })
 	return targets
 }
 
 // RecordHandover records that this replica has handed over a duty because it is slow, and starts or extends its rest.
-func (d *DelayMonitor) HandedOver(duty raft.Duty) {
+func (d *DelayMonitor) RecordHandover(duty raft.Duty) {
 	now := d.Age()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -171,19 +171,19 @@ func (d *DelayMonitor) HandedOver(duty raft.Duty) {
 
 // ShouldAvoid reports whether a replica, which may be this one, is starved or resting. It returns false for a replica
 // that has sent no recent report.
-func (d *DelayMonitor) Avoided(id uint64) bool {
+func (d *DelayMonitor) ShouldAvoid(id uint64) bool {
 	now := d.Age()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if id == d.ReplicaID() {
-		return d.medians.Scheduling >= proc.StarvedAbove || now < d.restUntil
+		return d.medians.Scheduling >= proc.StarvationThreshold || now < d.restUntil
 	}
-	return d.peers[id].Scheduling >= proc.StarvedAbove || d.peers[id].Resting
+	return d.peers[id].Scheduling >= proc.StarvationThreshold || d.peers[id].CoolingDown
 }
 
 // SortAvoidedLast moves the replicas for which ShouldAvoid is true to the end of ids, and otherwise preserves the
 // order.
-func (d *DelayMonitor) AvoidedLast(ids []uint64) { sortLast(ids, d.Avoided) }
+func (d *DelayMonitor) SortAvoidedLast(ids []uint64) { sortLast(ids, d.ShouldAvoid) }
 
 func sortLast(ids []uint64, last func(uint64) bool) {
 	rank := make(map[uint64]int)
@@ -196,7 +196,7 @@ func sortLast(ids []uint64, last func(uint64) bool) {
 }
 
 // Local returns this replica's median delays.
-func (d *DelayMonitor) Own() raft.Delays {
+func (d *DelayMonitor) Local() raft.Delays {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.medians

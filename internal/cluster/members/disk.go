@@ -15,7 +15,7 @@ import (
 // pendingWrite returns how long the write in progress has waited for the disk. It excludes the time during which the
 // process was not scheduled.
 func (d *DelayMonitor) pendingWrite() time.Duration {
-	return max(d.local.Host().PendingWrite()-d.Scheduling.Worst(), 0)
+	return max(d.local.Host().PendingWrite()-d.Scheduling.MaxDelay(), 0)
 }
 
 // diskStall returns pendingWrite if that is long enough to warrant a warning, and 0 otherwise.

@@ -48,7 +48,7 @@ func (ro *Roster) AwaitVote(ctx context.Context) error {
 
 // run promotes this replica, removes the members that it replaces, and then marks it ready.
 func (h *healer) run() {
-	if h.local.Holder.Ready(h.Ctx) != nil {
+	if h.local.Manager.Ready(h.Ctx) != nil {
 		return
 	}
 	if h.retry(h.becomeVoter, "a vote") && h.retry(h.removeReplaced, "the removal of its predecessor") {
@@ -69,7 +69,7 @@ func (h *healer) retry(step func() error, awaited string) bool {
 		if h.Err() != nil {
 			return false
 		}
-		h.monitor.SetWait(replica.Wait{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
+		h.monitor.SetWait(replica.WaitStatus{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
 		h.Sleep(h.ElectionTimeout / 4)
 	}
 	return true
@@ -96,7 +96,7 @@ func (h *healer) becomeVoter() error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return !m.Votes(h.ReplicaID()) }) {
+	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return !m.IsVoter(h.ReplicaID()) }) {
 		return nil
 	}
 	if err := proc.Parallel(h.groups, (*memberGroup).checkDiskBinding); err != nil {
@@ -119,7 +119,7 @@ func (h *healer) planPromotion(g *memberGroup, m raft.Membership) (*raft.Change,
 	switch {
 	case m.Member(id) == nil:
 		return nil, false, fmt.Errorf("%w: %d", errs.ErrNotMember, id)
-	case m.Votes(id):
+	case m.IsVoter(id):
 		return nil, true, nil
 	}
 	switch free, err := h.checkFreeVote(m, displaced); {
@@ -172,7 +172,7 @@ func (h *healer) checkFreeVote(m raft.Membership, displaced []uint64) (bool, err
 //     lost replica, or when another joining replica has taken the vote that this replica freed.
 func (h *healer) displacedVoters(m raft.Membership) []uint64 {
 	votersAt := func(address string) []uint64 {
-		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.Votes(id) })
+		return slices.DeleteFunc(membersAt([]raft.Membership{m}, address), func(id uint64) bool { return address == "" || !m.IsVoter(id) })
 	}
 	if own := votersAt(h.monitor.address); len(own) > 0 {
 		return own
@@ -201,7 +201,7 @@ func (h *healer) planRemoval(m raft.Membership, id uint64, alive map[uint64]bool
 func (h *healer) checkZoneBalance(m raft.Membership, lost uint64) error {
 	host, self := h.local.Host(), h.ReplicaID()
 	zone, voters := host.Zone(self), m.Voters()
-	if zone == "" || zone == host.Zone(lost) || m.Votes(self) || !m.Votes(lost) {
+	if zone == "" || zone == host.Zone(lost) || m.IsVoter(self) || !m.IsVoter(lost) {
 		return nil
 	}
 	total := max(len(voters), len(h.list.peers))
@@ -224,7 +224,7 @@ func (h *healer) removeReplaced() error {
 	}
 	for _, id := range h.replaces {
 		err := h.newChange().runAll(h.Ctx, func(_ *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-			at := h.local.Host().Places()[id]
+			at := h.local.Host().Addresses()[id]
 			if moved := at != "" && !hostport.Same(at, h.monitor.address); m.Removed[id] || moved && !h.removing[id] {
 				return nil, true, nil
 			}

@@ -96,14 +96,14 @@ func (c *listed) suffer(rng *rand.Rand, m *machine, admitters []uint64) {
 // apply asks one or two members at a time until the disk has an id, and reports false if the time is up first.
 func (c *listed) apply(rng *rand.Rand, m *machine, admitters []uint64, limit time.Duration) bool {
 	for start := time.Now(); m.disk.Replica == 0 && time.Since(start) < limit; simtest.Elapse(upTo(rng, electionTimeout)) {
-		answers, first := make([]raft.Admission, 1+rng.IntN(2)), rng.IntN(len(admitters))
+		answers, first := make([]raft.JoinResponse, 1+rng.IntN(2)), rng.IntN(len(admitters))
 		var asking sync.WaitGroup
 		for i := range answers {
 			asking.Go(func() { answers[i] = c.ask(admitters[(first+i)%len(admitters)], m) })
 		}
 		asking.Wait()
 		for _, a := range answers {
-			assert.False(c.t, a.Spent, "a disk that never started is spent")
+			assert.False(c.t, a.DiskIDUsed, "a disk that never started is spent")
 			if lost := rng.IntN(3) == 0; a.Replica != 0 && !lost {
 				m.disk.Replica, m.disk.Replaces = a.Replica, a.Replaces
 			}
@@ -129,7 +129,7 @@ func (c *listed) requirePairs() {
 		n := c.machines[1].node
 		require.NoError(c.t, probe.Engine(n, group).Barrier(simtest.Soon(c.t)))
 		probe.View(n, group, func(state lockfsm.View) {
-			bindings := state.Storages()
+			bindings := state.DiskIDs()
 			for id, diskID := range c.storages {
 				if paired, ok := bindings[id]; ok {
 					assert.Equal(c.t, diskID, paired, "replica %d in group %d", id, group)

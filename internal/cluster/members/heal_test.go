@@ -17,7 +17,7 @@ func TestHealingAfterAMove(t *testing.T) {
 		lost.disk = vacated.disk
 		c.wipe(vacated)
 		a := c.ask(3, vacated)
-		require.Equal(t, raft.Admission{Replica: 6, Replaces: []uint64{2}}, a)
+		require.Equal(t, raft.JoinResponse{Replica: 6, Replaces: []uint64{2}}, a)
 		c.start(lost)
 		require.NoError(t, <-lost.ready)
 		vacated.disk.Replica, vacated.disk.Replaces = a.Replica, a.Replaces

@@ -29,7 +29,7 @@ type history struct {
 // historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
 // while a promotion is expected.
 func (ro *Roster) historyLoop() {
-	if ro.local.Holder.Ready(ro.Ctx) != nil {
+	if ro.local.Manager.Ready(ro.Ctx) != nil {
 		return
 	}
 	for {
@@ -38,7 +38,7 @@ func (ro *Roster) historyLoop() {
 			return // the node has stopped or has left the group
 		}
 		ro.history.observe(m)
-		interval := MemberPause
+		interval := MemberPollInterval
 		if len(m.Voters()) < limits.MaxVoters && slices.ContainsFunc(m.Members, func(x raft.Member) bool { return !x.Voting && !x.NonVoting }) {
 			interval = ro.ElectionTimeout / 4
 		}
@@ -53,7 +53,7 @@ func (h *history) observe(m raft.Membership) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := h.last
-	if before != nil && m.Last < before.Last {
+	if before != nil && m.ConfigChangeID < before.ConfigChangeID {
 		return
 	}
 	if h.last = &m; before == nil {
@@ -73,7 +73,7 @@ func (h *history) observe(m raft.Membership) {
 		}
 	}
 	for _, id := range m.Voters() {
-		if !before.Votes(id) {
+		if !before.IsVoter(id) {
 			h.recordLocked(m.Member(id), locktype.StepVotes)
 		}
 	}

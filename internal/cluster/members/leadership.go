@@ -23,14 +23,14 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	// because a replica with unapplied entries declines a leadership transfer.
 	if err := proc.Parallel(chosen, func(g *memberGroup) error {
 		m, err := g.membership(ctx)
-		if err == nil && !m.Votes(target) {
+		if err == nil && !m.IsVoter(target) {
 			err = fmt.Errorf("%w with a vote: %d", errs.ErrNotMember, target)
 		}
 		return err
 	}); err != nil {
 		return err
 	}
-	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits))
+	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWaits))
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
 	switch {
@@ -52,7 +52,7 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	if err := g.Barrier(ctx); err != nil {
 		return err
 	}
-	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Allowance(transferWaits))
+	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Slack(transferWaits))
 	defer cancel()
 	if err := g.engine().Transfer(transferCtx, target); err != nil {
 		g.roster.Log.Info("could not hand over leadership", "to", target, "err", err)
@@ -64,14 +64,14 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 // leader it would never expire a session. The replica continues to vote and store the log until it is closed.
 func (ro *Roster) resignLoop() {
 	<-ro.Ctx.Done()
-	for errors.Is(ro.Err(), errs.ErrFormat) && ro.UntilClose.Err() == nil {
+	for errors.Is(ro.Err(), errs.ErrFormat) && ro.CloseCtx.Err() == nil {
 		for _, g := range ro.ledGroups() {
 			g.resign()
 		}
 		timer := ro.Clock.Timer(ro.ElectionTimeout / 2)
 		select {
 		case <-timer.C:
-		case <-ro.UntilClose.Done():
+		case <-ro.CloseCtx.Done():
 		}
 		timer.Stop()
 	}
@@ -79,11 +79,11 @@ func (ro *Roster) resignLoop() {
 
 // resign offers leadership to each of the other voters in turn, until this replica is no longer the leader.
 func (g *memberGroup) resign() {
-	for _, id := range g.engine().Successors() {
+	for _, id := range g.engine().TransferTargets() {
 		if !g.isLeader() {
 			return
 		}
-		ctx, cancel := context.WithTimeout(g.roster.UntilClose, g.roster.ElectionTimeout/2+g.roster.Scheduling.Allowance(transferWaits))
+		ctx, cancel := context.WithTimeout(g.roster.CloseCtx, g.roster.ElectionTimeout/2+g.roster.Scheduling.Slack(transferWaits))
 		_ = g.engine().Transfer(ctx, id) // on failure, try the next voter
 		cancel()
 	}

@@ -115,9 +115,9 @@ func (c *listed) wipe(m *machine) {
 }
 
 // ask is one request for admission. The machine does not record the answer, as if that were lost.
-func (c *listed) ask(admitter uint64, m *machine) raft.Admission {
+func (c *listed) ask(admitter uint64, m *machine) raft.JoinResponse {
 	diskID := m.disk.Storage
-	a := probe.Parts(c.machines[admitter].node).Roster.Admit(raft.Applicant{Address: m.address, Storage: diskID, Level: wire.Version})
+	a := probe.Parts(c.machines[admitter].node).Roster.Admit(raft.JoinRequest{Address: m.address, DiskID: diskID, Level: wire.Version})
 	if a.Replica == 0 {
 		return a
 	}
@@ -138,7 +138,7 @@ func (c *listed) replace(admitter uint64, m *machine) {
 	c.t.Helper()
 	c.wipe(m)
 	a := c.ask(admitter, m)
-	require.NotZero(c.t, a.Replica, a.Why)
+	require.NotZero(c.t, a.Replica, a.Reason)
 	m.disk.Replica, m.disk.Replaces = a.Replica, a.Replaces
 	c.start(m)
 }

@@ -50,7 +50,7 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 
 // Start starts the roster's background goroutines.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
-	ro.diskID, ro.minLevel = id.Storage, id.MinLevel
+	ro.diskID, ro.minLevel = id.DiskID, id.MinLevel
 	wantsVote := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting
 	if len(cfg.Peers) > 0 {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
@@ -58,7 +58,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 		if id.Initial {
 			h.markReady()
 		} else {
-			ro.monitor.wait.Store(&replica.Wait{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
+			ro.monitor.wait.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
 			ro.Goroutines.Go(h.run)
 		}
 		ro.Goroutines.Go(ro.historyLoop)
@@ -78,7 +78,7 @@ func (ro *Roster) OnMembers() {
 }
 
 // OnPeerLeft is called by the engine when another replica announces that it is shutting down.
-func (ro *Roster) OnDeparted() {
+func (ro *Roster) OnPeerLeft() {
 	proc.Signal(ro.peerLeft)
 	ro.transferWake.Notify()
 }
@@ -97,13 +97,13 @@ func (ro *Roster) ledGroups() (groups []*memberGroup) {
 // memberLoop logs each new configuration risk (see Status.Warnings). If wantsVote is set, it also promotes this replica
 // to voter as soon as the cluster has fewer than the maximum number of voters.
 func (ro *Roster) memberLoop(wantsVote bool) {
-	if ro.local.Holder.Ready(ro.Ctx) != nil {
+	if ro.local.Manager.Ready(ro.Ctx) != nil {
 		return
 	}
 	var warned []risk
 	logged := "" // the promotion error that was logged last
 	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); {
-		interval = MemberPause
+		interval = MemberPollInterval
 		risks := ro.monitor.risks(ro.groups[0].engine().Members())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
@@ -127,7 +127,7 @@ func (ro *Roster) memberLoop(wantsVote bool) {
 
 // MemberPollInterval is how often the membership is checked in the absence of events. Polling is needed because the
 // attributes that a replica advertises, such as its zone, change without an event.
-const MemberPause = 10 * time.Second
+const MemberPollInterval = 10 * time.Second
 
 // List returns the members, sorted by ID.
 func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {

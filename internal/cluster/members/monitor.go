@@ -36,18 +36,18 @@ type Monitor struct {
 	lastHealth      atomic.Pointer[locktype.Health]
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when the read that Status last abandoned returns
 
-	wait        atomic.Pointer[replica.Wait] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt  time.Duration                // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
-	hasPeerList bool                         // Options.Peers is set
-	advice      atomic.Value                 // string: the latest argument of OnNoQuorum
-	listRisk    atomic.Value                 // string: how the members differ from Options.Peers, and what to do about it
+	wait        atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt  time.Duration                      // Env.Age at which to warn of an unchanged wait, or 0; used only by SetWait
+	hasPeerList bool                               // Options.Peers is set
+	advice      atomic.Value                       // string: the latest argument of OnNoQuorum
+	listRisk    atomic.Value                       // string: how the members differ from Options.Peers, and what to do about it
 }
 
 // NewMonitor returns the monitor of a replica with the given configuration.
 func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
 	if m.hasPeerList = len(cfg.Peers) > 0; m.hasPeerList {
-		m.wait.Store(&replica.Wait{Reason: "asking the listed addresses for a cluster"})
+		m.wait.Store(&replica.WaitStatus{Reason: "asking the listed addresses for a cluster"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
 	m.quorum.leaderless = make(chan struct{}, 1)
@@ -66,14 +66,14 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 
 // SetWait records why this replica is not a voter yet, and logs the reason if it has changed. A reason that persists is
 // logged again as a warning, because it may need an operator.
-func (m *Monitor) SetWait(w replica.Wait) {
+func (m *Monitor) SetWait(w replica.WaitStatus) {
 	switch before := m.wait.Swap(&w); {
 	case before != nil && *before == w:
 		if m.warnWaitAt != 0 && m.Age() >= m.warnWaitAt {
 			m.warnWaitAt = 0
 			m.Log.Warn("still not ready", "health", w.Reason)
 		}
-	case w.NoMajority:
+	case w.NoQuorum:
 		m.warnWaitAt = 0
 		m.Log.Warn("nothing can be locked", "health", w.Reason)
 	default:
@@ -82,9 +82,9 @@ func (m *Monitor) SetWait(w replica.Wait) {
 	}
 }
 
-// OnNoQuorum implements raft.Events.NoMajority. It stores the engine's recovery advice, because a replica that has no
+// OnNoQuorum implements raft.Events.OnNoQuorum. It stores the engine's recovery advice, because a replica that has no
 // log yet cannot count the voters itself.
-func (m *Monitor) OnNoMajority(advice string) { m.advice.Store(advice) }
+func (m *Monitor) OnNoQuorum(advice string) { m.advice.Store(advice) }
 
 // Poll implements health.Source.
 func (m *Monitor) Poll() locktype.Health {
@@ -115,7 +115,7 @@ func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Du
 		case c.Ago >= 0:
 			r.LastContact = now.Add(-c.Ago)
 			r.Reachable = c.Ago < m.ElectionTimeout || c.Err == nil && c.Ago < m.LossTimeout()
-		case m.local.Holder.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
+		case m.local.Manager.IsReady(): // the voter may be slower to start, and a leader of an earlier release reports no contacts
 			r.Reachable = c.Err == nil || m.Age() < m.LossTimeout()
 		default: // a dial that is waiting for name resolution has no error yet
 			r.Reachable = c.Err == nil && m.Age() < m.ElectionTimeout
@@ -173,12 +173,12 @@ func inContact(r locktype.ReplicaHealth) bool {
 
 // health computes the health that Status reports, and caches it in lastHealth. The caller must not hold Env.Mu.
 func (m *Monitor) health() locktype.Health {
-	silence, now := max(m.local.Holder.Silence(), m.probe.silence()), m.Clock.Now().Round(0)
+	silence, now := max(m.local.Manager.Silence(), m.probe.silence()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than LossTimeout counts as no response
 	catchingUp, quorumLost := m.local.Host().CatchingUp(), m.QuorumContext().Err() != nil
 	leaderless := silence >= m.LossTimeout() || quorumLost && !catchingUp
-	h := health.Assess(voters, m.local.Holder.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
+	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
 	if h.Level == locktype.HealthNoMajority && !leaderless && quorumInContact(voters) {
 		h.Level = locktype.HealthCritical // locks are slow but work, so the replica stays ready
 	}
@@ -213,13 +213,13 @@ func (m *Monitor) explain(h *locktype.Health) {
 	advice, _ := m.advice.Load().(string)
 	switch w, grace := m.wait.Load(), m.local.GraceLeft(); {
 	case m.markDiskStalled(h):
-	case grace > 0 && m.local.Holder.HearsLeaders():
+	case grace > 0 && m.local.Manager.HearsLeaders():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
 		h.Summary = fmt.Sprintf("the cluster grants no locks until the leases of a former one have expired, which is in %v", grace.Truncate(time.Second)+time.Second)
 	case w != nil && h.Voters == 0 && advice != "":
 		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters answer. "+advice
 	case w != nil && h.Voters == 0:
-		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoMajority {
+		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoQuorum {
 			h.Level = locktype.HealthNoMajority
 		}
 	case h.Voters == 0:
@@ -234,13 +234,13 @@ func (m *Monitor) explain(h *locktype.Health) {
 }
 
 func hasLostDisk(r locktype.ReplicaHealth) bool {
-	rejection, ok := errors.AsType[*peer.Refusal](r.Err)
+	rejection, ok := errors.AsType[*peer.Rejection](r.Err)
 	return ok && rejection.Code == peer.CodeEmpty
 }
 
 // predecessor returns the highest replica ID other than id that is recorded at address, or 0.
 func (m *Monitor) predecessor(id uint64, address string) (other uint64) {
-	for known, at := range m.local.Host().Places() {
+	for known, at := range m.local.Host().Addresses() {
 		if known != id && hostport.Same(at, address) {
 			other = max(other, known)
 		}
@@ -266,7 +266,7 @@ func (m *Monitor) notAddedSummary() string {
 // NoQuorum returns an ErrNoQuorum that lists the unreachable voters. The caller must not hold Env.Mu.
 func (m *Monitor) NoQuorum() error {
 	now := m.Clock.Now().Round(0)
-	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Holder.Silence()), now)
+	h := health.Assess(m.Voters(), true, true, now.Add(-m.local.Manager.Silence()), now)
 	m.explain(&h)
 	return &locktype.NoQuorumError{Health: h}
 }
@@ -275,10 +275,10 @@ func (m *Monitor) NoQuorum() error {
 // clients learn which voters are unreachable.
 func (m *Monitor) updateOutage() {
 	var outage *locktype.NoQuorumError
-	if m.local.Holder.Silence() >= m.LossTimeout()/2 { // no leader at two consecutive polls
+	if m.local.Manager.Silence() >= m.LossTimeout()/2 { // no leader at two consecutive polls
 		errors.As(m.NoQuorum(), &outage)
 	}
-	before := m.local.Holder.SetOutage(outage)
+	before := m.local.Manager.SetOutage(outage)
 	if outage == nil && before == nil || outage != nil && before != nil &&
 		slices.EqualFunc(outage.Health.Replicas, before.Health.Replicas,
 			func(a, b locktype.ReplicaHealth) bool { return a.ID == b.ID && a.Reachable == b.Reachable }) {
@@ -289,7 +289,7 @@ func (m *Monitor) updateOutage() {
 
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
-	members, connected := m.local.Engine(0).Members(), m.local.Host().Elections()
+	members, connected := m.local.Engine(0).Members(), m.local.Host().ElectionTimeouts()
 	maps.DeleteFunc(connected, func(id uint64, _ time.Duration) bool {
 		_, votes := members[id]
 		return votes || m.loggedWaiting[id]
@@ -297,7 +297,7 @@ func (m *Monitor) logWaitingReplicas() {
 	if len(connected) == 0 {
 		return
 	}
-	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Allowance(raft.ReadWaits))
+	ctx, cancel := m.Clock.WithTimeout(m.Ctx, m.ElectionTimeout+m.Scheduling.Slack(raft.ReadWaits))
 	defer cancel()
 	membership, err := m.local.Engine(0).Membership(ctx)
 	if err != nil {
@@ -307,7 +307,7 @@ func (m *Monitor) logWaitingReplicas() {
 		if m.loggedWaiting[id] = true; membership.Member(id) != nil || membership.Removed[id] {
 			continue
 		}
-		address := m.local.Host().Places()[id]
+		address := m.local.Host().Addresses()[id]
 		if dead := membersAt([]raft.Membership{membership}, address); address != "" && len(dead) > 0 {
 			m.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
 				"command", strings.Trim(replica.ReplaceCommand(dead[0], id, address), "`"))
@@ -318,9 +318,9 @@ func (m *Monitor) logWaitingReplicas() {
 }
 
 // WarnNoQuorum implements health.Source.
-func (m *Monitor) WarnNoMajority(h *locktype.Health) {
+func (m *Monitor) WarnNoQuorum(h *locktype.Health) {
 	text := "nothing can be locked"
-	if !m.local.Holder.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {
+	if !m.local.Manager.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {
 		text += ": start the other replicas; if their addresses changed, set Contacts"
 	}
 	m.Log.Warn(text, "replica", m.ReplicaID(), "health", h.String())

@@ -22,7 +22,7 @@ type peerList struct {
 // reconcileLoop periodically completes partial removals and removes unlisted voters. It polls because no event signals
 // that a replica has gone silent or has a new list. It sends no messages while the members match the list.
 func (l *peerList) reconcileLoop() {
-	if l.local.Holder.Ready(l.Ctx) != nil {
+	if l.local.Manager.Ready(l.Ctx) != nil {
 		return
 	}
 	for l.Sleep(l.LossTimeout()) {
@@ -69,7 +69,7 @@ func (l *peerList) finishRemovals() error {
 func (l *peerList) finishRemoval(id uint64) error {
 	c, alive := l.newRemoval(), l.local.Host().Alive(l.Ctx, []uint64{id})[id]
 	return c.runAll(l.Ctx, func(g *memberGroup, m raft.Membership) (*raft.Change, bool, error) {
-		if m.Votes(id) {
+		if m.IsVoter(id) {
 			if !alive && len(m.Voters()) < len(l.peers) {
 				return nil, false, fmt.Errorf("replica %d is silent, and only %v vote", id, m.Voters())
 			}

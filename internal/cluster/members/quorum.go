@@ -54,7 +54,7 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	q := &m.quorum
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if m.local.Holder.HearsLeaders() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
+	if m.local.Manager.HearsLeaders() && !m.local.Host().CatchingUp() { // a replica that awaits a snapshot cannot serve calls
 		if q.leaderlessSince = 0; q.ctx.Err() != nil {
 			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}
@@ -91,7 +91,7 @@ func (m *Monitor) recentQuorumContact() bool {
 // QuorumContext returns a context that is canceled once this replica knows that it has no quorum. The caller must not
 // hold Env.Mu.
 func (m *Monitor) QuorumContext() context.Context {
-	if !m.local.Holder.Started() { // the replica has no ID yet
+	if !m.local.Manager.Started() { // the replica has no ID yet
 		return noQuorumCtx
 	}
 	q := &m.quorum

@@ -24,14 +24,14 @@ type readProbe struct {
 
 // starved reports whether scheduling delays could add half an election timeout to a read.
 func (p *readProbe) starved() bool {
-	return p.local.Scheduling.Allowance(raft.ReadWaits) >= p.local.ElectionTimeout/2
+	return p.local.Scheduling.Slack(raft.ReadWaits) >= p.local.ElectionTimeout/2
 }
 
 // maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
 // series continues until a read succeeds.
 func (p *readProbe) maybeStart() {
 	_, term := p.local.Engine(0).Leader()
-	ready, starved := p.local.Holder.IsReady(), p.local.Holder.Started() && p.starved()
+	ready, starved := p.local.Manager.IsReady(), p.local.Manager.Started() && p.starved()
 	p.mu.Lock()
 	due := !p.running && (starved || ready && term != p.term)
 	if due || p.running && ready != p.ready { // waiting for the first leader does not count as silence
@@ -57,16 +57,16 @@ func (p *readProbe) run() {
 func (p *readProbe) silence() time.Duration {
 	_, term := p.local.Engine(0).Leader()
 	pending, firstTerm := p.pending()
-	if pending == 0 || !p.local.Holder.IsReady() || !p.starved() && term == firstTerm {
+	if pending == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0
 	}
-	return pending - p.local.Scheduling.Allowance(raft.ReadWaits)
+	return pending - p.local.Scheduling.Slack(raft.ReadWaits)
 }
 
 // stall returns how long reads have been failing, if this process is starved and its scheduling delay does not account
 // for that time. Otherwise it returns 0.
 func (p *readProbe) stall() time.Duration {
-	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Allowance(raft.ReadWaits) {
+	if pending, _ := p.pending(); p.starved() && pending >= p.local.LossTimeout()/3+p.local.Scheduling.Slack(raft.ReadWaits) {
 		return pending
 	}
 	return 0
@@ -75,7 +75,7 @@ func (p *readProbe) stall() time.Duration {
 // pending returns the duration of the current series of reads and the term in which it started, or zeros if none is
 // running.
 func (p *readProbe) pending() (time.Duration, uint64) {
-	ready := p.local.Holder.IsReady()
+	ready := p.local.Manager.IsReady()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.running || ready != p.ready {

@@ -25,7 +25,7 @@ func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
 
 // electionRisk returns a warning that lists the replicas whose election timeout differs from this replica's, or "".
 func (m *Monitor) electionRisk() string {
-	own, others := m.ElectionTimeout, m.local.Host().Elections()
+	own, others := m.ElectionTimeout, m.local.Host().ElectionTimeouts()
 	differ := slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(id uint64) bool { return others[id] == own })
 	if len(differ) == 0 {
 		return ""
@@ -41,14 +41,14 @@ func (m *Monitor) electionRisk() string {
 // addressRisk returns a warning if exactly one of this replica and a peer has a loopback address, which other machines
 // cannot dial. Otherwise it returns "".
 func (m *Monitor) addressRisk() string {
-	own, addresses := m.address, m.local.Host().Places()
+	own, addresses := m.address, m.local.Host().Addresses()
 	for _, id := range slices.Sorted(maps.Keys(addresses)) {
 		other := cmp.Or(addresses[id], own)
-		if id == m.ReplicaID() || replica.Loopback(own) == replica.Loopback(other) {
+		if id == m.ReplicaID() || replica.IsLoopback(own) == replica.IsLoopback(other) {
 			continue
 		}
 		loopback := own
-		if replica.Loopback(other) {
+		if replica.IsLoopback(other) {
 			loopback = other
 		}
 		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialled on its own machine only",

@@ -39,7 +39,7 @@ type placed struct {
 	at map[uint64]string
 }
 
-func (p placed) Places() map[uint64]string { return p.at }
+func (p placed) Addresses() map[uint64]string { return p.at }
 
 // A warning names the zone whose loss would take the majority: 2-2-1 is right.
 func TestZoneRisk(t *testing.T) {

@@ -17,17 +17,17 @@ import (
 // voter counts as stopped in only two cases. Either it sent a leave notice, or it does not respond while the voters
 // that respond or sent a leave notice form a quorum. In the second case the unresponsive voters cannot form a quorum of
 // their own: any quorum would need some of the voters that have left.
-func (ro *Roster) AwaitQuorumGone(ctx context.Context, sessionsExpired func() bool) bool {
+func (ro *Roster) AwaitQuorumLoss(ctx context.Context, sessionsExpired func() bool) bool {
 	silentSince := make(map[uint64]time.Duration) // lease clock time since which each voter has been unresponsive
 	for ctx.Err() == nil {
 		if sessionsExpired() {
 			return true
 		}
 		stopped := make(map[uint64]bool)
-		left := ro.local.Host().Departed()
+		left := ro.local.Host().LeftGracefully()
 		voters := slices.Collect(maps.Keys(ro.groups[0].engine().Members()))
 		for _, id := range voters {
-			if since, ok := silentSince[id]; left[id] || ok && ro.Trust()-since >= 2*ro.ElectionTimeout {
+			if since, ok := silentSince[id]; left[id] || ok && ro.LeaseClock()-since >= 2*ro.ElectionTimeout {
 				stopped[id] = true
 			}
 		}
@@ -35,7 +35,7 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, sessionsExpired func() bo
 			return true
 		}
 		// The host's own timeout grows while no quorum responds, and would delay the checks above.
-		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Allowance(raft.GreetWaits))
+		probeCtx, cancel := ro.Clock.WithTimeout(ctx, ro.LossTimeout()/3+ro.Scheduling.Slack(raft.HandshakeWaits))
 		alive := ro.local.Host().Alive(probeCtx, voters)
 		cancel()
 		accountedFor := 0
@@ -48,7 +48,7 @@ func (ro *Roster) AwaitQuorumGone(ctx context.Context, sessionsExpired func() bo
 			if _, ok := silentSince[id]; alive[id] || !isQuorum(accountedFor, len(voters)) {
 				delete(silentSince, id)
 			} else if !ok {
-				silentSince[id] = ro.Trust()
+				silentSince[id] = ro.LeaseClock()
 			}
 		}
 		if !ro.Sleep(ro.ElectionTimeout/4, ctx.Done(), ro.peerLeft) {

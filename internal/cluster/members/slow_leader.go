@@ -15,7 +15,7 @@ func (ro *Roster) slowLeaderLoop() {
 	retry := backoff.Exponential{Min: ro.ElectionTimeout, Max: minRest * ro.LossTimeout()}
 	for {
 		select {
-		case <-ro.monitor.Delays.Outpaced.Wait():
+		case <-ro.monitor.Delays.SlowSignal.Wait():
 		case <-ro.Ctx.Done():
 			return
 		}
@@ -33,20 +33,20 @@ func (ro *Roster) slowLeaderLoop() {
 // tryTransfer it does not start with a read, which would take a starved leader as long as the transfer itself.
 func (g *memberGroup) transferToFaster() error {
 	ro, delays := g.roster, g.roster.monitor.Delays
-	targets := delays.Heirs(raft.DutyLeader, g.engine().Successors())
+	targets := delays.TransferTargets(raft.DutyLeader, g.engine().TransferTargets())
 	if len(targets) == 0 {
 		return nil
 	}
-	own := delays.Own()
+	own := delays.Local()
 	ro.Log.Warn("this replica is much slower than another: handing over leadership", "to", targets[0],
 		"delay", proc.RoundDelay(own.Scheduling), "sync", proc.RoundDelay(own.Sync))
-	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(transferWaits)+transferWaits*own.Sync)
+	ctx, cancel := ro.Clock.WithTimeout(ro.Ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWaits)+transferWaits*own.Sync)
 	defer cancel()
 	err := g.engine().Transfer(ctx, targets[0])
 	if g.isLeader() {
 		ro.Log.Info("could not hand over leadership", "to", targets[0], "err", err)
 		return err
 	}
-	delays.HandedOver(raft.DutyLeader)
+	delays.RecordHandover(raft.DutyLeader)
 	return nil
 }

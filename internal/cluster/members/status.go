@@ -32,10 +32,10 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 		s.Warnings = append(s.Warnings, risk.message)
 	}
 	s.Warnings = append(s.Warnings, m.local.Host().Warnings()...)
-	switch own, stall := m.Delays.Own(), m.Delays.diskStall(); {
+	switch own, stall := m.Delays.Local(), m.Delays.diskStall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the summary is already a warning
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
-	case m.Delays.Slow() && own.Scheduling < proc.StarvedAbove && own.Sync >= proc.StarvedAbove:
+	case m.Delays.Slow() && own.Scheduling < proc.StarvationThreshold && own.Sync >= proc.StarvationThreshold:
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the disk of this replica is much slower than another's: a sync takes %v", proc.RoundDelay(own.Sync)))
 	}
 }

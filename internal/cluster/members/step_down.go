@@ -12,7 +12,7 @@ import (
 // of scheduling delays. Waiting longer gains nothing: if the leader simply stopped, the cluster would elect another in
 // that time.
 func (ro *Roster) withStepDownTimeout(ctx context.Context, waits int) (context.Context, context.CancelFunc) {
-	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Allowance(waits))
+	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(waits))
 }
 
 // DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
@@ -26,7 +26,7 @@ func (ro *Roster) DeclineLeadership(ctx context.Context) {
 // TransferAll transfers the leadership of every group that this replica leads. It keeps trying further targets for up
 // to two election timeouts.
 func (ro *Roster) TransferAll(ctx context.Context) {
-	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Allowance(raft.ReadWaits+transferWaits))
+	ctx, cancel := ro.Clock.WithTimeout(ctx, 2*ro.ElectionTimeout+ro.Scheduling.Slack(raft.ReadWaits+transferWaits))
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, g := range ro.groups {
@@ -63,8 +63,8 @@ func (g *memberGroup) isLeader() bool {
 
 // nextTarget returns the best transfer target that has not been tried and is not shutting down, or 0.
 func (g *memberGroup) nextTarget(tried map[uint64]bool) uint64 {
-	left := g.roster.local.Host().Departed()
-	for _, id := range g.engine().Successors() {
+	left := g.roster.local.Host().LeftGracefully()
+	for _, id := range g.engine().TransferTargets() {
 		if !tried[id] && !left[id] {
 			return id
 		}
@@ -85,15 +85,15 @@ func (g *memberGroup) transferTo(ctx context.Context, to uint64, timeout time.Du
 		defer cancel()
 		_ = g.engine().Transfer(ctx, to) // the loop below sees the outcome
 	})
-	timer := ro.Clock.Timer(timeout + ro.Scheduling.Allowance(transferWaits))
+	timer := ro.Clock.Timer(timeout + ro.Scheduling.Slack(transferWaits))
 	defer timer.Stop()
 	for expired := false; ; {
 		changed := ro.transferWake.Wait()
 		switch leader, _ := g.engine().Leader(); {
 		case leader != 0 && leader != ro.ReplicaID():
 			return
-		case leader != 0 && (expired || ctx.Err() != nil || ro.local.Host().Departed()[to]):
-			ro.Log.Info("could not hand over leadership", "to", to, "departed", ro.local.Host().Departed()[to])
+		case leader != 0 && (expired || ctx.Err() != nil || ro.local.Host().LeftGracefully()[to]):
+			ro.Log.Info("could not hand over leadership", "to", to, "departed", ro.local.Host().LeftGracefully()[to])
 			return
 		case ctx.Err() != nil:
 			return

@@ -45,7 +45,7 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 	if err := g.checkDiskBinding(); err != nil {
 		return false, err
 	}
-	if err := g.tryChange(ro.Ctx, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
+	if err := g.tryChange(ro.Ctx, m.ConfigChangeID, raft.Change{Kind: raft.PromoteMember, Replica: id}); err != nil {
 		return false, err
 	}
 	if g.Index == 0 {
@@ -58,8 +58,8 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 // is below BindingLevel. Any replica that counts this replica's vote has therefore already applied the binding.
 func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
-		switch diskID, bound := state.Storages()[g.roster.ReplicaID()]; {
-		case state.Level() < PairLevel:
+		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
+		case state.Level() < BindingLevel:
 		case !bound:
 			err = fmt.Errorf("%w: the log does not name the storage of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case diskID != g.roster.diskID:
@@ -72,25 +72,25 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 
 // BindingLevel is the first feature level at which the log binds each replica ID to a disk ID, the random identifier of
 // the replica's data directory.
-const PairLevel = 4
+const BindingLevel = 4
 
 // missingBindings returns the known ID bindings that the group's log lacks. A non-voter receives no entries until the
 // log has its binding. The first group binds the disk IDs that its leader has seen in handshakes, and the other groups
 // copy those bindings: every group's log needs the binding before a promotion, and two leaders may have seen different
 // disks for one replica ID.
-func (g *memberGroup) missingBindings() (missing []wire.Paired) {
-	seen, bound := g.roster.local.Host().Storages()
+func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
+	seen, bound := g.roster.local.Host().DiskIDs()
 	if g.Index > 0 {
 		seen = bound
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		if state.Level() < PairLevel {
+		if state.Level() < BindingLevel {
 			return
 		}
-		logged := state.Storages()
+		logged := state.DiskIDs()
 		for id, diskID := range seen {
 			if _, ok := logged[id]; !ok {
-				missing = append(missing, wire.Paired{Replica: id, Storage: diskID})
+				missing = append(missing, wire.DiskBinding{Replica: id, DiskID: diskID})
 			}
 		}
 	})
@@ -98,7 +98,7 @@ func (g *memberGroup) missingBindings() (missing []wire.Paired) {
 }
 
 // BindDiskIDs proposes the missing ID bindings in a group that this replica leads. It may block on the disk.
-func (ro *Roster) PairStorages(group int) { ro.groups[group].proposeBindings() }
+func (ro *Roster) BindDiskIDs(group int) { ro.groups[group].proposeBindings() }
 
 // proposeBindings proposes the members' ID bindings that the log lacks. This replica's binding comes first, because a
 // joining replica ignores replicas for which it has no binding.
@@ -112,17 +112,17 @@ func (g *memberGroup) proposeBindings() {
 		ro.Log.Debug("members unknown", "err", err)
 		return
 	}
-	missing = slices.DeleteFunc(missing, func(p wire.Paired) bool { return m.Member(p.Replica) == nil })
-	rank := func(p wire.Paired) int {
+	missing = slices.DeleteFunc(missing, func(p wire.DiskBinding) bool { return m.Member(p.Replica) == nil })
+	rank := func(p wire.DiskBinding) int {
 		if p.Replica == ro.ReplicaID() {
 			return 0
 		}
 		return 1
 	}
-	slices.SortFunc(missing, func(a, b wire.Paired) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Replica, b.Replica)) })
+	slices.SortFunc(missing, func(a, b wire.DiskBinding) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Replica, b.Replica)) })
 	var e wire.Entry
 	for _, p := range missing {
-		e.Commands = append(e.Commands, wire.Command{Op: wire.Pair, Replica: p.Replica, More: &wire.More{Storage: p.Storage}})
+		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
 	}
 	if len(e.Commands) > 0 {
 		g.ProposeOnce(1, e)

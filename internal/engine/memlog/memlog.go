@@ -81,8 +81,8 @@ func (l *Log) Barrier(ctx context.Context) error { return l.run(ctx, func() {}) 
 // Leader implements raft.Log.
 func (l *Log) Leader() (replica, term uint64) { return l.replica, 1 }
 
-// Hears implements raft.Log.
-func (l *Log) Hears() bool { return true }
+// InContact implements raft.Log.
+func (l *Log) InContact() bool { return true }
 
 // Log returns l, the log of the only group.
 func (l *Log) Log(int) raft.Log { return l }

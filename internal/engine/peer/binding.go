@@ -14,14 +14,14 @@ import (
 
 // ErrBindingConflict is returned for a binding that contradicts a recorded one. A log binds each ID only once, so the
 // cluster must have two logs.
-var ErrParted = errors.New("peer: two logs of one cluster")
+var ErrBindingConflict = errors.New("peer: two logs of one cluster")
 
 // A diskConflict describes a replica ID that is not bound yet and has been seen with two different disks.
 type diskConflict struct {
 	replica  uint64
-	ours     Storage // the disk recorded locally
-	reporter uint64  // the peer that reported a different disk
-	theirs   Storage
+	ours     DiskID // the disk recorded locally
+	reporter uint64 // the peer that reported a different disk
+	theirs   DiskID
 }
 
 func (d diskConflict) Error() string {
@@ -32,7 +32,7 @@ func (d diskConflict) Error() string {
 }
 
 // Bindings returns the disk ID that is bound to each replica ID. The caller must not modify the map.
-func (s *Book) Pairs() map[uint64]Storage {
+func (s *Store) Bindings() map[uint64]DiskID {
 	if bindings := s.bindings.Load(); bindings != nil {
 		return *bindings
 	}
@@ -45,20 +45,20 @@ func (s *Book) Pairs() map[uint64]Storage {
 // Bindings that only confirm the existing records take effect even if the write fails, and are persisted by the next
 // write. This is safe because the persisted records already reject any other disk. The same applies to the binding of
 // self, which this replica reads from the log again at its next start.
-func (s *Book) Pair(self uint64, bindings map[uint64]Storage) (superseded map[uint64]string, err error) {
+func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.bindLocked(self, bindings)
 }
 
-func (s *Book) bindLocked(self uint64, bindings map[uint64]Storage) (superseded map[uint64]string, err error) {
-	before := s.Pairs()
+func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
+	before := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(before, bindings); conflict {
-		return nil, fmt.Errorf("%w: replica id %d belongs to storage %s in one, and to %s in the other", ErrParted, id, before[id], theirs)
+		return nil, fmt.Errorf("%w: replica id %d belongs to storage %s in one, and to %s in the other", ErrBindingConflict, id, before[id], theirs)
 	}
 	after := maps.Clone(before)
 	if after == nil {
-		after = make(map[uint64]Storage)
+		after = make(map[uint64]DiskID)
 	}
 	maps.Copy(after, bindings)
 	if len(after) == len(before) {
@@ -75,7 +75,7 @@ func (s *Book) bindLocked(self uint64, bindings map[uint64]Storage) (superseded 
 		mustPersist = true
 		switch {
 		case !known:
-		case r.diskID == Storage{}:
+		case r.diskID == DiskID{}:
 			r.diskID = disk
 			records[id] = r
 		default: // the record describes a different disk
@@ -90,32 +90,32 @@ func (s *Book) bindLocked(self uint64, bindings map[uint64]Storage) (superseded 
 		return nil, err
 	}
 	s.records = records
-	maps.DeleteFunc(s.conflicts, func(id uint64, _ diskConflict) bool { return after[id] != Storage{} })
+	maps.DeleteFunc(s.conflicts, func(id uint64, _ diskConflict) bool { return after[id] != DiskID{} })
 	return superseded, nil
 }
 
 // findBindingConflict returns the lowest replica ID that ours and theirs bind to different disks, and its disk in
 // theirs.
-func findBindingConflict(ours, theirs map[uint64]Storage) (id uint64, diskID Storage, found bool) {
+func findBindingConflict(ours, theirs map[uint64]DiskID) (id uint64, diskID DiskID, found bool) {
 	for _, id := range slices.Sorted(maps.Keys(theirs)) {
 		if s, ok := ours[id]; ok && s != theirs[id] {
 			return id, theirs[id], true
 		}
 	}
-	return 0, Storage{}, false
+	return 0, DiskID{}, false
 }
 
 // AllowsDisk reports whether replica is either unbound or bound to diskID.
-func (s *Book) Owns(replica uint64, diskID Storage) bool {
-	disk, bound := s.Pairs()[replica]
+func (s *Store) AllowsDisk(replica uint64, diskID DiskID) bool {
+	disk, bound := s.Bindings()[replica]
 	return !bound || disk == diskID
 }
 
 // SeenDisks returns the disk IDs of the peers that this replica has had a handshake with.
-func (s *Book) Seen() map[uint64]Storage {
+func (s *Store) SeenDisks() map[uint64]DiskID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seen := make(map[uint64]Storage)
+	seen := make(map[uint64]DiskID)
 	for id, r := range s.records {
 		if r.epoch > 0 {
 			seen[id] = r.diskID
@@ -125,7 +125,7 @@ func (s *Book) Seen() map[uint64]Storage {
 }
 
 // Conflicts returns an error for each replica ID that is excluded because it was seen with two disks.
-func (s *Book) Conflicts() map[uint64]error {
+func (s *Store) Conflicts() map[uint64]error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := make(map[uint64]error, len(s.conflicts))
@@ -136,7 +136,7 @@ func (s *Book) Conflicts() map[uint64]error {
 }
 
 // HasConflict reports whether replica is unbound and was seen with two disks.
-func (s *Book) Disputed(replica uint64) bool {
+func (s *Store) HasConflict(replica uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, ok := s.conflicts[replica]
@@ -145,10 +145,10 @@ func (s *Book) Disputed(replica uint64) bool {
 
 // mergeBindingsLocked adopts the bindings in a hello. It returns the peers that they supersede, as Bind does, and the
 // unbound IDs for which the sender's roster contradicts the local records. The caller must hold s.mu.
-func (s *Book) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
-	ours := s.Pairs()
+func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
+	ours := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
-		return nil, nil, &Refusal{Code: CodeMembers, By: self, Text: fmt.Sprintf(
+		return nil, nil, &Rejection{Code: CodeMembers, By: self, Text: fmt.Sprintf(
 			"replica id %d belongs to storage %s in the log of replica %d, and to storage %s in that of replica %d: "+
 				"the cluster was bootstrapped twice", id, ours[id], self, theirs, h.Replica)}
 	}
@@ -158,7 +158,7 @@ func (s *Book) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64
 	}
 	for _, entry := range h.roster {
 		known := s.records[entry.replica].diskID
-		if _, bound := s.Pairs()[entry.replica]; bound || known == (Storage{}) || known == entry.diskID || entry.replica == self {
+		if _, bound := s.Bindings()[entry.replica]; bound || known == (DiskID{}) || known == entry.diskID || entry.replica == self {
 			continue
 		}
 		d := diskConflict{entry.replica, known, h.Replica, entry.diskID}
@@ -174,14 +174,14 @@ func (s *Book) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64
 // contradictsOwnBinding reports whether the hello itself binds the sender's ID to a different disk.
 func (h *hello) contradictsOwnBinding() bool {
 	s, bound := h.bindings[h.Replica]
-	return bound && s != h.Storage
+	return bound && s != h.DiskID
 }
 
 // namesOtherDisk reports whether the hello's roster lists replica with a disk other than known. The hello's gossip
 // about that replica then describes a different process.
-func (h *hello) namesOtherDisk(replica uint64, known Storage) bool {
+func (h *hello) namesOtherDisk(replica uint64, known DiskID) bool {
 	return slices.ContainsFunc(h.roster, func(s rosterEntry) bool {
-		return s.replica == replica && s.diskID != known && known != Storage{}
+		return s.replica == replica && s.diskID != known && known != DiskID{}
 	})
 }
 
@@ -197,21 +197,21 @@ func (h *hello) appendBindings(b []byte) []byte {
 func (h *hello) decodeBindings(r *reader) {
 	n := int(r.uint16())
 	for ; n > 0 && !r.failed; n-- {
-		h.addBinding(r.uint64(), Storage(r.bytes(len(Storage{}))))
+		h.addBinding(r.uint64(), DiskID(r.bytes(len(DiskID{}))))
 	}
 }
 
-func (h *hello) addBinding(replica uint64, diskID Storage) {
+func (h *hello) addBinding(replica uint64, diskID DiskID) {
 	if h.bindings == nil {
-		h.bindings = make(map[uint64]Storage)
+		h.bindings = make(map[uint64]DiskID)
 	}
 	h.bindings[replica] = diskID
 }
 
 // fillBindingsLocked adds the bindings to a hello. If there are too many, it keeps those of the highest IDs. The caller
 // must hold s.mu.
-func (s *Book) fillBindingsLocked(h *hello) {
-	bindings := s.Pairs()
+func (s *Store) fillBindingsLocked(h *hello) {
+	bindings := s.Bindings()
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(bindings)), func(id uint64) bool { return s.removed[id] })
 	for _, id := range ids[max(len(ids)-maxRoster, 0):] {
 		h.addBinding(id, bindings[id])
@@ -224,20 +224,20 @@ type bindingRecord struct {
 	DiskID  string `json:"storage"`
 }
 
-func (s *Book) bindingRecords() (list []bindingRecord) {
-	bindings := s.Pairs()
+func (s *Store) bindingRecords() (list []bindingRecord) {
+	bindings := s.Bindings()
 	for _, id := range slices.Sorted(maps.Keys(bindings)) {
 		list = append(list, bindingRecord{id, bindings[id].String()})
 	}
 	return list
 }
 
-func (s *Book) loadBindings(list []bindingRecord) error {
-	bindings := make(map[uint64]Storage)
+func (s *Store) loadBindings(list []bindingRecord) error {
+	bindings := make(map[uint64]DiskID)
 	for _, p := range list {
-		var disk Storage
+		var disk DiskID
 		if disk.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
-			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrBook, s.path, p.Replica, p.DiskID)
+			return fmt.Errorf("%w: %s: pair of replica %d with storage %q", ErrStoreDamaged, s.path, p.Replica, p.DiskID)
 		}
 		bindings[p.Replica] = disk
 	}

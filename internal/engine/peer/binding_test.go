@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func newTestBook(t *testing.T) *Book {
+func newTestBook(t *testing.T) *Store {
 	t.Helper()
-	b, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	b, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	return b
 }
 
 func greeting(replica uint64, diskID byte, address string) *hello {
-	return &hello{Identity: Identity{Replica: replica, Storage: Storage{diskID}, Epoch: 3, Incarnation: 4, Address: address}}
+	return &hello{Identity: Identity{Replica: replica, DiskID: DiskID{diskID}, Epoch: 3, Incarnation: 4, Address: address}}
 }
 
 // What the log says of an id stands above what was seen, and is there after a restart.
@@ -25,33 +25,33 @@ func TestPairOverrules(t *testing.T) {
 	b := newTestBook(t)
 	_, _, _, err := b.admit(1, greeting(5, 0xb, "b:1"))
 	require.NoError(t, err)
-	superseded, err := b.Pair(1, map[uint64]Storage{5: {0xa}, 6: {0xc}})
+	superseded, err := b.Bind(1, map[uint64]DiskID{5: {0xa}, 6: {0xc}})
 	require.NoError(t, err)
 	require.Equal(t, map[uint64]string{5: "b:1"}, superseded)
-	again, err := OpenBook(b.path)
+	again, err := OpenStore(b.path)
 	require.NoError(t, err)
-	for _, b := range []*Book{b, again} {
+	for _, b := range []*Store{b, again} {
 		require.Empty(t, b.Address(5), "that was where the other one is")
-		require.Empty(t, b.Seen())
-		require.True(t, b.Owns(5, Storage{0xa}))
-		require.False(t, b.Owns(5, Storage{0xb}))
-		require.True(t, b.Owns(7, Storage{0xb}))
+		require.Empty(t, b.SeenDisks())
+		require.True(t, b.AllowsDisk(5, DiskID{0xa}))
+		require.False(t, b.AllowsDisk(5, DiskID{0xb}))
+		require.True(t, b.AllowsDisk(7, DiskID{0xb}))
 		for _, id := range []uint64{5, 6} { // 6 was never met
 			_, _, _, err = b.admit(1, greeting(id, 0xb, "b:1"))
-			var rejection *Refusal
+			var rejection *Rejection
 			require.ErrorAs(t, err, &rejection)
 			require.Equal(t, CodeWiped, rejection.Code)
-			require.ErrorContains(t, err, Storage{0xb}.String())
-			require.ErrorContains(t, err, b.Pairs()[id].String())
+			require.ErrorContains(t, err, DiskID{0xb}.String())
+			require.ErrorContains(t, err, b.Bindings()[id].String())
 		}
 		_, _, _, err = b.admit(1, greeting(5, 0xa, "a:1"))
 		require.NoError(t, err)
-		require.Equal(t, map[uint64]Storage{5: {0xa}}, b.Seen())
+		require.Equal(t, map[uint64]DiskID{5: {0xa}}, b.SeenDisks())
 	}
-	_, err = b.Pair(1, map[uint64]Storage{5: {0xb}, 8: {8}})
-	require.ErrorIs(t, err, ErrParted)
-	require.True(t, b.Owns(5, Storage{0xa}))
-	require.Len(t, b.Pairs(), 2, "nothing of it was taken")
+	_, err = b.Bind(1, map[uint64]DiskID{5: {0xb}, 8: {8}})
+	require.ErrorIs(t, err, ErrBindingConflict)
+	require.True(t, b.AllowsDisk(5, DiskID{0xa}))
+	require.Len(t, b.Bindings(), 2, "nothing of it was taken")
 }
 
 // A pair that says no more than the record does need not wait for a file: the record refuses
@@ -62,31 +62,31 @@ func TestPairThatCannotBeWritten(t *testing.T) {
 	require.NoError(t, err)
 	path := b.path
 	b.path = filepath.Join(t.TempDir(), "gone", "peers.json")
-	_, err = b.Pair(1, map[uint64]Storage{5: {0xa}, 1: {1}})
+	_, err = b.Bind(1, map[uint64]DiskID{5: {0xa}, 1: {1}})
 	require.NoError(t, err)
-	require.False(t, b.Owns(5, Storage{0xb}))
-	for _, bindings := range []map[uint64]Storage{{6: {0xc}}, {5: {0xa}, 6: {0xc}}} {
-		_, err = b.Pair(1, bindings)
+	require.False(t, b.AllowsDisk(5, DiskID{0xb}))
+	for _, bindings := range []map[uint64]DiskID{{6: {0xc}}, {5: {0xa}, 6: {0xc}}} {
+		_, err = b.Bind(1, bindings)
 		require.ErrorIs(t, err, fs.ErrNotExist)
-		require.True(t, b.Owns(6, Storage{0xd}), "it does not count")
+		require.True(t, b.AllowsDisk(6, DiskID{0xd}), "it does not count")
 	}
-	before, err := OpenBook(path)
+	before, err := OpenStore(path)
 	require.NoError(t, err)
 	_, _, _, err = before.admit(1, greeting(5, 0xb, "b:1"))
 	require.Error(t, err, "the record")
 	b.path = path
-	_, err = b.Pair(1, map[uint64]Storage{6: {0xc}})
+	_, err = b.Bind(1, map[uint64]DiskID{6: {0xc}})
 	require.NoError(t, err)
-	again, err := OpenBook(path)
+	again, err := OpenStore(path)
 	require.NoError(t, err)
-	require.Equal(t, b.Pairs(), again.Pairs(), "all of them, with the next that is written")
-	require.Len(t, again.Pairs(), 3)
+	require.Equal(t, b.Bindings(), again.Bindings(), "all of them, with the next that is written")
+	require.Len(t, again.Bindings(), 3)
 }
 
 // A pair is heard of in greetings, and what the other knows of another storage is not.
 func TestPairByHearsay(t *testing.T) {
 	one, two := newTestBook(t), newTestBook(t)
-	_, err := two.Pair(1, map[uint64]Storage{5: {0xa}, 2: {2}})
+	_, err := two.Bind(1, map[uint64]DiskID{5: {0xa}, 2: {2}})
 	require.NoError(t, err)
 	_, _, _, err = two.admit(2, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err)
@@ -95,7 +95,7 @@ func TestPairByHearsay(t *testing.T) {
 	_, _, _, err = one.admit(1, b)
 	require.NoError(t, err)
 
-	from := func(store *Book, replica uint64) *hello {
+	from := func(store *Store, replica uint64) *hello {
 		h := greeting(replica, byte(replica), "x:1")
 		store.fillHello(h, func(uint64) time.Duration { return -1 })
 		decoded, _, err := decodeHello(h.encode())
@@ -111,15 +111,15 @@ func TestPairByHearsay(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[uint64]string{5: "b:1"}, superseded)
 	require.Empty(t, conflicts)
-	require.Equal(t, two.Pairs(), one.Pairs())
+	require.Equal(t, two.Bindings(), one.Bindings())
 	require.Equal(t, "a:1", one.Address(5))
 
 	// Another log says something else: there are two clusters.
 	three := newTestBook(t)
-	_, err = three.Pair(1, map[uint64]Storage{5: {0xb}})
+	_, err = three.Bind(1, map[uint64]DiskID{5: {0xb}})
 	require.NoError(t, err)
 	_, _, _, err = one.admit(1, from(three, 3))
-	var rejection *Refusal
+	var rejection *Rejection
 	require.ErrorAs(t, err, &rejection)
 	require.Equal(t, CodeMembers, rejection.Code)
 }
@@ -139,29 +139,29 @@ func TestContradictoryGreetings(t *testing.T) {
 	require.NoError(t, err)
 	_, _, d2, err := two.admit(2, h1)
 	require.NoError(t, err)
-	require.Equal(t, []diskConflict{{5, Storage{0xb}, 2, Storage{0xa}}}, d1)
-	require.Equal(t, []diskConflict{{5, Storage{0xa}, 1, Storage{0xb}}}, d2)
-	for _, b := range []*Book{one, two} {
-		require.True(t, b.Disputed(5))
-		require.ErrorContains(t, b.Conflicts()[5], Storage{0xa}.String())
-		require.ErrorContains(t, b.Conflicts()[5], Storage{0xb}.String())
+	require.Equal(t, []diskConflict{{5, DiskID{0xb}, 2, DiskID{0xa}}}, d1)
+	require.Equal(t, []diskConflict{{5, DiskID{0xa}, 1, DiskID{0xb}}}, d2)
+	for _, b := range []*Store{one, two} {
+		require.True(t, b.HasConflict(5))
+		require.ErrorContains(t, b.Conflicts()[5], DiskID{0xa}.String())
+		require.ErrorContains(t, b.Conflicts()[5], DiskID{0xb}.String())
 		require.ErrorContains(t, b.Conflicts()[5], "RemoveReplica(ctx, 5)")
 	}
-	_, err = one.Pair(1, map[uint64]Storage{5: {0xa}})
+	_, err = one.Bind(1, map[uint64]DiskID{5: {0xa}})
 	require.NoError(t, err)
-	require.False(t, one.Disputed(5), "the log decides")
+	require.False(t, one.HasConflict(5), "the log decides")
 	require.NoError(t, two.Remove(5))
-	require.False(t, two.Disputed(5), "nobody is under that id any more")
+	require.False(t, two.HasConflict(5), "nobody is under that id any more")
 }
 
 // A process that learned that its id belongs to another storage may greet once more before it
 // ends. Its greeting disowns itself, and must not stand in the way of the rightful one.
 func TestDisownedByItsOwnGreeting(t *testing.T) {
-	b, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	b, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	wrong := greeting(5, 0xb, "b:1")
-	wrong.addBinding(5, Storage{0xa})
-	var rejection *Refusal
+	wrong.addBinding(5, DiskID{0xa})
+	var rejection *Rejection
 	_, _, _, err = b.admit(1, wrong)
 	require.ErrorAs(t, err, &rejection)
 	require.Equal(t, CodeWiped, rejection.Code)

@@ -11,7 +11,7 @@ import (
 const MaxBoots = 2048
 
 // A Boot identifies one start of a replica on its data directory.
-type Start struct {
+type Boot struct {
 	Epoch       uint64 `json:"epoch"` // sequence number of the boot
 	Incarnation uint64 `json:"life"`  // random ID of the boot
 }
@@ -19,26 +19,26 @@ type Start struct {
 // A BootHistory lists the boots of a data directory, and is used to detect a directory that was rolled back to an older
 // copy. Two copies share the boots from before the copy was taken, and none after. So a directory continues from a boot
 // that a peer has seen if and only if its history contains that boot.
-type Lineage struct {
-	Starts []Start // in epoch order; the last one is the current boot
-	From   uint64  // from this epoch on, Boots has every boot that a peer can have seen
-	Former bool    // earlier boots ran a release that kept no history; if false, they were trimmed
+type BootHistory struct {
+	Boots        []Boot // in epoch order; the last one is the current boot
+	CompleteFrom uint64 // from this epoch on, Boots has every boot that a peer can have seen
+	Legacy       bool   // earlier boots ran a release that kept no history; if false, they were trimmed
 }
 
 // Next returns the history extended by boot b, and trimmed to MaxBoots.
-func (h Lineage) Next(b Start) Lineage {
-	next := Lineage{Starts: append(slices.Clone(h.Starts), b), From: h.From, Former: h.Former}
-	if n := len(next.Starts) - MaxBoots; n > 0 {
-		next.Starts = next.Starts[n:]
-		next.From, next.Former = next.Starts[0].Epoch, false
+func (h BootHistory) Next(b Boot) BootHistory {
+	next := BootHistory{Boots: append(slices.Clone(h.Boots), b), CompleteFrom: h.CompleteFrom, Legacy: h.Legacy}
+	if n := len(next.Boots) - MaxBoots; n > 0 {
+		next.Boots = next.Boots[n:]
+		next.CompleteFrom, next.Legacy = next.Boots[0].Epoch, false
 	}
 	return next
 }
 
 // LegacyHistory returns the history for a directory or hello that has no record of the boots before b. Those boots are
 // checked by epoch alone, as the releases without a history did.
-func Unwritten(b Start) Lineage {
-	return Lineage{Starts: []Start{b}, From: b.Epoch, Former: true}
+func LegacyHistory(b Boot) BootHistory {
+	return BootHistory{Boots: []Boot{b}, CompleteFrom: b.Epoch, Legacy: true}
 }
 
 // An ancestry is the relation of a boot history to a given boot.
@@ -50,38 +50,38 @@ const (
 	ancestryUnknown                 // the history does not reach back far enough
 )
 
-func (h Lineage) ancestryOf(b Start) ancestry {
-	i, found := slices.BinarySearchFunc(h.Starts, b.Epoch, func(a Start, epoch uint64) int { return cmp.Compare(a.Epoch, epoch) })
+func (h BootHistory) ancestryOf(b Boot) ancestry {
+	i, found := slices.BinarySearchFunc(h.Boots, b.Epoch, func(a Boot, epoch uint64) int { return cmp.Compare(a.Epoch, epoch) })
 	switch {
-	case found && h.Starts[i].Incarnation == b.Incarnation:
+	case found && h.Boots[i].Incarnation == b.Incarnation:
 		return descended
-	case found, b.Epoch >= h.From:
+	case found, b.Epoch >= h.CompleteFrom:
 		return diverged
-	case h.Former:
+	case h.Legacy:
 		return descended
 	}
 	return ancestryUnknown
 }
 
 // bootHistory returns the sender's boot history, or a legacy history if it sent none.
-func (h *hello) bootHistory() Lineage {
-	if len(h.Lineage.Starts) == 0 {
-		return Unwritten(h.boot())
+func (h *hello) bootHistory() BootHistory {
+	if len(h.History.Boots) == 0 {
+		return LegacyHistory(h.boot())
 	}
-	return h.Lineage
+	return h.History
 }
 
-func (i *Identity) boot() Start { return Start{i.Epoch, i.Incarnation} }
+func (i *Identity) boot() Boot { return Boot{i.Epoch, i.Incarnation} }
 
 // maxGossipedBoots bounds the number of gossiped boots that are kept per peer. Each replica gossips one.
 const maxGossipedBoots = 4
 
 // gossipedBoots holds boots of a peer that other replicas have seen, and that this replica has not yet found in the
 // peer's own history. The peer's next hello must descend from them too. Unused elements are zero.
-type gossipedBoots [maxGossipedBoots]Start
+type gossipedBoots [maxGossipedBoots]Boot
 
 // with returns the set with b added. If the set is full, b replaces the oldest boot, provided that b is newer.
-func (g gossipedBoots) with(b Start) gossipedBoots {
+func (g gossipedBoots) with(b Boot) gossipedBoots {
 	oldest := 0
 	for i := range g {
 		if g[i].Epoch < g[oldest].Epoch {
@@ -94,24 +94,24 @@ func (g gossipedBoots) with(b Start) gossipedBoots {
 	return g
 }
 
-func (r record) boot() Start { return Start{r.epoch, r.incarnation} }
+func (r record) boot() Boot { return Boot{r.epoch, r.incarnation} }
 
 // bootToGossip returns the boot of the peer to report to other replicas. A directly observed boot takes precedence over
 // gossiped ones. Otherwise a copy that connected elsewhere later would hide it.
-func (r record) bootToGossip() Start {
+func (r record) bootToGossip() Boot {
 	if r.epoch != 0 {
 		return r.boot()
 	}
-	return slices.MaxFunc(r.gossiped[:], func(a, b Start) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	return slices.MaxFunc(r.gossiped[:], func(a, b Boot) int { return cmp.Compare(a.Epoch, b.Epoch) })
 }
 
 // withGossipedBoot returns the record with a boot that another replica has seen, and whether the record changed. known
 // is the history in the peer's last hello, if any.
-func (r record) withGossipedBoot(boot Start, known Lineage) (record, bool) {
+func (r record) withGossipedBoot(boot Boot, known BootHistory) (record, bool) {
 	if boot.Epoch == 0 || boot == r.boot() || slices.Contains(r.gossiped[:], boot) {
 		return r, false
 	}
-	if len(known.Starts) > 0 && known.ancestryOf(boot) != diverged {
+	if len(known.Boots) > 0 && known.ancestryOf(boot) != diverged {
 		return r, false
 	}
 	gossiped := r.gossiped.with(boot)
@@ -124,20 +124,20 @@ func (r record) withGossipedBoot(boot Start, known Lineage) (record, bool) {
 // has seen. Restarting the copy does not help it, since its history can never gain the missing boot.
 func (r record) checkHistory(self uint64, h *hello) error {
 	history := h.bootHistory()
-	rolledBack := func(boot Start, by string) error {
-		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+	rolledBack := func(boot Boot, by string) error {
+		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
 			"replica %d comes with an old copy of its storage %s: %s has seen its start %d, and this copy, at its start %d, did not go through that one",
-			h.Replica, h.Storage, by, boot.Epoch, h.Epoch)}
+			h.Replica, h.DiskID, by, boot.Epoch, h.Epoch)}
 	}
 	if r.epoch != 0 {
 		switch history.ancestryOf(r.boot()) {
 		case diverged:
 			return rolledBack(r.boot(), fmt.Sprintf("replica %d", self))
 		case ancestryUnknown:
-			return &Refusal{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
+			return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
 				"replica %d was last seen by replica %d at its start %d, and no longer knows its starts before %d, so it is unknown whether its directory continues from that start: "+
 					"replica %d was away for too long, replace it by one with a new id (ReplaceReplica)",
-				h.Replica, self, r.epoch, history.From, self)}
+				h.Replica, self, r.epoch, history.CompleteFrom, self)}
 		}
 	}
 	for _, boot := range r.gossiped {
@@ -149,12 +149,12 @@ func (r record) checkHistory(self uint64, h *hello) error {
 }
 
 // append appends the encoded history to b. The history must end with the boot that the message names.
-func (h Lineage) append(b []byte) []byte {
-	b = appendBool(b, h.Former)
-	b = binary.BigEndian.AppendUint64(b, h.From)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.Starts)))
+func (h BootHistory) append(b []byte) []byte {
+	b = appendBool(b, h.Legacy)
+	b = binary.BigEndian.AppendUint64(b, h.CompleteFrom)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.Boots)))
 	last := uint64(0)
-	for _, s := range h.Starts {
+	for _, s := range h.Boots {
 		b = binary.AppendUvarint(b, s.Epoch-last)
 		b = binary.BigEndian.AppendUint64(b, s.Incarnation)
 		last = s.Epoch
@@ -164,16 +164,16 @@ func (h Lineage) append(b []byte) []byte {
 
 // bootHistory decodes what BootHistory.append wrote. A history that is out of order or does not end with present is
 // malformed.
-func (r *reader) bootHistory(present Start) Lineage {
-	l := Lineage{Former: r.bool(), From: r.uint64()}
+func (r *reader) bootHistory(present Boot) BootHistory {
+	l := BootHistory{Legacy: r.bool(), CompleteFrom: r.uint64()}
 	n, last := int(r.uint16()), uint64(0)
 	for i := 0; i < n && !r.failed; i++ {
 		epoch := last + r.uvarint()
 		r.failed = r.failed || i > 0 && epoch <= last
-		l.Starts = append(l.Starts, Start{epoch, r.uint64()})
+		l.Boots = append(l.Boots, Boot{epoch, r.uint64()})
 		last = epoch
 	}
-	r.failed = r.failed || n == 0 || n > MaxBoots || l.Starts[len(l.Starts)-1] != present
+	r.failed = r.failed || n == 0 || n > MaxBoots || l.Boots[len(l.Boots)-1] != present
 	return l
 }
 

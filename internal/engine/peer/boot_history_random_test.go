@@ -17,14 +17,14 @@ import (
 // seen of this directory, or of what that was copied from. A copy that was taken before a start
 // was shown has promised nothing of what that start promised.
 type treeStart struct {
-	Start
+	Boot
 	parent *treeStart
 }
 
 // after tells whether s came after the start a, or is it.
-func (s *treeStart) after(a Start) bool {
+func (s *treeStart) after(a Boot) bool {
 	for ; s != nil; s = s.parent {
-		if s.Start == a {
+		if s.Boot == a {
 			return true
 		}
 	}
@@ -34,17 +34,17 @@ func (s *treeStart) after(a Start) bool {
 // A treeDirectory is a directory of replica 1, or a copy of it. What its list says is kept as
 // the file of it does: a start that was not shown leaves it when the next begins.
 type treeDirectory struct {
-	lineage Lineage
+	lineage BootHistory
 	shown   bool
 	latest  *treeStart
 }
 
 func (d *treeDirectory) start(life uint64) {
 	past := d.lineage
-	if n := len(past.Starts); n > 0 && !d.shown {
-		past.Starts = past.Starts[: n-1 : n-1]
+	if n := len(past.Boots); n > 0 && !d.shown {
+		past.Boots = past.Boots[: n-1 : n-1]
 	}
-	next := &treeStart{Start: Start{1, life}, parent: d.latest}
+	next := &treeStart{Boot: Boot{1, life}, parent: d.latest}
 	if d.latest != nil {
 		next.Epoch = d.latest.Epoch + 1
 		if !d.shown {
@@ -52,16 +52,16 @@ func (d *treeDirectory) start(life uint64) {
 		}
 	}
 	d.latest = next
-	d.lineage, d.shown = past.Next(d.latest.Start), false
+	d.lineage, d.shown = past.Next(d.latest.Boot), false
 }
 
 // A treePeer has a Book, and what it must have learned from whom it accepted and heard.
 type treePeer struct {
 	id    uint64
 	path  string
-	book  *Book
-	seen  Start   // that it accepted last
-	heard []Start // from others since then
+	book  *Store
+	seen  Boot   // that it accepted last
+	heard []Boot // from others since then
 }
 
 // Whatever is started, copied, put back, told and restarted in whatever order: a peer accepts a
@@ -92,13 +92,13 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 	for i := range peers {
 		p := &treePeer{id: uint64(i + 2), path: filepath.Join(t.TempDir(), "peers.json")}
 		var err error
-		p.book, err = CreateBook(p.path)
+		p.book, err = CreateStore(p.path)
 		require.NoError(t, err)
 		peers[i] = p
 	}
 	dirs := []*treeDirectory{{}}
 	dirs[0].start(1)
-	diskID := Storage{1}
+	diskID := DiskID{1}
 	for step := range 80 {
 		p, n := peers[rng.IntN(len(peers))], rng.IntN(len(dirs))
 		d := dirs[n]
@@ -116,7 +116,7 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 			note("directory %d is set back to start %d, life %d", n, d.latest.Epoch, d.latest.Incarnation)
 		case what == 4:
 			var err error
-			p.book, err = OpenBook(p.path)
+			p.book, err = OpenStore(p.path)
 			require.NoError(t, err)
 			note("peer %d starts anew", p.id)
 		case what < 7:
@@ -124,7 +124,7 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 			if q == p {
 				continue
 			}
-			h := hello{Identity: Identity{Cluster: "c", Replica: q.id, Storage: Storage{byte(q.id)}, Epoch: 1, Incarnation: q.id}}
+			h := hello{Identity: Identity{Cluster: "c", Replica: q.id, DiskID: DiskID{byte(q.id)}, Epoch: 1, Incarnation: q.id}}
 			q.book.fillHello(&h, func(uint64) time.Duration { return -1 })
 			for _, s := range h.roster {
 				if s.replica == 1 && s.boot.Epoch != 0 {
@@ -136,21 +136,21 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 			require.NoError(t, err, says())
 		default:
 			d.shown = true
-			h := hello{Identity: Identity{Cluster: "c", Replica: 1, Storage: diskID, Epoch: d.latest.Epoch, Incarnation: d.latest.Incarnation, Lineage: d.lineage}}
+			h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: diskID, Epoch: d.latest.Epoch, Incarnation: d.latest.Incarnation, History: d.lineage}}
 			_, _, _, err := p.book.admit(p.id, &h)
 			note("directory %d greets peer %d at start %d, life %d: %v", n, p.id, h.Epoch, h.Incarnation, err)
-			knows := func(s Start) bool { return s == Start{} || d.latest.after(s) }
-			newest := Start{}
+			knows := func(s Boot) bool { return s == Boot{} || d.latest.after(s) }
+			newest := Boot{}
 			for _, s := range p.heard {
 				if s.Epoch > newest.Epoch {
 					newest = s
 				}
 			}
-			switch all := !slices.ContainsFunc(p.heard, func(s Start) bool { return !knows(s) }); {
+			switch all := !slices.ContainsFunc(p.heard, func(s Boot) bool { return !knows(s) }); {
 			case err == nil:
 				require.True(t, knows(p.seen), "accepted, and it does not come after what was seen: %s", says())
 				if newest.Epoch > p.seen.Epoch {
-					alike := slices.ContainsFunc(p.heard, func(s Start) bool { return s.Epoch == newest.Epoch && knows(s) })
+					alike := slices.ContainsFunc(p.heard, func(s Boot) bool { return s.Epoch == newest.Epoch && knows(s) })
 					require.True(t, alike, "accepted, and it does not come after what was told: %s", says())
 				}
 				p.seen, p.heard = h.boot(), nil

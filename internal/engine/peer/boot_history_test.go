@@ -22,7 +22,7 @@ import (
 func born(lives ...uint64) Identity {
 	i := Identity{Replica: 1, Epoch: uint64(len(lives)), Incarnation: lives[len(lives)-1]}
 	for n, life := range lives {
-		i.Lineage = i.Lineage.Next(Start{uint64(n + 1), life})
+		i.History = i.History.Next(Boot{uint64(n + 1), life})
 	}
 	return i
 }
@@ -30,7 +30,7 @@ func born(lives ...uint64) Identity {
 // copyRefused expects that a node is refused as a copy, and nothing else, whoever dials.
 func copyRefused(t *testing.T, by, back *node) {
 	t.Helper()
-	var r *Refusal
+	var r *Rejection
 	_, err := back.dial(t, by.cfg.Self.Replica, by)
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeWiped, r.Code)
@@ -47,7 +47,7 @@ func copyRefused(t *testing.T, by, back *node) {
 // of its starts, however many there are, and what it copied is not.
 func TestRolledBack(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	store, err := CreateBook(path)
+	store, err := CreateStore(path)
 	require.NoError(t, err)
 	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
 	now := setup{id: born(11, 22, 33, 44, 55)}.start(t)
@@ -62,7 +62,7 @@ func TestRolledBack(t *testing.T) {
 			copyRefused(t, peer, setup{id: born(copies[name]...)}.start(t))
 		}
 		require.NoError(t, peer.Close())
-		store, err = OpenBook(path)
+		store, err = OpenStore(path)
 		require.NoError(t, err)
 		peer = setup{id: Identity{Replica: 2}, book: store}.start(t)
 	}
@@ -79,11 +79,11 @@ func TestRolledBack(t *testing.T) {
 // each other. They say nothing of a copy that this version runs.
 func TestRolledBackFormerVersion(t *testing.T) {
 	former := func(epoch, life uint64) Identity { return Identity{Replica: 1, Epoch: epoch, Incarnation: life} }
-	upgraded := func(since Start, lives ...uint64) Identity {
-		i := Identity{Replica: 1, Lineage: Unwritten(since)}
+	upgraded := func(since Boot, lives ...uint64) Identity {
+		i := Identity{Replica: 1, History: LegacyHistory(since)}
 		for n, life := range lives {
 			i.Epoch, i.Incarnation = since.Epoch+uint64(n)+1, life
-			i.Lineage = i.Lineage.Next(i.boot())
+			i.History = i.History.Next(i.boot())
 		}
 		return i
 	}
@@ -96,12 +96,12 @@ func TestRolledBackFormerVersion(t *testing.T) {
 		{"two of the former version", former(5, 55), former(6, 66), true},
 		{"a number that is past", former(5, 55), former(4, 44), false},
 		{"the same number", former(5, 55), former(5, 56), false},
-		{"upgraded since", former(5, 55), upgraded(Start{5, 55}, 66), true},
-		{"upgraded after starts that were not seen", former(3, 33), upgraded(Start{5, 55}, 66), true},
-		{"a copy of before, upgraded", former(5, 55), upgraded(Start{3, 33}, 41, 51, 61, 71), false},
-		{"a copy of the last start, upgraded", former(5, 55), upgraded(Start{4, 44}, 51, 61), false},
-		{"back to the former version", upgraded(Start{5, 55}, 66), former(7, 77), true},
-		{"and upgraded again", former(7, 77), upgraded(Start{8, 88}, 99), true},
+		{"upgraded since", former(5, 55), upgraded(Boot{5, 55}, 66), true},
+		{"upgraded after starts that were not seen", former(3, 33), upgraded(Boot{5, 55}, 66), true},
+		{"a copy of before, upgraded", former(5, 55), upgraded(Boot{3, 33}, 41, 51, 61, 71), false},
+		{"a copy of the last start, upgraded", former(5, 55), upgraded(Boot{4, 44}, 51, 61), false},
+		{"back to the former version", upgraded(Boot{5, 55}, 66), former(7, 77), true},
+		{"and upgraded again", former(7, 77), upgraded(Boot{8, 88}, 99), true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			peer := setup{id: Identity{Replica: 2}}.start(t)
@@ -124,7 +124,7 @@ func TestRolledBackFormerVersion(t *testing.T) {
 // which it was talking.
 func TestRolledBackHearsay(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	store, err := CreateBook(path)
+	store, err := CreateStore(path)
 	require.NoError(t, err)
 	saw := setup{id: Identity{Replica: 2}}.start(t)
 	missed := setup{id: Identity{Replica: 3}, book: store}.start(t)
@@ -154,7 +154,7 @@ func TestRolledBackHearsay(t *testing.T) {
 	}
 	copyRefused(t, missed, back)
 	require.NoError(t, missed.Close())
-	store, err = OpenBook(path)
+	store, err = OpenStore(path)
 	require.NoError(t, err)
 	missed = setup{id: Identity{Replica: 3}, book: store}.start(t)
 	copyRefused(t, missed, setup{id: born(11, 91, 92, 93, 94)}.start(t))
@@ -218,7 +218,7 @@ func TestNextStartEndsTheFormer(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
-	peer := setup{id: Identity{Replica: 2, Election: 100 * time.Millisecond}, dial: dial}.start(t)
+	peer := setup{id: Identity{Replica: 2, ElectionTimeout: 100 * time.Millisecond}, dial: dial}.start(t)
 	old := setup{id: born(11)}.start(t)
 	from, err := old.dial(t, 2, peer)
 	require.NoError(t, err)
@@ -265,7 +265,7 @@ func TestTooManyStarts(t *testing.T) {
 	_, err = setup{id: born(1, 2)}.start(t).dial(t, 2, away)
 	require.NoError(t, err)
 	now := setup{id: born(lives...)}.start(t)
-	var r *Refusal
+	var r *Rejection
 	_, err = now.dial(t, 2, away)
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeUnverifiable, r.Code)
@@ -287,24 +287,24 @@ func TestTooManyStarts(t *testing.T) {
 // beginning, which that version reads.
 func TestLongestGreeting(t *testing.T) {
 	h := hello{Identity: born(1), to: 2}
-	h.Storage, h.Groups = Storage{9}, 1
+	h.DiskID, h.Groups = DiskID{9}, 1
 	h.Cluster, h.Address, h.Zone = strings.Repeat("c", maxCluster), strings.Repeat("a", maxAddress), strings.Repeat("z", MaxZone)
 	for i := range uint64(MaxBoots) {
 		h.Epoch += 1 << 20 // starts that nobody saw lie between those that are named
 		h.Incarnation = i
-		h.Lineage = h.Lineage.Next(h.boot())
+		h.History = h.History.Next(h.boot())
 	}
-	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	for id := range uint64(maxRoster) {
-		store.records[id+10] = record{diskID: Storage{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
+		store.records[id+10] = record{diskID: DiskID{1}, epoch: 1 << 40, advertisement: advertisement{epoch: 1 << 40, address: h.Address}}
 	}
 	for id := range uint64(2 * maxRemovedIDs) {
 		store.removed[id+1000] = true
 	}
 	store.fillHello(&h, func(uint64) time.Duration { return 0 })
 	for id := range uint64(maxRoster) {
-		h.addBinding(id+10, Storage{1})
+		h.addBinding(id+10, DiskID{1})
 	}
 	for id := range uint64(maxMemberIDs) {
 		h.Members = append(h.Members, id+1)
@@ -320,8 +320,8 @@ func TestLongestGreeting(t *testing.T) {
 // A greeting of a version that ended it with the removed replicas is read, and what is sent now
 // begins with the same bytes. The hexadecimal digits are what that version's encoder wrote.
 func TestFormerGreeting(t *testing.T) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, MembersHash: 5, Epoch: 6, Incarnation: 7, Address: "a:1", Level: 3, Groups: 1, Zone: "z"},
-		to: 4, roster: []rosterEntry{{replica: 8, diskID: Storage{2}}}, removed: []uint64{9}}
+	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, MembersHash: 5, Epoch: 6, Incarnation: 7, Address: "a:1", Level: 3, Groups: 1, Zone: "z"},
+		to: 4, roster: []rosterEntry{{replica: 8, diskID: DiskID{2}}}, removed: []uint64{9}}
 	former, err := hex.DecodeString("00010001630000000000000003010000000000000000000000000000000000000000000005" +
 		"000000000000000600000000000000070003613a3100000000000000040001000000000000000802000000000000000000000000000000" +
 		"00010300017a0000000001" + "0000000000000009")
@@ -329,10 +329,10 @@ func TestFormerGreeting(t *testing.T) {
 	got, _, err := decodeHello(former)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
-	require.Equal(t, Unwritten(Start{6, 7}), got.bootHistory())
+	require.Equal(t, LegacyHistory(Boot{6, 7}), got.bootHistory())
 
-	h.Lineage = Lineage{From: 2}.Next(Start{2, 1}).Next(h.boot())
-	h.roster[0].boot = Start{3, 4}
+	h.History = BootHistory{CompleteFrom: 2}.Next(Boot{2, 1}).Next(h.boot())
+	h.roster[0].boot = Boot{3, 4}
 	b := h.encode()
 	require.Equal(t, hex.EncodeToString(former), hex.EncodeToString(b[:len(former)]))
 	got, _, err = decodeHello(b)

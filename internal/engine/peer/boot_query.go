@@ -26,35 +26,35 @@ var errBootQueryAnswered = errors.New("peer: boot query answered")
 // timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
 // connection, or respond without a boot history.
 func (t *Transport) checkNoDuplicate(h *hello) error {
-	addr := t.cfg.Book.previousBootAddress(h)
+	addr := t.cfg.Store.previousBootAddress(h)
 	if addr == "" || t.checkDial(h.Replica) != nil {
 		return nil
 	}
 	self := t.cfg.Self.Replica
-	running, err := t.queryBoot(h.Replica, h.Storage, addr)
+	running, err := t.queryBoot(h.Replica, h.DiskID, addr)
 	switch {
 	case err != nil || running.boot() == h.boot():
 		return nil
 	case h.bootHistory().ancestryOf(running.boot()) == descended:
-		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
 			"replica %d comes with a copy of its storage %s, whose original runs: start %d of it answers at %s, and this is start %d of the copy",
-			h.Replica, h.Storage, running.Epoch, addr, h.Epoch)}
-	case len(running.Lineage.Starts) > 0 && t.cfg.Book.recheck(self, &hello{Identity: running}) == nil:
-		return &Refusal{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
+			h.Replica, h.DiskID, running.Epoch, addr, h.Epoch)}
+	case len(running.History.Boots) > 0 && t.cfg.Store.recheck(self, &hello{Identity: running}) == nil:
+		return &Rejection{Code: CodeUnverifiable, By: self, Text: fmt.Sprintf(
 			"two processes run as replica %d, each with a copy of storage %s: one greets at its start %d, and one answers at %s at its start %d. "+
 				"Replica %d cannot tell which is the original: stop the copy",
-			h.Replica, h.Storage, h.Epoch, addr, running.Epoch, self)}
+			h.Replica, h.DiskID, h.Epoch, addr, running.Epoch, self)}
 	}
 	return nil
 }
 
 // previousBootAddress returns the address at which an earlier boot of the sender may still be running, or "". It also
 // returns "" if checkLocked will reject the hello anyway.
-func (s *Book) previousBootAddress(h *hello) string {
+func (s *Store) previousBootAddress(h *hello) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.records[h.Replica]
-	if r.diskID != h.Storage || r.boot() == h.boot() {
+	if r.diskID != h.DiskID || r.boot() == h.boot() {
 		return ""
 	}
 	history, seen := h.bootHistory(), false
@@ -72,18 +72,18 @@ func (s *Book) previousBootAddress(h *hello) string {
 
 // queryBoot returns the boot and boot history of the process at addr, which must have the given replica ID and disk ID.
 // A dialer is waiting for its handshake meanwhile, so the timeouts here fit within the shortest handshake timeout.
-func (t *Transport) queryBoot(replica uint64, diskID Storage, addr string) (Identity, error) {
+func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Identity, error) {
 	timeout := t.baseTimeouts(3) / 2
 	ctx, cancel := context.WithTimeout(t.ctx, timeout+t.slack())
 	defer cancel()
 	return dialRace[Identity]{
-		connectTimeout: cmp.Or(t.cfg.Self.Election, t.baseTimeouts(1)) * 2 / 5, // twice the longest supported round trip
+		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeouts(1)) * 2 / 5, // twice the longest supported round trip
 		timeout:        timeout,
 		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()
 			running, err := t.queryBootOn(ctx, raw, replica)
-			if err == nil && running.Storage != diskID {
-				err = fmt.Errorf("peer: the process at that address has disk ID %s", running.Storage)
+			if err == nil && running.DiskID != diskID {
+				err = fmt.Errorf("peer: the process at that address has disk ID %s", running.DiskID)
 			}
 			return running, err
 		},
@@ -104,9 +104,9 @@ func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint6
 		return running, err
 	}
 	r := reader{b: payload}
-	running = Identity{Replica: replica, Storage: Storage(r.bytes(len(Storage{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
+	running = Identity{Replica: replica, DiskID: DiskID(r.bytes(len(DiskID{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
 	if len(r.b) > 0 {
-		running.Lineage = r.bootHistory(running.boot())
+		running.History = r.bootHistory(running.boot())
 	}
 	if kind != kindBootResponse || r.failed {
 		return running, errBadProtocol
@@ -127,10 +127,10 @@ func (t *Transport) handleBootQuery(conn net.Conn, request []byte) error {
 	if r.string(maxCluster) != self.Cluster || r.uint64() != self.Replica || r.failed {
 		return errBadProtocol
 	}
-	b := binary.BigEndian.AppendUint64(self.Storage[:], self.Epoch)
+	b := binary.BigEndian.AppendUint64(self.DiskID[:], self.Epoch)
 	b = binary.BigEndian.AppendUint64(b, self.Incarnation)
-	if len(self.Lineage.Starts) > 0 {
-		b = self.Lineage.append(b)
+	if len(self.History.Boots) > 0 {
+		b = self.History.append(b)
 	}
 	if err := writeFrame(conn, kindBootResponse, b, new([]byte)); err != nil {
 		return err

@@ -22,7 +22,7 @@ func besideRefused(t *testing.T, by, beside *node) {
 	t.Helper()
 	before, err := os.ReadFile(by.book.path)
 	require.NoError(t, err)
-	var r *Refusal
+	var r *Rejection
 	_, err = beside.dial(t, by.cfg.Self.Replica, by)
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeWiped, r.Code)
@@ -112,7 +112,7 @@ func TestOlderCopyBesideTheOriginal(t *testing.T) {
 		func() (*Conn, error) { return beside.dial(t, 3, missed) },
 		func() (*Conn, error) { return missed.dial(t, 1, beside) },
 	} {
-		var r *Refusal
+		var r *Rejection
 		_, err = dial()
 		require.ErrorAs(t, err, &r)
 		require.Equal(t, CodeUnverifiable, r.Code, "it may be the original")
@@ -141,11 +141,11 @@ func TestOriginalIsMetAfterItsCopy(t *testing.T) {
 	require.NoError(t, first.Close())
 	beside := setup{id: born(11, 91), listen: first.addr}.start(t)
 	original := setup{id: born(11, 22)}.start(t)
-	var r *Refusal
+	var r *Rejection
 	_, err = missed.dial(t, 1, original)
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeUnverifiable, r.Code)
-	original.Meet([]uint64{1, 2}, route{2: missed.addr})
+	original.Announce([]uint64{1, 2}, route{2: missed.addr})
 	require.Equal(t, CodeUnverifiable, receive(t, original.refused).Code, "as long as the copy runs")
 	require.NoError(t, beside.Close())
 	require.Eventually(t, func() bool {
@@ -162,7 +162,7 @@ func TestRestartIsAskedOnce(t *testing.T) {
 		asked <- addr
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
-	peer := setup{id: Identity{Replica: 2, Election: 2 * enough}, dial: dial}.start(t)
+	peer := setup{id: Identity{Replica: 2, ElectionTimeout: 2 * enough}, dial: dial}.start(t)
 	first := setup{id: born(11)}.start(t)
 	_, err := first.dial(t, 2, peer)
 	require.NoError(t, err)
@@ -185,9 +185,9 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 	for name, serve := range map[string]func(net.Conn){
 		"a former version": func(c net.Conn) { _, _, _ = readFrame(c, maxHandshakeFrame, new([]byte)); _ = c.Close() },
 		"silence":          func(c net.Conn) { _, _ = c.Read(make([]byte, 1000)); _, _ = c.Read(make([]byte, 1)); _ = c.Close() },
-		"another storage":  answering(func(i *Identity) { i.Storage = Storage{99} }),
-		"another branch":   answering(func(i *Identity) { i.Incarnation, i.Lineage = 23, born(11, 23).Lineage }),
-		"what comes":       answering(func(i *Identity) { i.Epoch, i.Incarnation, i.Lineage = 3, 33, born(11, 22, 33).Lineage }),
+		"another storage":  answering(func(i *Identity) { i.DiskID = DiskID{99} }),
+		"another branch":   answering(func(i *Identity) { i.Incarnation, i.History = 23, born(11, 23).History }),
+		"what comes":       answering(func(i *Identity) { i.Epoch, i.Incarnation, i.History = 3, 33, born(11, 22, 33).History }),
 		"another cluster":  answering(func(i *Identity) { i.Cluster = "other" }),
 		"another replica":  answering(func(i *Identity) { i.Replica = 7 }),
 	} {
@@ -204,14 +204,14 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 					serve(c)
 				}
 			}()
-			store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+			store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 			require.NoError(t, err)
 			peer := setup{id: Identity{Replica: 2}, book: store, dial: patiently}.start(t)
 			first := setup{id: born(11, 22)}.start(t)
 			_, err = first.dial(t, 2, peer)
 			require.NoError(t, err)
 			require.NoError(t, first.Close())
-			require.NoError(t, store.Relocate(1, l.Addr().String(), time.Now()))
+			require.NoError(t, store.OverrideAddress(1, l.Addr().String(), time.Now()))
 			_, err = setup{id: born(11, 22, 33)}.start(t).dial(t, 2, peer)
 			require.NoError(t, err)
 			receive(t, served)
@@ -223,7 +223,7 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 // answering serves one question as the start that change makes of the former one.
 func answering(change func(*Identity)) func(net.Conn) {
 	i := born(11, 22)
-	i.Cluster, i.Storage = "test", Storage{1}
+	i.Cluster, i.DiskID = "test", DiskID{1}
 	change(&i)
 	t := &Transport{cfg: Config{Self: i}}
 	return func(c net.Conn) {

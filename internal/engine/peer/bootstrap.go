@@ -19,12 +19,12 @@ func (t *Transport) checkBootstrap(h *hello) error {
 	default:
 		return nil
 	}
-	theirs := &Refusal{Code: code, By: h.Replica, Text: describe(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
+	theirs := &Rejection{Code: code, By: h.Replica, Text: describe(&h.Identity, self), Members: h.Members, Bootstrapped: h.Bootstrapped}
 	if !h.verified {
 		theirs = t.downgrade(theirs)
 	}
-	t.cfg.Refused(theirs)
-	return &Refusal{Code: code, By: self.Replica, Text: describe(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
+	t.cfg.OnRejected(theirs)
+	return &Rejection{Code: code, By: self.Replica, Text: describe(self, &h.Identity), Members: self.Members, Bootstrapped: t.bootstrapped()}
 }
 
 // bootstrapped reports whether this replica has started to participate in a cluster.

@@ -165,7 +165,7 @@ func (c *credentials) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) er
 }
 
 // NotAfter returns the expiry time of the current certificate.
-func (c *Certificates) Until() time.Time { return c.current.Load().cert.Leaf.NotAfter }
+func (c *Certificates) NotAfter() time.Time { return c.current.Load().cert.Leaf.NotAfter }
 
 // NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
 // cannot use such a certificate.
@@ -174,7 +174,9 @@ func (c *Certificates) NamesReplica() bool {
 }
 
 // UsesCert reports whether cert, in PEM, is the current certificate.
-func (c *Certificates) Holds(cert []byte) bool { return c.current.Load().source.cert == string(cert) }
+func (c *Certificates) UsesCert(cert []byte) bool {
+	return c.current.Load().source.cert == string(cert)
+}
 
 // reloadInterval is how often the files are polled.
 const reloadInterval = 500 * time.Millisecond

@@ -31,19 +31,19 @@ type overlap struct {
 	deniesSelf  bool // the hello lists this replica's ID as removed, or with another disk
 }
 
-func (s *Book) overlap(self *Identity, h *hello) (o overlap) {
+func (s *Store) overlap(self *Identity, h *hello) (o overlap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	knownDisks := func(id uint64) []Storage {
-		known := []Storage{s.records[id].diskID, s.Pairs()[id]}
+	knownDisks := func(id uint64) []DiskID {
+		known := []DiskID{s.records[id].diskID, s.Bindings()[id]}
 		if id == self.Replica {
-			known = append(known, self.Storage)
+			known = append(known, self.DiskID)
 		}
-		return slices.DeleteFunc(known, func(disk Storage) bool { return disk == Storage{} })
+		return slices.DeleteFunc(known, func(disk DiskID) bool { return disk == DiskID{} })
 	}
 	for id, theirs := range h.diskIDs() {
 		switch known := knownDisks(id); {
-		case slices.ContainsFunc(known, func(disk Storage) bool { return slices.Contains(theirs, disk) }):
+		case slices.ContainsFunc(known, func(disk DiskID) bool { return slices.Contains(theirs, disk) }):
 			o.shared++
 		case len(known) > 0:
 			o.conflicting++
@@ -59,8 +59,8 @@ func (s *Book) overlap(self *Identity, h *hello) (o overlap) {
 }
 
 // diskIDs returns all disk IDs that the hello mentions, by replica ID.
-func (h *hello) diskIDs() map[uint64][]Storage {
-	all := map[uint64][]Storage{h.Replica: {h.Storage}}
+func (h *hello) diskIDs() map[uint64][]DiskID {
+	all := map[uint64][]DiskID{h.Replica: {h.DiskID}}
 	for _, s := range h.roster {
 		all[s.replica] = append(all[s.replica], s.diskID)
 	}
@@ -74,30 +74,30 @@ func (h *hello) diskIDs() map[uint64][]Storage {
 // bootstrapped with other replicas. A joining replica participates as soon as it starts, so its handshakes alone prove
 // nothing.
 func (t *Transport) established() bool {
-	store := t.cfg.Book
-	return store != nil && (len(store.Pairs()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.Seen()) > 0)
+	store := t.cfg.Store
+	return store != nil && (len(store.Bindings()) > 0 || t.cfg.Self.MembersHash != 0 && t.bootstrapped() && len(store.SeenDisks()) > 0)
 }
 
 // established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
 // Release a7f6501, which sends no election timeout, participates as soon as it starts.
 func (h *hello) established() bool {
-	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.Election == 0) && len(h.roster) > 0
+	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.roster) > 0
 }
 
 // DifferentBootstraps reports whether two bootstrap IDs are both known and differ.
-func FoundedApart(a, b string) bool { return a != "" && b != "" && a != b }
+func DifferentBootstraps(a, b string) bool { return a != "" && b != "" && a != b }
 
 // classify determines which cluster a hello comes from, and sets h.relation and h.verified. dialed is the address that
 // this replica dialed, or "" on an inbound connection.
 func (t *Transport) classify(h *hello, dialed string) {
 	self := &t.cfg.Self
-	o, established, intended := t.cfg.Book.overlap(self, h), t.established(), h.reachedIntendedAddress(self, dialed)
-	twoLogs := len(h.bindings) > 0 && len(t.cfg.Book.Pairs()) > 0
+	o, established, intended := t.cfg.Store.overlap(self, h), t.established(), h.reachedIntendedAddress(self, dialed)
+	twoLogs := len(h.bindings) > 0 && len(t.cfg.Store.Bindings()) > 0
 	switch {
-	case FoundedApart(h.Founding, self.Founding):
+	case DifferentBootstraps(h.BootstrapID, self.BootstrapID):
 		h.relation = otherCluster
 	// One shared disk is not enough: an older release may have recorded a disk of another cluster.
-	case h.Founding != "" && h.Founding == self.Founding, o.shared > o.conflicting:
+	case h.BootstrapID != "" && h.BootstrapID == self.BootstrapID, o.shared > o.conflicting:
 		h.relation = sameCluster
 	case o.deniesSelf && (established || !intended),
 		established && h.established() && (o.conflicting > 0 || o.removed || twoLogs):
@@ -114,10 +114,10 @@ func (t *Transport) classify(h *hello, dialed string) {
 // at the address that it advertises. Recording it could give one of this cluster's IDs to a replica that is joining
 // another cluster.
 func (t *Transport) rejectUnexpected(h *hello) error {
-	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Book.Address(h.Replica), h.Address) {
+	if h.relation != misdirected || h.dialedAddr == "" || h.MembersHash != 0 || hostport.Same(t.cfg.Store.Address(h.Replica), h.Address) {
 		return nil
 	}
-	return &Refusal{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
+	return &Rejection{Code: CodeCluster, By: t.cfg.Self.Replica, Text: fmt.Sprintf(
 		"%s leads to %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
 }
 
@@ -137,7 +137,7 @@ func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
 
 // verifyRejection reports whether to trust a rejection that was received instead of a hello. addr is the IP address and
 // port that sent it, since another DNS record of the same name may lead to the real replica.
-func (t *Transport) verifyRejection(r *Refusal, addr string) bool {
+func (t *Transport) verifyRejection(r *Rejection, addr string) bool {
 	switch {
 	case r.relation == sameCluster:
 		return true
@@ -147,8 +147,8 @@ func (t *Transport) verifyRejection(r *Refusal, addr string) bool {
 		return false
 	}
 	// An older release does not state the relation, but may answer a query for its disk ID.
-	diskID := t.cfg.Book.diskID(r.By)
-	if diskID == (Storage{}) {
+	diskID := t.cfg.Store.diskID(r.By)
+	if diskID == (DiskID{}) {
 		return false
 	}
 	_, err := t.queryBoot(r.By, diskID, addr)
@@ -157,13 +157,13 @@ func (t *Transport) verifyRejection(r *Refusal, addr string) bool {
 
 // downgrade turns a rejection that could stop this replica into a harmless one. It is used when the sender has not
 // proved that it belongs to this cluster.
-func (t *Transport) downgrade(r *Refusal) *Refusal {
-	return &Refusal{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
+func (t *Transport) downgrade(r *Rejection) *Rejection {
+	return &Rejection{Code: CodeCluster, By: r.By, Unverified: true, Text: fmt.Sprintf(
 		"%s (ignored, since it may be of another cluster named %q)", r.Text, t.cfg.Self.Cluster)}
 }
 
 // rejectForeign returns the rejection for a replica of another cluster, and records that replica for status reports.
-func (t *Transport) rejectForeign(h *hello) *Refusal {
+func (t *Transport) rejectForeign(h *hello) *Rejection {
 	self := &t.cfg.Self
 	text, named := fmt.Sprintf("this is cluster %q, not %q", self.Cluster, h.Cluster), ", named"
 	if h.Cluster == self.Cluster {
@@ -173,5 +173,5 @@ func (t *Transport) rejectForeign(h *hello) *Refusal {
 	}
 	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
 		h.Replica, h.Address, named, h.Cluster))})
-	return &Refusal{Code: CodeCluster, By: self.Replica, Text: text}
+	return &Rejection{Code: CodeCluster, By: self.Replica, Text: text}
 }

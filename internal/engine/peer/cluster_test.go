@@ -13,18 +13,18 @@ import (
 
 // member starts a replica of the cluster whose log names these storages, for the ids from 1 on.
 func member(t *testing.T, id uint64, storages ...byte) *node {
-	n := setup{id: Identity{Replica: id, Storage: Storage{storages[id-1]}, Epoch: 1, Election: time.Second}}.start(t)
-	bindings := make(map[uint64]Storage)
+	n := setup{id: Identity{Replica: id, DiskID: DiskID{storages[id-1]}, Epoch: 1, ElectionTimeout: time.Second}}.start(t)
+	bindings := make(map[uint64]DiskID)
 	for i, s := range storages {
-		bindings[uint64(i+1)] = Storage{s}
+		bindings[uint64(i+1)] = DiskID{s}
 	}
-	_, err := n.book.Pair(id, bindings)
+	_, err := n.book.Bind(id, bindings)
 	require.NoError(t, err)
 	return n
 }
 
 func joiner(t *testing.T, id uint64, diskID byte) *node {
-	return setup{id: Identity{Replica: id, Storage: Storage{diskID}, Epoch: 1, Election: time.Second}}.start(t)
+	return setup{id: Identity{Replica: id, DiskID: DiskID{diskID}, Epoch: 1, ElectionTimeout: time.Second}}.start(t)
 }
 
 // alias is a name that no replica advertises.
@@ -52,7 +52,7 @@ func (n *node) pointAlias(addrs ...string) {
 
 // olderRelease listens as a replica 2 that refuses every greeting without a word about its cluster. It answers the
 // question for its storage unless that is zero.
-func olderRelease(t *testing.T, code Code, diskID Storage) (addr string) {
+func olderRelease(t *testing.T, code Code, diskID DiskID) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var serving sync.WaitGroup
@@ -62,9 +62,9 @@ func olderRelease(t *testing.T, code Code, diskID Storage) (addr string) {
 			var buf []byte
 			switch kind, _, _ := readFrame(c, maxHandshakeFrame, &buf); {
 			case kind == kindHello:
-				rejection := (&Refusal{Code: code, By: 2, Text: "no"}).encode()
+				rejection := (&Rejection{Code: code, By: 2, Text: "no"}).encode()
 				_ = writeFrame(c, kindReject, rejection[:len(rejection)-1], &buf)
-			case kind == kindBootQuery && diskID != Storage{}:
+			case kind == kindBootQuery && diskID != DiskID{}:
 				_ = writeFrame(c, kindBootResponse, append(diskID[:], make([]byte, 16)...), &buf)
 			}
 			_ = c.Close()
@@ -74,7 +74,7 @@ func olderRelease(t *testing.T, code Code, diskID Storage) (addr string) {
 }
 
 func TestOlderReleaseMustProveItsCluster(t *testing.T) {
-	for name, diskID := range map[string]Storage{"ours": {2}, "foreign": {99}, "cannot say": {}} {
+	for name, diskID := range map[string]DiskID{"ours": {2}, "foreign": {99}, "cannot say": {}} {
 		for _, code := range []Code{CodeWiped, CodeRemoved, CodeMembers, CodeGroups} {
 			a := member(t, 1, 1, 2, 3)
 			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, diskID))
@@ -88,7 +88,7 @@ func TestOlderReleaseMustProveItsCluster(t *testing.T) {
 
 func TestAnotherRecordDoesNotVouchForAStranger(t *testing.T) {
 	a, b := member(t, 1, 1, 2, 3), member(t, 2, 1, 2, 3)
-	a.pointAlias(olderRelease(t, CodeWiped, Storage{99}), b.addr)
+	a.pointAlias(olderRelease(t, CodeWiped, DiskID{99}), b.addr)
 	_, err := a.Dial(t.Context(), 2, alias)
 	require.NoError(t, err)
 	require.True(t, receive(t, a.refused).Unverified)
@@ -102,15 +102,15 @@ func TestNothingOfAnotherClusterIsRecorded(t *testing.T) {
 		func() (*Conn, error) { return ours.dial(t, 4, theirs) },
 	} {
 		_, err := dial()
-		var rejection *Refusal
+		var rejection *Rejection
 		require.ErrorAs(t, err, &rejection)
 		require.Equal(t, CodeCluster, rejection.Code)
 	}
 	require.Empty(t, ours.book.Addresses())
 	require.False(t, ours.book.Removed(2))
-	require.Negative(t, ours.Heard(4))
-	require.Len(t, ours.Foreign(), 1)
-	require.Contains(t, ours.Foreign()[0], theirs.addr)
+	require.Negative(t, ours.SinceContact(4))
+	require.Len(t, ours.ForeignPeers(), 1)
+	require.Contains(t, ours.ForeignPeers()[0], theirs.addr)
 }
 
 func TestJoinerUnderAnAliasMustBeExpected(t *testing.T) {
@@ -118,10 +118,10 @@ func TestJoinerUnderAnAliasMustBeExpected(t *testing.T) {
 	newcomer.pointAlias(a.addr)
 	_, err := newcomer.Dial(t.Context(), 1, alias)
 	require.ErrorContains(t, err, "has not added replica 4")
-	require.Empty(t, a.book.Seen())
-	require.Empty(t, newcomer.book.Pairs())
+	require.Empty(t, a.book.SeenDisks())
+	require.Empty(t, newcomer.book.Bindings())
 
-	require.NoError(t, a.book.Introduce(4, newcomer.addr, time.Now()))
+	require.NoError(t, a.book.AddAddress(4, newcomer.addr, time.Now()))
 	_, err = newcomer.Dial(t.Context(), 1, alias)
 	require.NoError(t, err)
 }
@@ -132,7 +132,7 @@ func TestJoinerThatHasMetAWipedReplicaIsNoStranger(t *testing.T) {
 	require.NoError(t, err)
 	_, err = newcomer.dial(t, 1, a)
 	require.NoError(t, err)
-	require.Equal(t, Storage{3}, newcomer.book.diskID(3))
+	require.Equal(t, DiskID{3}, newcomer.book.diskID(3))
 }
 
 func TestLongAbsentMemberIsNoStranger(t *testing.T) {
@@ -148,8 +148,8 @@ func TestLongAbsentMemberIsNoStranger(t *testing.T) {
 }
 
 func TestMisdirectedStrangerWithOtherMembersIsUnverified(t *testing.T) {
-	fresh := setup{gated: true, id: Identity{Replica: 2, MembersHash: 7, Election: time.Second}}.start(t)
-	stranger := setup{id: Identity{Replica: 1, MembersHash: 8, Election: time.Second}}.start(t)
+	fresh := setup{gated: true, id: Identity{Replica: 2, MembersHash: 7, ElectionTimeout: time.Second}}.start(t)
+	stranger := setup{id: Identity{Replica: 1, MembersHash: 8, ElectionTimeout: time.Second}}.start(t)
 	stranger.pointAlias(fresh.addr)
 	_, err := stranger.Dial(t.Context(), 2, alias)
 	require.Error(t, err)

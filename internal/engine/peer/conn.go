@@ -17,7 +17,7 @@ type Conn struct {
 	replica uint64
 
 	// These fields are copied from the peer's hello.
-	diskID          Storage
+	diskID          DiskID
 	electionTimeout time.Duration
 	keepalive       bool // the peer supports keepalive and acknowledgment frames
 	compact         bool // the peer can decode the compact encoding of Raft messages
@@ -47,7 +47,7 @@ func (t *Transport) newConn(raw net.Conn, replica uint64) *Conn {
 }
 
 func (c *Conn) applyHello(h *hello) {
-	c.diskID, c.electionTimeout, c.keepalive, c.compact, c.verified = h.Storage, h.Election, h.keepalive, h.compact, h.verified
+	c.diskID, c.electionTimeout, c.keepalive, c.compact, c.verified = h.DiskID, h.ElectionTimeout, h.keepalive, h.compact, h.verified
 }
 
 // Close closes the connection immediately, so messages in flight may be lost. It is idempotent.
@@ -92,7 +92,7 @@ func (c *Conn) Send(kind Kind, payload []byte) error {
 
 // SendReliable writes one part of a stream in which no part may be skipped. Where Send would silently drop the message,
 // as on an injected fault, SendReliable returns an error.
-func (c *Conn) SendAll(kind Kind, payload []byte) error {
+func (c *Conn) SendReliable(kind Kind, payload []byte) error {
 	if f := c.t.cfg.Faults; f != nil {
 		if err := f.SendStream(c.t.cfg.Self.Replica, c.replica); err != nil {
 			return err
@@ -163,7 +163,7 @@ func (c *Conn) receive(in io.Reader, buf *[]byte) (Kind, []byte, error) {
 		case err != nil:
 			return 0, nil, err
 		case kind == kindReject:
-			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Refusal) bool { return c.verified })
+			return 0, nil, c.t.handleRejection(c.replica, payload, func(*Rejection) bool { return c.verified })
 		case kind == kindAck: // the caller has handled all earlier messages
 			c.bulk.Store(true)
 			if err := c.writeFrame(kindAck, nil); err != nil {

@@ -22,11 +22,11 @@ func simulatedConn(t *testing.T, handle func()) (*Conn, *simnet.Host) {
 		host := network.NewHost("")
 		listener, err := host.Listen(":7000")
 		require.NoError(t, err)
-		store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+		store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 		require.NoError(t, err)
 		transport := New(Config{
-			Self: Identity{Cluster: "test", Replica: id, Storage: Storage{byte(id)}, Address: host.IP().String() + ":7000"},
-			Book: store, Listener: listener, Network: Network{Dial: host.Dial}, Logger: slog.New(slog.DiscardHandler),
+			Self:  Identity{Cluster: "test", Replica: id, DiskID: DiskID{byte(id)}, Address: host.IP().String() + ":7000"},
+			Store: store, Listener: listener, Network: Network{Dial: host.Dial}, Logger: slog.New(slog.DiscardHandler),
 			Receive: func(uint64, Kind, []byte) error { handle(); return nil },
 		})
 		transport.Open()

@@ -91,7 +91,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	case cmp.Or(err, writeErr) != nil:
 		return wrapRemoteAlert(cmp.Or(err, writeErr))
 	case kind == kindReject:
-		return t.handleRejection(c.replica, payload, func(r *Refusal) bool { return t.verifyRejection(r, c.raw.RemoteAddr().String()) })
+		return t.handleRejection(c.replica, payload, func(r *Rejection) bool { return t.verifyRejection(r, c.raw.RemoteAddr().String()) })
 	case kind != kindWelcome:
 		return errBadProtocol
 	}

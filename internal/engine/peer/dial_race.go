@@ -51,7 +51,7 @@ func (r dialRace[T]) run(ctx context.Context, t *Transport, addr string) (result
 			if a.err == nil {
 				return a.result, nil
 			}
-			if pending--; err == nil || errors.As(a.err, new(*Refusal)) {
+			if pending--; err == nil || errors.As(a.err, new(*Rejection)) {
 				err = a.err
 			}
 		case <-ctx.Done():

@@ -7,19 +7,19 @@ import (
 )
 
 // authorized reports whether messages may be exchanged with replica, given its disk ID (the ID of its data directory).
-func (t *Transport) authorized(replica uint64, diskID Storage) bool {
-	return t.cfg.Talks == nil || t.cfg.Talks(replica, diskID)
+func (t *Transport) authorized(replica uint64, diskID DiskID) bool {
+	return t.cfg.Authorized == nil || t.cfg.Authorized(replica, diskID)
 }
 
 // Evict disconnects replicas that the Store lists as removed or as bound to another disk. It then dials them, so that
 // they receive the rejection.
-func (t *Transport) Dismiss(addresses map[uint64]string) {
-	t.Cut(addresses)
+func (t *Transport) Evict(addresses map[uint64]string) {
+	t.Disconnect(addresses)
 	t.Probe(t.ctx, addresses) // each responds with its hello, which this replica rejects
 }
 
 // Disconnect closes all connections to and from the given replicas.
-func (t *Transport) Cut(replicas map[uint64]string) {
+func (t *Transport) Disconnect(replicas map[uint64]string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range replicas {
@@ -31,8 +31,8 @@ func (t *Transport) Cut(replicas map[uint64]string) {
 // learned something new about replica. Connections that are still in the handshake recheck the Store themselves. The
 // caller must hold t.mu.
 func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
-	if t.cfg.Ended != nil {
-		t.cfg.Ended(replica)
+	if t.cfg.OnDisconnect != nil {
+		t.cfg.OnDisconnect(replica)
 	}
 	for _, c := range t.inbound[replica] {
 		_ = c.Close()
@@ -49,21 +49,21 @@ func (t *Transport) disconnectLocked(replica uint64, except *Conn) {
 func (t *Transport) checkOwnBinding(h *hello) error {
 	self := t.cfg.Self
 	boundDisk, ok := h.bindings[self.Replica]
-	if !ok || boundDisk == self.Storage || !t.cfg.Book.Owns(self.Replica, boundDisk) {
+	if !ok || boundDisk == self.DiskID || !t.cfg.Store.AllowsDisk(self.Replica, boundDisk) {
 		return nil
 	}
-	rejection := &Refusal{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
-		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.Storage, boundDisk)}
-	rejection.Unused = t.cfg.Book.Unused(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
-	t.cfg.Refused(rejection)
-	_, _ = t.cfg.Book.Pair(self.Replica, map[uint64]Storage{self.Replica: boundDisk}) // remember the binding for the next start
+	rejection := &Rejection{Code: CodeWiped, By: h.Replica, Text: fmt.Sprintf(
+		"replica %d comes with storage %s, but by the log this id belongs to storage %s", self.Replica, self.DiskID, boundDisk)}
+	rejection.NextID = t.cfg.Store.NextID(slices.AppendSeq(slices.Clone(h.removed), maps.Keys(h.bindings))...)
+	t.cfg.OnRejected(rejection)
+	_, _ = t.cfg.Store.Bind(self.Replica, map[uint64]DiskID{self.Replica: boundDisk}) // remember the binding for the next start
 	return rejection
 }
 
 // evictAsync runs Evict in the background, for peers whose disks were superseded by the bindings in a hello.
 func (t *Transport) evictAsync(others map[uint64]string) {
 	if len(others) > 0 {
-		t.spawn(func() { t.Dismiss(others) })
+		t.spawn(func() { t.Evict(others) })
 	}
 }
 

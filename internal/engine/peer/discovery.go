@@ -22,59 +22,59 @@ import (
 // A Query asks the process at an address to describe itself.
 type Query struct {
 	// JoinRequest, if set, also asks a member to admit the sender to its cluster.
-	Applicant *Applicant `json:"applicant,omitempty"`
+	JoinRequest *JoinRequest `json:"applicant,omitempty"`
 }
 
 // A JoinRequest identifies a process with an empty data directory that wants to join a cluster.
-type Applicant struct {
-	Address string  `json:"address"`
-	Storage Storage `json:"storage"`
+type JoinRequest struct {
+	Address string `json:"address"`
+	DiskID  DiskID `json:"storage"`
 }
 
 // A QueryResponse describes the process that received a Query.
-type Standing struct {
-	Cluster string  `json:"cluster"`
-	Address string  `json:"address"`
-	Storage Storage `json:"storage"`
-	Groups  int     `json:"groups"`
-	Level   byte    `json:"level"`
+type QueryResponse struct {
+	Cluster string `json:"cluster"`
+	Address string `json:"address"`
+	DiskID  DiskID `json:"storage"`
+	Groups  int    `json:"groups"`
+	Level   byte   `json:"level"`
 
 	Peers []string `json:"peers,omitempty"` // the configured address list; release 0652077 omits it
 
 	// These fields are set by a process with an empty data directory.
-	Backup    string `json:"backup,omitempty"`    // checksum of the backup that it would restore
-	Confirmed string `json:"confirmed,omitempty"` // bootstrap ID that it has agreed to
-	Seen      string `json:"seen,omitempty"`      // bootstrap ID that its last discovery round would produce
-	Heard     bool   `json:"heard,omitempty"`     // it knows of an existing cluster, so it will not bootstrap
-	Join      bool   `json:"join,omitempty"`      // its options forbid a bootstrap
+	Backup             string `json:"backup,omitempty"`    // checksum of the backup that it would restore
+	ConfirmedBootstrap string `json:"confirmed,omitempty"` // bootstrap ID that it has agreed to
+	ProposedBootstrap  string `json:"seen,omitempty"`      // bootstrap ID that its last discovery round would produce
+	SawCluster         bool   `json:"heard,omitempty"`     // it knows of an existing cluster, so it will not bootstrap
+	JoinOnly           bool   `json:"join,omitempty"`      // its options forbid a bootstrap
 
 	// These fields are set by a replica.
-	Replica   uint64     `json:"replica,omitempty"`
-	Founding  string     `json:"founding,omitempty"`
-	Waits     bool       `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
-	Unmet     bool       `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
-	Dir       string     `json:"dir,omitempty"`    // data directory, for use in the recovery command
-	Admits    bool       `json:"admits,omitempty"` // it is configured with an address list and handles join requests
-	Voters    []uint64   `json:"voters,omitempty"` // voters of the first group, according to its local log
-	Quorum    bool       `json:"quorum,omitempty"`
-	Ready     bool       `json:"ready,omitempty"` // it accepts join requests and can grant locks
-	Leads     bool       `json:"leads,omitempty"`
-	Admission *Admission `json:"admission,omitempty"`
+	Replica         uint64        `json:"replica,omitempty"`
+	BootstrapID     string        `json:"founding,omitempty"`
+	AwaitsBootstrap bool          `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
+	NoKnownPeers    bool          `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
+	Dir             string        `json:"dir,omitempty"`    // data directory, for use in the recovery command
+	AcceptsJoins    bool          `json:"admits,omitempty"` // it is configured with an address list and handles join requests
+	Voters          []uint64      `json:"voters,omitempty"` // voters of the first group, according to its local log
+	HasQuorum       bool          `json:"quorum,omitempty"`
+	Ready           bool          `json:"ready,omitempty"` // it accepts join requests and can grant locks
+	IsLeader        bool          `json:"leads,omitempty"`
+	JoinResponse    *JoinResponse `json:"admission,omitempty"`
 }
 
 // A JoinResponse is a member's response to a JoinRequest.
-type Admission struct {
-	Replica  uint64   `json:"replica,omitempty"`  // the assigned replica ID, or 0 if the requester must retry
-	Replaces []uint64 `json:"replaces,omitempty"` // unresponsive members at the requester's address
-	Spent    bool     `json:"spent,omitempty"`    // the disk ID was used before, so the requester needs a new one
-	Why      string   `json:"why,omitempty"`      // why the requester must retry
+type JoinResponse struct {
+	Replica    uint64   `json:"replica,omitempty"`  // the assigned replica ID, or 0 if the requester must retry
+	Replaces   []uint64 `json:"replaces,omitempty"` // unresponsive members at the requester's address
+	DiskIDUsed bool     `json:"spent,omitempty"`    // the disk ID was used before, so the requester needs a new one
+	Reason     string   `json:"why,omitempty"`      // why the requester must retry
 }
 
 // MarshalText implements encoding.TextMarshaler.
-func (s Storage) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, s[:]), nil }
+func (s DiskID) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, s[:]), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (s *Storage) UnmarshalText(text []byte) error {
+func (s *DiskID) UnmarshalText(text []byte) error {
 	if len(text) != hex.EncodedLen(len(s)) {
 		return fmt.Errorf("storage %q: must be %d hexadecimal digits", text, hex.EncodedLen(len(s)))
 	}
@@ -84,18 +84,18 @@ func (s *Storage) UnmarshalText(text []byte) error {
 
 // Discover sends a query to addr. It accepts a response only from a process that has the same cluster name and
 // advertises addr. With TLS, the responder needs a certificate for that host or for its replica ID.
-func (t *Transport) Discover(ctx context.Context, addr string, q Query) (Standing, error) {
-	r := dialRace[Standing]{handshake: func(ctx context.Context, raw net.Conn) (Standing, error) {
+func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryResponse, error) {
+	r := dialRace[QueryResponse]{handshake: func(ctx context.Context, raw net.Conn) (QueryResponse, error) {
 		defer func() { _ = raw.Close() }()
 		return t.discover(ctx, raw, addr, q)
 	}}
-	if q.Applicant != nil { // the member is known to be up, and needs time to call back and commit to the log
+	if q.JoinRequest != nil { // the member is known to be up, and needs time to call back and commit to the log
 		r.timeout = t.baseTimeouts(maxHandshake)
 	}
 	return r.run(ctx, t, addr)
 }
 
-func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (s Standing, err error) {
+func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (s QueryResponse, err error) {
 	var leaf *x509.Certificate // verified below, once the response has named the replica
 	conn, err := t.tlsHandshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
 	if err != nil {
@@ -105,18 +105,18 @@ func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Q
 	switch {
 	case err != nil:
 		return s, err
-	case json.Unmarshal(payload, &s) != nil || s.Storage == (Storage{}) || len(s.Founding) > maxBootstrapID:
-		return Standing{}, errBadProtocol
+	case json.Unmarshal(payload, &s) != nil || s.DiskID == (DiskID{}) || len(s.BootstrapID) > maxBootstrapID:
+		return QueryResponse{}, errBadProtocol
 	case leaf != nil:
 		if err := verifyCertIdentity(leaf, t.cfg.Self.Cluster, s.Replica, []string{addr}); err != nil {
-			return Standing{}, err
+			return QueryResponse{}, err
 		}
 	}
 	switch {
 	case s.Cluster != t.cfg.Self.Cluster:
-		return Standing{}, fmt.Errorf("it is of cluster %q", s.Cluster)
+		return QueryResponse{}, fmt.Errorf("it is of cluster %q", s.Cluster)
 	case !hostport.Same(s.Address, addr):
-		return Standing{}, fmt.Errorf("the process there has the address %q", s.Address)
+		return QueryResponse{}, fmt.Errorf("the process there has the address %q", s.Address)
 	}
 	return s, nil
 }
@@ -150,10 +150,10 @@ var errQueryAnswered = errors.New("peer: discovery query answered")
 // handleQuery responds to a Query received on conn.
 func (t *Transport) handleQuery(conn net.Conn, request []byte) error {
 	var q Query
-	if t.cfg.Standing == nil || json.Unmarshal(request, &q) != nil {
+	if t.cfg.HandleQuery == nil || json.Unmarshal(request, &q) != nil {
 		return errBadProtocol
 	}
-	response, err := json.Marshal(t.cfg.Standing(q))
+	response, err := json.Marshal(t.cfg.HandleQuery(q))
 	if err == nil {
 		err = writeFrame(conn, kindQueryResponse, response, new([]byte))
 	}
@@ -173,8 +173,8 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 
 // rejectAsEmpty returns the rejection with which a process that has no replica ID yet responds to every hello.
 func (t *Transport) rejectAsEmpty(h *hello) error {
-	if h.Bootstrapped && t.cfg.Sought != nil {
-		t.cfg.Sought()
+	if h.Bootstrapped && t.cfg.OnMemberExpected != nil {
+		t.cfg.OnMemberExpected()
 	}
-	return &Refusal{Code: CodeEmpty, Text: "its directory is empty"}
+	return &Rejection{Code: CodeEmpty, Text: "its directory is empty"}
 }

@@ -60,7 +60,7 @@ func (ft *failureTracker) recordDial(replica uint64, started time.Time, err erro
 		delete(ft.byReplica, replica)
 		maps.DeleteFunc(ft.lastReached, func(_ uint64, at time.Time) bool { return now.Sub(at) >= failureTTL }) // ids are not reused
 		ft.lastReached[replica] = now
-	case errors.Is(err, context.Canceled), started.Before(ft.lastReached[replica]) && !Rejected(err):
+	case errors.Is(err, context.Canceled), started.Before(ft.lastReached[replica]) && !IsRejected(err):
 	case now.Sub(last.lastAt) < failureTTL:
 		ft.byReplica[replica] = dialFailure{err: err, firstAt: last.firstAt, lastAt: now}
 	default:
@@ -129,7 +129,7 @@ func (ft *failureTracker) shouldLog(message string) bool {
 }
 
 // ForeignPeers describes the processes of other clusters that were rejected recently.
-func (t *Transport) Foreign() []string {
+func (t *Transport) ForeignPeers() []string {
 	t.failures.mu.Lock()
 	defer t.failures.mu.Unlock()
 	t.failures.expireForeignLocked()
@@ -150,7 +150,7 @@ func (t *Transport) Unreachable() map[uint64]error {
 			all[replica] = failure.err
 		}
 	}
-	maps.Copy(all, t.cfg.Book.Conflicts())
+	maps.Copy(all, t.cfg.Store.Conflicts())
 	return all
 }
 

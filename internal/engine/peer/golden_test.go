@@ -10,19 +10,19 @@ import (
 // Other releases read and write these documents, so their keys must not follow the names of the Go fields.
 func TestJSONKeysAreStable(t *testing.T) {
 	const id = `"01000000000000000000000000000000"`
-	requireJSON(t, `{"epoch":1,"life":2}`, Start{Epoch: 1, Incarnation: 2})
+	requireJSON(t, `{"epoch":1,"life":2}`, Boot{Epoch: 1, Incarnation: 2})
 	requireJSON(t, `{"applicant":{"address":"a:1","storage":`+id+`}}`,
-		Query{Applicant: &Applicant{Address: "a:1", Storage: Storage{1}}})
+		Query{JoinRequest: &JoinRequest{Address: "a:1", DiskID: DiskID{1}}})
 	requireJSON(t, `{"cluster":"c","address":"a:1","storage":`+id+`,"groups":2,"level":3,"peers":["b:1"],`+
 		`"backup":"b","confirmed":"f1","seen":"f2","heard":true,"join":true,`+
 		`"replica":4,"founding":"f3","waits":true,"unmet":true,"dir":"d","admits":true,"voters":[5],`+
 		`"quorum":true,"ready":true,"leads":true,"admission":{"replica":6,"replaces":[7],"spent":true,"why":"w"}}`,
-		Standing{
-			Cluster: "c", Address: "a:1", Storage: Storage{1}, Groups: 2, Level: 3, Peers: []string{"b:1"},
-			Backup: "b", Confirmed: "f1", Seen: "f2", Heard: true, Join: true,
-			Replica: 4, Founding: "f3", Waits: true, Unmet: true, Dir: "d", Admits: true, Voters: []uint64{5},
-			Quorum: true, Ready: true, Leads: true,
-			Admission: &Admission{Replica: 6, Replaces: []uint64{7}, Spent: true, Why: "w"},
+		QueryResponse{
+			Cluster: "c", Address: "a:1", DiskID: DiskID{1}, Groups: 2, Level: 3, Peers: []string{"b:1"},
+			Backup: "b", ConfirmedBootstrap: "f1", ProposedBootstrap: "f2", SawCluster: true, JoinOnly: true,
+			Replica: 4, BootstrapID: "f3", AwaitsBootstrap: true, NoKnownPeers: true, Dir: "d", AcceptsJoins: true, Voters: []uint64{5},
+			HasQuorum: true, Ready: true, IsLeader: true,
+			JoinResponse: &JoinResponse{Replica: 6, Replaces: []uint64{7}, DiskIDUsed: true, Reason: "w"},
 		})
 	requireJSON(t, `{"format":1,"peers":[{"replica":2,"storage":"s","epoch":3,"life":4,"address":"a:1","zone":"z",`+
 		`"no_vote":true,"said":5,"at":6,"told":[{"epoch":7,"life":8}]}],"removed":[9],"pairs":[{"replica":10,"storage":"p"}]}`,
@@ -30,7 +30,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 			Format: storeFormat,
 			Peers: []peerRecord{{
 				Replica: 2, DiskID: "s", Epoch: 3, Incarnation: 4, Address: "a:1", Zone: "z",
-				NoVote: true, AdvertisedEpoch: 5, OverriddenAt: 6, GossipedBoots: []Start{{Epoch: 7, Incarnation: 8}},
+				NoVote: true, AdvertisedEpoch: 5, OverriddenAt: 6, GossipedBoots: []Boot{{Epoch: 7, Incarnation: 8}},
 			}},
 			Removed:  []uint64{9},
 			Bindings: []bindingRecord{{Replica: 10, DiskID: "p"}},

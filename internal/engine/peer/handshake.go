@@ -19,7 +19,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (hello, net.Conn, error) {
 	conn, err := t.maybeTLS(ctx, raw, 0)
 	if err != nil {
 		if errors.Is(err, errNoTLS) {
-			t.sendRejection(raw, &hello{}, &Refusal{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
+			t.sendRejection(raw, &hello{}, &Rejection{Code: CodeCertificate, By: t.cfg.Self.Replica, Text: "this replica uses TLS, and the other one does not"})
 		}
 		return hello{}, nil, err
 	}
@@ -66,7 +66,7 @@ func (t *Transport) handleFirstFrame(conn net.Conn) (hello, error) {
 func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr string) (hello, error) {
 	self := t.cfg.Self
 	reject := func(code Code, format string, args ...any) error {
-		return &Refusal{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
+		return &Rejection{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
 	}
 	h, version, err := decodeHello(payload)
 	switch {
@@ -111,11 +111,11 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, dialed *Conn, addr
 // admit records a hello and its gossip, unless the peer store rejects it.
 func (t *Transport) admit(h *hello, dialed *Conn) error {
 	self := &t.cfg.Self
-	disconnect, superseded, conflicts, err := t.cfg.Book.admit(self.Replica, h)
+	disconnect, superseded, conflicts, err := t.cfg.Store.admit(self.Replica, h)
 	t.evictAsync(superseded)
 	if err != nil {
 		// An error other than a rejection is a local disk failure, which the peer cannot fix.
-		if !errors.As(err, new(*Refusal)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
+		if !errors.As(err, new(*Rejection)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
 			t.cfg.Logger.Warn("connection refused: the record of the peer cannot be written", "peer", h.Replica, "err", err)
 		}
 		return err
@@ -123,8 +123,8 @@ func (t *Transport) admit(h *hello, dialed *Conn) error {
 	t.failures.recordHello(h.Replica)
 	t.failures.forgetForeign(h.Address)
 	t.logConflicts(conflicts)
-	if t.cfg.Met != nil {
-		t.cfg.Met(h.Identity)
+	if t.cfg.OnHandshake != nil {
+		t.cfg.OnHandshake(h.Identity)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,26 +152,26 @@ func (t *Transport) recordGossipedContacts(welcome *hello, helloSentAt time.Time
 
 // encodeHello returns this replica's hello for replica to. dialed is the address that was dialed, or "" for a welcome.
 func (t *Transport) encodeHello(to uint64, dialed string) ([]byte, error) {
-	if t.cfg.Show != nil {
-		if err := t.cfg.Show(); err != nil {
+	if t.cfg.BeforeHello != nil {
+		if err := t.cfg.BeforeHello(); err != nil {
 			return nil, err
 		}
 	}
 	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, keepalive: true, compact: true}
 	h.Bootstrapped = t.bootstrapped()
-	t.cfg.Book.fillHello(&h, t.Heard)
+	t.cfg.Store.fillHello(&h, t.SinceContact)
 	return h.encode(), nil
 }
 
 // sendRejection sends err to the sender of h, if err is a *Rejection.
 func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
-	rejection, ok := errors.AsType[*Refusal](err)
+	rejection, ok := errors.AsType[*Rejection](err)
 	if !ok {
 		return
 	}
 	r := *rejection // copy it, since Config.OnRejected may have retained the original
 	if r.relation = h.relation; r.Code.retiresID() {
-		r.Unused = t.cfg.Book.Unused(t.cfg.Self.Replica)
+		r.NextID = t.cfg.Store.NextID(t.cfg.Self.Replica)
 	}
 	if werr := writeFrame(conn, kindReject, r.encode(), new([]byte)); werr != nil {
 		t.cfg.Logger.Debug("refusal not sent", "err", werr)
@@ -181,7 +181,7 @@ func (t *Transport) sendRejection(conn net.Conn, h *hello, err error) {
 // handleRejection decodes a rejection from replica by, passes it to Config.OnRejected and returns it. A rejection from
 // a different replica is only returned, unless it is about the wrong replica, cluster or protocol version. A rejection
 // that could stop this replica is downgraded unless verify accepts it.
-func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Refusal) bool) error {
+func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Rejection) bool) error {
 	r, err := decodeRejection(payload)
 	if err != nil {
 		return err
@@ -192,6 +192,6 @@ func (t *Transport) handleRejection(by uint64, payload []byte, verify func(*Refu
 	if r.Code.mayBeFatal() && !verify(r) {
 		r = t.downgrade(r)
 	}
-	t.cfg.Refused(r)
+	t.cfg.OnRejected(r)
 	return r
 }

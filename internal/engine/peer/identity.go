@@ -32,33 +32,33 @@ const (
 
 // A DiskID identifies a replica's data directory. It is generated at random when the directory is first used, and is
 // lost when the directory is wiped.
-type Storage [16]byte
+type DiskID [16]byte
 
-func (s Storage) String() string { return hex.EncodeToString(s[:]) }
+func (s DiskID) String() string { return hex.EncodeToString(s[:]) }
 
 // An Identity is a replica's description of itself in the handshake.
 type Identity struct {
-	Cluster     string  // cluster name; replicas with different names reject each other
-	Replica     uint64  // never 0
-	Storage     Storage // ID of the data directory
-	MembersHash uint64  // hash of the initial members' IDs; 0 for a replica that joined later
-	Epoch       uint64  // number of times that the directory has been opened
-	Incarnation uint64  // random for each boot, since a restored copy of the directory repeats epochs
-	Lineage     Lineage // boots of the directory, ending with this one; empty if unknown
-	Address     string  // advertised address
-	Level       byte    // highest supported feature level; 0 for releases without levels
-	Groups      int     // number of Raft groups at bootstrap; 0 means 1
-	Zone        string  // failure domain, for operators and for replica placement
-	NoVote      bool    // the replica does not want to be a voter
+	Cluster     string      // cluster name; replicas with different names reject each other
+	Replica     uint64      // never 0
+	DiskID      DiskID      // ID of the data directory
+	MembersHash uint64      // hash of the initial members' IDs; 0 for a replica that joined later
+	Epoch       uint64      // number of times that the directory has been opened
+	Incarnation uint64      // random for each boot, since a restored copy of the directory repeats epochs
+	History     BootHistory // boots of the directory, ending with this one; empty if unknown
+	Address     string      // advertised address
+	Level       byte        // highest supported feature level; 0 for releases without levels
+	Groups      int         // number of Raft groups at bootstrap; 0 means 1
+	Zone        string      // failure domain, for operators and for replica placement
+	NoVote      bool        // the replica does not want to be a voter
 
 	// Members lists the IDs behind MembersHash, so that a mismatch can be explained.
 	Members []uint64
 	// Bootstrapped is set once the replica participates in a cluster: a quorum of Members was found to agree.
 	Bootstrapped bool
 	// ElectionTimeout is the replica's election timeout, or 0 if it did not send one.
-	Election time.Duration
+	ElectionTimeout time.Duration
 	// BootstrapID is a digest of the initial members' disk IDs, if the cluster was bootstrapped from an address list.
-	Founding string
+	BootstrapID string
 }
 
 // hello is the handshake message of both sides. It holds the sender's identity, the intended receiver, and what the
@@ -69,8 +69,8 @@ type hello struct {
 	to       uint64 // replica ID of the intended receiver
 	roster   []rosterEntry
 	gossip   []gossip
-	removed  []uint64           // replicas that were removed from the cluster
-	bindings map[uint64]Storage // disk ID that the Raft log binds to each replica ID
+	removed  []uint64          // replicas that were removed from the cluster
+	bindings map[uint64]DiskID // disk ID that the Raft log binds to each replica ID
 
 	dialedAddr string // the address that the sender dialed, or ""
 	keepalive  bool   // the sender supports kindKeepalive and kindAck
@@ -84,8 +84,8 @@ type hello struct {
 // A rosterEntry holds the disk ID and the latest boot that the sender knows for a replica.
 type rosterEntry struct {
 	replica uint64
-	diskID  Storage
-	boot    Start // zero if unknown
+	diskID  DiskID
+	boot    Boot // zero if unknown
 }
 
 // gossip holds the address and liveness information that the sender has about another replica.
@@ -146,7 +146,7 @@ func (c Code) mayBeFatal() bool {
 func (c Code) retiresID() bool { return c == CodeWiped || c == CodeRemoved }
 
 // A Rejection is the error with which a replica declines a handshake.
-type Refusal struct {
+type Rejection struct {
 	Code Code
 	By   uint64 // the rejecting replica
 	Text string // the reason and the remedy
@@ -155,14 +155,14 @@ type Refusal struct {
 	Members      []uint64
 	Bootstrapped bool
 	// NextID is an unused ID for a replacement of the rejected replica, or 0 if none was sent.
-	Unused uint64
+	NextID uint64
 	// Unverified marks a CodeCluster that replaces a more severe rejection, whose sender may belong to another cluster.
 	Unverified bool
 
 	relation relation // how the rejecting replica classified the rejected one
 }
 
-func (r *Refusal) Error() string {
+func (r *Rejection) Error() string {
 	if r.By == 0 { // sent by a process without a replica ID
 		return Printable(r.Text)
 	}
@@ -175,7 +175,7 @@ func (h *hello) encode() []byte {
 	b := binary.BigEndian.AppendUint16(nil, protocolVersion)
 	b = appendString(b, h.Cluster)
 	b = binary.BigEndian.AppendUint64(b, h.Replica)
-	b = append(b, h.Storage[:]...)
+	b = append(b, h.DiskID[:]...)
 	b = binary.BigEndian.AppendUint64(b, h.MembersHash)
 	b = binary.BigEndian.AppendUint64(b, h.Epoch)
 	b = binary.BigEndian.AppendUint64(b, h.Incarnation)
@@ -195,7 +195,7 @@ func (h *hello) encode() []byte {
 		b = n.append(b)
 	}
 	b = appendIDs(b, h.removed)
-	b = binary.BigEndian.AppendUint64(b, uint64(h.Election))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.ElectionTimeout))
 	b = appendBootstrap(b, h.Bootstrapped, h.Members)
 	b = h.appendBindings(b)
 	return h.appendParts(b)
@@ -226,8 +226,8 @@ func (h *hello) appendParts(b []byte) []byte {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(content)))
 		b = append(b, content...)
 	}
-	if len(h.Lineage.Starts) > 0 {
-		part(partBootHistory, h.Lineage.append(nil))
+	if len(h.History.Boots) > 0 {
+		part(partBootHistory, h.History.append(nil))
 	}
 	var boots []byte
 	for _, s := range h.roster {
@@ -237,8 +237,8 @@ func (h *hello) appendParts(b []byte) []byte {
 	if len(boots) > 0 {
 		part(partRosterBoots, boots)
 	}
-	if h.Founding != "" {
-		part(partBootstrapID, appendString(nil, h.Founding))
+	if h.BootstrapID != "" {
+		part(partBootstrapID, appendString(nil, h.BootstrapID))
 	}
 	if h.dialedAddr != "" {
 		part(partDialedAddr, appendString(nil, h.dialedAddr))
@@ -265,9 +265,9 @@ func (h *hello) decodeParts(r *reader) {
 		part := reader{b: r.bytes(size)}
 		switch kind {
 		case partBootHistory:
-			h.Lineage = part.bootHistory(h.boot())
+			h.History = part.bootHistory(h.boot())
 		case partBootstrapID:
-			h.Founding = part.string(maxBootstrapID)
+			h.BootstrapID = part.string(maxBootstrapID)
 		case partDialedAddr:
 			h.dialedAddr = part.string(maxAddress)
 		case partKeepalive:
@@ -276,7 +276,7 @@ func (h *hello) decodeParts(r *reader) {
 			h.compact = true
 		case partRosterBoots:
 			for i := range h.roster {
-				h.roster[i].boot = Start{part.uint64(), part.uint64()}
+				h.roster[i].boot = Boot{part.uint64(), part.uint64()}
 			}
 		}
 		r.failed = r.failed || part.failed
@@ -306,7 +306,7 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	}
 	h.Cluster = r.string(maxCluster)
 	h.Replica = r.uint64()
-	copy(h.Storage[:], r.bytes(16))
+	copy(h.DiskID[:], r.bytes(16))
 	h.MembersHash = r.uint64()
 	h.Epoch = r.uint64()
 	h.Incarnation = r.uint64()
@@ -332,14 +332,14 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 		h.decodeGossip(&r)
 	}
 	if len(r.b) > 0 {
-		h.Election = time.Duration(r.uint64())
+		h.ElectionTimeout = time.Duration(r.uint64())
 		h.Bootstrapped, h.Members = r.bootstrap()
 	}
 	if len(r.b) > 0 {
 		h.decodeBindings(&r)
 		h.decodeParts(&r)
 	}
-	if r.failed || h.Replica == 0 || h.Storage == (Storage{}) {
+	if r.failed || h.Replica == 0 || h.DiskID == (DiskID{}) {
 		return hello{}, version, errMalformedHello
 	}
 	return h, version, nil
@@ -357,26 +357,26 @@ func (h *hello) decodeGossip(r *reader) {
 	h.removed = r.ids()
 }
 
-func (r *Refusal) encode() []byte {
+func (r *Rejection) encode() []byte {
 	b := []byte{byte(r.Code)}
 	b = binary.BigEndian.AppendUint64(b, r.By)
 	b = appendString(b, r.Text[:min(len(r.Text), maxText)])
 	b = appendBootstrap(b, r.Bootstrapped, r.Members)
 	if r.Code.retiresID() {
-		b = binary.BigEndian.AppendUint64(b, r.Unused)
+		b = binary.BigEndian.AppendUint64(b, r.NextID)
 	}
 	return append(b, byte(r.relation))
 }
 
-func decodeRejection(b []byte) (*Refusal, error) {
+func decodeRejection(b []byte) (*Rejection, error) {
 	r := reader{b: b}
 	code := r.bytes(1)
-	rejection := &Refusal{By: r.uint64(), Text: r.string(maxText)}
+	rejection := &Rejection{By: r.uint64(), Text: r.string(maxText)}
 	if len(r.b) > 0 {
 		rejection.Bootstrapped, rejection.Members = r.bootstrap()
 	}
 	if len(r.b) >= 8 && Code(code[0]).retiresID() {
-		rejection.Unused = r.uint64()
+		rejection.NextID = r.uint64()
 	}
 	if len(r.b) > 0 {
 		rejection.relation = relation(r.bytes(1)[0])

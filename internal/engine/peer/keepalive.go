@@ -33,7 +33,7 @@ type watchdog struct {
 // keepaliveInterval returns a third of the shorter of the two ends' silence timeouts. They differ while a change of
 // ElectionTimeout is rolled out.
 func (c *Conn) keepaliveInterval() time.Duration {
-	return minSilence * BaseTimeout(min(c.t.cfg.Self.Election, c.electionTimeout)) / 3
+	return minSilence * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
 }
 
 // startWatchdog starts sending and expecting keepalives. If the peer does not support them, it sets a TCP timeout

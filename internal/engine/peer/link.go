@@ -143,7 +143,7 @@ func (l *Link) collect() bool {
 		l.route.Failed(l.replica, d.addr)
 	}
 	wait := l.backoff.Next()
-	if rejection := (*Refusal)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // after CodeEmpty, the replica is about to start
+	if rejection := (*Rejection)(nil); errors.As(d.err, &rejection) && rejection.Code != CodeEmpty { // after CodeEmpty, the replica is about to start
 		wait = l.t.baseTimeouts(rejectedBackoff)
 		if f := l.t.cfg.Faults; f != nil {
 			wait = f.Shorten(wait)

@@ -14,7 +14,7 @@ import (
 // only heard of it, and under any storage; a connection that it has ends, and tells it.
 func TestRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	store, err := CreateBook(path)
+	store, err := CreateStore(path)
 	require.NoError(t, err)
 	a := setup{id: Identity{Replica: 1}, book: store}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
@@ -25,7 +25,7 @@ func TestRemoved(t *testing.T) {
 	require.Equal(t, "2:while it may", receive(t, a.got))
 
 	require.NoError(t, a.book.Remove(2))
-	a.Dismiss(map[uint64]string{2: b.addr})
+	a.Evict(map[uint64]string{2: b.addr})
 	told := receive(t, b.refused)
 	require.Equal(t, CodeRemoved, told.Code)
 	require.EqualValues(t, 1, told.By)
@@ -43,13 +43,13 @@ func TestRemoved(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, c.book.Removed(2))
 	require.NoError(t, a.Close())
-	store, err = OpenBook(path)
+	store, err = OpenStore(path)
 	require.NoError(t, err)
 	a = setup{id: Identity{Replica: 1, Epoch: 1}, book: store}.start(t)
-	anew := setup{id: Identity{Replica: 2, Storage: Storage{99}}}.start(t)
+	anew := setup{id: Identity{Replica: 2, DiskID: DiskID{99}}}.start(t)
 	for _, removed := range []*node{b, anew} {
 		for id, by := range map[uint64]*node{1: a, 3: c} {
-			var r *Refusal
+			var r *Rejection
 			_, err = removed.dial(t, id, by)
 			require.ErrorAs(t, err, &r)
 			require.Equal(t, CodeRemoved, r.Code)
@@ -58,7 +58,7 @@ func TestRemoved(t *testing.T) {
 			require.Equal(t, CodeRemoved, r.Code)
 		}
 	}
-	require.NoError(t, a.book.Introduce(2, "anywhere:1", time.Now()))
+	require.NoError(t, a.book.AddAddress(2, "anywhere:1", time.Now()))
 	require.Empty(t, a.book.Address(2), "it stays removed")
 }
 
@@ -104,17 +104,17 @@ func TestIntroduced(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c := setup{id: Identity{Replica: 3}}.start(t)
 	now := time.Now()
-	require.NoError(t, a.book.Introduce(4, "wrong:1", now))
+	require.NoError(t, a.book.AddAddress(4, "wrong:1", now))
 	_, err := b.dial(t, 1, a)
 	require.NoError(t, err)
 	require.Equal(t, "wrong:1", b.book.Address(4))
-	require.NoError(t, a.book.Introduce(4, "right:1", now.Add(-time.Hour)), "by a clock that is behind")
+	require.NoError(t, a.book.AddAddress(4, "right:1", now.Add(-time.Hour)), "by a clock that is behind")
 	require.Equal(t, "right:1", a.book.Address(4))
-	require.False(t, a.book.Heard(4))
+	require.False(t, a.book.EverConnected(4))
 	_, err = b.dial(t, 1, a)
 	require.NoError(t, err)
 	require.Equal(t, "right:1", b.book.Address(4))
-	store, err := OpenBook(b.book.path)
+	store, err := OpenStore(b.book.path)
 	require.NoError(t, err)
 	require.Equal(t, "right:1", store.Address(4), "it is on disk")
 
@@ -127,7 +127,7 @@ func TestIntroduced(t *testing.T) {
 	require.Equal(t, first.addr, c.book.Address(4))
 	require.Equal(t, "z1", c.book.Zone(4))
 	require.False(t, c.book.WantsVote(4))
-	require.True(t, c.book.Heard(4))
+	require.True(t, c.book.EverConnected(4))
 
 	moved := setup{id: Identity{Replica: 4, Epoch: 2}}.start(t)
 	_, err = moved.dial(t, 1, a)
@@ -138,7 +138,7 @@ func TestIntroduced(t *testing.T) {
 		require.Equal(t, moved.addr, n.book.Address(4))
 		require.True(t, n.book.WantsVote(4))
 	}
-	require.NoError(t, c.book.Introduce(4, "over its head:1", time.Now()))
+	require.NoError(t, c.book.AddAddress(4, "over its head:1", time.Now()))
 	require.Equal(t, moved.addr, c.book.Address(4))
 }
 
@@ -156,15 +156,15 @@ func TestRelocated(t *testing.T) {
 	meet(moves, 1, a)
 	meet(b, 1, a)
 	for i, at := range []string{"wrong:1", "right:1"} {
-		require.NoError(t, a.book.Relocate(4, at, time.Now().Add(-time.Duration(i)*time.Hour)), "by a clock that is set back")
+		require.NoError(t, a.book.OverrideAddress(4, at, time.Now().Add(-time.Duration(i)*time.Hour)), "by a clock that is set back")
 		meet(b, 1, a)
 		for _, n := range []*node{a, b} {
 			require.Equal(t, at, n.book.Address(4))
 			require.Equal(t, "z", n.book.Zone(4))
-			require.True(t, n.book.Heard(4))
+			require.True(t, n.book.EverConnected(4))
 		}
 	}
-	store, err := OpenBook(b.book.path)
+	store, err := OpenStore(b.book.path)
 	require.NoError(t, err)
 	require.Equal(t, b.book.records, store.records, "it is on disk")
 
@@ -182,7 +182,7 @@ func TestRelocated(t *testing.T) {
 	meet(b, 1, a)
 	require.Equal(t, later.addr, a.book.Address(4))
 	require.NoError(t, a.book.Remove(4))
-	require.NoError(t, a.book.Relocate(4, "anywhere:1", time.Now()))
+	require.NoError(t, a.book.OverrideAddress(4, "anywhere:1", time.Now()))
 	require.Empty(t, a.book.Address(4), "it stays removed")
 }
 
@@ -193,11 +193,11 @@ func TestMeetsThoseItHearsOf(t *testing.T) {
 	joins := setup{id: Identity{Replica: 3, Epoch: 1}}.start(t)
 	_, err := a.dial(t, 2, b)
 	require.NoError(t, err)
-	joins.Meet(nil, bookRoute{joins.book})
+	joins.Announce(nil, bookRoute{joins.book})
 	_, err = a.dial(t, 3, joins)
 	require.NoError(t, err)
 	late := time.After(enough)
-	for !b.book.Heard(3) {
+	for !b.book.EverConnected(3) {
 		select {
 		case <-late:
 			t.Fatal("they never met")
@@ -206,7 +206,7 @@ func TestMeetsThoseItHearsOf(t *testing.T) {
 	}
 }
 
-type bookRoute struct{ *Book }
+type bookRoute struct{ *Store }
 
 func (bookRoute) Failed(uint64, string) {}
 
@@ -215,43 +215,43 @@ func TestHeardOf(t *testing.T) {
 	a := setup{id: Identity{Replica: 1}}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c := setup{id: Identity{Replica: 3}}.start(t)
-	require.Negative(t, c.Heard(2))
+	require.Negative(t, c.SinceContact(2))
 	conn, err := b.dial(t, 1, a)
 	require.NoError(t, err)
 	greeted := time.Now()
 	_, err = c.dial(t, 1, a)
 	require.NoError(t, err)
-	require.LessOrEqual(t, c.Heard(2), time.Since(greeted)+time.Minute)
-	require.GreaterOrEqual(t, c.Heard(2), time.Duration(0))
+	require.LessOrEqual(t, c.SinceContact(2), time.Since(greeted)+time.Minute)
+	require.GreaterOrEqual(t, c.SinceContact(2), time.Duration(0))
 
-	before := a.Heard(2)
+	before := a.SinceContact(2)
 	require.NoError(t, conn.Send(kindTest, []byte("x")))
 	receive(t, a.got)
-	require.Less(t, a.Heard(2), before+time.Since(greeted))
+	require.Less(t, a.SinceContact(2), before+time.Since(greeted))
 	sent := time.Now()
 	require.NoError(t, conn.Send(kindTest, []byte("y")))
 	receive(t, a.got)
-	require.LessOrEqual(t, a.Heard(2), time.Since(sent), "each message counts")
+	require.LessOrEqual(t, a.SinceContact(2), time.Since(sent), "each message counts")
 }
 
 // The longest greeting fits.
 func TestGreetingLengths(t *testing.T) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 1, Storage: Storage{1}, Address: "a:1"}, to: 2}
-	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: DiskID{1}, Address: "a:1"}, to: 2}
+	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, store.update(func(records map[uint64]record, removed map[uint64]bool) {
 		for id := uint64(2); len(records) < maxRoster; id++ {
-			records[id] = record{diskID: Storage{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
+			records[id] = record{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
 		for id := range uint64(1000) {
 			removed[10_000+id] = true
 		}
 	}))
-	bindings := make(map[uint64]Storage)
+	bindings := make(map[uint64]DiskID)
 	for id := range uint64(2 * maxRoster) {
-		bindings[id+1] = Storage{1}
+		bindings[id+1] = DiskID{1}
 	}
-	_, err = store.Pair(1, bindings)
+	_, err = store.Bind(1, bindings)
 	require.NoError(t, err)
 	h.Groups, h.Cluster, h.Address = 3, string(make([]byte, maxCluster)), string(make([]byte, maxAddress))
 	for id := range uint64(maxMemberIDs) {
@@ -269,7 +269,7 @@ func TestGreetingLengths(t *testing.T) {
 	got, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
 	require.Equal(t, h.Members[:maxMemberIDs], got.Members)
-	r := Refusal{Code: CodeMembers, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
+	r := Rejection{Code: CodeMembers, By: 1, Text: h.describeMembersMismatch(&Identity{Replica: 2, Members: h.Members[1:]}), Members: h.Members}
 	require.Greater(t, len(r.Text), maxText)
 	back, err := decodeRejection(r.encode())
 	require.NoError(t, err)
@@ -279,21 +279,21 @@ func TestGreetingLengths(t *testing.T) {
 
 // There is never more on record than a greeting may tell.
 func TestBookIsFull(t *testing.T) {
-	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, store.update(func(records map[uint64]record, _ map[uint64]bool) {
 		for id := range uint64(maxRoster) {
-			records[id+2] = record{diskID: Storage{1}, epoch: 1}
+			records[id+2] = record{diskID: DiskID{1}, epoch: 1}
 		}
 	}))
-	require.NoError(t, store.Introduce(2, "known:1", time.Now()))
-	require.ErrorIs(t, store.Introduce(999, "one:1", time.Now()), ErrFull)
+	require.NoError(t, store.AddAddress(2, "known:1", time.Now()))
+	require.ErrorIs(t, store.AddAddress(999, "one:1", time.Now()), ErrFull)
 	require.NoError(t, store.Remove(2))
-	require.NoError(t, store.Introduce(999, "one:1", time.Now()))
-	_, _, _, err = store.admit(1, &hello{Identity: Identity{Replica: 999, Storage: Storage{2}, Epoch: 1}})
+	require.NoError(t, store.AddAddress(999, "one:1", time.Now()))
+	_, _, _, err = store.admit(1, &hello{Identity: Identity{Replica: 999, DiskID: DiskID{2}, Epoch: 1}})
 	require.NoError(t, err)
 	var h hello
-	h.Replica, h.Storage = 1, Storage{3}
+	h.Replica, h.DiskID = 1, DiskID{3}
 	store.fillHello(&h, func(uint64) time.Duration { return -1 })
 	_, _, err = decodeHello(h.encode())
 	require.NoError(t, err)

@@ -38,7 +38,7 @@ func (t *Transport) recordHandshakeLocked(h *hello, dialed bool) {
 	if h.Epoch < last.epoch { // handshakes of two boots may overlap
 		return
 	}
-	t.peers[h.Replica] = peerInfo{h.Epoch, h.Level, h.Election}
+	t.peers[h.Replica] = peerInfo{h.Epoch, h.Level, h.ElectionTimeout}
 	if dialed || known && h.Epoch == last.epoch {
 		return
 	}
@@ -58,14 +58,14 @@ func (t *Transport) Levels() map[uint64]byte {
 
 // LastLevel returns the feature level in the last hello of replica, whether or not it is still connected. It returns 0
 // if the level is unknown.
-func (t *Transport) Speaks(replica uint64) byte {
+func (t *Transport) LastLevel(replica uint64) byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.peers[replica].level
 }
 
 // ElectionTimeouts returns the election timeout in each peer's last hello. Peers that sent none are omitted.
-func (t *Transport) Elections() map[uint64]time.Duration {
+func (t *Transport) ElectionTimeouts() map[uint64]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make(map[uint64]time.Duration)

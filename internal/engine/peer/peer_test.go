@@ -32,16 +32,16 @@ const kindTest = KindUser + 3
 type node struct {
 	*Transport
 	addr    string
-	book    *Book
+	book    *Store
 	got     chan string
-	refused chan *Refusal
+	refused chan *Rejection
 }
 
 type setup struct {
 	listen string
 	faults FaultInjector
 	id     Identity
-	book   *Book
+	book   *Store
 	gated  bool
 	tls    *Certificates
 	told   map[uint64]string
@@ -58,26 +58,26 @@ func (s setup) start(t testing.TB) *node {
 	l, err := net.Listen("tcp", s.listen)
 	require.NoError(t, err)
 	if s.book == nil {
-		s.book, err = CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+		s.book, err = CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 		require.NoError(t, err)
 	}
 	if s.id.Cluster == "" {
 		s.id.Cluster = "test"
 	}
-	if s.id.Storage == (Storage{}) {
-		s.id.Storage = Storage{byte(s.id.Replica)}
+	if s.id.DiskID == (DiskID{}) {
+		s.id.DiskID = DiskID{byte(s.id.Replica)}
 	}
 	s.id.Address = l.Addr().String()
-	n := &node{addr: s.id.Address, book: s.book, got: make(chan string, 10_000), refused: make(chan *Refusal, 100)}
+	n := &node{addr: s.id.Address, book: s.book, got: make(chan string, 10_000), refused: make(chan *Rejection, 100)}
 	if s.logger == nil {
 		s.logger = slog.New(slog.DiscardHandler)
 	}
 	n.Transport = New(Config{
-		TLS:      s.tls,
-		Told:     func(id uint64) []string { return []string{s.told[id]} },
-		Self:     s.id,
-		Book:     s.book,
-		Listener: l,
+		TLS:                 s.tls,
+		ConfiguredAddresses: func(id uint64) []string { return []string{s.told[id]} },
+		Self:                s.id,
+		Store:               s.book,
+		Listener:            l,
 		Receive: func(from uint64, kind Kind, payload []byte) error {
 			if kind != kindTest {
 				return fmt.Errorf("kind %d", kind)
@@ -85,11 +85,11 @@ func (s setup) start(t testing.TB) *node {
 			n.got <- fmt.Sprintf("%d:%s", from, payload)
 			return nil
 		},
-		Refused: func(r *Refusal) { n.refused <- r },
-		Logger:  s.logger,
-		Faults:  s.faults,
-		Network: Network{Dial: s.dial},
-		Show:    s.show,
+		OnRejected:  func(r *Rejection) { n.refused <- r },
+		Logger:      s.logger,
+		Faults:      s.faults,
+		Network:     Network{Dial: s.dial},
+		BeforeHello: s.show,
 	})
 	if !s.gated {
 		n.Open()
@@ -176,7 +176,7 @@ func TestRefusals(t *testing.T) {
 			a := setup{id: tt.id}.start(t)
 			b := setup{id: Identity{Replica: 2, MembersHash: 7}}.start(t)
 			_, err := a.dial(t, tt.dial, b)
-			var r *Refusal
+			var r *Rejection
 			require.ErrorAs(t, err, &r)
 			require.Equal(t, tt.code, r.Code)
 			require.EqualValues(t, 2, r.By)
@@ -193,7 +193,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = l.Close() }()
-	said := make(chan *Refusal, 1)
+	said := make(chan *Rejection, 1)
 	go func() {
 		defer close(said)
 		conn, err := l.Accept()
@@ -205,7 +205,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 		if _, _, err := readFrame(conn, maxHandshakeFrame, &buf); err != nil {
 			return
 		}
-		other := hello{Identity: Identity{Cluster: "test", Replica: 3, Storage: Storage{3}, Address: l.Addr().String(), Epoch: 1}, to: 1}
+		other := hello{Identity: Identity{Cluster: "test", Replica: 3, DiskID: DiskID{3}, Address: l.Addr().String(), Epoch: 1}, to: 1}
 		if writeFrame(conn, kindWelcome, other.encode(), new([]byte)) != nil {
 			return
 		}
@@ -219,7 +219,7 @@ func TestAnotherReplicaAnswers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	_, err = a.Dial(ctx, 2, l.Addr().String())
-	var r *Refusal
+	var r *Rejection
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeReplica, r.Code)
 	require.EqualValues(t, 1, r.By)
@@ -240,9 +240,9 @@ func TestJoinedReplicaHasNoInitialMembers(t *testing.T) {
 // A replica that was seen with one storage is refused with any other, whoever
 // dials, and across restarts of those who saw it.
 func TestWiped(t *testing.T) {
-	seen := setup{id: Identity{Replica: 1, Storage: Storage{1}}}.start(t)
+	seen := setup{id: Identity{Replica: 1, DiskID: DiskID{1}}}.start(t)
 	path := filepath.Join(t.TempDir(), "peers.json")
-	store, err := CreateBook(path)
+	store, err := CreateStore(path)
 	require.NoError(t, err)
 	peer := setup{id: Identity{Replica: 2}, book: store}.start(t)
 	_, err = seen.dial(t, 2, peer)
@@ -250,13 +250,13 @@ func TestWiped(t *testing.T) {
 	require.NoError(t, seen.Close())
 	require.NoError(t, peer.Close())
 
-	store, err = OpenBook(path)
+	store, err = OpenStore(path)
 	require.NoError(t, err)
 	peer = setup{id: Identity{Replica: 2}, book: store}.start(t)
-	wiped := setup{id: Identity{Replica: 1, Storage: Storage{99}}}.start(t)
+	wiped := setup{id: Identity{Replica: 1, DiskID: DiskID{99}}}.start(t)
 
 	_, err = wiped.dial(t, 2, peer)
-	var r *Refusal
+	var r *Rejection
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeWiped, r.Code)
 	require.Equal(t, r, receive(t, wiped.refused))
@@ -271,7 +271,7 @@ func TestWiped(t *testing.T) {
 // What one replica has seen, those who greet it know: a wiped replica cannot
 // start anew with the others.
 func TestHearsay(t *testing.T) {
-	first := setup{id: Identity{Replica: 1, Storage: Storage{1}}}.start(t)
+	first := setup{id: Identity{Replica: 1, DiskID: DiskID{1}}}.start(t)
 	saw := setup{id: Identity{Replica: 2}}.start(t)
 	never := setup{id: Identity{Replica: 3}}.start(t)
 	_, err := first.dial(t, 2, saw)
@@ -280,9 +280,9 @@ func TestHearsay(t *testing.T) {
 	_, err = saw.dial(t, 3, never)
 	require.NoError(t, err)
 
-	wiped := setup{id: Identity{Replica: 1, Storage: Storage{99}}}.start(t)
+	wiped := setup{id: Identity{Replica: 1, DiskID: DiskID{99}}}.start(t)
 	_, err = wiped.dial(t, 3, never)
-	var r *Refusal
+	var r *Rejection
 	require.ErrorAs(t, err, &r)
 	require.Equal(t, CodeWiped, r.Code)
 }
@@ -290,7 +290,7 @@ func TestHearsay(t *testing.T) {
 // The record is on disk before a connection carries anything.
 func TestRecordBeforeMessage(t *testing.T) {
 	dir := t.TempDir()
-	store, err := CreateBook(filepath.Join(dir, "peers.json"))
+	store, err := CreateStore(filepath.Join(dir, "peers.json"))
 	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(dir)) // nothing can be written any more
 	a := setup{id: Identity{Replica: 1}}.start(t)
@@ -305,13 +305,13 @@ func TestRecordBeforeMessage(t *testing.T) {
 
 func TestBookDamaged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
-	_, err := OpenBook(path)
-	require.ErrorIs(t, err, ErrBook)
+	_, err := OpenStore(path)
+	require.ErrorIs(t, err, ErrStoreDamaged)
 	for _, content := range []string{"", "{", `{"format":2}`, `{"format":1,"peers":[{"replica":1,"storage":"zz"}]}`,
 		`{"format":1,"peers":[{"replica":0,"storage":"00000000000000000000000000000001"}]}`} {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
-		_, err := OpenBook(path)
-		require.ErrorIs(t, err, ErrBook, content)
+		_, err := OpenStore(path)
+		require.ErrorIs(t, err, ErrStoreDamaged, content)
 	}
 }
 
@@ -454,15 +454,15 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAcceptGoesOn(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	store, err := CreateBook(filepath.Join(t.TempDir(), "peers.json"))
+	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
 	b := New(Config{
-		Self:     Identity{Cluster: "test", Replica: 2, Storage: Storage{2}},
-		Book:     store,
-		Listener: &failing{Listener: l, left: 5},
-		Receive:  func(uint64, Kind, []byte) error { return nil },
-		Refused:  func(*Refusal) {},
-		Logger:   slog.New(slog.DiscardHandler),
+		Self:       Identity{Cluster: "test", Replica: 2, DiskID: DiskID{2}},
+		Store:      store,
+		Listener:   &failing{Listener: l, left: 5},
+		Receive:    func(uint64, Kind, []byte) error { return nil },
+		OnRejected: func(*Rejection) {},
+		Logger:     slog.New(slog.DiscardHandler),
 	})
 	defer func() { _ = b.Close() }()
 	a := setup{id: Identity{Replica: 1}}.start(t)
@@ -597,7 +597,7 @@ func TestProbe(t *testing.T) {
 func TestMeet(t *testing.T) {
 	a := setup{id: Identity{Replica: 1}}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
-	a.Meet([]uint64{1, 2}, route{1: a.addr, 2: b.addr})
+	a.Announce([]uint64{1, 2}, route{1: a.addr, 2: b.addr})
 	late := time.After(enough)
 	for b.book.Address(1) == "" {
 		select {
@@ -641,7 +641,7 @@ func TestFaults(t *testing.T) {
 	check(0, 1)
 	_, err = b.dial(t, 1, a)
 	require.ErrorIs(t, err, lab.ErrCut, "a connection takes both directions")
-	require.ErrorIs(t, ab.SendAll(kindTest, nil), lab.ErrCut)
+	require.ErrorIs(t, ab.SendReliable(kindTest, nil), lab.ErrCut)
 	f.Heal()
 	f.Cut(2, 1)
 	check(0, 0)
@@ -688,15 +688,15 @@ func TestCloseWhileSending(t *testing.T) {
 }
 
 func FuzzHello(f *testing.F) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, Address: "a:1"}, to: 4, roster: []rosterEntry{{replica: 1, diskID: Storage{2}}}}
+	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, Address: "a:1"}, to: 4, roster: []rosterEntry{{replica: 1, diskID: DiskID{2}}}}
 	f.Add(h.encode())
 	f.Add([]byte{})
 	h.Zone, h.NoVote, h.removed = "z", true, []uint64{7}
-	h.Members, h.Bootstrapped, h.Election = []uint64{1, 3}, true, time.Second
+	h.Members, h.Bootstrapped, h.ElectionTimeout = []uint64{1, 3}, true, time.Second
 	h.gossip = []gossip{{replica: 5, sinceContact: -1, advertisement: advertisement{epoch: 1, overriddenAt: 2, address: "b:1", zone: "y", noVote: true}}}
 	f.Add(h.encode())
-	h.Epoch, h.Incarnation, h.roster[0].boot = 4, 44, Start{3, 33}
-	h.Lineage = Lineage{From: 1, Former: true}.Next(Start{1, 11}).Next(h.boot())
+	h.Epoch, h.Incarnation, h.roster[0].boot = 4, 44, Boot{3, 33}
+	h.History = BootHistory{CompleteFrom: 1, Legacy: true}.Next(Boot{1, 11}).Next(h.boot())
 	f.Add(h.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, _, err := decodeHello(b)
@@ -710,8 +710,8 @@ func FuzzHello(f *testing.F) {
 }
 
 func FuzzRefusal(f *testing.F) {
-	f.Add((&Refusal{Code: CodeWiped, By: 7, Text: "why"}).encode())
-	f.Add((&Refusal{Code: CodeMembers, By: 7, Text: "why", Members: []uint64{1, 7}, Bootstrapped: true}).encode())
+	f.Add((&Rejection{Code: CodeWiped, By: 7, Text: "why"}).encode())
+	f.Add((&Rejection{Code: CodeMembers, By: 7, Text: "why", Members: []uint64{1, 7}, Bootstrapped: true}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeRejection(b)
 		if err != nil {
@@ -752,7 +752,7 @@ func TestLevels(t *testing.T) {
 		require.NoError(t, c.Send(kindTest, nil))
 		receive(t, b.got)
 		require.Empty(t, a.Levels(), "it greeted, and was not greeted")
-		require.EqualValues(t, 3, a.Speaks(2), "but it has heard")
+		require.EqualValues(t, 3, a.LastLevel(2), "but it has heard")
 		return c
 	}
 	one := greet(1, 7)
@@ -761,13 +761,13 @@ func TestLevels(t *testing.T) {
 	require.Equal(t, map[uint64]byte{1: 7, 4: 0}, b.Levels())
 	one.Close()
 	require.Eventually(t, func() bool { return len(b.Levels()) == 1 }, enough, time.Millisecond)
-	require.EqualValues(t, 7, b.Speaks(1), "as it said last")
-	require.Zero(t, b.Speaks(5))
+	require.EqualValues(t, 7, b.LastLevel(1), "as it said last")
+	require.Zero(t, b.LastLevel(5))
 }
 
 // A greeting from before there were levels has nothing behind the roster.
 func TestGreetingWithoutALevel(t *testing.T) {
-	h := hello{Identity: Identity{Cluster: "c", Replica: 3, Storage: Storage{1}, Address: "a:1", Groups: 2, Level: 9}, to: 4}
+	h := hello{Identity: Identity{Cluster: "c", Replica: 3, DiskID: DiskID{1}, Address: "a:1", Groups: 2, Level: 9}, to: 4}
 	b := h.encode()
 	got, _, err := decodeHello(b)
 	require.NoError(t, err)
@@ -795,7 +795,7 @@ func TestGreetingWithoutALevel(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 9, got.Level)
 
-	r := &Refusal{Code: CodeMembers, By: 1, Text: "why"}
+	r := &Rejection{Code: CodeMembers, By: 1, Text: "why"}
 	b = r.encode()
 	for _, b := range [][]byte{b, b[:len(b)-1], b[:len(b)-4], append(b, "of a newer version"...)} {
 		got, err := decodeRejection(b)

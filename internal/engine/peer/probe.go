@@ -20,21 +20,21 @@ const announceTimeout = 3
 
 // AnnounceTime returns how long a replica must listen to be sure of a hello from every running peer that knows it and
 // can reach it. That is the longest attempt, the longest backoff, and one more attempt.
-func MeetTime(election time.Duration) time.Duration {
+func AnnounceTime(election time.Duration) time.Duration {
 	return 2*announceTimeout*BaseTimeout(election) + maxAnnounceBackoff
 }
 
 // Probe performs a handshake with all addresses concurrently, and returns when all have finished or ctx is done. It
 // returns the replicas that accepted this one, and the rejections. A replica found at another's address yields a
 // CodeReplica rejection. Replicas that did not respond are in neither result.
-func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (accepted []uint64, rejections []*Refusal) {
+func (t *Transport) Probe(ctx context.Context, addresses map[uint64]string) (accepted []uint64, rejections []*Rejection) {
 	return t.ProbeFunc(ctx, addresses, func(int) {})
 }
 
 // ProbeFunc is like Probe, but also calls welcomed after each successful handshake with the count so far. The calls are
 // serialized.
 func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
-	welcomed func(n int)) (accepted []uint64, rejections []*Refusal) {
+	welcomed func(n int)) (accepted []uint64, rejections []*Rejection) {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
@@ -48,7 +48,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			mu.Lock()
 			defer mu.Unlock()
 			var (
-				r     *Refusal
+				r     *Rejection
 				other *wrongReplicaError
 			)
 			switch {
@@ -59,13 +59,13 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			case errors.As(err, &r):
 				rejections = append(rejections, r)
 			case errors.As(err, &other): // TLS detects the wrong replica before it can send a rejection
-				rejections = append(rejections, &Refusal{Code: CodeReplica, By: other.replica, Text: other.Error()})
+				rejections = append(rejections, &Rejection{Code: CodeReplica, By: other.replica, Text: other.Error()})
 			}
 		})
 	}
 	wg.Wait()
 	slices.Sort(accepted)
-	slices.SortFunc(rejections, func(a, b *Refusal) int { return int(a.By) - int(b.By) })
+	slices.SortFunc(rejections, func(a, b *Rejection) int { return int(a.By) - int(b.By) })
 	return accepted, rejections
 }
 
@@ -73,7 +73,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 // records this replica's current boot, and shares the peers that it knows, even if Raft sends it no messages. An
 // inbound handshake does not count, since the dialer may still reject the response. Announce returns immediately, and
 // continues in the background until the Transport is closed.
-func (t *Transport) Meet(replicas []uint64, route Route) {
+func (t *Transport) Announce(replicas []uint64, route Route) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -82,8 +82,8 @@ func (t *Transport) Meet(replicas []uint64, route Route) {
 	t.workers.Go(func() {
 		delays := backoff.Exponential{Min: minAnnounceBackoff, Max: maxAnnounceBackoff}
 		for {
-			changed := t.cfg.Book.changeSignal()
-			missing := t.notWelcomedBy(t.cfg.Book.withKnownPeers(replicas))
+			changed := t.cfg.Store.changeSignal()
+			missing := t.notWelcomedBy(t.cfg.Store.withKnownPeers(replicas))
 			var retry <-chan time.Time
 			if len(missing) > 0 {
 				t.announceOnce(missing, route)
@@ -127,7 +127,7 @@ func (t *Transport) notWelcomedBy(replicas []uint64) []uint64 {
 }
 
 // PeerEpochs returns the latest epoch (boot number) of every peer whose hello was accepted, in either direction.
-func (t *Transport) Met() map[uint64]uint64 {
+func (t *Transport) PeerEpochs() map[uint64]uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	epochs := make(map[uint64]uint64)

@@ -92,7 +92,7 @@ func (t *Transport) recordRoundTrip(c *Conn, took time.Duration) {
 	} else {
 		l.inbound.update(roundTrip{took, now, c}, recent)
 	}
-	if l.mean(recent).duration < t.cfg.Self.Election/2 {
+	if l.mean(recent).duration < t.cfg.Self.ElectionTimeout/2 {
 		l.longSince = time.Time{}
 	} else if l.longSince.IsZero() {
 		l.longSince = now

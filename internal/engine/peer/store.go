@@ -17,7 +17,7 @@ import (
 // A Store is a replica's durable record of its peers: their disk IDs (which identify data directories), latest boots
 // (process starts) and addresses. Changes are written to its file before the connection that caused them carries any
 // message, so a vote or an acknowledgment only ever counts if it comes from a recorded disk.
-type Book struct {
+type Store struct {
 	path string
 
 	mu      sync.Mutex
@@ -25,14 +25,14 @@ type Book struct {
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
 	changed chan struct{}   // closed and replaced when the set of peers or an address changes
 
-	conflicts map[uint64]diskConflict            // unbound replica IDs that were seen with two disks
-	bindings  atomic.Pointer[map[uint64]Storage] // disk ID that the Raft log binds to each replica ID; written under mu
-	histories map[uint64]Lineage                 // boot history in each peer's last hello; not persisted
+	conflicts map[uint64]diskConflict           // unbound replica IDs that were seen with two disks
+	bindings  atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
+	histories map[uint64]BootHistory            // boot history in each peer's last hello; not persisted
 }
 
 // record holds what is known about one peer.
 type record struct {
-	diskID      Storage       // zero if only the address is known
+	diskID      DiskID        // zero if only the address is known
 	epoch       uint64        // highest boot number seen directly; 0 if known only through gossip
 	incarnation uint64        // random ID of that boot
 	gossiped    gossipedBoots // boots that other replicas have reported since
@@ -40,7 +40,7 @@ type record struct {
 }
 
 // ErrStoreDamaged is returned when the file of a Store cannot be read or parsed.
-var ErrBook = errors.New("peer: record of the peers is damaged")
+var ErrStoreDamaged = errors.New("peer: record of the peers is damaged")
 
 // ErrFull is returned when the Store has reached its limit of peers.
 var ErrFull = fmt.Errorf("peer: %d replicas are recorded already", maxRoster)
@@ -64,35 +64,35 @@ type peerRecord struct {
 	AdvertisedEpoch uint64 `json:"said,omitempty"` // epoch in which the peer advertised its address
 	OverriddenAt    int64  `json:"at,omitempty"`   // when another replica overrode the address, in Unix ms
 
-	GossipedBoots []Start `json:"told,omitempty"`
+	GossipedBoots []Boot `json:"told,omitempty"`
 }
 
 const storeFormat = 1
 
 // CreateStore creates an empty Store at path.
-func CreateBook(path string) (*Book, error) {
+func CreateStore(path string) (*Store, error) {
 	s := newStore(path)
 	return s, s.save(s.records, s.removed)
 }
 
-func newStore(path string) *Book {
-	return &Book{path: path, records: make(map[uint64]record), removed: make(map[uint64]bool), changed: make(chan struct{}),
-		histories: make(map[uint64]Lineage)}
+func newStore(path string) *Store {
+	return &Store{path: path, records: make(map[uint64]record), removed: make(map[uint64]bool), changed: make(chan struct{}),
+		histories: make(map[uint64]BootHistory)}
 }
 
 // OpenStore loads the Store at path. A missing file is an error, because an empty Store would accept any disk under any
 // replica ID.
-func OpenBook(path string) (*Book, error) {
+func OpenStore(path string) (*Store, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBook, err)
+		return nil, fmt.Errorf("%w: %w", ErrStoreDamaged, err)
 	}
 	var file storeFile
 	if err := json.Unmarshal(raw, &file); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrBook, path, err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrStoreDamaged, path, err)
 	}
 	if file.Format != storeFormat {
-		return nil, fmt.Errorf("%w: %s: format %d, this version knows %d", ErrBook, path, file.Format, storeFormat)
+		return nil, fmt.Errorf("%w: %s: format %d, this version knows %d", ErrStoreDamaged, path, file.Format, storeFormat)
 	}
 	s := newStore(path)
 	for _, id := range file.Removed {
@@ -101,7 +101,7 @@ func OpenBook(path string) (*Book, error) {
 	for _, p := range file.Peers {
 		r := record{epoch: p.Epoch, incarnation: p.Incarnation, advertisement: advertisement{epoch: p.AdvertisedEpoch, overriddenAt: p.OverriddenAt, address: p.Address, zone: p.Zone, noVote: p.NoVote}}
 		if r.diskID.UnmarshalText([]byte(p.DiskID)) != nil || p.Replica == 0 {
-			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrBook, path, p.Replica, p.DiskID)
+			return nil, fmt.Errorf("%w: %s: replica %d, storage %q", ErrStoreDamaged, path, p.Replica, p.DiskID)
 		}
 		copy(r.gossiped[:], p.GossipedBoots)
 		s.records[p.Replica] = r
@@ -113,14 +113,14 @@ func OpenBook(path string) (*Book, error) {
 }
 
 // Address returns the address that replica advertised, or the one that it was added with, or "".
-func (s *Book) Address(replica uint64) string {
+func (s *Store) Address(replica uint64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.records[replica].address
 }
 
 // Addresses returns the address of every recorded peer. An unknown address is "".
-func (s *Book) Addresses() map[uint64]string {
+func (s *Store) Addresses() map[uint64]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := make(map[uint64]string, len(s.records))
@@ -131,28 +131,28 @@ func (s *Book) Addresses() map[uint64]string {
 }
 
 // Zone returns the zone that replica advertised, or "".
-func (s *Book) Zone(replica uint64) string {
+func (s *Store) Zone(replica uint64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.records[replica].zone
 }
 
 // WantsVote reports whether replica wants to be a voter. The default for an unknown replica is true.
-func (s *Book) WantsVote(replica uint64) bool {
+func (s *Store) WantsVote(replica uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.records[replica].noVote
 }
 
 // diskID returns the disk ID that is bound to or recorded for replica, or zero.
-func (s *Book) diskID(replica uint64) Storage {
+func (s *Store) diskID(replica uint64) DiskID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.Pairs()[replica], s.records[replica].diskID)
+	return cmp.Or(s.Bindings()[replica], s.records[replica].diskID)
 }
 
 // EverConnected reports whether replica has ever completed a handshake, with this replica or with another.
-func (s *Book) Heard(replica uint64) bool {
+func (s *Store) EverConnected(replica uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.records[replica]
@@ -160,7 +160,7 @@ func (s *Book) Heard(replica uint64) bool {
 }
 
 // withKnownPeers returns the sorted union of replicas and all recorded peers, without removed replicas.
-func (s *Book) withKnownPeers(replicas []uint64) []uint64 {
+func (s *Store) withKnownPeers(replicas []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := slices.AppendSeq(slices.Clone(replicas), maps.Keys(s.records))
@@ -169,34 +169,34 @@ func (s *Book) withKnownPeers(replicas []uint64) []uint64 {
 }
 
 // Removed reports whether replica was removed from the cluster.
-func (s *Book) Removed(replica uint64) bool {
+func (s *Store) Removed(replica uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.removed[replica]
 }
 
 // NextID returns a replica ID above all known IDs and above others. IDs of 2^32 and more are ignored.
-func (s *Book) Unused(others ...uint64) uint64 {
+func (s *Store) NextID(others ...uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(s.records)), maps.Keys(s.removed)), maps.Keys(s.Pairs()))
+	used := slices.AppendSeq(slices.AppendSeq(slices.AppendSeq(others, maps.Keys(s.records)), maps.Keys(s.removed)), maps.Keys(s.Bindings()))
 	return 1 + slices.Max(append(slices.DeleteFunc(used, func(id uint64) bool { return id > math.MaxUint32 }), 0))
 }
 
 // AddAddress records the address of a replica that was just added. It replaces an address that another replica supplied
 // earlier, regardless of clock skew, but not one that the replica advertised itself. It returns ErrFull if the Store is
 // full.
-func (s *Book) Introduce(replica uint64, address string, at time.Time) error {
+func (s *Store) AddAddress(replica uint64, address string, at time.Time) error {
 	return s.setAddress(replica, address, at, false)
 }
 
 // OverrideAddress records a new address for a replica that is unreachable at the one that it advertised. The override
 // takes precedence over what the replica has advertised so far, until it next advertises an address.
-func (s *Book) Relocate(replica uint64, address string, at time.Time) error {
+func (s *Store) OverrideAddress(replica uint64, address string, at time.Time) error {
 	return s.setAddress(replica, address, at, true)
 }
 
-func (s *Book) setAddress(replica uint64, address string, at time.Time, override bool) error {
+func (s *Store) setAddress(replica uint64, address string, at time.Time, override bool) error {
 	full := false
 	err := s.update(func(records map[uint64]record, removed map[uint64]bool) {
 		r, known := records[replica]
@@ -214,7 +214,7 @@ func (s *Book) setAddress(replica uint64, address string, at time.Time, override
 }
 
 // Remove records that replicas were removed from the cluster. Their IDs are rejected from then on.
-func (s *Book) Remove(replicas ...uint64) error {
+func (s *Store) Remove(replicas ...uint64) error {
 	return s.update(func(records map[uint64]record, removed map[uint64]bool) {
 		for _, id := range replicas {
 			removed[id] = true
@@ -225,13 +225,13 @@ func (s *Book) Remove(replicas ...uint64) error {
 }
 
 // update applies change to a copy of the state, and persists the copy before it takes effect.
-func (s *Book) update(change func(records map[uint64]record, removed map[uint64]bool)) error {
+func (s *Store) update(change func(records map[uint64]record, removed map[uint64]bool)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.updateLocked(change)
 }
 
-func (s *Book) updateLocked(change func(records map[uint64]record, removed map[uint64]bool)) error {
+func (s *Store) updateLocked(change func(records map[uint64]record, removed map[uint64]bool)) error {
 	records, removed := maps.Clone(s.records), maps.Clone(s.removed)
 	change(records, removed)
 	if maps.Equal(records, s.records) && maps.Equal(removed, s.removed) {
@@ -250,7 +250,7 @@ func (s *Book) updateLocked(change func(records map[uint64]record, removed map[u
 }
 
 // changeSignal returns a channel that is closed when the set of peers or one of their addresses next changes.
-func (s *Book) changeSignal() <-chan struct{} {
+func (s *Store) changeSignal() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changed
@@ -263,7 +263,7 @@ func (s *Book) changeSignal() <-chan struct{} {
 //   - conflicts: the unbound IDs for which the sender has recorded a different disk.
 //
 // The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.
-func (s *Book) admit(self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
+func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkLocked(self, h); err != nil {
@@ -287,7 +287,7 @@ func (s *Book) admit(self uint64, h *hello) (disconnect []uint64, superseded map
 		if r := records[h.Replica]; r.epoch != 0 && r.boot() != h.boot() {
 			rebooted = append(rebooted, h.Replica) // its previous boot may still be running as another process
 		}
-		records[h.Replica] = record{diskID: h.Storage, epoch: h.Epoch, incarnation: h.Incarnation,
+		records[h.Replica] = record{diskID: h.DiskID, epoch: h.Epoch, incarnation: h.Incarnation,
 			advertisement: h.advertisement(records[h.Replica].advertisement)}
 		rebooted = append(rebooted, s.mergeGossip(records, removed, self, h)...)
 	})
@@ -314,7 +314,7 @@ func (h *hello) advertisement(known advertisement) advertisement {
 
 // mergeGossip merges what a hello reports about third replicas into records. It returns the replicas for which a new
 // boot was reported.
-func (s *Book) mergeGossip(records map[uint64]record, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
+func (s *Store) mergeGossip(records map[uint64]record, removed map[uint64]bool, self uint64, h *hello) (rebooted []uint64) {
 	accepts := func(id uint64) bool {
 		_, known := records[id]
 		return id != 0 && id != self && id != h.Replica && !removed[id] && (known || len(records) < maxRoster)
@@ -324,7 +324,7 @@ func (s *Book) mergeGossip(records map[uint64]record, removed map[uint64]bool, s
 			continue
 		}
 		r, isNew := records[entry.replica], false
-		if r.diskID == (Storage{}) {
+		if r.diskID == (DiskID{}) {
 			r.diskID = entry.diskID
 		}
 		if r.diskID == entry.diskID {
@@ -345,7 +345,7 @@ func (s *Book) mergeGossip(records map[uint64]record, removed map[uint64]bool, s
 }
 
 // recheck repeats the checks of an admitted hello, since gossip may have invalidated it in the meantime.
-func (s *Book) recheck(self uint64, h *hello) error {
+func (s *Store) recheck(self uint64, h *hello) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.checkLocked(self, h)
@@ -353,38 +353,38 @@ func (s *Book) recheck(self uint64, h *hello) error {
 
 // checkLocked returns a *Rejection if the sender was removed, has the wrong disk or a rolled-back copy of it, or does
 // not fit in the store. The caller must hold s.mu.
-func (s *Book) checkLocked(self uint64, h *hello) error {
+func (s *Store) checkLocked(self uint64, h *hello) error {
 	known, ok := s.records[h.Replica]
-	boundDisk, bound := s.Pairs()[h.Replica]
+	boundDisk, bound := s.Bindings()[h.Replica]
 	switch {
 	case s.removed[h.Replica]:
-		return &Refusal{Code: CodeRemoved, By: self, Text: fmt.Sprintf("replica %d was removed from the cluster", h.Replica)}
-	case bound && boundDisk != h.Storage:
-		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but by the log this id belongs to storage %s", h.Replica, h.Storage, boundDisk)}
+		return &Rejection{Code: CodeRemoved, By: self, Text: fmt.Sprintf("replica %d was removed from the cluster", h.Replica)}
+	case bound && boundDisk != h.DiskID:
+		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+			"replica %d comes with storage %s, but by the log this id belongs to storage %s", h.Replica, h.DiskID, boundDisk)}
 	case h.contradictsOwnBinding(): // recording this disk would block the one that the log binds to the ID
-		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, and says itself that by the log this id belongs to storage %s", h.Replica, h.Storage, h.bindings[h.Replica])}
+		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+			"replica %d comes with storage %s, and says itself that by the log this id belongs to storage %s", h.Replica, h.DiskID, h.bindings[h.Replica])}
 	case !ok && len(s.records) >= maxRoster:
-		return &Refusal{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxRoster)}
-	case !ok, known.diskID == Storage{}:
+		return &Rejection{Code: CodeReplica, By: self, Text: fmt.Sprintf("%d replicas are recorded already", maxRoster)}
+	case !ok, known.diskID == DiskID{}:
 		return nil
-	case known.diskID != h.Storage:
-		return &Refusal{Code: CodeWiped, By: self, Text: fmt.Sprintf(
-			"replica %d comes with storage %s, but was seen with storage %s before", h.Replica, h.Storage, known.diskID)}
+	case known.diskID != h.DiskID:
+		return &Rejection{Code: CodeWiped, By: self, Text: fmt.Sprintf(
+			"replica %d comes with storage %s, but was seen with storage %s before", h.Replica, h.DiskID, known.diskID)}
 	}
 	return known.checkHistory(self, h)
 }
 
 // fillHello adds what is known about other replicas to a hello, up to the size limits. The highest IDs come first,
 // since the receiver is least likely to know them. sinceContact returns the time since the last contact with a replica.
-func (s *Book) fillHello(h *hello, sinceContact func(replica uint64) time.Duration) {
+func (s *Store) fillHello(h *hello, sinceContact func(replica uint64) time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size := 0
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(s.records))) {
 		r := s.records[id]
-		if r.diskID != (Storage{}) {
+		if r.diskID != (DiskID{}) {
 			h.roster = append(h.roster, rosterEntry{replica: id, diskID: r.diskID, boot: r.bootToGossip()})
 		}
 		g := gossip{replica: id, sinceContact: sinceContact(id), advertisement: r.advertisement}
@@ -397,12 +397,12 @@ func (s *Book) fillHello(h *hello, sinceContact func(replica uint64) time.Durati
 	s.fillBindingsLocked(h)
 }
 
-func (s *Book) save(records map[uint64]record, removed map[uint64]bool) error {
+func (s *Store) save(records map[uint64]record, removed map[uint64]bool) error {
 	file := storeFile{Format: storeFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(removed)), Bindings: s.bindingRecords()}
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		file.Peers = append(file.Peers, peerRecord{Replica: id, DiskID: r.diskID.String(), Epoch: r.epoch, Incarnation: r.incarnation,
-			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossiped[:]), func(boot Start) bool { return boot.Epoch == 0 })})
+			Address: r.address, Zone: r.zone, NoVote: r.noVote, AdvertisedEpoch: r.advertisement.epoch, OverriddenAt: r.overriddenAt, GossipedBoots: slices.DeleteFunc(slices.Clone(r.gossiped[:]), func(boot Boot) bool { return boot.Epoch == 0 })})
 	}
 	raw, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A record of peers is refused with ErrBook, or it is read the same after it was written again.
+// A record of peers is refused with ErrStoreDamaged, or it is read the same after it was written again.
 func FuzzOpenBook(f *testing.F) {
 	for _, digits := range [][2]int{{32, 32}, {31, 32}, {32, 31}, {34, 32}, {32, 34}} {
 		f.Add(fmt.Appendf(nil, `{"format":1,"removed":[3],"peers":[{"replica":2,"storage":%q,"epoch":1,"life":5,"address":"a:1","told":[{}]}],`+
@@ -19,13 +19,13 @@ func FuzzOpenBook(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "peers.json")
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		require.NoError(t, os.WriteFile(path, raw, 0o600))
-		b, err := OpenBook(path)
+		b, err := OpenStore(path)
 		if err != nil {
-			require.ErrorIs(t, err, ErrBook)
+			require.ErrorIs(t, err, ErrStoreDamaged)
 			return
 		}
 		require.NoError(t, b.save(b.records, b.removed))
-		again, err := OpenBook(path)
+		again, err := OpenStore(path)
 		require.NoError(t, err)
 		require.Equal(t, b.records, again.records)
 		require.Equal(t, b.removed, again.removed)

@@ -41,7 +41,7 @@ func (t *Transport) serveStream(c *Conn, in *bufio.Reader) error {
 }
 
 // Send sends a frame. It does not retain frame.
-func (s *Stream) Send(frame []byte) error { return s.c.SendAll(kindStream, frame) }
+func (s *Stream) Send(frame []byte) error { return s.c.SendReliable(kindStream, frame) }
 
 // Receive returns the next frame, which belongs to the caller.
 func (s *Stream) Receive() ([]byte, error) {

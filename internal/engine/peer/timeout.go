@@ -29,14 +29,14 @@ const (
 
 // baseTimeouts returns n times the BaseTimeout.
 func (t *Transport) baseTimeouts(n time.Duration) time.Duration {
-	return n * BaseTimeout(t.cfg.Self.Election)
+	return n * BaseTimeout(t.cfg.Self.ElectionTimeout)
 }
 
 // slack returns the extra time that a handshake needs while this process is starved of CPU. Without it, a starved
 // process could not connect to a new leader.
 func (t *Transport) slack() time.Duration {
-	if t.cfg.Allowance == nil {
+	if t.cfg.Slack == nil {
 		return 0
 	}
-	return t.cfg.Allowance(raft.GreetWaits)
+	return t.cfg.Slack(raft.HandshakeWaits)
 }

@@ -83,7 +83,7 @@ func (t *Transport) verifyPeerCert(conn net.Conn, replica uint64) error {
 }
 
 func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error {
-	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.Told(replica))
+	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.ConfiguredAddresses(replica))
 }
 
 // verifyCertIdentity checks that leaf, whose chain is already verified, is valid for replica. A certificate with
@@ -193,20 +193,20 @@ func wrapRemoteAlert(err error) error {
 
 // IsRejected reports whether a dial failed because of how the process at the address responded, rather than because
 // none was reachable.
-func Rejected(err error) bool {
-	return errors.As(err, new(*Refusal)) || errors.Is(err, errTLSAuth) || errors.Is(err, errBadProtocol)
+func IsRejected(err error) bool {
+	return errors.As(err, new(*Rejection)) || errors.Is(err, errTLSAuth) || errors.Is(err, errBadProtocol)
 }
 
 // isAuthFailure reports whether err means that one side did not accept the other's certificate or disk.
 func isAuthFailure(err error) bool {
-	var r *Refusal
+	var r *Rejection
 	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeCertificate || r.Code == CodeWiped || r.Code == CodeUnverifiable)
 }
 
 // isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.
 // Such errors are worth logging, since the operator of that replica only sees it waiting.
 func isClusterMismatch(err error) bool {
-	var r *Refusal
+	var r *Rejection
 	return errors.As(err, &r) && (r.Code == CodeCluster || r.Code == CodeProtocol || r.Code == CodeMembers || r.Code == CodeGroups)
 }
 

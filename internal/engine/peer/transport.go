@@ -37,7 +37,7 @@ var ErrClosed = errors.New("peer: closed")
 // Config configures a Transport.
 type Config struct {
 	Self     Identity // with an empty data directory, set only Cluster, Address and ElectionTimeout
-	Book     *Book    // nil with an empty data directory, in which case every hello is rejected
+	Store    *Store   // nil with an empty data directory, in which case every hello is rejected
 	Listener net.Listener
 	Network  Network
 
@@ -48,32 +48,32 @@ type Config struct {
 	Stream func(from uint64, s *Stream)
 	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID. It is
 	// called for every message. An unauthorized message is dropped, and an inbound one also closes its connection.
-	Talks func(replica uint64, storage Storage) bool
+	Authorized func(replica uint64, storage DiskID) bool
 	// OnRejected is called whenever a peer rejects this replica. That includes implied rejections: a bootstrap mismatch
 	// is symmetric, so it is reported whichever side detects it. It must not block.
-	Refused func(*Refusal)
+	OnRejected func(*Rejection)
 	// OnDisconnect, if set, is called when all connections with a replica are closed on purpose. Messages from that
 	// replica may still be awaiting delivery. It must not block.
-	Ended func(replica uint64)
+	OnDisconnect func(replica uint64)
 	// OnHandshake, if set, is called with the identity of each peer whose hello is accepted. It must not block.
-	Met func(Identity)
+	OnHandshake func(Identity)
 	// HandleQuery, if set, responds to a Query. It may block for a second or two.
-	Standing func(Query) Standing
+	HandleQuery func(Query) QueryResponse
 	// OnMemberExpected, if set, is called on a process with an empty data directory when a replica of a running cluster
 	// expects a member at its address. It must not block.
-	Sought func()
+	OnMemberExpected func()
 	// BeforeHello, if set, is called before every hello is sent, after which peers may know of the current boot. If it
 	// returns an error, the hello is not sent.
-	Show func() error
+	BeforeHello func() error
 	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates
 	// ConfiguredAddresses returns the addresses of a replica according to local configuration, as opposed to those that
 	// the replica advertises. It is required only with TLS.
-	Told func(replica uint64) []string
+	ConfiguredAddresses func(replica uint64) []string
 
 	// Slack, if set, returns the time to add to a timeout for an operation that waits for a CPU the given number of
 	// times.
-	Allowance func(waits int) time.Duration
+	Slack func(waits int) time.Duration
 
 	Logger *slog.Logger
 	Faults FaultInjector // nil in production
@@ -255,7 +255,7 @@ func (t *Transport) serve(raw net.Conn) {
 		return
 	}
 	defer t.removeInbound(from, raw)
-	if t.cfg.Book.recheck(t.cfg.Self.Replica, &h) != nil {
+	if t.cfg.Store.recheck(t.cfg.Self.Replica, &h) != nil {
 		return // the store changed during the handshake; see disconnectLocked
 	}
 	c := t.newConn(raw, from)
@@ -270,7 +270,7 @@ func (t *Transport) serve(raw net.Conn) {
 
 // ShouldLog rate-limits warnings about peers. It allows each message once a minute, and a bounded number of distinct
 // messages.
-func (t *Transport) First(message string) bool { return t.failures.shouldLog(message) }
+func (t *Transport) ShouldLog(message string) bool { return t.failures.shouldLog(message) }
 
 // logFailedHandshake logs a failed inbound handshake: as a warning if an operator must act, and otherwise at debug
 // level.
@@ -299,7 +299,7 @@ func (t *Transport) recordContactLocked(replica uint64, when time.Time) *atomic.
 
 // SinceContact returns the time since the last contact with replica, either direct or reported by a peer that this
 // replica dialed. It is negative if there has been none.
-func (t *Transport) Heard(replica uint64) time.Duration {
+func (t *Transport) SinceContact(replica uint64) time.Duration {
 	at, ok := t.lastContactTime(replica)
 	if !ok {
 		return -1

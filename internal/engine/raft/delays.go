@@ -5,12 +5,12 @@ import "time"
 // Delays are the latencies that a replica measures locally and reports to its peers, as JSON. They are only hints: they
 // influence which replica gets a Duty, and never whether a lock is granted.
 type Delays struct {
-	Scheduling time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
-	Sync       time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
-	Stall      time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
-	ReadStall  time.Duration `json:"read_stall,omitempty"` // time since a CPU-starved replica last served a read
-	Resting    bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and wants none yet
-	RelievedOf Duty          `json:"relieved,omitempty"`   // duties whose handoff made the replica fast again
+	Scheduling  time.Duration `json:"scheduling,omitempty"` // how long a goroutine waits for a processor
+	Sync        time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
+	Stall       time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
+	ReadStall   time.Duration `json:"read_stall,omitempty"` // time since a CPU-starved replica last served a read
+	CoolingDown bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and wants none yet
+	SlowedBy    Duty          `json:"relieved,omitempty"`   // duties whose handoff made the replica fast again
 }
 
 // Total returns the latency that the replica adds to one round of log replication.
@@ -35,4 +35,4 @@ type DelayReport struct {
 const ReadWaits = 6
 
 // HandshakeWaits is the number of times that a replica waits for a CPU while it dials a peer and shakes hands.
-const GreetWaits = 8
+const HandshakeWaits = 8

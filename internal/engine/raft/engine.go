@@ -29,9 +29,9 @@ type Log interface {
 	// Replica 0 stands for nobody. It is a hint: never a ground to grant anything.
 	Leader() (replica, term uint64)
 
-	// Hears reports whether this replica has heard the leader, or leads and has heard a
+	// InContact reports whether this replica has heard the leader, or leads and has heard a
 	// majority, within the last election timeout. It is a hint, as Leader is.
-	Hears() bool
+	InContact() bool
 }
 
 // An Engine is the Log of a Raft group, with its leadership and membership.
@@ -42,12 +42,12 @@ type Engine interface {
 	// has moved or ctx ended.
 	Transfer(ctx context.Context, to uint64) error
 
-	// Successors returns which other voters were heard a moment ago, first those who have most of the log, as
+	// TransferTargets returns which other voters were heard a moment ago, first those who have most of the log, as
 	// far as this replica knows as the leader. It is a hint.
-	Successors() []uint64
+	TransferTargets() []uint64
 
-	// Snapshotted returns the index of the newest snapshot on disk; 0 for none.
-	Snapshotted() uint64
+	// SnapshotIndex returns the index of the newest snapshot on disk; 0 for none.
+	SnapshotIndex() uint64
 
 	// Members returns the voting replicas and the addresses at which they are dialled.
 	Members() map[uint64]string
@@ -58,7 +58,7 @@ type Engine interface {
 	Membership(ctx context.Context) (Membership, error)
 
 	// Change makes one change of the membership, unless another was made after the
-	// one that at names: see Membership.Last. It tries once. Whatever it returns, what
+	// one that at names: see Membership.ConfigChangeID. It tries once. Whatever it returns, what
 	// became of the change is seen in Membership: it may also be made later.
 	Change(ctx context.Context, at uint64, c Change) error
 }
@@ -68,8 +68,8 @@ type Host interface {
 	// Group returns the engine of one group.
 	Group(i int) Engine
 
-	// Introduce notes where a replica is that is added, and tells the others.
-	Introduce(ctx context.Context, replica uint64, address string) error
+	// AnnounceAddress notes where a replica is that is added, and tells the others.
+	AnnounceAddress(ctx context.Context, replica uint64, address string) error
 
 	// Alive returns which of some replicas answer now, or were heard a moment ago by
 	// this one or by one that answers. It asks all of them.
@@ -86,16 +86,16 @@ type Host interface {
 	// Zone returns the zone that a replica said that it is in, or "".
 	Zone(replica uint64) string
 
-	// Elections returns the election timeout that each other replica said that it has when
+	// ElectionTimeouts returns the election timeout that each other replica said that it has when
 	// it was last met, and Places where each is dialled, as far as is known here.
-	Elections() map[uint64]time.Duration
-	Places() map[uint64]string
+	ElectionTimeouts() map[uint64]time.Duration
+	Addresses() map[uint64]string
 
-	// Storages returns the storages with which this replica has met others itself, its
+	// DiskIDs returns the storages with which this replica has met others itself, its
 	// own included, and those that the log names.
-	Storages() (seen, paired map[uint64][16]byte)
+	DiskIDs() (seen, paired map[uint64][16]byte)
 
-	// Connect makes a stream to another replica, whose Events.Connected is given the other end.
+	// Connect makes a stream to another replica, whose Events.OnStream is given the other end.
 	Connect(ctx context.Context, replica uint64) (Stream, error)
 
 	// Unreachable returns to which replicas a connection failed of late, and why.
@@ -131,13 +131,13 @@ type Host interface {
 	// accepted have succeeded or failed, or ctx has ended.
 	DeclineLeadership(ctx context.Context)
 
-	// Goodbye tells the others that this replica ends now, as far as they can be told in
+	// AnnounceLeave tells the others that this replica ends now, as far as they can be told in
 	// a moment.
-	Goodbye()
+	AnnounceLeave()
 
-	// Departed returns which other replicas have said goodbye and were not started
+	// LeftGracefully returns which other replicas have said goodbye and were not started
 	// again since, as far as known here.
-	Departed() map[uint64]bool
+	LeftGracefully() map[uint64]bool
 
 	// Close stops at once and waits until nothing calls a StateMachine any more.
 	// It is idempotent, and safe with calls under way, which fail.
@@ -156,9 +156,9 @@ type Contact struct {
 
 // An Identity tells this incarnation of a replica from all others.
 type Identity struct {
-	Epoch   uint64   // how often the directory was opened, this time included
-	Storage [16]byte // of the directory; another one after it was wiped
-	Backup  string   // sum of the backup from which the cluster was bootstrapped, or ""
+	Epoch  uint64   // how often the directory was opened, this time included
+	DiskID [16]byte // of the directory; another one after it was wiped
+	Backup string   // sum of the backup from which the cluster was bootstrapped, or ""
 
 	Initial  bool     // it is an initial member, which votes from the start
 	Replaces []uint64 // the members that had its address when it was admitted
@@ -168,27 +168,27 @@ type Identity struct {
 // Events are how a Host reports what nobody asked it for. They are called from its
 // goroutines and must not block or call it.
 type Events struct {
-	// Leader is called when this replica learns of a new leader of a group, or
+	// OnLeaderChange is called when this replica learns of a new leader of a group, or
 	// (replica 0) that there is none.
-	Leader func(group int, replica, term uint64)
-	// Refused is called when this replica has failed any more, with the reason: peers
+	OnLeaderChange func(group int, replica, term uint64)
+	// OnFailure is called when this replica has failed any more, with the reason: peers
 	// will not talk to it, it was removed (ErrRemoved), or it cannot note that it takes part.
-	Refused func(err error)
-	// Members is called when the membership may have changed.
-	Members func()
-	// Departed is called when another replica has said goodbye.
-	Departed func()
-	// Synced is called after each write to the log on disk, with how long it took until it was durable.
-	Synced func(took time.Duration)
-	// Connected is given the other end of a stream that another replica has made. It may block: the
+	OnFailure func(err error)
+	// OnMembershipChange is called when the membership may have changed.
+	OnMembershipChange func()
+	// OnPeerLeft is called when another replica has said goodbye.
+	OnPeerLeft func()
+	// OnLogSync is called after each write to the log on disk, with how long it took until it was durable.
+	OnLogSync func(took time.Duration)
+	// OnStream is given the other end of a stream that another replica has made. It may block: the
 	// stream ends when it returns.
-	Connected func(from uint64, s Stream)
+	OnStream func(from uint64, s Stream)
 	// Admit is asked to make an empty directory a member. It may block for up to a second, and call the Host.
-	Admit func(Applicant) Admission
+	Admit func(JoinRequest) JoinResponse
 	// Ready is asked whether this replica may grant locks.
 	Ready func() bool
-	// NoMajority is called with advice when too few voters answer at the listed addresses, and with "" when that has ended.
-	NoMajority func(advice string)
+	// OnNoQuorum is called with advice when too few voters answer at the listed addresses, and with "" when that has ended.
+	OnNoQuorum func(advice string)
 }
 
 // A Stream carries frames between two replicas, whole and in order, until one end closes it. One call of

@@ -2,16 +2,16 @@ package raft
 
 // A JoinRequest asks to add a process with an empty data directory to the cluster. The process has already been reached
 // at Address, which is one of the addresses in Options.Peers.
-type Applicant struct {
+type JoinRequest struct {
 	Address string
-	Storage [16]byte
+	DiskID  [16]byte
 	Level   byte // highest feature level that the process supports
 }
 
 // A JoinResponse is the decision on a JoinRequest.
-type Admission struct {
-	Replica  uint64   // assigned replica ID, now a member of every group; 0 if the request must be repeated
-	Replaces []uint64 // unresponsive members that had the same address
-	Spent    bool     // the disk ID has been in the cluster before, so the process needs a new one
-	Why      string   // why the request must be repeated
+type JoinResponse struct {
+	Replica    uint64   // assigned replica ID, now a member of every group; 0 if the request must be repeated
+	Replaces   []uint64 // unresponsive members that had the same address
+	DiskIDUsed bool     // the disk ID has been in the cluster before, so the process needs a new one
+	Reason     string   // why the request must be repeated
 }

@@ -11,7 +11,7 @@ type StateMachine interface {
 
 	// TakeIDBindings returns the bindings of replica ID to disk ID that were applied since the last call. After Restore
 	// it returns all bindings. A disk ID is the random identifier of a data directory.
-	Pairs() map[uint64][16]byte
+	TakeIDBindings() map[uint64][16]byte
 
 	// Snapshot captures the current state in constant time and returns a function that writes it. That function returns
 	// ErrStopped once stop is closed. It is called exactly once; with a nil writer it only releases the captured state.

@@ -4,10 +4,10 @@ import "slices"
 
 // A Membership is the configuration of a Raft group, according to its log.
 type Membership struct {
-	Members []Member        // unordered
-	Removed map[uint64]bool // former members, whose IDs can never be reused
-	Heard   map[uint64]bool // members known to have contacted a peer at least once
-	Last    uint64          // identifies the most recent configuration change
+	Members        []Member        // unordered
+	Removed        map[uint64]bool // former members, whose IDs can never be reused
+	Contacted      map[uint64]bool // members known to have contacted a peer at least once
+	ConfigChangeID uint64          // identifies the most recent configuration change
 }
 
 // A Member is a replica of a group.
@@ -30,7 +30,7 @@ func (m Membership) Member(id uint64) *Member {
 }
 
 // IsVoter reports whether a replica is a voting member.
-func (m Membership) Votes(id uint64) bool {
+func (m Membership) IsVoter(id uint64) bool {
 	member := m.Member(id)
 	return member != nil && member.Voting
 }

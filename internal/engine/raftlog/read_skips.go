@@ -9,7 +9,7 @@ import (
 // reads the next entries as soon as a follower responds. If the read is skipped, the engine assumes that no entry fits,
 // sends an empty message, and reads again at the next opportunity. This lets the caller choose when a follower receives
 // its next batch.
-type Passes struct {
+type ReadSkips struct {
 	nonEmpty atomic.Bool // whether from has entries; lets readers avoid the lock
 	mu       sync.Mutex
 	from     map[follower]uint64 // first index of the read to skip
@@ -19,7 +19,7 @@ type follower struct{ shard, replica uint64 }
 
 // Set skips the next read of shard's entries that starts at index, on behalf of the follower replica. It replaces any
 // pending skip for that follower.
-func (rs *Passes) Set(shard, replica, index uint64) {
+func (rs *ReadSkips) Set(shard, replica, index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.from == nil {
@@ -30,7 +30,7 @@ func (rs *Passes) Set(shard, replica, index uint64) {
 }
 
 // Take reports whether a read of shard's entries that starts at index must be skipped, and consumes the skip.
-func (rs *Passes) Take(shard, index uint64) bool {
+func (rs *ReadSkips) Take(shard, index uint64) bool {
 	if rs == nil || !rs.nonEmpty.Load() {
 		return false
 	}

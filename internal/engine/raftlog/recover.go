@@ -19,12 +19,12 @@ func Open(fs vfs.FS, dir string, f Factory) (*Store, error) {
 
 // OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
 // default segment size. All writes to the returned Store fail.
-func OpenToRead(fs vfs.FS, dir string) (*Store, error) {
+func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 	return newStore(fs, dir, Factory{}, true).openOrRelease()
 }
 
 func newStore(fs vfs.FS, dir string, f Factory, readOnly bool) *Store {
-	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, readSkips: f.Passes, onSync: f.Synced, readOnly: readOnly,
+	s := &Store{fs: fs, dir: dir, segSize: f.SegmentSize, readSkips: f.ReadSkips, onSync: f.OnSync, readOnly: readOnly,
 		writeMu: newTimedMutex(), nodes: make(nodeIndex), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize

@@ -113,7 +113,7 @@ func TestOpenAllocatesLessThanTheLog(t *testing.T) {
 	require.NoError(t, s.Close())
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	s, err := OpenToRead(fs, "/d/log")
+	s, err := OpenReadOnly(fs, "/d/log")
 	runtime.ReadMemStats(&after)
 	require.NoError(t, err)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(count*size/4))

@@ -32,12 +32,12 @@ const (
 
 // A Factory creates the Store for the Raft engine (dragonboat).
 type Factory struct {
-	SegmentSize int64   // size at which a new segment starts; 0 for DefaultSegmentSize
-	FS          vfs.FS  // file system of the log; nil for that of the engine
-	Passes      *Passes // reads that must return no entries; optional
+	SegmentSize int64      // size at which a new segment starts; 0 for DefaultSegmentSize
+	FS          vfs.FS     // file system of the log; nil for that of the engine
+	ReadSkips   *ReadSkips // reads that must return no entries; optional
 
-	Synced func(took time.Duration) // called with the duration of each write and its sync; optional
-	Opened func(*Store)             // called with each Store that Create opens; optional
+	OnSync func(took time.Duration) // called with the duration of each write and its sync; optional
+	OnOpen func(*Store)             // called with each Store that Create opens; optional
 }
 
 var _ config.LogDBFactory = Factory{}
@@ -64,8 +64,8 @@ func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs
 	if err != nil {
 		return nil, err
 	}
-	if f.Opened != nil {
-		f.Opened(s)
+	if f.OnOpen != nil {
+		f.OnOpen(s)
 	}
 	return s, nil
 }
@@ -79,7 +79,7 @@ type Store struct {
 	segSize    int64
 	growthStep int64 // segment files grow in multiples of this size
 	readOnly   bool  // set by OpenReadOnly
-	readSkips  *Passes
+	readSkips  *ReadSkips
 	onSync     func(time.Duration)
 
 	// writeMu is held while a record is built and written. Only its holder modifies the fields below, and it may read

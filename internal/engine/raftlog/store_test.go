@@ -251,8 +251,8 @@ func TestOneReadIsSmall(t *testing.T) {
 }
 
 func TestAPassIsTakenOnce(t *testing.T) {
-	var passes Passes
-	s := open(t, newFS(t), Factory{Passes: &passes})
+	var passes ReadSkips
+	s := open(t, newFS(t), Factory{ReadSkips: &passes})
 	save(t, s, update(1, state(1, 1, 10), entries(1, 9, 1, 50)...), update(2, state(1, 1, 10), entries(1, 9, 1, 50)...))
 	asked := func(shard, low, most uint64) int {
 		e, size, err := s.IterateEntries(nil, 0, shard, 1, low, low+1, most)

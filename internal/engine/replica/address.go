@@ -11,7 +11,7 @@ import (
 
 // CheckAddresses calls report for each zero replica ID, malformed address and duplicate address in addresses. field is
 // the name of the option, for the messages.
-func CheckPlaces(report func(string, ...any), field string, addresses map[uint64]string) {
+func CheckAddresses(report func(string, ...any), field string, addresses map[uint64]string) {
 	seen := make(map[string]uint64, len(addresses))
 	for _, id := range sortedIDs(addresses) {
 		addr := addresses[id]
@@ -32,7 +32,7 @@ func CheckPlaces(report func(string, ...any), field string, addresses map[uint64
 }
 
 // IsLoopback reports whether addr can be dialed only from its own machine.
-func Loopback(addr string) bool {
+func IsLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(hostport.Canonical(addr))
 	if err != nil {
 		return false

@@ -47,7 +47,7 @@ func recoveryAdvice(results []probeResult, listed int) string {
 	backup := ""
 	for _, a := range informed {
 		present := slices.DeleteFunc(slices.Clone(replicas), func(other probeResult) bool { return !slices.Contains(a.Voters, other.Replica) })
-		if a.Quorum || 2*len(present) > len(a.Voters) {
+		if a.HasQuorum || 2*len(present) > len(a.Voters) {
 			return ""
 		}
 		backup = fmt.Sprintf("%s on %s", BackupCommand(a.Dir), a.address)

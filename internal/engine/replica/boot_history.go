@@ -22,12 +22,12 @@ const bootHistoryFormat = 1
 // boot histories to detect a directory that was copied or rolled back. The file is written before the marker records a
 // new start.
 type bootHistoryFile struct {
-	Format          int          `json:"format"`
-	Boots           []peer.Start `json:"starts"`           // oldest first
-	Exposed         bool         `json:"shown"`            // a peer may know of the latest start
-	CompleteFrom    uint64       `json:"from"`             // from this epoch on, Boots lists every exposed start
-	OlderUnrecorded bool         `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
-	Sum             string       `json:"sum"`              // see checksummedFile
+	Format          int         `json:"format"`
+	Boots           []peer.Boot `json:"starts"`           // oldest first
+	Exposed         bool        `json:"shown"`            // a peer may know of the latest start
+	CompleteFrom    uint64      `json:"from"`             // from this epoch on, Boots lists every exposed start
+	OlderUnrecorded bool        `json:"former,omitempty"` // earlier starts were never recorded, rather than pruned
+	Sum             string      `json:"sum"`              // see checksummedFile
 }
 
 // beginIncarnation assigns this start its epoch and random incarnation, and makes both durable.
@@ -39,7 +39,7 @@ func (d *directory) beginIncarnation() error {
 	if err != nil {
 		return err
 	}
-	start := peer.Start{Epoch: d.marker.Epoch + 1, Incarnation: rand.Uint64()}
+	start := peer.Boot{Epoch: d.marker.Epoch + 1, Incarnation: rand.Uint64()}
 	d.bootHistory = past.Next(start)
 	if d.marker.State == stateBootstrapped {
 		if err := d.stampEngine(start); err != nil {
@@ -56,21 +56,21 @@ func (d *directory) beginIncarnation() error {
 }
 
 // readBootHistory returns the starts that peers may have seen, up to the one that the marker records.
-func (d *directory) readBootHistory() (peer.Lineage, error) {
+func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	if d.marker.Epoch == 0 {
-		return peer.Lineage{}, nil
+		return peer.BootHistory{}, nil
 	}
-	current := peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}
+	current := peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}
 	raw, err := os.ReadFile(d.file(bootHistoryName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return peer.Unwritten(current), nil
+		return peer.LegacyHistory(current), nil
 	}
 	if err != nil {
-		return peer.Lineage{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return peer.BootHistory{}, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	f, err := decodeBootHistory(raw)
 	if err != nil {
-		return peer.Lineage{}, d.damageError(fmt.Errorf("%s: %w", d.file(bootHistoryName), err))
+		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s: %w", d.file(bootHistoryName), err))
 	}
 	latest := f.Boots[len(f.Boots)-1]
 	switch {
@@ -78,15 +78,15 @@ func (d *directory) readBootHistory() (peer.Lineage, error) {
 	case latest == current, latest.Epoch == current.Epoch+1 && !f.Exposed: // the second case is an interrupted start
 		f.Boots = f.Boots[:len(f.Boots)-1]
 	case latest.Epoch > current.Epoch: // continuing would reuse an epoch
-		return peer.Lineage{}, d.damageError(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
+		return peer.BootHistory{}, d.damageError(fmt.Errorf("%s is of start %d, and %s of start %d: an older file was put back",
 			d.file(markerName), current.Epoch, d.file(bootHistoryName), latest.Epoch))
 	default: // a release that does not write this file ran in between
-		return peer.Unwritten(current), nil
+		return peer.LegacyHistory(current), nil
 	}
 	if err := d.checkEngineStamp(current); err != nil {
-		return peer.Lineage{}, err
+		return peer.BootHistory{}, err
 	}
-	return peer.Lineage{Starts: f.Boots, From: f.CompleteFrom, Former: f.OlderUnrecorded}, nil
+	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.OlderUnrecorded}, nil
 }
 
 // markExposed durably records that peers may know of this start. It must be called before any peer can learn of it.
@@ -102,7 +102,7 @@ func (d *directory) markExposed() error {
 }
 
 func (d *directory) writeBootHistory(exposed bool) error {
-	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Starts, Exposed: exposed, CompleteFrom: d.bootHistory.From, OlderUnrecorded: d.bootHistory.Former}
+	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Exposed: exposed, CompleteFrom: d.bootHistory.CompleteFrom, OlderUnrecorded: d.bootHistory.Legacy}
 	return writeChecksummed(d.file(bootHistoryName), &f, compactJSON)
 }
 
@@ -126,7 +126,7 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 // back, which no peer could detect.
 const stampName = "START"
 
-func (d *directory) stampEngine(s peer.Start) error {
+func (d *directory) stampEngine(s peer.Boot) error {
 	err := peer.ReplaceFile(filepath.Join(d.file(engineName), stampName), fmt.Appendln(nil, s.Epoch, s.Incarnation))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
@@ -135,7 +135,7 @@ func (d *directory) stampEngine(s peer.Start) error {
 }
 
 // checkEngineStamp returns an error if the log is older than the rest of the directory, whose last start is current.
-func (d *directory) checkEngineStamp(current peer.Start) error {
+func (d *directory) checkEngineStamp(current peer.Boot) error {
 	if d.marker.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
@@ -147,7 +147,7 @@ func (d *directory) checkEngineStamp(current peer.Start) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	var s peer.Start
+	var s peer.Boot
 	if _, err := fmt.Sscanln(string(raw), &s.Epoch, &s.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
 		return fmt.Errorf("%w: %s is damaged. If nothing in %s was put back from a copy, delete that file", ErrDirectory, name, d.file(engineName))
 	}

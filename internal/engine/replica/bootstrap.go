@@ -18,7 +18,7 @@ import (
 // have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then its
 // directory counts as empty, and its options can still be corrected.
 //
-// While some initial members are missing, the replica also waits until it has listened for peer.MeetTime. A quorum with
+// While some initial members are missing, the replica also waits until it has listened for peer.AnnounceTime. A quorum with
 // a different member list may be running unnoticed, and within that time each of its replicas that lists this one has
 // attempted a handshake.
 type bootstrapState struct {
@@ -33,7 +33,7 @@ type bootstrapState struct {
 
 // A bootstrapConflict is a rejection from a peer that has a different bootstrap configuration.
 type bootstrapConflict struct {
-	*peer.Refusal
+	*peer.Rejection
 	at time.Time
 }
 
@@ -59,7 +59,7 @@ func (r *Replica) onHandshake(other peer.Identity) {
 }
 
 // recordConflictLocked records that a peer has a different configuration. The caller must hold r.mu.
-func (r *Replica) recordConflictLocked(rejection *peer.Refusal) {
+func (r *Replica) recordConflictLocked(rejection *peer.Rejection) {
 	delete(r.bootstrap.agreeing, rejection.By)
 	r.bootstrap.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
 	proc.Signal(r.bootstrap.changed)
@@ -77,10 +77,10 @@ func (r *Replica) otherInitialMembers() (others []uint64) {
 
 // recentConflictsLocked returns the unexpired rejections from peers with a different configuration. The caller must
 // hold r.mu.
-func (r *Replica) recentConflictsLocked() (rejections []*peer.Refusal) {
+func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
 	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.conflicts)) {
 		if d := r.bootstrap.conflicts[id]; time.Since(d.at) < r.conflictTTL() {
-			rejections = append(rejections, d.Refusal)
+			rejections = append(rejections, d.Rejection)
 		}
 	}
 	return rejections
@@ -96,7 +96,7 @@ func (r *Replica) checkBootstrapConflicts() error {
 	others := r.otherInitialMembers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var rejections []*peer.Refusal
+	var rejections []*peer.Rejection
 	for _, rejection := range r.recentConflictsLocked() {
 		counts := slices.Contains(others, rejection.By)
 		if !counts && !r.bootstrap.participating && r.self.MembersHash != 0 && slices.Contains(rejection.Members, r.id) {
@@ -106,12 +106,12 @@ func (r *Replica) checkBootstrapConflicts() error {
 			rejections = append(rejections, rejection)
 		}
 	}
-	bootstrapped := slices.IndexFunc(rejections, func(rejection *peer.Refusal) bool { return rejection.Bootstrapped })
+	bootstrapped := slices.IndexFunc(rejections, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	switch {
 	case bootstrapped >= 0 && !r.bootstrap.participating:
 		return r.bootstrapError(rejections[bootstrapped], rejections)
 	case 2*len(rejections) > len(others):
-		return r.bootstrapError(slices.MaxFunc(rejections, func(a, b *peer.Refusal) int {
+		return r.bootstrapError(slices.MaxFunc(rejections, func(a, b *peer.Rejection) int {
 			return len(rejectersWithSameReason(a, rejections)) - len(rejectersWithSameReason(b, rejections))
 		}), rejections)
 	}
@@ -119,7 +119,7 @@ func (r *Replica) checkBootstrapConflicts() error {
 }
 
 // rejectersWithSameReason returns the senders of the rejections in all that have the same code and member list as with.
-func rejectersWithSameReason(with *peer.Refusal, all []*peer.Refusal) (by []uint64) {
+func rejectersWithSameReason(with *peer.Rejection, all []*peer.Rejection) (by []uint64) {
 	for _, rejection := range all {
 		if rejection.Code == with.Code && slices.Equal(rejection.Members, with.Members) {
 			by = append(by, rejection.By)
@@ -152,7 +152,7 @@ func (r *Replica) mayBootstrap() bool {
 		}
 	}
 	conflicts := r.recentConflictsLocked()
-	bootstrapped := slices.ContainsFunc(conflicts, func(rejection *peer.Refusal) bool { return rejection.Bootstrapped })
+	bootstrapped := slices.ContainsFunc(conflicts, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	complete := agree == 1+len(others)
 	waitOver := !r.bootstrap.listeningSince.IsZero() && time.Since(r.bootstrap.listeningSince) >= r.bootstrapWait && !ignored
 	return !bootstrapped && !r.bootstrap.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (complete || waitOver)
@@ -193,7 +193,7 @@ func (r *Replica) awaitBootstrap() {
 	if err != nil {
 		r.logger.Error("this replica has failed", "err", err)
 		r.mu.Lock()
-		notify := r.events.Refused
+		notify := r.events.OnFailure
 		r.mu.Unlock()
 		if notify != nil {
 			notify(err)
@@ -217,7 +217,7 @@ func (r *Replica) startParticipating() error {
 }
 
 // bootstrapError returns the error for a replica whose bootstrap configuration conflicts with that of its peers.
-func (r *Replica) bootstrapError(rejection *peer.Refusal, all []*peer.Refusal) error {
+func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejection) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
 	if rejection.Code == peer.CodeGroups {
 		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
@@ -251,7 +251,7 @@ func without(ids, these []uint64) []uint64 {
 
 // addReplicaHint explains how to add a replica if the user appears to have tried that by extending Members. Otherwise
 // it returns "".
-func addReplicaHint(own []uint64, rejection *peer.Refusal) string {
+func addReplicaHint(own []uint64, rejection *peer.Rejection) string {
 	if len(without(rejection.Members, own)) > 0 && !rejection.Bootstrapped {
 		return ""
 	}

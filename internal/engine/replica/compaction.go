@@ -116,7 +116,7 @@ func (s *shard) retention(applied, tail uint64, limit int64, followers map[uint6
 	if leader, _ := s.Leader(); leader == r.id {
 		oldest := log.Tail(s.id, r.id, applied, 3*limit)
 		for follower, index := range followers {
-			if ago := r.peers.Heard(follower); index >= oldest && ago >= 0 && ago < silentFollowerTimeouts*r.electionTimeout {
+			if ago := r.peers.SinceContact(follower); index >= oldest && ago >= 0 && ago < silentFollowerTimeouts*r.electionTimeout {
 				needed = min(needed, index)
 			}
 		}

@@ -30,14 +30,14 @@ type Config struct {
 
 	// SchedulingSlack returns the time to add to the timeout of an operation that waits for a CPU the given number of
 	// times. It may be nil.
-	Allowance func(waits int) time.Duration
+	SchedulingSlack func(waits int) time.Duration
 
 	// OnListen is called with each new listener, so that the caller can close it while the replica is blocked on the
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
 	// IsPaced reports whether an entry comes from a proposer that pauses between proposals under load. It may be nil.
-	Paced func(entry []byte) bool
+	IsPaced func(entry []byte) bool
 
 	// Certificates is nil if connections do not use TLS.
 	Certificates *peer.Certificates

@@ -29,7 +29,7 @@ func inStarvedReplicas(t *testing.T, test func(t *testing.T, c *starvedReplicas)
 	synctest.Test(t, func(t *testing.T) {
 		c := &starvedReplicas{net: lab.NewPeerFaults(1)}
 		c.replicas = newSimulatedReplicas(t, 3, func(o *Config) {
-			o.Faults, o.Allowance = c.net, func(waits int) time.Duration { return time.Duration(waits) * time.Duration(c.delay.Load()) }
+			o.Faults, o.SchedulingSlack = c.net, func(waits int) time.Duration { return time.Duration(waits) * time.Duration(c.delay.Load()) }
 		})
 		c.openAll()
 		c.lead = c.leader()
@@ -42,7 +42,7 @@ func inStarvedReplicas(t *testing.T, test func(t *testing.T, c *starvedReplicas)
 func TestDelaysReachAllReplicas(t *testing.T) {
 	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
 		of := func(id uint64) raft.Delays {
-			return raft.Delays{Scheduling: time.Duration(id) * time.Second, Sync: time.Millisecond, Resting: true, RelievedOf: raft.DutySlots}
+			return raft.Delays{Scheduling: time.Duration(id) * time.Second, Sync: time.Millisecond, CoolingDown: true, SlowedBy: raft.DutySlots}
 		}
 		for id, r := range c.running {
 			r.host.ReportDelays(of(id))
@@ -120,7 +120,7 @@ func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := lab.NewPeerFaults(1)
 		c := newSimulatedReplicas(t, 5, func(o *Config) {
-			o.Faults, o.Allowance = net, func(waits int) time.Duration { return time.Duration(waits) * electionTimeout / 20 }
+			o.Faults, o.SchedulingSlack = net, func(waits int) time.Duration { return time.Duration(waits) * electionTimeout / 20 }
 		})
 		c.openAll()
 		lead := c.leader()
@@ -134,7 +134,7 @@ func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 		time.Sleep(4 * electionTimeout)
 		for range 30 {
 			time.Sleep(electionTimeout / 10)
-			require.False(t, c.running[follower].Hears())
+			require.False(t, c.running[follower].InContact())
 		}
 	})
 }

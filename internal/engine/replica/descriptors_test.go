@@ -259,7 +259,7 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 		for i := 0; i < 120 || c.running[1].saves()+c.running[2].saves() < before+2; i++ { // a busy disk writes fewer of them meanwhile
 			c.propose(1, "x")
 		}
-		network.Join()
+		network.Reconnect()
 		line := next()
 		for ; strings.Contains(line, "cannot accept") || strings.Contains(line, "waits for"); line = next() {
 			missed[line]++

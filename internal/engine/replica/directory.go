@@ -36,10 +36,10 @@ type directory struct {
 	discovery   discoveryState // zero if there is no discovery file; guarded by mu
 	selfHealing bool           // Options.Peers is set, so an empty directory rejoins automatically
 
-	mu          sync.Mutex   // guards discovery, marker.State and marker.Removed
-	bootHistory peer.Lineage // the starts of this directory, including the current one
-	exposeMu    sync.Mutex   // guards exposed
-	exposed     bool         // the boot history on disk says that peers may know of this start
+	mu          sync.Mutex       // guards discovery, marker.State and marker.Removed
+	bootHistory peer.BootHistory // the starts of this directory, including the current one
+	exposeMu    sync.Mutex       // guards exposed
+	exposed     bool             // the boot history on disk says that peers may know of this start
 }
 
 // openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
@@ -187,19 +187,19 @@ func unexpectedNames(entries []fs.DirEntry) []string {
 
 // recordBoot durably records a new start of the replica and opens the peer store. Afterward the marker holds the epoch
 // and the disk ID of this process.
-func (d *directory) recordBoot() (*peer.Book, error) {
+func (d *directory) recordBoot() (*peer.Store, error) {
 	if err := d.checkNoSnapshot(); err != nil {
 		return nil, err
 	}
 	if err := d.beginIncarnation(); err != nil {
 		return nil, err
 	}
-	open := peer.OpenBook
+	open := peer.OpenStore
 	if _, err := os.Stat(d.file(peerStoreName)); d.marker.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
-		open = peer.CreateBook
+		open = peer.CreateStore
 	}
 	store, err := open(d.file(peerStoreName))
-	if errors.Is(err, peer.ErrBook) {
+	if errors.Is(err, peer.ErrStoreDamaged) {
 		return nil, d.damageError(err)
 	}
 	if err != nil {
@@ -210,7 +210,7 @@ func (d *directory) recordBoot() (*peer.Book, error) {
 		if err := errors.Join(os.RemoveAll(d.file(engineName)), peer.MakeDir(d.file(engineName), syncDir)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
-		if err := d.stampEngine(peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}); err != nil {
+		if err := d.stampEngine(peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}); err != nil {
 			return nil, err
 		}
 	}

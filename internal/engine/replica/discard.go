@@ -14,7 +14,7 @@ func (r *Replica) shouldDiscardDirectory() bool {
 	rejected := r.startRejected || r.wiped || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
 	m := &r.dir.marker
-	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.Met()) == 0
+	return rejected && m.Epoch == 1 && (m.State == stateBootstrapping || m.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
 }
 
 // discardRejected empties the directory after a rejected first start. The discovery file still records that a cluster

@@ -14,55 +14,55 @@ import (
 )
 
 // discoveryResponse returns the fields of a response to a discovery query that a Replica and a Joiner have in common.
-func (c *Config) discoveryResponse(diskID peer.Storage) peer.Standing {
-	return peer.Standing{Cluster: c.Cluster, Address: c.Address, Storage: diskID, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
+func (c *Config) discoveryResponse(diskID peer.DiskID) peer.QueryResponse {
+	return peer.QueryResponse{Cluster: c.Cluster, Address: c.Address, DiskID: diskID, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
 }
 
 // handleDiscovery responds to a discovery query from a Joiner (a process with an empty directory) or from a replica
 // that is searching for its peers. If the query contains a join request, it also decides that request.
-func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.Standing {
-	s := cfg.discoveryResponse(r.self.Storage)
+func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse {
+	s := cfg.discoveryResponse(r.self.DiskID)
 	r.mu.Lock()
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
-	s.Replica, s.Founding, s.Dir = r.id, r.self.Founding, r.dir.path
-	s.Waits = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
-	s.Unmet = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
+	s.Replica, s.BootstrapID, s.Dir = r.id, r.self.BootstrapID, r.dir.path
+	s.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
+	s.NoKnownPeers = r.dir.marker.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.isolated.Load() {
 		return s
 	}
 	leader, _ := r.shards[0].Leader()
-	s.Admits, s.Quorum, s.Leads = len(cfg.Peers) > 0 && admit != nil, r.shards[0].Hears(), leader == r.id
-	s.Voters, s.Ready = sortedIDs(r.shards[0].Members()), s.Admits && ready != nil && ready()
-	if !s.Admits || q.Applicant == nil {
+	s.AcceptsJoins, s.HasQuorum, s.IsLeader = len(cfg.Peers) > 0 && admit != nil, r.shards[0].InContact(), leader == r.id
+	s.Voters, s.Ready = sortedIDs(r.shards[0].Members()), s.AcceptsJoins && ready != nil && ready()
+	if !s.AcceptsJoins || q.JoinRequest == nil {
 		return s
 	}
-	request, err := r.verifyJoinRequest(cfg, q.Applicant)
+	request, err := r.verifyJoinRequest(cfg, q.JoinRequest)
 	if err != nil {
-		s.Admission = &peer.Admission{Why: err.Error()}
+		s.JoinResponse = &peer.JoinResponse{Reason: err.Error()}
 		return s
 	}
 	granted := admit(request)
-	s.Admission = &peer.Admission{Replica: granted.Replica, Replaces: granted.Replaces, Spent: granted.Spent, Why: granted.Why}
+	s.JoinResponse = &peer.JoinResponse{Replica: granted.Replica, Replaces: granted.Replaces, DiskIDUsed: granted.DiskIDUsed, Reason: granted.Reason}
 	return s
 }
 
 // verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
 // a certificate for its address.
-func (r *Replica) verifyJoinRequest(cfg *Config, a *peer.Applicant) (raft.Applicant, error) {
+func (r *Replica) verifyJoinRequest(cfg *Config, a *peer.JoinRequest) (raft.JoinRequest, error) {
 	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, a.Address) })
 	if i < 0 {
-		return raft.Applicant{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
+		return raft.JoinRequest{}, fmt.Errorf("%.300q is not among its Peers, %q", a.Address, cfg.Peers)
 	}
 	switch result := probeAddress(context.Background(), r.peers, cfg.Peers[i], peer.Query{}); {
 	case result.err != nil:
-		return raft.Applicant{}, fmt.Errorf("it cannot reach %s: %w", result.address, result.err)
-	case result.Storage != a.Storage || result.isReplica():
-		return raft.Applicant{}, fmt.Errorf("another process answers at %s", result.address)
+		return raft.JoinRequest{}, fmt.Errorf("it cannot reach %s: %w", result.address, result.err)
+	case result.DiskID != a.DiskID || result.isReplica():
+		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
 	case result.Groups != cfg.Groups:
-		return raft.Applicant{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, result.Groups)
+		return raft.JoinRequest{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, result.Groups)
 	default:
-		return raft.Applicant{Address: result.address, Storage: a.Storage, Level: result.Level}, nil
+		return raft.JoinRequest{Address: result.address, DiskID: a.DiskID, Level: result.Level}, nil
 	}
 }
 
@@ -77,12 +77,12 @@ func (r *Replica) searchPeers(cfg *Config) {
 		case <-r.closing:
 			return
 		}
-		if r.shards[0].Hears() || r.transport.isolated.Load() {
+		if r.shards[0].InContact() || r.transport.isolated.Load() {
 			r.reportNoQuorum("")
 			continue
 		}
 		results := probePeers(context.Background(), r.peers, cfg)
-		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.Founding)); len(moved) > 0 {
+		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
 			r.handshake(context.Background(), moved)
 		}
 		r.reportNoQuorum(recoveryAdvice(results, len(cfg.Peers)))
@@ -91,7 +91,7 @@ func (r *Replica) searchPeers(cfg *Config) {
 
 func (r *Replica) reportNoQuorum(advice string) {
 	r.mu.Lock()
-	report := r.events.NoMajority
+	report := r.events.OnNoQuorum
 	r.mu.Unlock()
 	if report != nil {
 		report(advice)
@@ -106,7 +106,7 @@ func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	defer r.endCall()
 	lists := make(map[uint64][]string)
 	for _, a := range probePeers(ctx, r.peers, &Config{Peers: r.registry.listed, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
-		if a.isReplica() && !peer.FoundedApart(a.Founding, r.self.Founding) {
+		if a.isReplica() && !peer.DifferentBootstraps(a.BootstrapID, r.self.BootstrapID) {
 			lists[a.Replica] = a.Peers
 		}
 	}
@@ -122,7 +122,7 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	defer r.endCall()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, bound := r.Storages()
+	_, bound := r.DiskIDs()
 	var found atomic.Bool
 	var all sync.WaitGroup
 	for _, address := range r.registry.listed {
@@ -131,10 +131,10 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 		}
 		all.Go(func() {
 			switch a := probeAddress(ctx, r.peers, address, peer.Query{}); {
-			case a.Ready && a.Quorum && bound[a.Replica] == a.Storage:
+			case a.Ready && a.HasQuorum && bound[a.Replica] == a.DiskID:
 				found.Store(true)
 				cancel()
-			case a.Founding != "" && a.Founding != r.self.Founding &&
+			case a.BootstrapID != "" && a.BootstrapID != r.self.BootstrapID &&
 				slices.ContainsFunc(a.Peers, func(listed string) bool { return hostport.Same(listed, r.self.Address) }):
 				onConflict()
 			}
@@ -148,8 +148,8 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 // before the first handshake, so the bindings do not depend on the log, and a member that is lost before its first
 // handshake is still known by its address. A replica that joined records only its own binding, which the log already
 // has, so that no other cluster can adopt it.
-func (r *Replica) bindInitialMembers(store *peer.Book) error {
-	bindings := make(map[uint64]peer.Storage)
+func (r *Replica) bindInitialMembers(store *peer.Store) error {
+	bindings := make(map[uint64]peer.DiskID)
 	if r.dir.matchingDiscovery().Replica == r.id {
 		bindings[r.id] = r.dir.marker.diskID()
 	}
@@ -158,11 +158,11 @@ func (r *Replica) bindInitialMembers(store *peer.Book) error {
 		if bindings[id] = f.DiskID; id == r.id {
 			continue
 		}
-		if err := store.Introduce(id, f.Address, time.Now()); err != nil {
+		if err := store.AddAddress(id, f.Address, time.Now()); err != nil {
 			return fmt.Errorf("%w: %w", ErrDirectory, err)
 		}
 	}
-	if _, err := store.Pair(r.id, bindings); err != nil {
+	if _, err := store.Bind(r.id, bindings); err != nil {
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
 	return nil

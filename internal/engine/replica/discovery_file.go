@@ -19,15 +19,15 @@ const (
 // obtaining its replica ID. Each change is durable before a response reveals it. The state is kept apart from the
 // marker, which older releases must be able to read.
 type discoveryState struct {
-	Format  int          `json:"format"`
-	Cluster string       `json:"cluster"`
-	Address string       `json:"address"`
-	DiskID  peer.Storage `json:"storage"`
+	Format  int         `json:"format"`
+	Cluster string      `json:"cluster"`
+	Address string      `json:"address"`
+	DiskID  peer.DiskID `json:"storage"`
 
 	ClusterSeen    bool            `json:"heard,omitempty"`    // a cluster exists, so no further bootstrap is confirmed
 	BootstrapID    string          `json:"founding,omitempty"` // of the last confirmed bootstrap, or of the joined cluster
 	InitialMembers []initialMember `json:"founders,omitempty"` // members of the confirmed bootstrap, in ID order
-	CommonDiskIDs  []peer.Storage  `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
+	CommonDiskIDs  []peer.DiskID   `json:"kept,omitempty"`     // disk IDs common to all bootstraps ever confirmed
 
 	Replica  uint64   `json:"replica,omitempty"`  // assigned replica ID; 0 until decided
 	Replaces []uint64 `json:"replaces,omitempty"` // former members at this address
@@ -38,8 +38,8 @@ type discoveryState struct {
 
 // An initialMember is a member of a cluster that is bootstrapped from Options.Peers.
 type initialMember struct {
-	Address string       `json:"address"`
-	DiskID  peer.Storage `json:"storage"`
+	Address string      `json:"address"`
+	DiskID  peer.DiskID `json:"storage"`
 }
 
 // newDiscoveryState returns a state with a new random disk ID.
@@ -73,7 +73,7 @@ func decodeDiscovery(raw []byte) (discoveryState, error) {
 	if err := decodeChecksummed(raw, &f, discoveryFormat, errDiscoveryDamaged); err != nil {
 		return discoveryState{}, err
 	}
-	if f.DiskID == (peer.Storage{}) {
+	if f.DiskID == (peer.DiskID{}) {
 		return discoveryState{}, errDiscoveryDamaged
 	}
 	return f, nil

@@ -234,7 +234,7 @@ func TestReplicaDamagedEngine(t *testing.T) {
 	for i := range 25 { // so many that one snapshot is due, and not two, however long it takes
 		require.NoError(t, c.running[1].Propose(ctx, fmt.Appendf(nil, "%0200d", i)))
 	}
-	testenv.Eventually(t, "the snapshot is on disk", func() bool { return c.running[1].Snapshotted() > 0 })
+	testenv.Eventually(t, "the snapshot is on disk", func() bool { return c.running[1].SnapshotIndex() > 0 })
 	c.close(1)
 	o := c.options[1]
 	whole := filepath.Join(t.TempDir(), "whole")

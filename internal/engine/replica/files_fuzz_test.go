@@ -41,7 +41,7 @@ func FuzzMarker(f *testing.F) {
 // A list of starts is refused, or the next start can be added to it. Each input is also tried with a correct checksum.
 func FuzzStarts(f *testing.F) {
 	f.Add([]byte(`{"format":1,"starts":[]}`))
-	seed, err := json.Marshal(bootHistoryFile{Format: bootHistoryFormat, Boots: []peer.Start{{Epoch: 1, Incarnation: 5}, {Epoch: 2, Incarnation: 6}}, CompleteFrom: 1})
+	seed, err := json.Marshal(bootHistoryFile{Format: bootHistoryFormat, Boots: []peer.Boot{{Epoch: 1, Incarnation: 5}, {Epoch: 2, Incarnation: 6}}, CompleteFrom: 1})
 	require.NoError(f, err)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -59,8 +59,8 @@ func FuzzStarts(f *testing.F) {
 		if file, err = decodeBootHistory(sealed); err != nil {
 			return
 		}
-		start := peer.Start{Epoch: file.Boots[len(file.Boots)-1].Epoch + 1, Incarnation: 7}
-		next := peer.Lineage{Starts: file.Boots, From: file.CompleteFrom, Former: file.OlderUnrecorded}.Next(start)
-		require.Equal(t, start, next.Starts[len(next.Starts)-1])
+		start := peer.Boot{Epoch: file.Boots[len(file.Boots)-1].Epoch + 1, Incarnation: 7}
+		next := peer.BootHistory{Boots: file.Boots, CompleteFrom: file.CompleteFrom, Legacy: file.OlderUnrecorded}.Next(start)
+		require.Equal(t, start, next.Boots[len(next.Boots)-1])
 	})
 }

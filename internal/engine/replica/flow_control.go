@@ -30,7 +30,7 @@ const catchUpInterval = 5 * time.Millisecond
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
 	electionTimeout time.Duration
-	passes          raftlog.Passes
+	passes          raftlog.ReadSkips
 	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
 
 	active       atomic.Bool // inflight is not empty; lets other messages skip mu

@@ -164,9 +164,9 @@ func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.
 	c.t.Helper()
 	self := r.self
 	if id != self.Replica {
-		self.Replica, self.Storage, self.Epoch = id, peer.Storage{byte(id)}, 1
+		self.Replica, self.DiskID, self.Epoch = id, peer.DiskID{byte(id)}, 1
 	}
-	store, err := peer.CreateBook(filepath.Join(c.t.TempDir(), "peers.json"))
+	store, err := peer.CreateStore(filepath.Join(c.t.TempDir(), "peers.json"))
 	require.NoError(c.t, err)
 	l, err := c.network.Listen(testenv.FreeAddresses(c.t, 1)[0])
 	require.NoError(c.t, err)
@@ -176,7 +176,7 @@ func (c *replicas) transportOf(r *Replica, id uint64, receive func(uint64, peer.
 	if receive == nil {
 		receive = func(uint64, peer.Kind, []byte) error { return nil }
 	}
-	out := peer.New(peer.Config{Self: self, Book: store, Listener: l, Network: peer.Network{Dial: dial}, Receive: receive, Refused: func(*peer.Refusal) {},
+	out := peer.New(peer.Config{Self: self, Store: store, Listener: l, Network: peer.Network{Dial: dial}, Receive: receive, OnRejected: func(*peer.Rejection) {},
 		Logger: slog.New(slog.DiscardHandler)})
 	out.Open()
 	c.t.Cleanup(func() { require.NoError(c.t, out.Close()) })

@@ -156,7 +156,7 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 // applyIDBindings enforces new ID bindings. It must run before dragonboat applies later entries or adopts a snapshot's
 // membership, so that only the bound disk can count as that member.
 func (f *fsm) applyIDBindings() error {
-	bindings := f.machine.Pairs()
+	bindings := f.machine.TakeIDBindings()
 	if len(bindings) == 0 {
 		return nil
 	}

@@ -74,7 +74,7 @@ func requireFile(t *testing.T, name, want string) {
 func TestMarkerGolden(t *testing.T) {
 	d := &directory{path: t.TempDir(), marker: marker{
 		Format: 1, State: stateBootstrapped, Cluster: "c", Replica: 2, Hostname: "h", EngineHostname: "first", Path: "/d",
-		DiskID: peer.Storage{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
+		DiskID: peer.DiskID{1}.String(), Epoch: 3, Incarnation: 4, Joined: true, Removed: true,
 		InitialMembers: map[uint64]string{1: "a:1"}, Backup: "b", Groups: 5, Executors: 6, LogShards: 7,
 	}}
 	require.NoError(t, d.save())
@@ -86,8 +86,8 @@ func TestMarkerGolden(t *testing.T) {
 }
 
 func TestBootHistoryGolden(t *testing.T) {
-	boots := []peer.Start{{Epoch: 2, Incarnation: 3}}
-	d := &directory{path: t.TempDir(), bootHistory: peer.Lineage{Starts: boots, From: 4, Former: true}}
+	boots := []peer.Boot{{Epoch: 2, Incarnation: 3}}
+	d := &directory{path: t.TempDir(), bootHistory: peer.BootHistory{Boots: boots, CompleteFrom: 4, Legacy: true}}
 	require.NoError(t, d.writeBootHistory(true))
 	requireFile(t, d.file("lives.json"), goldenBootHistory)
 
@@ -98,8 +98,8 @@ func TestBootHistoryGolden(t *testing.T) {
 
 func TestDiscoveryGolden(t *testing.T) {
 	want := discoveryState{
-		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.Storage{1}, ClusterSeen: true, BootstrapID: "f",
-		InitialMembers: []initialMember{{Address: "b:1", DiskID: peer.Storage{2}}}, CommonDiskIDs: []peer.Storage{{3}},
+		Format: 1, Cluster: "c", Address: "a:1", DiskID: peer.DiskID{1}, ClusterSeen: true, BootstrapID: "f",
+		InitialMembers: []initialMember{{Address: "b:1", DiskID: peer.DiskID{2}}}, CommonDiskIDs: []peer.DiskID{{3}},
 		Replica: 4, Replaces: []uint64{5}, Used: true,
 	}
 	d := &directory{path: t.TempDir()}
@@ -112,7 +112,7 @@ func TestDiscoveryGolden(t *testing.T) {
 }
 
 func TestFramesGolden(t *testing.T) {
-	delays := raft.Delays{Scheduling: 1, Sync: 2, Stall: 3, ReadStall: 4, Resting: true, RelievedOf: raft.DutySlots}
+	delays := raft.Delays{Scheduling: 1, Sync: 2, Stall: 3, ReadStall: 4, CoolingDown: true, SlowedBy: raft.DutySlots}
 	const fields = `"scheduling":1,"sync":2,"stall":3,"read_stall":4,"resting":true,"relieved":2`
 	raw, err := json.Marshal(delays)
 	require.NoError(t, err)

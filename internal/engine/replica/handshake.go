@@ -22,7 +22,7 @@ func (r *Replica) baseHandshakeTimeout() time.Duration {
 // handshake connects to the given replicas, except this one, and returns when all have responded or the timeout
 // expires. The timeout grows only if it expires before a quorum has responded: a dead host exhausts any timeout, and
 // must not slow every later round.
-func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []uint64, rejections []*peer.Refusal) {
+func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []uint64, rejections []*peer.Rejection) {
 	addresses := make(map[uint64]string)
 	for _, id := range replicas {
 		addresses[id] = r.registry.Address(id)
@@ -33,7 +33,7 @@ func (r *Replica) handshake(ctx context.Context, replicas []uint64) (accepted []
 		needed--
 	}
 	attempt, start := r.timeouts.handshake.Begin(r.baseHandshakeTimeout()), time.Now()
-	attempt.Limit += r.schedulingSlack(raft.GreetWaits)
+	attempt.Limit += r.schedulingSlack(raft.HandshakeWaits)
 	ctx, cancel := context.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
 	accepted, rejections = r.peers.ProbeFunc(ctx, addresses, func(n int) {

@@ -14,25 +14,25 @@ import (
 // bindIDs enforces ID bindings from the log. A binding ties a replica ID to a disk ID, the random identifier of one
 // data directory. When bindIDs returns, the bindings are durable, and peers with a different disk ID are disconnected.
 func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
-	all := make(map[uint64]peer.Storage, len(bindings))
+	all := make(map[uint64]peer.DiskID, len(bindings))
 	for id, diskID := range bindings {
 		all[id] = diskID
 	}
-	replaced, err := r.registry.store.Pair(r.id, all)
+	replaced, err := r.registry.store.Bind(r.id, all)
 	retry := backoff.Exponential{Min: minDescriptorBackoff, Max: maxDescriptorBackoff}
 	for outOfDescriptors(err) {
 		delay := retry.Next()
 		r.logger.Warn("waiting for a file descriptor to record the ID bindings from the log", "err", err, "pause", delay)
 		select {
 		case <-time.After(delay):
-			replaced, err = r.registry.store.Pair(r.id, all)
+			replaced, err = r.registry.store.Bind(r.id, all)
 		case <-r.closing: // isolate the replica, so that no message passes without the bindings
 			r.transport.isolated.Store(true)
 			return nil
 		}
 	}
 	switch {
-	case errors.Is(err, peer.ErrParted):
+	case errors.Is(err, peer.ErrBindingConflict):
 		r.failPermanently(r.splitClusterError(err))
 		return nil
 	case errors.Is(err, fs.ErrNotExist): // same message as in retryFS
@@ -42,8 +42,8 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 	}
 	if len(replaced) > 0 {
 		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
-		r.peers.Cut(replaced)
-		r.goUnlessClosed(func() { r.peers.Dismiss(replaced) })
+		r.peers.Disconnect(replaced)
+		r.goUnlessClosed(func() { r.peers.Evict(replaced) })
 	}
 	if own := r.checkOwnBinding(); own != nil {
 		r.failPermanently(own)
@@ -53,11 +53,11 @@ func (r *Replica) bindIDs(bindings map[uint64][16]byte) error {
 
 // checkOwnBinding returns an error if the log binds this replica's ID to a different disk ID.
 func (r *Replica) checkOwnBinding() error {
-	if r.registry.store.Owns(r.id, r.self.Storage) {
+	if r.registry.store.AllowsDisk(r.id, r.self.DiskID) {
 		return nil
 	}
-	return r.wipedError(&peer.Refusal{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
-		"by the log this id belongs to storage %s, and %s is storage %s", r.registry.store.Pairs()[r.id], r.dir.path, r.self.Storage)})
+	return r.wipedError(&peer.Rejection{Code: peer.CodeWiped, By: r.id, Text: fmt.Sprintf(
+		"by the log this id belongs to storage %s, and %s is storage %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
 }
 
 func (r *Replica) splitClusterError(err error) error {
@@ -74,7 +74,7 @@ func (r *Replica) failPermanently(err error) {
 		return
 	}
 	r.wiped, r.failure = true, err
-	if notify := r.events.Refused; r.running {
+	if notify := r.events.OnFailure; r.running {
 		r.workers.Go(func() { // asynchronous, because the state machine is blocked on failPermanently
 			r.logger.Error("this replica has failed", "err", err)
 			notify(err)
@@ -93,17 +93,17 @@ func (r *Replica) goUnlessClosed(f func()) {
 
 // DiskIDs implements raft.Host. seen holds this replica's disk ID and those from its own handshakes. bound holds the
 // bindings in the log, except for removed replicas.
-func (r *Replica) Storages() (seen, bound map[uint64][16]byte) {
+func (r *Replica) DiskIDs() (seen, bound map[uint64][16]byte) {
 	seen, bound = make(map[uint64][16]byte), make(map[uint64][16]byte)
-	for id, s := range r.registry.store.Seen() {
+	for id, s := range r.registry.store.SeenDisks() {
 		seen[id] = s
 	}
-	for id, s := range r.registry.store.Pairs() {
+	for id, s := range r.registry.store.Bindings() {
 		if !r.registry.store.Removed(id) {
 			bound[id] = s
 		}
 	}
-	seen[r.id] = r.self.Storage
+	seen[r.id] = r.self.DiskID
 	return seen, bound
 }
 
@@ -118,12 +118,12 @@ type voterCache struct {
 // the log contains bindings, a joining replica is blocked until its own binding is applied, because dragonboat keeps a
 // non-voter's replication progress when it is promoted. Existing voters are exempt, since they are needed to commit any
 // binding.
-func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.Storage) bool {
-	bindings := r.registry.store.Pairs()
+func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
+	bindings := r.registry.store.Bindings()
 	if s, ok := bindings[replica]; ok {
 		return s == diskID
 	}
-	return len(bindings) == 0 && !r.registry.store.Disputed(replica) || r.dir.marker.InitialMembers[replica] != "" || r.isVoter(replica)
+	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.marker.InitialMembers[replica] != "" || r.isVoter(replica)
 }
 
 // isVoter reports whether a replica votes in any group. A miss refreshes the cache, at most once per tick.

@@ -23,13 +23,13 @@ import (
 // pairOf is the command that has the log name a storage.
 func pairOf(id uint64, diskID [16]byte) string { return fmt.Sprintf("pair %d %x", id, diskID) }
 
-func (r *testReplica) book() *peer.Book { return r.host.(*Replica).registry.store }
+func (r *testReplica) book() *peer.Store { return r.host.(*Replica).registry.store }
 
 // pairAll has the log name those who run.
 func (c *replicas) pairAll(proposer uint64) {
 	c.t.Helper()
 	for id, r := range c.running {
-		c.propose(proposer, pairOf(id, r.Storage))
+		c.propose(proposer, pairOf(id, r.DiskID))
 	}
 }
 
@@ -71,18 +71,18 @@ func testReplicaIsToldNothingBeforeItIsPaired(t *testing.T) {
 	defer cancel()
 	c.pairAll(leader)
 	addr := testenv.FreeAddresses(t, 1)[0]
-	require.NoError(t, c.running[leader].host.Introduce(ctx, 5, addr))
+	require.NoError(t, c.running[leader].host.AnnounceAddress(ctx, 5, addr))
 	c.changeSoon(leader, raft.Change{Kind: raft.AddMember, Replica: 5}, func(m raft.Membership) bool { return m.Member(5) != nil })
 	c.options[5] = c.newcomer(addr)
 	c.open(5)
-	testenv.Eventually(t, "the leader has met it", func() bool { return c.running[leader].book().Seen()[5] == c.running[5].Storage })
+	testenv.Eventually(t, "the leader has met it", func() bool { return c.running[leader].book().SeenDisks()[5] == c.running[5].DiskID })
 	for i := range 20 {
 		c.propose(leader, fmt.Sprint("before ", i))
 	}
 	require.Empty(t, c.running[5].snapshotOfList())
-	c.propose(leader, pairOf(5, c.running[5].Storage))
+	c.propose(leader, pairOf(5, c.running[5].DiskID))
 	c.running[5].await(t, "its own pair", func() bool {
-		return slices.Contains(c.running[5].list, pairOf(5, c.running[5].Storage))
+		return slices.Contains(c.running[5].list, pairOf(5, c.running[5].DiskID))
 	})
 	c.changeSoon(5, raft.Change{Kind: raft.PromoteMember, Replica: 5}, func(m raft.Membership) bool { return m.Member(5).Voting })
 
@@ -132,13 +132,13 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 	if r := c.running[victim]; r != nil {
 		require.ErrorIs(t, nextOf(t, r.refused), ErrWiped)
 		if way == "entry" {
-			require.True(t, r.book().Owns(9, other))
+			require.True(t, r.book().AllowsDisk(9, other))
 		}
 		c.close(victim)
 	}
 	for id := range c.running {
 		testenv.Eventually(t, "the pair is on record", func() bool {
-			return c.running[id].book().Owns(victim, other) && c.running[id].book().Pairs()[victim] == other
+			return c.running[id].book().AllowsDisk(victim, other) && c.running[id].book().Bindings()[victim] == other
 		})
 	}
 	for id := range maps.Clone(c.running) { // not before all know: it takes three to tell the last

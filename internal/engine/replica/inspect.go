@@ -51,7 +51,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		Path: d.path, Cluster: m.Cluster, Replica: m.Replica, Hostname: m.Hostname, Epoch: m.Epoch, Joined: m.Joined,
 		InitialMembers: maps.Clone(m.InitialMembers), Founders: maps.Clone(m.InitialMembers),
 	}
-	store, err := peer.OpenBook(d.file(peerStoreName))
+	store, err := peer.OpenStore(d.file(peerStoreName))
 	if err == nil {
 		info.Peers = store.Addresses()
 		info.Groups, err = s.groups()

@@ -31,16 +31,16 @@ func newTransportEnd(t *testing.T, id uint64) *transportEnd {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	store, err := peer.CreateBook(filepath.Join(t.TempDir(), peerStoreName))
+	store, err := peer.CreateStore(filepath.Join(t.TempDir(), peerStoreName))
 	require.NoError(t, err)
 	e := &transportEnd{addr: l.Addr().String(), messages: make(chan raftpb.MessageBatch, 10), chunks: make(chan raftpb.Chunk, 10), proposals: make(chan string, 10)}
 	e.raftTransport = &raftTransport{self: id, shardCount: 2, registry: &registry{store: store, configured: make(map[uint64]string), addressIndex: make(map[uint64]int)},
 		logger: slog.New(slog.DiscardHandler), onProposal: func(_ uint64, tagged []byte) { e.proposals <- string(tagged) }}
 	e.peers = peer.New(peer.Config{
-		Self: peer.Identity{Cluster: "test", Replica: id, Storage: peer.Storage{byte(id)}, Address: e.addr, Epoch: 1, Groups: 2},
-		Book: store, Listener: l, Receive: e.receive, Refused: func(*peer.Refusal) {}, Logger: slog.New(slog.DiscardHandler),
+		Self:  peer.Identity{Cluster: "test", Replica: id, DiskID: peer.DiskID{byte(id)}, Address: e.addr, Epoch: 1, Groups: 2},
+		Store: store, Listener: l, Receive: e.receive, OnRejected: func(*peer.Rejection) {}, Logger: slog.New(slog.DiscardHandler),
 	})
-	e.shouldLog = e.peers.First
+	e.shouldLog = e.peers.ShouldLog
 	t.Cleanup(func() { _ = e.peers.Close() })
 	e.Create(config.NodeHostConfig{}, func(b raftpb.MessageBatch) { e.messages <- b }, func(c raftpb.Chunk) bool { e.chunks <- c; return true })
 	e.peers.Open()

@@ -28,9 +28,9 @@ type Joiner struct {
 }
 
 // A WaitStatus explains why a Joiner has no replica ID yet.
-type Wait struct {
-	Reason     string
-	NoMajority bool // a cluster exists, but too few of its replicas respond
+type WaitStatus struct {
+	Reason   string
+	NoQuorum bool // a cluster exists, but too few of its replicas respond
 }
 
 // StoredID returns the ID of the replica that has participated in a cluster from dir, or 0.
@@ -44,7 +44,7 @@ func StoredID(dir string) uint64 {
 
 // NewJoiner locks cfg.Dir, which must not hold a replica that has participated, and listens at cfg.Listen. The caller
 // must call Close.
-func NewNewcomer(cfg Config) (*Joiner, error) {
+func NewJoiner(cfg Config) (*Joiner, error) {
 	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // joining needs no backup
 		return nil, cfg.RestoreErr
 	}
@@ -64,9 +64,9 @@ func NewNewcomer(cfg Config) (*Joiner, error) {
 	}
 	n := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
 	n.peers = peer.New(peer.Config{
-		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, Election: cfg.ElectionTimeout},
+		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
 		Listener: listener, Network: cfg.network(), TLS: cfg.Certificates,
-		Standing: n.handleDiscovery, Sought: func() { n.dialedByCluster.Store(true) }, Logger: cfg.Logger, Allowance: cfg.Allowance,
+		HandleQuery: n.handleDiscovery, OnMemberExpected: func() { n.dialedByCluster.Store(true) }, Logger: cfg.Logger, Slack: cfg.SchedulingSlack,
 	})
 	return n, nil
 }
@@ -106,21 +106,21 @@ func (j *Joiner) Close() error {
 	return j.peers.Close()
 }
 
-func (j *Joiner) handleDiscovery(peer.Query) peer.Standing {
+func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	j.dir.mu.Lock()
 	defer j.dir.mu.Unlock()
 	f := &j.dir.discovery
 	s := j.cfg.discoveryResponse(f.DiskID)
-	s.Backup, s.Seen, s.Join = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
-	if s.Heard = f.ClusterSeen; len(f.InitialMembers) > 0 {
-		s.Confirmed = f.BootstrapID
+	s.Backup, s.ProposedBootstrap, s.JoinOnly = j.cfg.Backup, j.seenBootstrapID, j.cfg.Join
+	if s.SawCluster = f.ClusterSeen; len(f.InitialMembers) > 0 {
+		s.ConfirmedBootstrap = f.BootstrapID
 	}
 	return s
 }
 
 // Run blocks until the directory has a replica ID, and returns the configuration for Open. After each round that makes
 // no progress it calls onWait with the reason.
-func (j *Joiner) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
+func (j *Joiner) Run(ctx context.Context, onWait func(WaitStatus)) (Config, error) {
 	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
 	var results []probeResult
 	for j.dir.discovery.Replica == 0 {
@@ -145,16 +145,16 @@ func (j *Joiner) Run(ctx context.Context, onWait func(Wait)) (Config, error) {
 }
 
 // advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
-func (j *Joiner) advance(ctx context.Context, results []probeResult) (Wait, error) {
+func (j *Joiner) advance(ctx context.Context, results []probeResult) (WaitStatus, error) {
 	f := j.dir.discovery
 	switch {
-	case len(f.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.Founding == f.BootstrapID }):
-		return Wait{}, j.assignInitialID()
+	case len(f.InitialMembers) > 0 && slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() && a.BootstrapID == f.BootstrapID }):
+		return WaitStatus{}, j.assignInitialID()
 	case f.ClusterSeen:
 		return j.requestJoin(ctx, results)
-	case slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() || a.err == nil && a.Heard }):
+	case slices.ContainsFunc(results, func(a probeResult) bool { return a.isReplica() || a.err == nil && a.SawCluster }):
 		f.ClusterSeen = true
-		return Wait{}, j.dir.writeDiscovery(f)
+		return WaitStatus{}, j.dir.writeDiscovery(f)
 	}
 	return j.tryBootstrap(results)
 }
@@ -177,13 +177,13 @@ func (j *Joiner) config(results []probeResult) Config {
 
 // A probeResult describes the process at one of the addresses in Options.Peers.
 type probeResult struct {
-	peer.Standing
+	peer.QueryResponse
 	address string // as spelled in Options.Peers
 	err     error  // why the probe failed; the other fields except address are then zero
 }
 
 func (p probeResult) isReplica() bool { return p.Replica != 0 }
-func (p probeResult) canAdmit() bool  { return p.Admits && p.Quorum }
+func (p probeResult) canAdmit() bool  { return p.AcceptsJoins && p.HasQuorum }
 
 // probePeers concurrently probes all addresses in cfg.Peers except this process's own, and returns the results in list
 // order. Once a member that can admit has responded, it waits only briefly for the remaining hosts.
@@ -215,10 +215,10 @@ func probeAddress(ctx context.Context, peers *peer.Transport, address string, q 
 	switch {
 	case err != nil:
 		err = unreachableReason(err)
-	case s.Waits:
+	case s.AwaitsBootstrap:
 		err = errors.New("it waits to bootstrap from Options.Members")
 	default:
-		return probeResult{Standing: s, address: address}
+		return probeResult{QueryResponse: s, address: address}
 	}
 	return probeResult{address: address, err: err}
 }
@@ -229,7 +229,7 @@ func probeAddress(ctx context.Context, peers *peer.Transport, address string, q 
 func replicaAddresses(results []probeResult, bootstrapID string) map[uint64]string {
 	found := make(map[uint64]string)
 	for _, a := range results {
-		if a.isReplica() && !a.Unmet && !peer.FoundedApart(a.Founding, bootstrapID) {
+		if a.isReplica() && !a.NoKnownPeers && !peer.DifferentBootstraps(a.BootstrapID, bootstrapID) {
 			found[a.Replica] = a.address
 		}
 	}

@@ -14,28 +14,28 @@ import (
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
 // addresses have responded, the Joiner confirms their set of disk IDs. When all have confirmed the same set, it takes
 // its replica ID in the new cluster.
-func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
+func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 	if j.cfg.Join {
-		return Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
+		return WaitStatus{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
 			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.path)}, nil
 	}
 	if obstacles := j.bootstrapObstacles(results); len(obstacles) > 0 {
 		j.allEmptySince = time.Time{}
-		return Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
+		return WaitStatus{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(j.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
 	switch alone := len(results) == 0; { // there is no peer to probe, but a leader keeps dialing a lost member
 	case alone && j.dialedByCluster.Load():
-		return Wait{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
+		return WaitStatus{Reason: "a running cluster has a member at this address, and Peers names no other: give all replicas the same Peers"}, nil
 	case alone && time.Since(j.listeningSince) < max(j.cfg.ElectionTimeout, time.Second):
-		return Wait{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to another"}, nil
+		return WaitStatus{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to another"}, nil
 	case j.cfg.RestoreErr != nil:
-		return Wait{}, j.cfg.RestoreErr
+		return WaitStatus{}, j.cfg.RestoreErr
 	}
 	f := j.dir.discovery
 	members := []initialMember{{j.cfg.Address, f.DiskID}}
 	for _, a := range results {
-		members = append(members, initialMember{a.address, a.Storage})
+		members = append(members, initialMember{a.address, a.DiskID})
 	}
 	slices.SortFunc(members, func(a, b initialMember) int { return hostport.Compare(a.Address, b.Address) })
 	bootstrapID := j.bootstrapID(members)
@@ -44,18 +44,18 @@ func (j *Joiner) tryBootstrap(results []probeResult) (Wait, error) {
 		j.seenBootstrapID, j.allEmptySince = bootstrapID, time.Now()
 	}
 	j.dir.mu.Unlock()
-	unconfirmed := Wait{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
+	unconfirmed := WaitStatus{Reason: "waiting to bootstrap the cluster: all addresses are empty, and have yet to confirm that"}
 	switch {
 	case bootstrapID != f.BootstrapID:
 		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
-		if f.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.Seen != bootstrapID }) {
+		if f.BootstrapID != "" && slices.ContainsFunc(results, func(a probeResult) bool { return a.ProposedBootstrap != bootstrapID }) {
 			return unconfirmed, nil
 		}
-		return Wait{}, j.confirm(bootstrapID, members)
-	case slices.ContainsFunc(results, func(a probeResult) bool { return a.Confirmed != bootstrapID }):
+		return WaitStatus{}, j.confirm(bootstrapID, members)
+	case slices.ContainsFunc(results, func(a probeResult) bool { return a.ConfirmedBootstrap != bootstrapID }):
 		return unconfirmed, nil
 	}
-	return Wait{}, j.assignInitialID()
+	return WaitStatus{}, j.assignInitialID()
 }
 
 // AllEmptyFor returns how long the listed addresses have been known to host no replica of an earlier cluster. Call it
@@ -79,7 +79,7 @@ func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 			why = a.err.Error()
 		case !slices.EqualFunc(a.Peers, j.cfg.Peers, hostport.Same):
 			why = fmt.Sprintf("its Peers have %q in place of %q", missingAddresses(a.Peers, j.cfg.Peers), missingAddresses(j.cfg.Peers, a.Peers))
-		case a.Join:
+		case a.JoinOnly:
 			why = "it has Join, which forbids a bootstrap"
 		case a.Groups != j.cfg.Groups:
 			why = fmt.Sprintf("its Groups are %d, not %d", a.Groups, j.cfg.Groups)
@@ -116,7 +116,7 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 // that a cluster exists.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	f := j.dir.discovery
-	var common []peer.Storage
+	var common []peer.DiskID
 	for _, other := range members {
 		if f.BootstrapID == "" || slices.Contains(f.CommonDiskIDs, other.DiskID) {
 			common = append(common, other.DiskID)

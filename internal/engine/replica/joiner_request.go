@@ -12,36 +12,36 @@ import (
 
 // requestJoin asks a member to admit this directory to the cluster. It prefers the leader, so that normally a single
 // member limits the rate of admissions.
-func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (Wait, error) {
+func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitStatus, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return !a.canAdmit() })
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
 	}
 	f := j.dir.discovery
-	address := admitters[max(slices.IndexFunc(admitters, func(a probeResult) bool { return a.Leads }), 0)].address
-	a := probeAddress(ctx, j.peers, address, peer.Query{Applicant: &peer.Applicant{Address: j.cfg.Address, Storage: f.DiskID}})
+	address := admitters[max(slices.IndexFunc(admitters, func(a probeResult) bool { return a.IsLeader }), 0)].address
+	a := probeAddress(ctx, j.peers, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: f.DiskID}})
 	why := "it did not respond to the join request"
 	switch {
 	case a.err != nil:
 		why = a.err.Error()
-	case a.Admission == nil:
-	case a.Admission.Spent:
-		return Wait{Reason: "waiting to join: this directory is a copy of one that has taken part, and asks again as a new one"},
+	case a.JoinResponse == nil:
+	case a.JoinResponse.DiskIDUsed:
+		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that has taken part, and asks again as a new one"},
 			j.dir.writeDiscovery(newDiscoveryState(f.Cluster, f.Address, true))
-	case a.Admission.Replica != 0 && a.Admission.Replica <= math.MaxUint32:
-		f.Replica, f.Replaces, f.BootstrapID, f.InitialMembers, f.CommonDiskIDs = a.Admission.Replica, a.Admission.Replaces, a.Founding, nil, nil
+	case a.JoinResponse.Replica != 0 && a.JoinResponse.Replica <= math.MaxUint32:
+		f.Replica, f.Replaces, f.BootstrapID, f.InitialMembers, f.CommonDiskIDs = a.JoinResponse.Replica, a.JoinResponse.Replaces, a.BootstrapID, nil, nil
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", f.Replica, "replaces", f.Replaces)
-		return Wait{}, j.dir.writeDiscovery(f)
+		return WaitStatus{}, j.dir.writeDiscovery(f)
 	default:
-		why = a.Admission.Why
+		why = a.JoinResponse.Reason
 	}
-	return Wait{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
+	return WaitStatus{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
 }
 
 // explainNoAdmitter explains why no member can accept a join request.
-func (j *Joiner) explainNoAdmitter(results []probeResult) Wait {
-	if slices.ContainsFunc(results, func(a probeResult) bool { return a.Quorum }) {
-		return Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart one with it"}
+func (j *Joiner) explainNoAdmitter(results []probeResult) WaitStatus {
+	if slices.ContainsFunc(results, func(a probeResult) bool { return a.HasQuorum }) {
+		return WaitStatus{Reason: "waiting to be admitted: no member has Options.Peers. Restart one with it"}
 	}
 	var states []string
 	for _, a := range results {
@@ -55,7 +55,7 @@ func (j *Joiner) explainNoAdmitter(results []probeResult) Wait {
 	}
 	reason := peer.Printable("this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")")
 	if advice := recoveryAdvice(results, len(j.cfg.Peers)); advice != "" {
-		return Wait{Reason: reason + ". " + advice, NoMajority: true}
+		return WaitStatus{Reason: reason + ". " + advice, NoQuorum: true}
 	}
-	return Wait{Reason: reason}
+	return WaitStatus{Reason: reason}
 }

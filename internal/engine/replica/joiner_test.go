@@ -30,7 +30,7 @@ func (j *Joiner) round(t *testing.T, b, c byte, confirmed string) {
 	var results []probeResult
 	for i, diskID := range []byte{b, c} {
 		results = append(results, probeResult{address: threeAddresses[i+1],
-			Standing: peer.Standing{Storage: peer.Storage{diskID}, Groups: 1, Peers: threeAddresses, Confirmed: confirmed, Seen: j.seenBootstrapID}})
+			QueryResponse: peer.QueryResponse{DiskID: peer.DiskID{diskID}, Groups: 1, Peers: threeAddresses, ConfirmedBootstrap: confirmed, ProposedBootstrap: j.seenBootstrapID}})
 	}
 	_, err := j.advance(t.Context(), results)
 	require.NoError(t, err)
@@ -42,17 +42,17 @@ func TestJoinerBootstrapsOnceAllHaveConfirmed(t *testing.T) {
 	n.round(t, 1, 2, "")
 	n.round(t, 1, 2, "")
 	require.Zero(t, n.dir.discovery.Replica)
-	stale := n.handleDiscovery(peer.Query{}).Confirmed
+	stale := n.handleDiscovery(peer.Query{}).ConfirmedBootstrap
 
 	n.dir.release()
 	n = offlineJoiner(t, dir)
-	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).Confirmed, "a restart keeps the promise")
+	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap, "a restart keeps the promise")
 	n.round(t, 1, 3, stale) // a disk was lost meanwhile
-	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).Confirmed, "another may still found that")
+	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap, "another may still found that")
 	n.round(t, 1, 3, stale)
 	n.round(t, 1, 3, stale)
 	require.Zero(t, n.dir.discovery.Replica)
-	n.round(t, 1, 3, n.handleDiscovery(peer.Query{}).Confirmed)
+	n.round(t, 1, 3, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap)
 	require.Equal(t, uint64(1), n.dir.discovery.Replica)
 }
 
@@ -62,12 +62,12 @@ func TestJoinerKeepsAQuorumOfAllItConfirmed(t *testing.T) {
 	n.round(t, 1, 2, "")
 	n.round(t, 1, 3, "")
 	n.round(t, 1, 3, "")
-	confirmed := n.handleDiscovery(peer.Query{}).Confirmed
+	confirmed := n.handleDiscovery(peer.Query{}).ConfirmedBootstrap
 	n.round(t, 4, 3, "")
 	n.round(t, 4, 3, "")
 	s := n.handleDiscovery(peer.Query{})
-	require.True(t, s.Heard)
-	require.Equal(t, confirmed, s.Confirmed)
+	require.True(t, s.SawCluster)
+	require.Equal(t, confirmed, s.ConfirmedBootstrap)
 }
 
 // A format that a release has written stays readable.
@@ -81,7 +81,7 @@ func TestDiscoveryFileVersion1(t *testing.T) {
 	dir := t.TempDir()
 	damaged := strings.Replace(string(stored), `"replica": 1`, `"replica": 2`, 1)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, discoveryName), []byte(damaged), 0o644))
-	_, err = NewNewcomer(Config{Dir: dir})
+	_, err = NewJoiner(Config{Dir: dir})
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "its checksum is wrong")
 	require.FileExists(t, filepath.Join(dir, discoveryName))

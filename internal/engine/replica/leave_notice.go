@@ -18,7 +18,7 @@ const leaveTimeoutFactor = 3
 // peer that misses the notice cannot distinguish the shutdown from a network partition, and waits for the TTL when it
 // shuts down too. The notice therefore also goes to peers that were recently unreachable, but with a shorter timeout,
 // since they are probably down.
-func (r *Replica) Goodbye() {
+func (r *Replica) AnnounceLeave() {
 	if !r.beginCall() {
 		return
 	}
@@ -32,7 +32,7 @@ func (r *Replica) Goodbye() {
 	epoch := binary.BigEndian.AppendUint64(nil, r.self.Epoch)
 	unreachable := r.peers.Unreachable()
 	var all sync.WaitGroup
-	for id := range r.peers.Met() {
+	for id := range r.peers.PeerEpochs() {
 		if r.registry.store.Removed(id) {
 			continue
 		}
@@ -41,7 +41,7 @@ func (r *Replica) Goodbye() {
 			timeout = leaveTimeoutFactor * peer.BaseTimeout(r.electionTimeout)
 		}
 		all.Go(func() {
-			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.GreetWaits)); err != nil {
+			if err := r.sendOnce(id, kindLeaveNotice, epoch, timeout+r.schedulingSlack(raft.HandshakeWaits)); err != nil {
 				r.logger.Debug("leave notice not sent", "to", id, "err", err)
 			}
 		})
@@ -65,7 +65,7 @@ func (r *Replica) sendOnce(to uint64, kind peer.Kind, payload []byte, timeout ti
 func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 	r.mu.Lock()
 	r.leftEpochs[from] = max(r.leftEpochs[from], epoch)
-	notify := r.events.Departed
+	notify := r.events.OnPeerLeft
 	r.mu.Unlock()
 	if notify != nil {
 		notify()
@@ -73,8 +73,8 @@ func (r *Replica) handleLeaveNotice(from, epoch uint64) {
 }
 
 // LeftGracefully implements raft.Host. It returns the peers whose latest incarnation has sent a leave notice.
-func (r *Replica) Departed() map[uint64]bool {
-	met := r.peers.Met()
+func (r *Replica) LeftGracefully() map[uint64]bool {
+	met := r.peers.PeerEpochs()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	left := make(map[uint64]bool)

@@ -47,21 +47,21 @@ func testReplicaGoodbye(t *testing.T) {
 		c.frames(3, id) // they have met now
 	}
 	former := c.running[3].Epoch
-	c.running[3].host.Goodbye()
+	c.running[3].host.AnnounceLeave()
 	for _, id := range []uint64{1, 2} {
-		require.Equal(t, map[uint64]bool{3: true}, c.running[id].host.Departed(), "Goodbye waits until it is heard")
+		require.Equal(t, map[uint64]bool{3: true}, c.running[id].host.LeftGracefully(), "Goodbye waits until it is heard")
 		c.awaitGoodbye(id)
 	}
-	require.Empty(t, c.running[3].host.Departed())
+	require.Empty(t, c.running[3].host.LeftGracefully())
 
 	c.close(3)
 	c.open(3)
 	c.propose(3, "back")
 	conn := c.frames(3, 1)
-	require.Empty(t, c.running[1].host.Departed())
+	require.Empty(t, c.running[1].host.LeftGracefully())
 	require.NoError(t, conn.Send(kindLeaveNotice, binary.BigEndian.AppendUint64(nil, former)))
 	c.awaitGoodbye(1)
-	require.Empty(t, c.running[1].host.Departed())
+	require.Empty(t, c.running[1].host.LeftGracefully())
 }
 
 // A replica that could not be reached a moment ago hears the goodbye too.
@@ -81,10 +81,10 @@ func testReplicaGoodbyeAfterTrouble(t *testing.T) {
 	_, err := peers.Dial(t.Context(), 1, c.options[1].Address)
 	require.Error(t, err)
 	require.Error(t, peers.Unreachable()[1])
-	network.Join()
-	c.running[3].host.Goodbye()
+	network.Reconnect()
+	c.running[3].host.AnnounceLeave()
 	c.awaitGoodbye(1)
-	require.True(t, c.running[1].host.Departed()[3])
+	require.True(t, c.running[1].host.LeftGracefully()[3])
 }
 
 // Frames of kinds that a replica does not know, as a newer version may send, are ignored: what
@@ -101,7 +101,7 @@ func TestReplicaIgnoresUnknownFrames(t *testing.T) {
 	}
 	require.NoError(t, conn.Send(kindLeaveNotice, binary.BigEndian.AppendUint64(nil, c.running[2].Epoch)))
 	c.awaitGoodbye(1)
-	require.True(t, c.running[1].host.Departed()[2])
+	require.True(t, c.running[1].host.LeftGracefully()[2])
 	c.propose(2, "goes on")
 
 	w := &raftTransport{onLeaveNotice: func(uint64, uint64) { t.Error("taken") }}

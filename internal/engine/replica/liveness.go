@@ -109,7 +109,7 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	leader, term := r.shards[0].Leader()
 	follows := leader != 0 && leader != r.id && r.inContactWith(leader)
-	unreachable, left := r.peers.Unreachable(), r.Departed()
+	unreachable, left := r.peers.Unreachable(), r.LeftGracefully()
 	report := r.leaderReport.Load()
 	current := report != nil && report.leader == leadership{leader, term}
 	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
@@ -121,8 +121,8 @@ func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
 	all := make(map[uint64]raft.Contact, len(replicas))
 	for _, id := range replicas {
 		reported := report.contact(id)
-		own := raft.Contact{Ago: r.peers.Heard(id), Err: unreachableReason(unreachable[id])}
-		if left[id] && !peer.Rejected(unreachable[id]) { // a leave notice follows a handshake, which clears rejections
+		own := raft.Contact{Ago: r.peers.SinceContact(id), Err: unreachableReason(unreachable[id])}
+		if left[id] && !peer.IsRejected(unreachable[id]) { // a leave notice follows a handshake, which clears rejections
 			own.Err = errLeftGracefully
 		}
 		// A replica that is catching up may still count a voter that the leader has removed.
@@ -226,7 +226,7 @@ func (r *Replica) unheardByLeader(by uint64) bool {
 // inContactWith reports whether a message from a replica arrived within the last election timeout. It adds slack,
 // because messages wait to be read in a CPU-starved process.
 func (r *Replica) inContactWith(replica uint64) bool {
-	ago := r.peers.Heard(replica)
+	ago := r.peers.SinceContact(replica)
 	return replica == r.id || ago >= 0 && ago < r.electionTimeout+r.schedulingSlack(2)
 }
 
@@ -243,7 +243,7 @@ func unreachableReason(err error) error {
 	var (
 		errno     syscall.Errno
 		dnsErr    *net.DNSError
-		rejection *peer.Refusal
+		rejection *peer.Rejection
 		timeout   net.Error
 		dial      *peer.DialError
 	)

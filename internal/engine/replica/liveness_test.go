@@ -51,7 +51,7 @@ func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
 }
 
 func TestReasons(t *testing.T) {
-	rejection := &peer.Refusal{By: 2, Text: "this is cluster a"}
+	rejection := &peer.Rejection{By: 2, Text: "this is cluster a"}
 	for want, err := range map[string]error{
 		"connection refused":                   &net.OpError{Op: "dial", Err: fmt.Errorf("connect: %w", syscall.ECONNREFUSED)},
 		"no such host":                         &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host", Name: "app-9"}},

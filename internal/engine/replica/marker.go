@@ -131,7 +131,7 @@ func (d *directory) initMarker(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
-	var diskID peer.Storage
+	var diskID peer.DiskID
 	_, _ = crand.Read(diskID[:]) // never fails
 	if d.selfHealing {
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
@@ -266,15 +266,15 @@ func (d *directory) save() error {
 }
 
 // diskID returns the directory's disk ID, which is generated once and is never zero.
-func (m marker) diskID() peer.Storage {
+func (m marker) diskID() peer.DiskID {
 	s, _ := parseDiskID(m.DiskID) // validated by decodeMarker
 	return s
 }
 
-func parseDiskID(s string) (diskID peer.Storage, ok bool) {
+func parseDiskID(s string) (diskID peer.DiskID, ok bool) {
 	raw, err := hex.DecodeString(s)
 	copy(diskID[:], raw)
-	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.Storage{}
+	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.DiskID{}
 }
 
 func (m *marker) header() (format int, sum *string) { return m.Format, &m.Sum }

@@ -46,7 +46,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	if err != nil {
 		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrUnknown, err))
 	}
-	m := raft.Membership{Removed: make(map[uint64]bool), Heard: make(map[uint64]bool), Last: all.ConfigChangeID}
+	m := raft.Membership{Removed: make(map[uint64]bool), Contacted: make(map[uint64]bool), ConfigChangeID: all.ConfigChangeID}
 	for id := range all.Removed {
 		m.Removed[id] = true
 	}
@@ -54,7 +54,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		for id := range replicas {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
 				Voting: voting, NonVoting: !r.wantsVote(id), MaxLevel: r.maxLevel(id)})
-			m.Heard[id] = id == r.id || r.registry.store.Heard(id)
+			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
 		}
 	}
 	return m, nil
@@ -109,7 +109,7 @@ func (r *Replica) checkKnownToQuorum(ctx context.Context, replica uint64, voters
 }
 
 // AnnounceAddress implements raft.Host. It records the address of a replica that is being added, and gossips it.
-func (r *Replica) Introduce(ctx context.Context, replica uint64, address string) error {
+func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address string) error {
 	if !r.beginCall() {
 		return raft.ErrClosed
 	}
@@ -117,17 +117,17 @@ func (r *Replica) Introduce(ctx context.Context, replica uint64, address string)
 	members, _ := r.registry.locatedMembers()
 	start := time.Now()
 	responded, _ := r.handshake(ctx, append(members, replica)) // learn what the members know about the replica
-	at, seen := r.registry.store.Address(replica), r.registry.store.Heard(replica)
+	at, seen := r.registry.store.Address(replica), r.registry.store.EverConnected(replica)
 	if replica == r.id {
 		at, seen = r.self.Address, true
 	}
-	record := r.registry.store.Introduce
+	record := r.registry.store.AddAddress
 	if seen && !hostport.Same(at, address) {
 		if replica == r.id || slices.Contains(responded, replica) || r.recentlySeen(replica, start) {
 			return fmt.Errorf("%w: replica %d reports the address %q, not %q: to move it, restart it with another Address",
 				ErrMember, replica, at, address)
 		}
-		record = r.registry.store.Relocate
+		record = r.registry.store.OverrideAddress
 	}
 	if replica == r.id {
 		return nil
@@ -169,7 +169,7 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 // longer than that.
 func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
 	window := 2*r.electionTimeout + time.Since(start) // read first, so that a pause cannot widen the window
-	ago := r.peers.Heard(replica)
+	ago := r.peers.SinceContact(replica)
 	return ago >= 0 && ago < window
 }
 
@@ -180,13 +180,13 @@ func (r *Replica) Zone(replica uint64) string {
 	return r.registry.store.Zone(replica)
 }
 
-func (r *Replica) Elections() map[uint64]time.Duration {
-	all := r.peers.Elections()
+func (r *Replica) ElectionTimeouts() map[uint64]time.Duration {
+	all := r.peers.ElectionTimeouts()
 	maps.DeleteFunc(all, func(id uint64, _ time.Duration) bool { return r.registry.store.Removed(id) })
 	return all
 }
 
-func (r *Replica) Places() map[uint64]string {
+func (r *Replica) Addresses() map[uint64]string {
 	all := make(map[uint64]string)
 	for _, id := range slices.Concat(sortedIDs(r.registry.store.Addresses()), r.otherInitialMembers()) {
 		all[id] = r.registry.displayAddress(id)
@@ -198,7 +198,7 @@ func (r *Replica) maxLevel(replica uint64) int {
 	if replica == r.id {
 		return int(r.self.Level)
 	}
-	return int(r.peers.Speaks(replica))
+	return int(r.peers.LastLevel(replica))
 }
 
 func (r *Replica) wantsVote(replica uint64) bool {
@@ -247,7 +247,7 @@ func (r *Replica) watchMembership() {
 
 // RemovedFromAllGroups returns the replicas that were removed from every group. A replica is removed from one group at
 // a time, and is still needed until the last removal. Only tests call this method.
-func (r *Replica) RemovedOfAll() (map[uint64]bool, error) {
+func (r *Replica) RemovedFromAllGroups() (map[uint64]bool, error) {
 	removed, _, err := r.readRemovals()
 	return removed, err
 }
@@ -264,10 +264,10 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 		if err := r.registry.store.Remove(sortedIDs(newlyRemoved)...); err != nil {
 			r.logger.Error("cannot record which replicas were removed", "err", err)
 		}
-		r.workers.Go(func() { r.peers.Dismiss(newlyRemoved) })
+		r.workers.Go(func() { r.peers.Evict(newlyRemoved) })
 	}
 	r.mu.Lock()
-	notify := r.events.Members
+	notify := r.events.OnMembershipChange
 	r.mu.Unlock()
 	if notify != nil {
 		notify()
@@ -276,10 +276,10 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 
 // handleOwnRemoval isolates this replica and reports its removal from the cluster. rejection is the peer's rejection
 // that revealed the removal, or nil if the replica learned of it from its groups.
-func (r *Replica) handleOwnRemoval(rejection *peer.Refusal) {
+func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
 	r.transport.isolated.Store(true)
 	r.mu.Lock()
-	notify := r.events.Refused
+	notify := r.events.OnFailure
 	if r.removed || r.closed {
 		notify = nil
 	}

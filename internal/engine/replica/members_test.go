@@ -36,7 +36,7 @@ func (c *replicas) changeSoon(id uint64, next raft.Change, done func(raft.Member
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a request that is lost with its leader has no answer
 		defer cancel()
-		_ = c.running[id].Change(ctx, m.Last, next)
+		_ = c.running[id].Change(ctx, m.ConfigChangeID, next)
 		return false
 	})
 }
@@ -65,12 +65,12 @@ func testReplicaJoins(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
 	addr := testenv.FreeAddresses(t, 1)[0]
-	require.NoError(t, leader.host.Introduce(ctx, 4, addr))
+	require.NoError(t, leader.host.AnnounceAddress(ctx, 4, addr))
 	isMember := func(m raft.Membership) bool { return m.Member(4) != nil }
 	votes := func(m raft.Membership) bool { return slices.Contains(m.Voters(), 4) }
 	old := c.membershipSoon(1)
 	c.changeSoon(1, raft.Change{Kind: raft.AddMember, Replica: 4}, isMember)
-	require.ErrorIs(t, leader.Change(ctx, old.Last, raft.Change{Kind: raft.RemoveMember, Replica: 3}), raft.ErrDropped, "there was a change since")
+	require.ErrorIs(t, leader.Change(ctx, old.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: 3}), raft.ErrDropped, "there was a change since")
 	require.ElementsMatch(t, []uint64{1, 2, 3}, c.membershipSoon(1).Voters())
 
 	o := c.options[1]
@@ -94,7 +94,7 @@ func testReplicaJoins(t *testing.T) {
 	lagged.await(t, "a snapshot in which it has no vote", func() bool { return lagged.restored > 0 })
 	fill(4)
 	m := c.membershipSoon(1)
-	require.ErrorIs(t, leader.Change(ctx, m.Last, raft.Change{Kind: raft.PromoteMember, Replica: 4}), raft.ErrDropped, "only itself knows whether it is up to date")
+	require.ErrorIs(t, leader.Change(ctx, m.ConfigChangeID, raft.Change{Kind: raft.PromoteMember, Replica: 4}), raft.ErrDropped, "only itself knows whether it is up to date")
 	c.changeSoon(4, raft.Change{Kind: raft.PromoteMember, Replica: 4}, votes)
 	restart()
 	c.propose(4, "restarted before a snapshot that has its vote")

@@ -134,10 +134,10 @@ func (p *progressTracker) sortByProgress(shard uint64, followers []uint64) {
 
 // TransferTargets implements raft.Engine. It sends no messages, since a leader has recent responses from every
 // reachable follower.
-func (s *shard) Successors() []uint64 {
+func (s *shard) TransferTargets() []uint64 {
 	r := s.r
 	others := slices.DeleteFunc(sortedIDs(s.Members()), func(id uint64) bool {
-		ago := r.peers.Heard(id)
+		ago := r.peers.SinceContact(id)
 		return id == r.id || ago < 0 || ago > r.electionTimeout/2
 	})
 	r.transport.progress.sortByProgress(s.id, others)

@@ -21,7 +21,7 @@ import (
 type registry struct {
 	configured map[uint64]string // from Options.Members
 	contacts   map[uint64]string // from Options.Contacts
-	store      *peer.Book        // the peer store, which has the advertised addresses
+	store      *peer.Store       // the peer store, which has the advertised addresses
 	initial    map[uint64]string // from the first start
 	listed     []string          // Options.Peers
 

@@ -19,7 +19,7 @@ func probeTimeout(election time.Duration) time.Duration {
 func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	var (
 		accepted                  []uint64
-		rejections, wrongReplicas []*peer.Refusal
+		rejections, wrongReplicas []*peer.Rejection
 	)
 	for _, addresses := range []map[uint64]string{cfg.Members, cfg.Contacts} {
 		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout(r.electionTimeout))
@@ -63,7 +63,7 @@ func (r *Replica) reprobeInitialMembers() error {
 }
 
 // isWrongReplica reports whether an unexpected replica responded at an address, and no removal explains that.
-func (r *Replica) isWrongReplica(rejection *peer.Refusal, accepted []uint64) bool {
+func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
 	return !r.dir.selfHealing && rejection.Code == peer.CodeReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
 }
 
@@ -77,7 +77,7 @@ func (r *Replica) anyInitialMemberRemoved() bool {
 // wrongReplicaError returns the error for an initial member that, at its first start, finds a different replica at
 // another initial member's address. Either the addresses are wrong, or the cluster was bootstrapped long ago.
 // Bootstrapping again with members that have all left would create a second cluster with the same name.
-func (r *Replica) wrongReplicaError(rejection *peer.Refusal) error {
+func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
 	if r.dir.marker.InitialMembers[rejection.By] != "" {
 		return fmt.Errorf("%w: %w. Another initial member of cluster %q answers at the address of one: Members %s has wrong addresses",
 			ErrMembers, rejection, r.dir.marker.Cluster, formatAddresses(r.dir.marker.InitialMembers))
@@ -88,12 +88,12 @@ func (r *Replica) wrongReplicaError(rejection *peer.Refusal) error {
 }
 
 // wipedError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
-func (r *Replica) wipedError(rejection *peer.Refusal) error {
+func (r *Replica) wipedError(rejection *peer.Rejection) error {
 	if r.dir.selfHealing {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
 			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.path)
 	}
-	id := max(rejection.Unused, r.registry.store.Unused(append(sortedIDs(r.dir.marker.InitialMembers), r.id)...))
+	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.marker.InitialMembers), r.id)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, give that id up: start this process with an empty directory, the new id %d and Join "+
 		"(%s), and run %s with QUORUMLOCK_URL set to the dashboard of a replica that works (and its token in QUORUMLOCK_HEADER), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers this happens by itself. If the disk is not lost, mount it at %s again, but never a snapshot of it. If another process runs as "+
@@ -103,7 +103,7 @@ func (r *Replica) wipedError(rejection *peer.Refusal) error {
 
 // handleRejection is called when a peer rejects this replica. It reports a failure if the rejection means that the
 // replica can no longer participate.
-func (r *Replica) handleRejection(rejection *peer.Refusal) {
+func (r *Replica) handleRejection(rejection *peer.Rejection) {
 	r.mu.Lock()
 	active := r.running && !r.closed
 	if rejection.Code == peer.CodeMembers || rejection.Code == peer.CodeGroups {
@@ -136,7 +136,7 @@ func (r *Replica) handleRejection(rejection *peer.Refusal) {
 // remaining initial members, so that misconfigured replicas cannot stop the others. Replicas that were added later do
 // not count, since there may be any number of them, and a conflict never stops a replica that joined. The membership in
 // the log is not used, because it is outdated just after a start.
-func (r *Replica) evaluateRejection(rejection *peer.Refusal) (notify func(error), err error) {
+func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(error), err error) {
 	conflict := r.checkBootstrapConflicts()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,11 +158,11 @@ func (r *Replica) evaluateRejection(rejection *peer.Refusal) (notify func(error)
 					r.logger.Error("cannot record that this replica was refused", "err", err)
 				}
 			})
-			return r.events.Refused, err
+			return r.events.OnFailure, err
 		}
 	case conflict != nil && !r.bootstrap.conflictReported:
 		r.bootstrap.conflictReported = true
-		return r.events.Refused, conflict
+		return r.events.OnFailure, conflict
 	}
 	return nil, nil
 }

@@ -28,7 +28,7 @@ func TestReplicaLearnsOfAMissedRemoval(t *testing.T) {
 			})
 			testenv.Eventually(t, "it votes in the second group", func() bool {
 				m, err := shards[1].Membership(t.Context())
-				return err == nil && m.Votes(3)
+				return err == nil && m.IsVoter(3)
 			})
 		}
 		c.close(3)

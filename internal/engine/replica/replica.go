@@ -89,9 +89,9 @@ func Open(cfg Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Id
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	id := raft.Identity{Epoch: r.self.Epoch, Storage: r.self.Storage, Backup: dir.marker.Backup,
+	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.marker.Backup,
 		Initial: !dir.marker.Joined, Replaces: dir.matchingDiscovery().Replaces}
-	if r.self.Founding != "" {
+	if r.self.BootstrapID != "" {
 		id.MinLevel = min(discoveryLevel, cfg.Level)
 	}
 	return r, id, nil
@@ -108,7 +108,7 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 		events:           ev,
 		electionTimeout:  cfg.ElectionTimeout,
 		tick:             tickOf(cfg.ElectionTimeout),
-		bootstrapWait:    peer.MeetTime(cfg.ElectionTimeout),
+		bootstrapWait:    peer.AnnounceTime(cfg.ElectionTimeout),
 		dir:              dir,
 		closing:          make(chan struct{}),
 		logGrew:          make(chan struct{}, 1),
@@ -121,16 +121,16 @@ func newReplica(cfg Config, dir *directory, m []raft.StateMachine, ev raft.Event
 	if cfg.Faults != nil {
 		r.bootstrapWait = cfg.Faults.Shorten(r.bootstrapWait)
 	}
-	r.forwarder, r.slackFunc = newForwarder(), cfg.Allowance
+	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
 	r.repeater.r = r
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
 	for i := range m {
 		s := &shard{r: r, id: shardOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(m), s.readIndex, s.readOverdue)
-		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.Paced
+		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
 		s.fsm = &fsm{machine: m[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindIDs: r.bindIDs,
-			snapshotIndex: s.Snapshotted, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
+			snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
 	}
 	return r
@@ -142,10 +142,10 @@ func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
 // PeerStore returns this replica's persistent records of its peers.
-func (r *Replica) Book() *peer.Book { return r.registry.store }
+func (r *Replica) PeerStore() *peer.Store { return r.registry.store }
 
 // RejectionCount returns the number of distinct rejections received from peers, up to maxLoggedRejections.
-func (r *Replica) Refusals() int {
+func (r *Replica) RejectionCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.loggedRejections)
@@ -186,7 +186,7 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 // handleStream passes a stream that a peer opened to the event handler.
 func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	r.mu.Lock()
-	f := r.events.Connected
+	f := r.events.OnStream
 	r.mu.Unlock()
 	if f != nil && !r.transport.isolated.Load() {
 		f(from, s)
@@ -196,7 +196,7 @@ func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 // onLogSync passes the duration of a log write to the event handler.
 func (r *Replica) onLogSync(took time.Duration) {
 	r.mu.Lock()
-	notify := r.events.Synced
+	notify := r.events.OnLogSync
 	r.mu.Unlock()
 	if notify != nil {
 		notify(took)
@@ -207,7 +207,7 @@ func (r *Replica) Unreachable() map[uint64]error { return r.peers.Unreachable() 
 
 // Warnings implements raft.Host.
 func (r *Replica) Warnings() []string {
-	return append(r.peers.Foreign(), r.transport.snapshots.describe(r.id, r.electionTimeout)...)
+	return append(r.peers.ForeignPeers(), r.transport.snapshots.describe(r.id, r.electionTimeout)...)
 }
 
 func (r *Replica) Levels() map[uint64]byte { return r.peers.Levels() }

@@ -69,7 +69,7 @@ func (m *listMachine) Apply(entries []raft.Entry) {
 	m.tell()
 }
 
-func (m *listMachine) Pairs() map[uint64][16]byte {
+func (m *listMachine) TakeIDBindings() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	made := m.made
@@ -288,7 +288,7 @@ func (c *replicas) tryOpen(id uint64) (*testReplica, error) {
 	}
 	var err error
 	r.host, r.Identity, err = Open(o, machines, raft.Events{
-		Leader: func(group int, replica, term uint64) {
+		OnLeaderChange: func(group int, replica, term uint64) {
 			if group != 0 {
 				return
 			}
@@ -297,8 +297,8 @@ func (c *replicas) tryOpen(id uint64) (*testReplica, error) {
 			default:
 			}
 		},
-		Refused:  func(err error) { r.refused <- err },
-		Departed: func() { proc.Signal(r.left) },
+		OnFailure:  func(err error) { r.refused <- err },
+		OnPeerLeft: func() { proc.Signal(r.left) },
 	})
 	if err != nil {
 		require.Nil(c.t, r.host)

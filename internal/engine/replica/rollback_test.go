@@ -47,7 +47,7 @@ func testReplicaSetBack(t *testing.T) {
 			c.open(3)
 			c.close(3)
 		}
-		f.Join()
+		f.Reconnect()
 	}
 	start := func() {
 		testenv.Pardon(t, backup)
@@ -201,22 +201,22 @@ func testReplicaLogSetBack(t *testing.T) {
 // have seen does.
 func TestMarkerLives(t *testing.T) {
 	o := markerOptions(t.TempDir())
-	begin := func(show bool) peer.Lineage {
+	begin := func(show bool) peer.BootHistory {
 		d, err := openDirectory(o)
 		require.NoError(t, err)
 		defer d.release()
 		_, err = d.recordBoot()
 		require.NoError(t, err)
 		require.NoError(t, d.markBootstrapped())
-		require.Equal(t, peer.Start{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.bootHistory.Starts[len(d.bootHistory.Starts)-1])
+		require.Equal(t, peer.Boot{Epoch: d.marker.Epoch, Incarnation: d.marker.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
 		if show {
 			require.NoError(t, d.markExposed())
 			require.NoError(t, d.markExposed())
 		}
 		return d.bootHistory
 	}
-	epochs := func(l peer.Lineage) (all []uint64) {
-		for _, s := range l.Starts {
+	epochs := func(l peer.BootHistory) (all []uint64) {
+		for _, s := range l.Boots {
 			all = append(all, s.Epoch)
 		}
 		return all
@@ -229,8 +229,8 @@ func TestMarkerLives(t *testing.T) {
 	}
 	eighth := begin(true)
 	require.Equal(t, []uint64{1, 8}, epochs(eighth))
-	require.Equal(t, second.Starts[0], eighth.Starts[0])
-	require.False(t, eighth.Former)
+	require.Equal(t, second.Boots[0], eighth.Boots[0])
+	require.False(t, eighth.Legacy)
 
 	// Cut short between the list and the marker.
 	name := filepath.Join(o.Dir, markerName)
@@ -252,9 +252,9 @@ func TestMarkerLives(t *testing.T) {
 	require.NoError(t, os.WriteFile(name, raw, 0o600))
 	upgraded := begin(true)
 	require.Equal(t, []uint64{12, 13}, epochs(upgraded))
-	require.Equal(t, peer.Start{Epoch: 12, Incarnation: 77}, upgraded.Starts[0])
-	require.True(t, upgraded.Former)
-	require.EqualValues(t, 12, upgraded.From)
+	require.Equal(t, peer.Boot{Epoch: 12, Incarnation: 77}, upgraded.Boots[0])
+	require.True(t, upgraded.Legacy)
+	require.EqualValues(t, 12, upgraded.CompleteFrom)
 	require.Equal(t, []uint64{12, 13, 14}, epochs(begin(true)))
 
 	for what, content := range map[string]string{"cut short": "{", "another format": `{"format":2}`, "another sum": `{"format":1,"starts":[{"epoch":1,"life":1}],"sum":"00000000"}`} {

@@ -42,7 +42,7 @@ func shardOf(group int) uint64 { return uint64(group) + 1 }
 
 // SnapshotIndex implements raft.Engine. It reads the log store, which records a snapshot before the state machine
 // restores it.
-func (s *shard) Snapshotted() uint64 {
+func (s *shard) SnapshotIndex() uint64 {
 	newest, _ := s.r.transport.log.GetSnapshot(s.id, s.r.id) // dragonboat stops on such an error anyway
 	return newest.Index
 }
@@ -174,7 +174,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	r.mu.Lock()
 	close(s.leaderChanged)
 	s.leaderChanged = make(chan struct{})
-	notify := r.events.Leader
+	notify := r.events.OnLeaderChange
 	r.mu.Unlock()
 	proc.Signal(r.registry.membershipChanged) // a snapshot may have changed the membership
 	if notify != nil {
@@ -265,7 +265,7 @@ func (s *shard) Members() map[uint64]string {
 
 // InContact implements raft.Engine. On a follower it reports whether messages recently passed to and from the leader.
 // On the leader it reports whether a quorum has recently responded.
-func (s *shard) Hears() bool {
+func (s *shard) InContact() bool {
 	r := s.r
 	leader := s.proposalTarget()
 	if known, _ := s.Leader(); known == 0 && !r.repeater.inContactWith(s.id, leader) {

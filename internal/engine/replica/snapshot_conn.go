@@ -75,7 +75,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if err := c.limiter.wait(c.ctx, len(payload)); err != nil {
 		return err
 	}
-	if err := c.conn.SendAll(kindChunk, payload); err != nil {
+	if err := c.conn.SendReliable(kindChunk, payload); err != nil {
 		return err
 	}
 	if err := c.conn.RequestAck(); err != nil {

@@ -34,7 +34,7 @@ func (d *directory) snapshotsDir(node raftio.NodeInfo) string {
 // checkStored verifies that the log, which is on the file system disk, is consistent with each group's snapshots. It
 // runs before a start writes anything, so that a rejected directory can still be repaired.
 func (d *directory) checkStored(disk vfs.FS) error {
-	log, err := raftlog.OpenToRead(disk, filepath.Join(d.hostDir(), raftlog.Directory))
+	log, err := raftlog.OpenReadOnly(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
 		return d.damageError(err)
 	}

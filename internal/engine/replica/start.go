@@ -85,7 +85,7 @@ func (r *Replica) start(cfg Config) error {
 			return err
 		}
 	}
-	r.peers.Meet(slices.Concat(sortedIDs(r.dir.marker.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
+	r.peers.Announce(slices.Concat(sortedIDs(r.dir.marker.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
 	r.startLoops(&cfg, waits)
 	return nil
 }
@@ -110,7 +110,7 @@ func (r *Replica) startLoops(cfg *Config, waits bool) {
 	}
 }
 
-func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Book) {
+func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Store) {
 	m := r.dir.marker
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
@@ -124,46 +124,46 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 	r.transport.tieBreaker.deliver = r.deliver
 	r.transport.onDelays, r.transport.observe = r.handleDelays, r.observe
 	r.self = peer.Identity{
-		Cluster:      m.Cluster,
-		Replica:      m.Replica,
-		Storage:      m.diskID(),
-		MembersHash:  m.membersHash(),
-		Epoch:        m.Epoch,
-		Incarnation:  m.Incarnation,
-		Lineage:      r.dir.bootHistory,
-		Address:      cfg.Address,
-		Zone:         cfg.Zone,
-		NoVote:       cfg.NonVoting,
-		Level:        cfg.Level,
-		Groups:       m.Groups,
-		Bootstrapped: m.State == stateBootstrapped,
-		Election:     cfg.ElectionTimeout,
-		Founding:     r.dir.matchingDiscovery().BootstrapID,
+		Cluster:         m.Cluster,
+		Replica:         m.Replica,
+		DiskID:          m.diskID(),
+		MembersHash:     m.membersHash(),
+		Epoch:           m.Epoch,
+		Incarnation:     m.Incarnation,
+		History:         r.dir.bootHistory,
+		Address:         cfg.Address,
+		Zone:            cfg.Zone,
+		NoVote:          cfg.NonVoting,
+		Level:           cfg.Level,
+		Groups:          m.Groups,
+		Bootstrapped:    m.State == stateBootstrapped,
+		ElectionTimeout: cfg.ElectionTimeout,
+		BootstrapID:     r.dir.matchingDiscovery().BootstrapID,
 	}
 	if !m.Joined {
 		r.self.Members = sortedIDs(m.InitialMembers)
 	}
 	r.peers = peer.New(peer.Config{
-		Self:     r.self,
-		Book:     store,
-		Listener: listener,
-		Network:  cfg.network(),
-		TLS:      cfg.Certificates,
-		Told:     r.registry.trustedAddresses,
-		Receive:  r.transport.receive,
-		Stream:   r.handleStream,
-		Talks:    r.mayExchangeMessages,
-		Refused:  r.handleRejection,
-		Met:      r.onHandshake,
-		Ended:    r.transport.flow.removeReplica,
-		Show:     r.dir.markExposed,
-		Logger:   r.logger,
-		Faults:   cfg.Faults,
+		Self:                r.self,
+		Store:               store,
+		Listener:            listener,
+		Network:             cfg.network(),
+		TLS:                 cfg.Certificates,
+		ConfiguredAddresses: r.registry.trustedAddresses,
+		Receive:             r.transport.receive,
+		Stream:              r.handleStream,
+		Authorized:          r.mayExchangeMessages,
+		OnRejected:          r.handleRejection,
+		OnHandshake:         r.onHandshake,
+		OnDisconnect:        r.transport.flow.removeReplica,
+		BeforeHello:         r.dir.markExposed,
+		Logger:              r.logger,
+		Faults:              cfg.Faults,
 
-		Allowance: cfg.Allowance,
-		Standing:  func(q peer.Query) peer.Standing { return r.handleDiscovery(&cfg, q) },
+		Slack:       cfg.SchedulingSlack,
+		HandleQuery: func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
 	})
-	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.First
+	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.ShouldLog
 }
 
 func (r *Replica) startHost(cfg Config) error {
@@ -241,8 +241,8 @@ func logDisk(cfg Config) vfs.FS {
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
 // system must not block and retry as retryFS does.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, Passes: &r.transport.flow.passes, Synced: r.onLogSync,
-		Opened: func(s *raftlog.Store) { r.transport.log = s }}
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadSkips: &r.transport.flow.passes, OnSync: r.onLogSync,
+		OnOpen: func(s *raftlog.Store) { r.transport.log = s }}
 }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
@@ -272,7 +272,7 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	}
 	create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return s.fsm }
 	s.session = r.host.GetNoOPSession(s.id)
-	snapshot := s.Snapshotted() // read before dragonboat can take another snapshot
+	snapshot := s.SnapshotIndex() // read before dragonboat can take another snapshot
 	err := catchPanic("start the replica", func() error {
 		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.marker.Joined, create, conf)
 	})

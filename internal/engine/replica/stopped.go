@@ -133,7 +133,7 @@ func (d *directory) stoppedLog() (*raftlog.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return raftlog.OpenToRead(vfs.Default, found)
+	return raftlog.OpenReadOnly(vfs.Default, found)
 }
 
 // findDirectory returns the path of the first directory with the given name below root, or "".

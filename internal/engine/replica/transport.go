@@ -63,7 +63,7 @@ type raftTransport struct {
 	isolated atomic.Bool
 
 	log         *raftlog.Store // set before peers.Open lets messages pass
-	onRejection func(*peer.Refusal)
+	onRejection func(*peer.Rejection)
 
 	handleBatch      raftio.MessageHandler
 	handleChunk      raftio.ChunkHandler

@@ -167,7 +167,7 @@ func validateChunk(c *raftpb.Chunk) string {
 // its term. That entry is committed and was on disk here before it was acknowledged, and neither truncation nor a
 // snapshot moves the end of the log below it. A leader that knows too little about the follower (a new leader, or one
 // whose flowControl delays acknowledgments) sends a lower index.
-func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Refusal {
+func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Rejection {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != raftpb.Heartbeat || m.Commit == 0 || t.log == nil {
@@ -177,7 +177,7 @@ func (t *raftTransport) detectLostEntries(batch raftpb.MessageBatch) *peer.Refus
 		if m.Commit <= last || m.Term < term { // dragonboat ignores a former leader
 			continue
 		}
-		return &peer.Refusal{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(
+		return &peer.Rejection{Code: peer.CodeWiped, By: m.From, Text: fmt.Sprintf(
 			"replica %d comes with an old copy of its storage: it acknowledged entry %d of group %d to replica %d, which leads term %d, "+
 				"and its log ends at entry %d", t.self, m.Commit, m.ShardID-1, m.From, m.Term, last)}
 	}

@@ -30,7 +30,7 @@ func welcomed(t *testing.T, others ...uint64) (*replicas, *lab.PeerFaults) {
 	defer cancel()
 	for i, addr := range testenv.FreeAddresses(t, len(others)) {
 		id := others[i]
-		require.NoError(t, c.running[leader].host.Introduce(ctx, id, addr))
+		require.NoError(t, c.running[leader].host.AnnounceAddress(ctx, id, addr))
 		c.changeSoon(leader, raft.Change{Kind: raft.AddMember, Replica: id}, func(m raft.Membership) bool { return m.Member(id) != nil })
 		o := c.options[1]
 		o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = id, addr, nil, true, t.TempDir()
@@ -63,7 +63,7 @@ func testReplicaVotesByMostVoters(t *testing.T) {
 	ask := func() error { // the leader hears it, and most voters would confirm what it asks for
 		ctx, cancel := context.WithTimeout(t.Context(), enough)
 		defer cancel()
-		return c.running[5].Change(ctx, c.membershipSoon(5).Last, raft.Change{Kind: raft.PromoteMember, Replica: 5})
+		return c.running[5].Change(ctx, c.membershipSoon(5).ConfigChangeID, raft.Change{Kind: raft.PromoteMember, Replica: 5})
 	}
 	for range 3 {
 		err := ask()
@@ -71,7 +71,7 @@ func testReplicaVotesByMostVoters(t *testing.T) {
 		require.ErrorContains(t, err, "of 4 voters answered")
 	}
 	require.False(t, c.membershipSoon(leader).Member(5).Voting)
-	network.Join()
+	network.Reconnect()
 	network.Cut(5, initialMembers[0])
 	c.changeSoon(5, raft.Change{Kind: raft.PromoteMember, Replica: 5}, func(m raft.Membership) bool { return m.Member(5).Voting })
 }
@@ -96,19 +96,19 @@ func testReplicaCopiedTakesNoVote(t *testing.T) {
 	require.NoError(t, os.CopyFS(c.options[5].Dir, os.DirFS(original.Dir)))
 	c.open(5)
 	testenv.Eventually(t, "one voter knows the copy", func() bool {
-		return c.running[knows].host.(*Replica).Book().Address(5) == c.options[5].Address
+		return c.running[knows].host.(*Replica).PeerStore().Address(5) == c.options[5].Address
 	})
 	c.close(5)
 
-	network.Join()
+	network.Reconnect()
 	network.Cut(5, knows)
 	c.options[5] = original
 	c.open(5)
-	at := c.membershipSoon(5).Last
-	network.Join()
+	at := c.membershipSoon(5).ConfigChangeID
+	network.Reconnect()
 	ctx, cancel := context.WithTimeout(t.Context(), enough)
 	defer cancel()
-	var rejection *peer.Refusal
+	var rejection *peer.Rejection
 	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &rejection)
 	require.Equal(t, peer.CodeWiped, rejection.Code)
 	require.Equal(t, knows, rejection.By)

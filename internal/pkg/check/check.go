@@ -30,7 +30,7 @@ func Context(ctx context.Context) error {
 }
 
 // ContextAndName validates the context and the lock name of a call.
-func Call(ctx context.Context, name string) error {
+func ContextAndName(ctx context.Context, name string) error {
 	return errors.Join(Context(ctx), Name(name))
 }
 
@@ -79,9 +79,9 @@ func Names(names []string) ([]string, error) {
 // TTL returns an error if a session TTL is too short to outlive a leader change, or exceeds limits.MaxTTL.
 func TTL(ttl, election time.Duration) error {
 	switch {
-	case ttl < limits.TTLElections*election:
+	case ttl < limits.MinTTLElections*election:
 		return fmt.Errorf("%v: must be at least %d times the election timeout of %v, so that a session outlives a change of leader",
-			ttl, limits.TTLElections, election)
+			ttl, limits.MinTTLElections, election)
 	case ttl > limits.MaxTTL:
 		return fmt.Errorf("%v: must be at most %v", ttl, limits.MaxTTL)
 	}
@@ -129,7 +129,7 @@ func Quote(text string) string {
 }
 
 // CommonOptions validates the options that replicas and clients share, and calls errorf for each violation.
-func Process(errorf func(string, ...any), owner string, ttl, election time.Duration) {
+func CommonOptions(errorf func(string, ...any), owner string, ttl, election time.Duration) {
 	if len(owner) > wire.MaxOwner || !utf8.ValidString(owner) {
 		errorf("Owner %s: must be UTF-8 of at most %d bytes", Quote(owner), wire.MaxOwner)
 	}

@@ -29,7 +29,7 @@ const (
 
 // FastIdleElections is the idle timeout of the fast tier, in election timeouts. After that time a process closes its
 // connection to an unused slot, and a slot owner gives up an unused slot.
-const FastIdle = 30
+const FastIdleElections = 30
 
 const (
 	// MaxGroups is the largest number of Raft groups in a cluster.
@@ -42,7 +42,7 @@ const (
 
 const (
 	// MaxInflightBatches is the maximum number of batches that a process has in flight.
-	Window = 2
+	MaxInflightBatches = 2
 	// MaxBatchCommands and MaxBatchBytes limit the size of a batch, and thus how long one log entry delays later
 	// entries.
 	MaxBatchCommands = 4096
@@ -57,7 +57,7 @@ const (
 	MaxTTL = wire.MaxTTL
 	// MinTTLElections is the minimum session TTL in election timeouts. It lets a session outlive a leader change. See
 	// docs/design/sessions.md.
-	TTLElections = 5
+	MinTTLElections = 5
 )
 
 // QuotaBurst returns the effective burst of a rate quota: burst if it is set, and otherwise the rate rounded up.

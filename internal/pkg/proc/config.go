@@ -15,14 +15,14 @@ type Config struct {
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level that this process supports
 
-	Log    *slog.Logger
-	Clock  clock.Clock
-	Trust  TrustClock
-	Jitter *Jitter
+	Log        *slog.Logger
+	Clock      clock.Clock
+	LeaseClock LeaseClock
+	Jitter     *Jitter
 
 	Scheduling *SchedulingMeter // created by New if nil
 }
 
 // A LeaseClock measures the local lease, the time for which a lock holder may assume that its session is alive. Only
 // differences between readings are meaningful. The clock must keep running while the machine is suspended.
-type TrustClock func() time.Duration
+type LeaseClock func() time.Duration

@@ -15,7 +15,7 @@ import (
 type Env struct {
 	Config
 	Ctx        context.Context // canceled when the node fails or closes
-	UntilClose context.Context // canceled when Close starts
+	CloseCtx   context.Context // canceled when Close starts
 	Goroutines sync.WaitGroup  // the goroutines that Close waits for
 	Changed    Broadcast       // notified when a watched lock or the link (a client's connection to a replica) changes
 
@@ -43,7 +43,7 @@ func New(c Config) *Env {
 	}
 	e := &Env{Config: c, start: c.Clock.Now().Add(-1), closed: make(chan struct{})}
 	e.Ctx, e.cancel = context.WithCancel(context.Background())
-	e.UntilClose, e.cancelClose = context.WithCancel(context.Background())
+	e.CloseCtx, e.cancelClose = context.WithCancel(context.Background())
 	return e
 }
 
@@ -124,7 +124,7 @@ func (e *Env) Sleep(d time.Duration, wakeups ...<-chan struct{}) bool {
 
 // Go runs f in a goroutine that Close waits for. It reports false, without running f, if the node has stopped.
 func (e *Env) Go(f func()) bool {
-	if !e.Enter() {
+	if !e.TrackGoroutine() {
 		return false
 	}
 	go func() {
@@ -136,7 +136,7 @@ func (e *Env) Go(f func()) bool {
 
 // TrackGoroutine adds one to e.Goroutines, so that Close waits until the caller calls e.Goroutines.Done. It reports
 // false, and adds nothing, if the node has stopped.
-func (e *Env) Enter() bool {
+func (e *Env) TrackGoroutine() bool {
 	e.Mu.Lock()
 	defer e.Mu.Unlock()
 	if e.stopErr == nil {

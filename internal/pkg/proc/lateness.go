@@ -54,7 +54,7 @@ func (m *SchedulingMeter) planSample(d time.Duration) (interval time.Duration, t
 	_, phase := math.Modf(0.5 + float64(m.samples)*math.Phi)
 	m.samples++
 	interval = d + time.Duration((phase-0.5)*float64(min(quotaPeriod, d)))
-	if m.peaks.Max() < StarvedAbove {
+	if m.peaks.Max() < StarvationThreshold {
 		return interval, 1
 	}
 	return interval, max(int(min(interval, denseWindow)/denseStep), 1)

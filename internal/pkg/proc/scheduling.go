@@ -9,7 +9,7 @@ import (
 
 // StarvationThreshold is the scheduling delay at which a process is considered starved of CPU. It equals the time slice
 // of Go's scheduler, the delay that one goroutine that never blocks causes on its processor.
-const StarvedAbove = 10 * time.Millisecond
+const StarvationThreshold = 10 * time.Millisecond
 
 // maxSlack bounds the slack per scheduling wait. If the process is suspended during a sample, the sample includes the
 // suspension, and timeouts that are set afterwards must still expire.
@@ -79,15 +79,15 @@ func (m *SchedulingMeter) record(late, yield, interval, sustain time.Duration) (
 	m.filter.Add(late + yield)
 	delay = m.filter.Median()
 	m.setSlack(max(delay, yield)) // a single late timer may be due to a suspension, which does not predict the next wait
-	threshold := StarvedAbove
+	threshold := StarvationThreshold
 	if m.starved.On {
 		threshold /= 2
 	}
-	return delay, m.starved.Observe(delay >= threshold, Evidence(interval, delay), sustain)
+	return delay, m.starved.Observe(delay >= threshold, SampleWeight(interval, delay), sustain)
 }
 
 func (m *SchedulingMeter) setSlack(wait time.Duration) {
-	if wait < StarvedAbove {
+	if wait < StarvationThreshold {
 		wait = 0
 	}
 	m.slack.Store(int64(min(wait, maxSlack)))
@@ -100,7 +100,7 @@ func (m *SchedulingMeter) Probe() { m.setSlack(m.measureYield()) }
 // SampleWeight returns the time that a sample taken after sleeping for interval counts toward SustainTime. Two samples
 // have had at least the median delay, so it is added twice, and a long delay is confirmed by fewer samples than a short
 // one.
-func Evidence(interval, median time.Duration) time.Duration { return interval + 2*median }
+func SampleWeight(interval, median time.Duration) time.Duration { return interval + 2*median }
 
 // Delays returns a copy of the recent samples.
 func (m *SchedulingMeter) Delays() *DelayFilter {
@@ -122,7 +122,7 @@ func (m *SchedulingMeter) Starved() time.Duration {
 
 // MaxDelay returns the longest recent scheduling delay. It includes the lateness of an overdue sample, because the
 // sampler is starved too.
-func (m *SchedulingMeter) Worst() time.Duration {
+func (m *SchedulingMeter) MaxDelay() time.Duration {
 	m.mu.Lock()
 	worst, sampler, due := max(m.filter.Max(), m.peaks.Max()), m.sampler, m.due
 	m.mu.Unlock()
@@ -134,7 +134,7 @@ func (m *SchedulingMeter) Worst() time.Duration {
 
 // Slack returns the time to add to the timeout of an operation that waits for a processor the given number of times. It
 // is 0 unless the process is starved. It must never be used to extend a local lease.
-func (m *SchedulingMeter) Allowance(waits int) time.Duration {
+func (m *SchedulingMeter) Slack(waits int) time.Duration {
 	return time.Duration(waits) * time.Duration(m.slack.Load())
 }
 

@@ -35,7 +35,7 @@ func TestMeterSeesTheRunQueue(t *testing.T) {
 	for range 3 {
 		require.True(t, e.SleepAndSample(time.Millisecond))
 	}
-	require.GreaterOrEqual(t, e.Scheduling.Delays().Max(), busy/2*StarvedAbove)
+	require.GreaterOrEqual(t, e.Scheduling.Delays().Max(), busy/2*StarvationThreshold)
 }
 
 func TestStarvationHasHysteresis(t *testing.T) {
@@ -50,9 +50,9 @@ func TestStarvationHasHysteresis(t *testing.T) {
 		}
 		require.Zero(t, starvedAfter(1, time.Minute), "one pause")
 		require.Zero(t, starvedAfter(20, 9*time.Millisecond))
-		require.Zero(t, e.Scheduling.Allowance(4))
+		require.Zero(t, e.Scheduling.Slack(4))
 		require.Zero(t, starvedAfter(4, 20*time.Millisecond), "a burst")
-		require.Equal(t, 80*time.Millisecond, e.Scheduling.Allowance(4), "timeouts wait for no verdict")
+		require.Equal(t, 80*time.Millisecond, e.Scheduling.Slack(4), "timeouts wait for no verdict")
 		require.Equal(t, 20*time.Millisecond, starvedAfter(2, 20*time.Millisecond))
 		require.Equal(t, 6*time.Millisecond, starvedAfter(20, 6*time.Millisecond), "it ends at half the threshold")
 		require.Zero(t, starvedAfter(8, time.Millisecond))
@@ -66,7 +66,7 @@ func TestWorstIncludesAnOverdueSample(t *testing.T) {
 		e := New(Config{Clock: stoppedTimers{clock.New()}})
 		e.Goroutines.Go(func() { e.SleepAndSample(time.Second) })
 		time.Sleep(4 * time.Second)
-		require.Equal(t, 3*time.Second, e.Scheduling.Worst())
+		require.Equal(t, 3*time.Second, e.Scheduling.MaxDelay())
 		e.cancel()
 		e.Goroutines.Wait()
 	})
@@ -81,10 +81,10 @@ func TestAllowanceIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := meteredEnv(func() time.Duration { return time.Hour })
 		e.Scheduling.Probe()
-		require.Equal(t, maxSlack, e.Scheduling.Allowance(1))
+		require.Equal(t, maxSlack, e.Scheduling.Slack(1))
 		for range 3 {
 			e.SleepAndSample(time.Second)
-			require.Equal(t, maxSlack, e.Scheduling.Allowance(1))
+			require.Equal(t, maxSlack, e.Scheduling.Slack(1))
 		}
 		require.Equal(t, time.Hour, e.Scheduling.Starved())
 	})

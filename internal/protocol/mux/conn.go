@@ -96,7 +96,7 @@ func (c *Conn) enqueueControlLocked(r record) {
 
 // AckWait returns how long this end has waited for an acknowledgment without receiving any frame, or 0 if it is not
 // waiting.
-func (c *Conn) Silence() time.Duration {
+func (c *Conn) AckWait() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ackWaitStart.IsZero() {

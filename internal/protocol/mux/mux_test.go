@@ -112,7 +112,7 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 				frames = append(frames, bytes.Repeat([]byte{byte(40*i + k)}, size))
 			}
 			mine, theirs := r.open(t, false)
-			theirs.Inline(func(frame []byte) bool { return len(frame) != 100 && theirs.Send(frame) == nil })
+			theirs.SetInlineHandler(func(frame []byte) bool { return len(frame) != 100 && theirs.Send(frame) == nil })
 			r.running.Go(func() {
 				for frame, err := theirs.Receive(); err == nil; frame, err = theirs.Receive() {
 					_ = theirs.Send(frame)
@@ -131,7 +131,7 @@ func TestStreamsDeliverWholeFramesInOrder(t *testing.T) {
 			callers.Go(func() {
 				assert.NoError(t, mine.Send(frames[0]))
 				assert.NoError(t, mine.Send(frames[1]))
-				mine.Inline(handle)
+				mine.SetInlineHandler(handle)
 				for frame, err := mine.Receive(); err == nil; frame, err = mine.Receive() {
 					handle(frame)
 				}
@@ -165,7 +165,7 @@ func TestReceiveWaitsForTheInlineReceiver(t *testing.T) {
 	withRig(t, nil, func(t *testing.T, r *rig) {
 		mine, theirs := r.open(t, false)
 		heard, returned := make(chan struct{}), new(atomic.Bool)
-		mine.Inline(func([]byte) bool { <-heard; return true })
+		mine.SetInlineHandler(func([]byte) bool { <-heard; return true })
 		r.running.Go(func() {
 			_, err := mine.Receive()
 			returned.Store(err != nil)
@@ -216,7 +216,7 @@ func TestFrozenPeer(t *testing.T) {
 	withRig(t, nil, func(t *testing.T, r *rig) {
 		own, _ := r.open(t, false)
 		relayed, _ := r.open(t, true)
-		require.Zero(t, r.dialer.Silence())
+		require.Zero(t, r.dialer.AckWait())
 		r.frozen <- struct{}{}
 		for range 10 {
 			require.NoError(t, own.Send(make([]byte, maxFrameSize)), "a caller does not wait")
@@ -228,7 +228,7 @@ func TestFrozenPeer(t *testing.T) {
 		relayed.Close()
 		require.ErrorIs(t, <-sent, ErrClosed)
 		<-time.After(time.Second)
-		require.Equal(t, time.Second, r.dialer.Silence())
+		require.Equal(t, time.Second, r.dialer.AckWait())
 	})
 }
 
@@ -237,7 +237,7 @@ func TestAnswersToOneFrameShareAWrite(t *testing.T) {
 		frame := []byte{protocol.FrameStreams}
 		for range 5 {
 			mine, _ := r.open(t, false)
-			mine.Inline(func(frame []byte) bool { return mine.Send(frame) == nil })
+			mine.SetInlineHandler(func(frame []byte) bool { return mine.Send(frame) == nil })
 			r.running.Go(func() { _, _ = mine.Receive() })
 			frame = appendRecord(frame, record{kind: recordLast, id: mine.id, payload: []byte("x")})
 		}
@@ -327,7 +327,7 @@ func TestCallerDoesNotWaitBehindAnotherWriter(t *testing.T) {
 	}, func(t *testing.T, r *rig) {
 		free = make(chan struct{}) // of the bubble
 		mine, theirs := r.open(t, false)
-		mine.Inline(func([]byte) bool { return true })
+		mine.SetInlineHandler(func([]byte) bool { return true })
 		stuck.Store(true)
 		require.NoError(t, mine.Send([]byte("renewal")))
 		close(free)

@@ -28,7 +28,7 @@ type Stream struct {
 // SetInlineHandler sets a handler that the link's reader goroutine calls for each frame that arrives while Receive is
 // blocked. This saves a context switch. The handler must not block, because it delays all streams, and must not retain
 // the frame. Frames that it does not handle are returned by Receive. Receive does not return while the handler runs.
-func (s *Stream) Inline(handle func(frame []byte) (handled bool)) {
+func (s *Stream) SetInlineHandler(handle func(frame []byte) (handled bool)) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	s.inlineHandler = handle

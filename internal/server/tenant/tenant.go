@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// MaxEnrolments is how many new clients a tenant may register per second, and EnrolmentBurst how many at once.
-	MaxEnrolments, EnrolmentBurst = 512, 4096
+	// MaxEnrollments is how many new clients a tenant may register per second, and EnrollmentBurst how many at once.
+	MaxEnrollments, EnrollmentBurst = 512, 4096
 	// defaultLimit is how many holds, waits and sessions the clients of a tenant may have through one replica, unless the tenant
 	// has a quota for all names that allows more.
 	defaultLimit = 1 << 22
@@ -32,8 +32,8 @@ type Tenant struct {
 	Served  int // lock-service sessions that were served here
 	Opened  int // those of them that were opened here
 
-	Enrolments *rate.Limiter // limits new clients and lock-service sessions
-	Quotas     *quota.Set    // nil if there are none
+	Enrollments *rate.Limiter // limits new clients and lock-service sessions
+	Quotas      *quota.Set    // nil if there are none
 
 	name      string
 	clients   map[sessions.ID]struct{} // whose holds, waits and sessions count towards limit
@@ -74,7 +74,7 @@ func (r *Registry) GetLocked(c *link.Caller) *Tenant {
 	}
 	quotas, _ := c.Quotas.([]locktype.Quota)
 	t := &Tenant{
-		name: name, Enrolments: rate.NewLimiter(MaxEnrolments, EnrolmentBurst), Quotas: quota.New(r.Now, quotas),
+		name: name, Enrollments: rate.NewLimiter(MaxEnrollments, EnrollmentBurst), Quotas: quota.New(r.Now, quotas),
 		clients: make(map[sessions.ID]struct{}),
 	}
 	limit := defaultLimit / r.limitDivisor
@@ -97,7 +97,7 @@ func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 	if !t.idle() {
 		return
 	}
-	r.Clock.AfterFunc(EnrolmentBurst/MaxEnrolments*time.Second, func() {
+	r.Clock.AfterFunc(EnrollmentBurst/MaxEnrollments*time.Second, func() {
 		r.Mu.Lock()
 		defer r.Mu.Unlock()
 		if t.idle() && r.tenants[t.name] == t {
@@ -111,7 +111,7 @@ func (r *Registry) RemoveIfIdleLocked(t *Tenant) {
 func (r *Registry) Spend(t *Tenant, n int) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
-	if now := r.Trust(); t.budget < n && now >= t.nextCount {
+	if now := r.LeaseClock(); t.budget < n && now >= t.nextCount {
 		clients := slices.Collect(maps.Keys(t.clients))
 		r.Mu.Unlock()
 		used := r.count(clients)

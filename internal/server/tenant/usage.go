@@ -58,7 +58,7 @@ func (t *Usage) find(id protocol.RequestID) *Reservation { return t.claims[sessi
 
 // newCharge returns the charge of a request for some names, which is not counted yet.
 func (t *Usage) newCharge(names []string, wait bool) *Reservation {
-	return &Reservation{ticket: quota.Ticket{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
+	return &Reservation{ticket: quota.Request{Account: t.account, Rule: t.quotas.RuleOf(names[0], names), Names: names}, wait: wait}
 }
 
 // Admit counts a request, once however often its batch comes. In another batch the number would be another request, which the rules
@@ -207,7 +207,7 @@ func (t *Usage) Recount(group int, state lockfsm.View, p *sessions.Process) {
 
 // A Reservation is a request of a client that counts for the quotas.
 type Reservation struct {
-	ticket quota.Ticket // has all its names, also if that is one
+	ticket quota.Request // has all its names, also if that is one
 	batch  uint64
 	wait   bool
 	state  chargeState

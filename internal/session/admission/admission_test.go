@@ -36,7 +36,7 @@ var congested = []time.Duration{time.Millisecond, trip, trip}
 func enter(ctx context.Context, g *Gate, lane int) <-chan *Ticket {
 	entered := make(chan *Ticket, 1)
 	ticket, _ := g.Enter(lane, "", time.Time{}) // nothing is refused without a deadline
-	ticket.Enqueued()
+	ticket.MarkEnqueued()
 	go func() {
 		if ticket.AwaitTurn(ctx) != nil {
 			ticket.Release()
@@ -200,7 +200,7 @@ func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 		last.Release()
 		later := take("job")
 		require.False(t, isFirst(third))
-		first.Enqueued()
+		first.MarkEnqueued()
 		first.Release()
 		require.True(t, isFirst(third))
 		require.False(t, isFirst(later))

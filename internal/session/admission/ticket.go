@@ -84,7 +84,7 @@ func (t *Ticket) await(ctx context.Context, c <-chan struct{}) error {
 }
 
 // MarkEnqueued unblocks the next call for the same name. It is idempotent.
-func (t *Ticket) Enqueued() {
+func (t *Ticket) MarkEnqueued() {
 	if t == nil || t.removed {
 		return
 	}
@@ -97,7 +97,7 @@ func (t *Ticket) Enqueued() {
 // Release must be called once, when the acquire returns. Releasing the last ticket of a turn ends the turn, because its
 // calls may have sent no batch that would end it.
 func (t *Ticket) Release() {
-	if t.Enqueued(); t == nil || t.turn == nil {
+	if t.MarkEnqueued(); t == nil || t.turn == nil {
 		return
 	}
 	g := t.gate

@@ -13,7 +13,7 @@ import (
 // A LiveSession is the expected usage of one session: the names that it has requested, and the subset that it waits
 // for.
 type LiveSession struct {
-	Id             sessions.ID
+	ID             sessions.ID
 	Account        Account
 	Names, Waiting []string
 }
@@ -32,7 +32,7 @@ func ProbeRecount(q *Set, all []LiveSession) string {
 			sum.requests, sum.waiters = sum.requests+want.requests, sum.waiters+want.waiters
 			if r.PerSession {
 				if mismatch := r.describeMismatch(want, s.Account[r.usageIndex]); mismatch != "" {
-					return fmt.Sprintf("session %s: %s", s.Id, mismatch)
+					return fmt.Sprintf("session %s: %s", s.ID, mismatch)
 				}
 			}
 		}

@@ -36,7 +36,7 @@ type Set struct {
 type Account []usage
 
 // A Request identifies the quotas that a lock request counts against.
-type Ticket struct {
+type Request struct {
 	Account Account  // account of the requesting session
 	Rule    uint16   // result of RuleOf, for a request with one name
 	Names   []string // all names, for a request with several
@@ -142,7 +142,7 @@ func (q *Set) RuleOf(name string, names []string) uint16 {
 
 // Admit counts a request against its quotas, or returns a *locktype.QuotaError if a quota rejects it. If several rate
 // limits reject the request, the error names the one with the longest wait.
-func (q *Set) Admit(req Ticket, wait bool) error {
+func (q *Set) Admit(req Request, wait bool) error {
 	if q == nil {
 		return nil
 	}
@@ -187,13 +187,13 @@ func (q *Set) Admit(req Ticket, wait bool) error {
 }
 
 // Charge counts a request that the cluster has already accepted, even if it exceeds a quota.
-func (q *Set) Charge(req Ticket, waiting bool) { q.add(req, 1, oneIf(waiting)) }
+func (q *Set) Charge(req Request, waiting bool) { q.add(req, 1, oneIf(waiting)) }
 
 // Granted records that a waiting request has become a hold.
-func (q *Set) Granted(req Ticket) { q.add(req, 0, -1) }
+func (q *Set) Granted(req Request) { q.add(req, 0, -1) }
 
 // Release stops counting a request once the cluster holds no state for it.
-func (q *Set) Release(req Ticket, waiting bool) { q.add(req, -1, -oneIf(waiting)) }
+func (q *Set) Release(req Request, waiting bool) { q.add(req, -1, -oneIf(waiting)) }
 
 func oneIf(b bool) int {
 	if b {
@@ -204,7 +204,7 @@ func oneIf(b bool) int {
 
 // add adjusts the usage for each name of a request. The single-name case has a fast path, because nearly all requests
 // have one name and add runs twice per request under Env.Mu.
-func (q *Set) add(req Ticket, requests, waiters int) {
+func (q *Set) add(req Request, requests, waiters int) {
 	if q == nil {
 		return
 	}
@@ -226,7 +226,7 @@ func (q *Set) add(req Ticket, requests, waiters int) {
 
 // Usage returns the usage of each quota, in the order of Options.Quotas. accounts must yield the accounts of all
 // sessions; a per-session quota reports the maximum over them.
-func (q *Set) InUse(accounts iter.Seq[Account]) []locktype.QuotaUse {
+func (q *Set) Usage(accounts iter.Seq[Account]) []locktype.QuotaUse {
 	if q == nil {
 		return nil
 	}

@@ -56,7 +56,7 @@ func TestQuotasAreFoundByPrefix(t *testing.T) {
 
 // acquireAndRelease counts a call that waits, is granted, and is released.
 func acquireAndRelease(q *Set, own Account, name string) error {
-	x := Ticket{Account: own, Rule: q.RuleOf(name, nil)}
+	x := Request{Account: own, Rule: q.RuleOf(name, nil)}
 	if err := q.Admit(x, true); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func TestQuotasTakeNoMemory(t *testing.T) {
 		require.NoError(t, acquireAndRelease(q, own, "team/a/1"))
 	})
 	require.Zero(t, took)
-	for _, use := range q.InUse(slices.Values([]Account{own})) {
+	for _, use := range q.Usage(slices.Values([]Account{own})) {
 		require.Zero(t, use.Holds+use.Waiters)
 	}
 }
@@ -86,7 +86,7 @@ func TestQuotaRateIsKeptTo(t *testing.T) {
 			q := New(time.Now, []locktype.Quota{quota})
 			begun, let := time.Now(), 0
 			call := func(k int) error {
-				err := q.Admit(Ticket{Rule: 1, Names: []string{"a", "b", "c"}[:k]}, false)
+				err := q.Admit(Request{Rule: 1, Names: []string{"a", "b", "c"}[:k]}, false)
 				if err == nil {
 					let += k
 				}

@@ -13,13 +13,13 @@ import (
 // last part is applied.
 
 // restorePart applies the next part of a backup.
-func (f *FSM) restorePart(p *wire.Part) {
+func (f *FSM) restorePart(p *wire.RestorePart) {
 	next := p.Origin
 	next.Done++
 	switch {
 	case p.Done == 0 && f.isUnused():
 		next.Sum = strings.Clone(next.Sum)
-	case p.Origin != f.origin || p.Done == p.Of:
+	case p.Origin != f.origin || p.Done == p.Total:
 		f.emit(Effect{Kind: Restored, Cause: causeRestored}) // a duplicate, or a part of another backup
 		return
 	default:
@@ -39,7 +39,7 @@ func (f *FSM) restorePart(p *wire.Part) {
 // isUnused reports whether the cluster has not yet restored a backup, issued a token, recorded a job or applied a
 // batch.
 func (f *FSM) isUnused() bool {
-	if f.origin.Of > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
+	if f.origin.Total > 0 || !f.token.IsZero() || len(f.jobs) > 0 {
 		return false
 	}
 	for p := range f.registry.Processes() {
@@ -69,5 +69,5 @@ func (f *FSM) restoreDelay(d wire.NamedDelay) {
 	f.token++ // the counter also provides unique lock delay IDs
 	q := f.table.ensureQueue(s)
 	q.AddDelay(queue.Delay{ID: uint64(f.token), For: d.For})
-	f.startTimer(TimeID{Hold: uint64(f.token), What: LockDelay}, timer{queue: q, d: d.For})
+	f.startTimer(TimerID{Hold: uint64(f.token), Kind: LockDelay}, timer{queue: q, d: d.For})
 }

@@ -17,9 +17,9 @@ func (f *FSM) bind(client, parent sessions.ID) {
 }
 
 // Bindings returns the clients that run inside replicas, sorted by client number.
-func (v View) Bindings() (all []wire.Binding) {
+func (v View) Bindings() (all []wire.ClientBinding) {
 	for _, client := range slices.Sorted(maps.Keys(v.f.parents)) {
-		all = append(all, wire.Binding{Client: client, Parent: v.f.parents[client]})
+		all = append(all, wire.ClientBinding{Client: client, Parent: v.f.parents[client]})
 	}
 	return all
 }

@@ -19,7 +19,7 @@ type checker struct {
 	waits  map[sessions.ID]uint64   // waiting claims per session
 	parts  map[*queue.Claim]bool    // claims (lock requests) found in a queue
 	delays map[uint64]bool
-	timers map[TimeID]time.Duration // timers that should be running
+	timers map[TimerID]time.Duration // timers that should be running
 }
 
 // A Reporter receives invariant violations. testing.TB implements it.
@@ -32,7 +32,7 @@ type Reporter interface {
 func Check(t Reporter, f *FSM) {
 	t.Helper()
 	n := &checker{tokens: map[fencing.Token]string{}, claims: map[sessions.ID]int{}, waits: map[sessions.ID]uint64{},
-		parts: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, timers: map[TimeID]time.Duration{}}
+		parts: map[*queue.Claim]bool{}, delays: map[uint64]bool{}, timers: map[TimerID]time.Duration{}}
 	for i := range Pages {
 		if f.table.page[i] == nil {
 			continue
@@ -110,7 +110,7 @@ func (n *checker) checkQueue(t Reporter, f *FSM, q *queue.Queue) {
 			t.Fatalf("%q: delay %d appears twice or has an ID above the counter", q.Name, b.ID)
 		}
 		n.delays[b.ID] = true
-		n.timers[TimeID{Hold: b.ID, What: LockDelay}] = b.For
+		n.timers[TimerID{Hold: b.ID, Kind: LockDelay}] = b.For
 	}
 	n.checkCompatible(t, f, q)
 	if q.Trying() > 0 && !q.Hopeful() {
@@ -185,13 +185,13 @@ func (n *checker) checkClaim(t Reporter, f *FSM, q *queue.Queue, c *queue.Claim)
 		t.Fatalf("%q: %v/%d is in state %d without terms for that", q.Name, c.Session, c.Seq, c.State)
 	}
 	if c.Holds() && terms.MinHold > 0 && !c.Is(queue.Matured) {
-		n.timers[TimeID{c.Session, c.Seq, MinHold}] = terms.MinHold
+		n.timers[TimerID{c.Session, c.Seq, MinHold}] = terms.MinHold
 	}
 	if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); !c.Holds() && f.isServiceClient(c.Session) && !hasTimeout {
-		n.timers[TimeID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
+		n.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = f.registry.Session(c.Session).TTL
 	}
 	if c.Is(queue.Started) && !leaving {
-		n.timers[TimeID{c.Session, c.Seq, MaxHold}] = terms.MaxHold
+		n.timers[TimerID{c.Session, c.Seq, MaxHold}] = terms.MaxHold
 	}
 	indexed := f.table.claim(c.Session, q.Name, c.Seq)
 	if leaving {
@@ -326,15 +326,15 @@ func (n *checker) checkServiceSessions(t Reporter, f *FSM) {
 // checkTimers checks that exactly the expected timers are running.
 func (n *checker) checkTimers(t Reporter, f *FSM) {
 	t.Helper()
-	run := map[TimeID]time.Duration{}
+	run := map[TimerID]time.Duration{}
 	for id, x := range f.timers {
 		run[id] = x.d
 		switch {
-		case id.What == ClaimTimeout, id.What == Grace: // see checkServiceSessions
-		case id.What == LockDelay && !f.table.has(x.queue):
-			t.Fatalf("%v of %d runs for a queue that is gone", id.What, id.Hold)
-		case id.What != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Who || x.claim.Seq != id.Hold):
-			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.What, id.Who, id.Hold)
+		case id.Kind == ClaimTimeout, id.Kind == Grace: // see checkServiceSessions
+		case id.Kind == LockDelay && !f.table.has(x.queue):
+			t.Fatalf("%v of %d runs for a queue that is gone", id.Kind, id.Hold)
+		case id.Kind != LockDelay && (!n.parts[x.claim] || x.claim.Session != id.Session || x.claim.Seq != id.Hold):
+			t.Fatalf("%v of %v/%d runs for a claim that is gone", id.Kind, id.Session, id.Hold)
 		}
 	}
 	if !maps.Equal(run, n.timers) {

@@ -16,7 +16,7 @@ import (
 // and jobs. The format is that of a snapshot of at most the given version. The snapshot omits other processes' claims,
 // so recalls lists the client's lingering (cached) holds that have waiters. The caller must hold the state machine's
 // write lock.
-func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recalls []Effect) {
+func (v View) ClientSnapshot(client sessions.ID, version byte) (snapshot []byte, recalls []Effect) {
 	f := v.f
 	head := wire.Head{Level: min(f.level, version), Token: f.token, Registry: new(sessions.Registry)}
 	queues := make(map[string]*queue.Queue)
@@ -70,26 +70,26 @@ func (v View) Excerpt(client sessions.ID, version byte) (snapshot []byte, recall
 // A Digest is an order-independent hash of a client's process, sessions and claims. The client and its replica each
 // compute one. If the two are equal, a client snapshot would tell the client nothing new. The digest is part of the
 // protocol: a release that computes it differently exchanges a full client snapshot with other releases every time.
-type Sum struct {
+type Digest struct {
 	Count uint64 `json:"Things"` // number of items added
 	Hash  uint64 `json:"Hash"`   // sum of their hashes
 }
 
 // NewDigest starts the digest of a client whose last applied batch is batch.
-func SumOf(level byte, client sessions.ID, batch uint64) (s Sum) {
+func NewDigest(level byte, client sessions.ID, batch uint64) (s Digest) {
 	s.add(uint64(level), client.Replica, client.Epoch, batch)
 	return s
 }
 
 // Session adds an open session.
-func (s *Sum) Session(seq uint64) { s.add(seq) }
+func (s *Digest) Session(seq uint64) { s.add(seq) }
 
 // Claim adds a claim on one name. token is zero for a waiter.
-func (s *Sum) Claim(session, seq uint64, mode queue.Mode, token fencing.Token) {
+func (s *Digest) Claim(session, seq uint64, mode queue.Mode, token fencing.Token) {
 	s.add(session, seq, uint64(mode), uint64(token))
 }
 
-func (s *Sum) add(words ...uint64) {
+func (s *Digest) add(words ...uint64) {
 	h := uint64(len(words))
 	for _, w := range words { // the finalizer of SplitMix64
 		h = (h ^ w) + 0x9e3779b97f4a7c15
@@ -103,9 +103,9 @@ func (s *Sum) add(words ...uint64) {
 
 // Digest returns the digest of the state that ClientSnapshot would encode, and the same recalls, at about 1% of the
 // cost.
-func (v View) Sum(p *sessions.Process, version byte) (sum Sum, recalls []Effect) {
+func (v View) Digest(p *sessions.Process, version byte) (sum Digest, recalls []Effect) {
 	t := &v.f.table
-	sum = SumOf(min(v.f.level, version), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)
+	sum = NewDigest(min(v.f.level, version), sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, p.Batch)
 	for s := range p.Sessions() {
 		sum.Session(s.ID.Seq)
 		for r := t.sessions[t.sessionIndex(s.ID)].first; r != 0; r = t.at(r).next {
@@ -153,10 +153,12 @@ func detachedCopy(c *queue.Claim) *queue.Claim {
 }
 
 // RestoreClientSnapshot decodes a client snapshot. The caller must not apply entries to the result.
-func RestoreExcerpt(r io.Reader, maxLevel byte) (*FSM, error) { return restore(r, maxLevel, true) }
+func RestoreClientSnapshot(r io.Reader, maxLevel byte) (*FSM, error) {
+	return restore(r, maxLevel, true)
+}
 
 // NewAtLevel returns an empty state machine at the given feature level.
-func NewOfLevel(maxLevel, level byte) *FSM {
+func NewAtLevel(maxLevel, level byte) *FSM {
 	f := New(maxLevel)
 	f.level = level
 	return f

@@ -20,19 +20,19 @@ import (
 // with terms is.
 func TestDigestMatchesClientSnapshot(t *testing.T) {
 	c, f := newCrowd(testenv.Rand(t, 5)), New(wire.Version)
-	bySum, byText := make(map[Sum]string), make(map[string]Sum)
+	bySum, byText := make(map[Digest]string), make(map[string]Digest)
 	recalled := 0
 	for step := 0; step < 800 || recalled == 0 && step < 10_000; step++ { // few crowds linger and are asked for it so late
 		c.watch(f.Apply(wire.AppendEntry(nil, c.next())))
 		for p := range f.registry.Processes() {
-			excerpt, recalls := f.View().Excerpt(sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, wire.Version)
-			sum, same := f.View().Sum(p, wire.Version)
+			excerpt, recalls := f.View().ClientSnapshot(sessions.ID{Replica: p.Replica, Epoch: p.Epoch}, wire.Version)
+			sum, same := f.View().Digest(p, wire.Version)
 			require.ElementsMatch(t, recalls, same)
 			recalled += len(recalls)
-			shown, err := RestoreExcerpt(bytes.NewReader(excerpt), wire.Version)
+			shown, err := RestoreClientSnapshot(bytes.NewReader(excerpt), wire.Version)
 			require.NoError(t, err)
 			own := shown.registry.Process(p.Replica, p.Epoch)
-			again, _ := shown.View().Sum(own, wire.Version)
+			again, _ := shown.View().Digest(own, wire.Version)
 			require.Equal(t, sum, again)
 			var has []string
 			for s := range own.Sessions() {
@@ -59,10 +59,10 @@ func TestDigestMatchesClientSnapshot(t *testing.T) {
 // A client sends its digests as JSON in the handshake, so the keys must not change.
 func TestDigestJSON(t *testing.T) {
 	const golden = `{"Things":3,"Hash":7}`
-	b, err := json.Marshal(Sum{3, 7})
+	b, err := json.Marshal(Digest{3, 7})
 	require.NoError(t, err)
 	require.Equal(t, golden, string(b))
-	var got Sum
+	var got Digest
 	require.NoError(t, json.Unmarshal([]byte(golden), &got))
-	require.Equal(t, Sum{3, 7}, got)
+	require.Equal(t, Digest{3, 7}, got)
 }

@@ -17,7 +17,7 @@ import (
 // other groups carry it. A group never readmits a client that it has forgotten: the client's old entries may still
 // arrive and would be mistaken for new ones.
 func (f *FSM) enroll(c *wire.Command, epoch uint64) {
-	number, key := c.Replica, c.More.Storage
+	number, key := c.Replica, c.Extras.Key
 	if f.clientNumbers[key] != 0 {
 		return
 	}
@@ -27,7 +27,7 @@ func (f *FSM) enroll(c *wire.Command, epoch uint64) {
 	e := Effect{Kind: Enrolled, Session: sessions.ID{Replica: number, Epoch: epoch}}
 	if ttlOf(c) == 0 || !sessions.IsClient(number) || number > wire.LastClient(f.level) || number <= f.clients.Forgotten || // without a TTL it would never expire
 		!f.registry.Restore(sessions.Process{Replica: number, Epoch: epoch, TTL: ttlOf(c), Key: key}) {
-		e.Cause = CauseStranger
+		e.Cause = CauseUnknownProcess
 		f.emit(e)
 		return
 	}
@@ -69,7 +69,7 @@ func (v View) NextClient() (next, request uint64) {
 // none of them receives a grant.
 func (f *FSM) resumeClient(c *wire.Command, at int64) {
 	client := sessions.ID{Replica: c.Replica, Epoch: c.Epoch}
-	if !f.isClient(client) || c.Epoch == wire.HostedEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
+	if !f.isClient(client) || c.Epoch == wire.ServiceEpoch || !f.registry.Resume(c.Replica, c.Epoch, c.Renewal) {
 		return
 	}
 	p := f.registry.Process(c.Replica, c.Epoch)
@@ -149,13 +149,13 @@ func (f *FSM) forgetClient(c *wire.Command) {
 		delete(f.clientNumbers, p.Key)
 		delete(f.parents, p.Replica)
 		f.clients.Forgotten = max(f.clients.Forgotten, p.Replica)
-		f.emit(Effect{Kind: Dropped, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
+		f.emit(Effect{Kind: ClientForgotten, Session: sessions.ID{Replica: p.Replica, Epoch: p.Epoch}})
 	}
 }
 
 // Client returns the client with the given key, or the zero ID.
 func (v View) Client(key [16]byte) sessions.ID {
-	for epoch := range uint64(wire.HostedEpoch) {
+	for epoch := range uint64(wire.ServiceEpoch) {
 		if p := v.f.registry.Process(v.f.clientNumbers[key], epoch+1); p != nil {
 			return sessions.ID{Replica: p.Replica, Epoch: p.Epoch}
 		}

@@ -46,10 +46,10 @@ func TestClientSnapshot(t *testing.T) {
 1.1 #3 claim hourly 7 call=3`)
 	client := sessions.ID{Replica: 4294967296, Epoch: 1}
 	for _, version := range []byte{wire.Version, 6} {
-		excerpt, recalls := s.fsm.View().Excerpt(client, version)
+		excerpt, recalls := s.fsm.View().ClientSnapshot(client, version)
 		require.Len(t, recalls, 1)
 		require.Equal(t, Effect{Kind: Recalled, Session: sessions.ID{Replica: client.Replica, Epoch: 1, Seq: 2}, Hold: 7, Name: "idle"}, recalls[0])
-		f, err := RestoreExcerpt(bytes.NewReader(excerpt), wire.Version)
+		f, err := RestoreClientSnapshot(bytes.NewReader(excerpt), wire.Version)
 		require.NoError(t, err)
 		require.Equal(t, s.fsm.level, f.level)
 		want, got := s.fsm.registry.Process(client.Replica, 1), f.registry.Process(client.Replica, 1)
@@ -71,11 +71,11 @@ func TestClientSnapshot(t *testing.T) {
 		require.Equal(t, 10, n)
 		require.Nil(t, f.table.queue("other"))
 		require.Len(t, f.jobs, 1)
-		require.Zero(t, f.View().Outcome(client, wire.Command{Op: wire.Claim, Name: "nightly", More: &wire.More{Call: 3}}))
-		require.Equal(t, CauseClaimed, f.View().Outcome(client, wire.Command{Op: wire.Claim, Name: "hourly", More: &wire.More{Call: 3}}))
+		require.Zero(t, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "nightly", Extras: &wire.Extras{Call: 3}}))
+		require.Equal(t, CauseClaimed, f.View().Outcome(client, wire.Command{Op: wire.ClaimTick, Name: "hourly", Extras: &wire.Extras{Call: 3}}))
 	}
-	none, _ := s.fsm.View().Excerpt(sessions.ID{Replica: 4294967297, Epoch: 1}, wire.Version)
-	f, err := RestoreExcerpt(bytes.NewReader(none), wire.Version)
+	none, _ := s.fsm.View().ClientSnapshot(sessions.ID{Replica: 4294967297, Epoch: 1}, wire.Version)
+	f, err := RestoreClientSnapshot(bytes.NewReader(none), wire.Version)
 	require.NoError(t, err)
 	require.Zero(t, f.table.n)
 }
@@ -90,7 +90,7 @@ func TestResumeAtRandom(t *testing.T) {
 		Check(t, f)
 	}
 	client := sessions.ID{Replica: sessions.FirstClient, Epoch: 1}
-	apply(wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Enrol, TTL: 1e7, More: &wire.More{Storage: [16]byte{99}}}}})
+	apply(wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Enroll, TTL: 1e7, Extras: &wire.Extras{Key: [16]byte{99}}}}})
 	claims := func() (holds map[claimKey][]string, waits int, lowest fencing.Token) {
 		holds, lowest = make(map[claimKey][]string), math.MaxUint64
 		for s := range f.registry.Process(client.Replica, client.Epoch).Sessions() {
@@ -146,7 +146,7 @@ func TestResumeAtRandom(t *testing.T) {
 		}
 		batch = (batch/sessions.Numbers+1)*sessions.Numbers + 1 + rnd.Uint64N(9)
 		c.hold[0] = batch
-		apply(wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Resume, Replica: client.Replica, Epoch: 1, Renewal: batch, More: &wire.More{}}}})
+		apply(wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Resume, Replica: client.Replica, Epoch: 1, Renewal: batch, Extras: &wire.Extras{}}}})
 		after, none, lowest := claims()
 		require.Equal(t, before, after)
 		require.Zero(t, none)
@@ -165,9 +165,9 @@ func TestResumeAtRandom(t *testing.T) {
 func TestResumeInACrowd(t *testing.T) {
 	const as = 3 // what the crowd takes the client for
 	c, s := newCrowd(testenv.Rand(t, 3)), newStory(t)
-	key := wire.More{Storage: [16]byte{99}}
+	key := wire.Extras{Key: [16]byte{99}}
 	var client, turn uint64
-	enrol := &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Enrol, TTL: 1000, More: &key}}}
+	enrol := &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Enroll, TTL: 1000, Extras: &key}}}
 	begin := func(first uint64) {
 		turn = first / sessions.Numbers
 		start := turn * sessions.Numbers
@@ -190,7 +190,7 @@ func TestResumeInACrowd(t *testing.T) {
 		case client == 0:
 		case c.chance(12):
 			first := (turn+1)*sessions.Numbers + c.rnd.Uint64N(3)
-			e = c.send(&wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Resume, Replica: client, Epoch: 1, Renewal: first, More: new(wire.More)}}})
+			e = c.send(&wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Resume, Replica: client, Epoch: 1, Renewal: first, Extras: new(wire.Extras)}}})
 			begin(first)
 		default:
 			e = c.next()
@@ -201,8 +201,8 @@ func TestResumeInACrowd(t *testing.T) {
 		for i := range e.Commands {
 			if x := &e.Commands[i]; x.Op == wire.Expire && x.Replica == as {
 				x.Replica, x.Epoch = client, 1
-			} else if x.More != nil {
-				known(&x.More.Who)
+			} else if x.Extras != nil {
+				known(&x.Extras.Target)
 			}
 		}
 		cmd := wire.AppendEntry(nil, e)
@@ -214,7 +214,7 @@ func TestResumeInACrowd(t *testing.T) {
 			case x.Kind == Enrolled && x.Session.Epoch == 1:
 				client = x.Session.Replica
 				begin(0)
-			case x.Kind == Dropped && x.Session.Replica == client:
+			case x.Kind == ClientForgotten && x.Session.Replica == client:
 				client = 0
 			}
 			if x.Session.Replica == client && client != 0 {

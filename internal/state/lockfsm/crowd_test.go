@@ -82,7 +82,7 @@ func (c *crowd) watch(effects []Effect) {
 			if sessions.IsClient(e.Session.Replica) {
 				c.hosted[e.Session.Replica] = e.N
 			}
-		case Dropped:
+		case ClientForgotten:
 			delete(c.hosted, e.Session.Replica)
 		case Opened:
 			c.live = append(c.live, e.Session)
@@ -97,7 +97,7 @@ func (c *crowd) watch(effects []Effect) {
 			c.claims = append(c.claims, k)
 		case Released, Lost, Left, Refused:
 			c.claims = slices.DeleteFunc(c.claims, func(x claimKey) bool { return x == k })
-		case Timed:
+		case TimerStarted:
 			c.times = append(c.times, e)
 		case Resized:
 			c.limits[e.Name] = e.N
@@ -162,7 +162,7 @@ func (c *crowd) expiry(proposer uint64) *wire.Entry {
 		e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: c.epoch[r], Renewal: renewal, TTL: 1000 * c.rnd.Uint64N(4)})
 		if hosted := slices.Sorted(maps.Keys(c.hosted)); len(hosted) > 0 && c.chance(2) {
 			r := hosted[c.rnd.IntN(len(hosted))]
-			e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: wire.HostedEpoch, Renewal: c.hosted[r], TTL: 1000 * c.rnd.Uint64N(4)})
+			e.Commands = append(e.Commands, wire.Command{Op: wire.Expire, Replica: r, Epoch: wire.ServiceEpoch, Renewal: c.hosted[r], TTL: 1000 * c.rnd.Uint64N(4)})
 		}
 	}
 	return e
@@ -172,18 +172,18 @@ func (c *crowd) expiry(proposer uint64) *wire.Entry {
 func (c *crowd) dues(r uint64) *wire.Entry {
 	e := &wire.Entry{Replica: r, Epoch: c.epoch[r]}
 	for range 1 + c.rnd.IntN(3) {
-		m := &wire.More{What: uint8(c.rnd.IntN(5))}
-		d := wire.Command{Op: wire.Due, Hold: c.rnd.Uint64N(20), More: m}
+		m := &wire.Extras{Kind: uint8(c.rnd.IntN(5))}
+		d := wire.Command{Op: wire.FireTimer, Hold: c.rnd.Uint64N(20), Extras: m}
 		if len(c.times) > 0 && !c.chance(8) {
 			seen := c.times[c.rnd.IntN(len(c.times))]
-			d.Hold, m.Who, m.What = seen.Hold, seen.Session, uint8(seen.What)
+			d.Hold, m.Target, m.Kind = seen.Hold, seen.Session, uint8(seen.Timer)
 			switch c.rnd.IntN(12) {
 			case 0:
-				m.What = uint8(c.rnd.IntN(5))
+				m.Kind = uint8(c.rnd.IntN(5))
 			case 1:
 				d.Hold++
 			case 2:
-				m.Who.Seq++
+				m.Target.Seq++
 			}
 		}
 		e.Commands = append(e.Commands, d)
@@ -214,7 +214,7 @@ func (c *crowd) command(r uint64) wire.Command {
 	case k < 16:
 		return c.own(r, wire.Release)
 	case k < 22:
-		return c.own(r, wire.Settle)
+		return c.own(r, wire.WriteBack)
 	case k < 27:
 		return c.own(r, wire.Cancel)
 	case k < 36:
@@ -237,7 +237,7 @@ func (c *crowd) command(r uint64) wire.Command {
 
 // onBehalf makes a command for a hosted session. There are few, and any replica speaks for each.
 func (c *crowd) onBehalf() wire.Command {
-	m := &wire.More{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
+	m := &wire.Extras{Call: c.rnd.Uint64N(3)} // few, so that a cancel often names the right one
 	var live []sessions.ID
 	for _, id := range c.live {
 		if wire.IsServiceSession(id) {
@@ -245,50 +245,50 @@ func (c *crowd) onBehalf() wire.Command {
 		}
 	}
 	if len(live) < 2 || c.chance(20) {
-		m.Storage[0] = byte(1 + c.rnd.IntN(4))
-		op := wire.OpenHosted
-		if c.level >= NumberedLevel && m.Storage[0]%2 == 0 {
+		m.Key[0] = byte(1 + c.rnd.IntN(4))
+		op := wire.OpenService
+		if c.level >= NumberedLevel && m.Key[0]%2 == 0 {
 			op = wire.OpenNumbered
 		}
-		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", More: m}
+		return wire.Command{Op: op, TTL: 1000 * (1 + c.rnd.Uint64N(3)), Owner: "hosted", Extras: m}
 	}
-	m.Who = live[c.rnd.IntN(len(live))]
-	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), Hold: c.rnd.Uint64N(9), More: m}
-	i := slices.IndexFunc(c.claims, func(k claimKey) bool { return k.session == m.Who })
+	m.Target = live[c.rnd.IntN(len(live))]
+	d := wire.Command{Op: wire.OnBehalf, Name: c.name(), Hold: c.rnd.Uint64N(9), Extras: m}
+	i := slices.IndexFunc(c.claims, func(k claimKey) bool { return k.session == m.Target })
 	if i >= 0 && !c.chance(3) { // about what it has
 		d.Hold = c.claims[i].hold
-		d.Name = c.asked[[3]uint64{m.Who.Replica, m.Who.Epoch, d.Hold}].name
+		d.Name = c.asked[[3]uint64{m.Target.Replica, m.Target.Epoch, d.Hold}].name
 	}
 	if c.chance(30) {
-		m.Who.Epoch--
+		m.Target.Epoch--
 	}
 	d.Wait = !c.chance(3)
 	switch k := c.rnd.IntN(20); {
 	case k < 10:
-		m.What, d.Mode, d.Limit = uint8(wire.Take), 1, c.rnd.Uint64N(12)
+		m.Kind, d.Mode, d.Limit = uint8(wire.Take), 1, c.rnd.Uint64N(12)
 		if c.chance(2) { // a new number, which may overtake others or push them out of the window
 			c.number += 1 + c.rnd.Uint64N(wire.WindowSize/2)
 			d.Hold = c.number - min(c.number-1, c.rnd.Uint64N(wire.WindowSize*3/2))
 		}
 		if c.chance(8) {
-			m.What = uint8(wire.Rejoin)
+			m.Kind = uint8(wire.Rejoin)
 		}
 		switch {
 		case slices.Contains(countedNames, d.Name) != c.chance(30):
-			d.Mode, m.Of, m.Permits = uint8(queue.Counted), max(c.limits[d.Name], 1), 1
+			d.Mode, m.Total, m.Permits = uint8(queue.Counted), max(c.limits[d.Name], 1), 1
 		case c.chance(3):
 			d.Mode = uint8(c.rnd.IntN(5))
 		}
 		m.Delay = 1000 * c.rnd.Uint64N(2)
 		m.Value = c.value(2)
 	case k < 13:
-		m.What = uint8(wire.Release)
+		m.Kind = uint8(wire.Release)
 	case k < 16:
-		m.What, d.Limit = uint8(wire.Cancel), c.rnd.Uint64N(3)
+		m.Kind, d.Limit = uint8(wire.Cancel), c.rnd.Uint64N(3)
 	case k < 18:
-		m.What, m.Delay = uint8(wire.Renew), 1000*(c.rnd.Uint64N(8)/6)
+		m.Kind, m.Delay = uint8(wire.Renew), 1000*(c.rnd.Uint64N(8)/6)
 	default:
-		m.What = uint8(c.rnd.IntN(int(wire.OnBehalf) + 2))
+		m.Kind = uint8(c.rnd.IntN(int(wire.OnBehalf) + 2))
 	}
 	return d
 }
@@ -316,18 +316,18 @@ func (c *crowd) own(r uint64, op wire.Op) wire.Command {
 	}
 	switch op {
 	case wire.Downgrade:
-		d.More = &wire.More{Call: c.rnd.Uint64N(100)}
+		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100)}
 	case wire.Publish:
-		d.More = &wire.More{Call: c.rnd.Uint64N(100), Value: c.value(2)}
-	case wire.Settle:
-		d.More = &wire.More{Token: c.last - min(c.last, fencing.Token(c.rnd.Uint64N(10))), Idle: c.chance(2)}
+		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100), Value: c.value(2)}
+	case wire.WriteBack:
+		d.Extras = &wire.Extras{Token: c.last - min(c.last, fencing.Token(c.rnd.Uint64N(10))), Idle: c.chance(2)}
 		if c.chance(3) {
-			d.More.Token += fencing.Token(c.rnd.Uint64N(2 * wire.Block))
+			d.Extras.Token += fencing.Token(c.rnd.Uint64N(2 * wire.LingerBlock))
 		}
 	case wire.HandOver:
-		d.More = &wire.More{Call: c.rnd.Uint64N(100), Who: c.heir(asked.name)}
+		d.Extras = &wire.Extras{Call: c.rnd.Uint64N(100), Target: c.heir(asked.name)}
 		if c.chance(8) {
-			d.More.Who = sessions.ID{}
+			d.Extras.Target = sessions.ID{}
 		}
 	}
 	return d
@@ -360,17 +360,17 @@ func (c *crowd) heir(name string) sessions.ID {
 // last, and by few calls, so that one comes twice. Now and then a job is forgotten.
 func (c *crowd) tick() wire.Command {
 	job := []string{"job", "a"}[c.rnd.IntN(2)] // one has the name of a lock
-	d := wire.Command{Op: wire.Claim, Name: job, More: &wire.More{Call: c.rnd.Uint64N(3)}}
+	d := wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Call: c.rnd.Uint64N(3)}}
 	if c.chance(10) {
-		d.Op = wire.Forget
+		d.Op = wire.ForgetJob
 		return d
 	}
 	if c.chance(3) {
 		c.ticks[job]++
 	}
-	d.More.Tick = c.ticks[job] - int64(c.rnd.IntN(2))
+	d.Extras.Tick = c.ticks[job] - int64(c.rnd.IntN(2))
 	if c.chance(30) {
-		d.More.Tick = c.rnd.Int64N(9) - 4
+		d.Extras.Tick = c.rnd.Int64N(9) - 4
 	}
 	return d
 }
@@ -379,17 +379,17 @@ func (c *crowd) name() string { return crowdNames[c.rnd.IntN(len(crowdNames))] }
 
 // puttingRight makes a command about locks and sessions of anybody's.
 func (c *crowd) puttingRight(r uint64) wire.Command {
-	m := &wire.More{Call: c.rnd.Uint64N(100), By: fmt.Sprint("ops ", c.rnd.IntN(3)), Reason: "because"}
-	d := wire.Command{Name: c.name(), More: m}
+	m := &wire.Extras{Call: c.rnd.Uint64N(100), By: fmt.Sprint("ops ", c.rnd.IntN(3)), Reason: "because"}
+	d := wire.Command{Name: c.name(), Extras: m}
 	switch k := c.rnd.IntN(10); {
 	case k < 3:
 		d.Op, m.By, m.Reason = wire.Resize, "", ""
 		if !c.chance(5) {
 			d.Name = countedNames[c.rnd.IntN(len(countedNames))]
 		}
-		m.Of = c.rnd.Uint64N(6)
+		m.Total = c.rnd.Uint64N(6)
 		if c.chance(20) {
-			m.Of = wire.MaxPermits + c.rnd.Uint64N(2)
+			m.Total = wire.MaxPermits + c.rnd.Uint64N(2)
 		}
 	case k < 7:
 		d.Op, m.Token = wire.Revoke, fencing.Token(c.rnd.Uint64N(10))
@@ -402,10 +402,10 @@ func (c *crowd) puttingRight(r uint64) wire.Command {
 		}
 	case k < 8:
 		s := 1 + c.rnd.Uint64N(3)
-		d = wire.Command{Op: wire.Evict, More: m}
-		m.Who = sessions.ID{Replica: s, Epoch: c.epoch[s], Seq: 1 + c.rnd.Uint64N(4)}
+		d = wire.Command{Op: wire.Evict, Extras: m}
+		m.Target = sessions.ID{Replica: s, Epoch: c.epoch[s], Seq: 1 + c.rnd.Uint64N(4)}
 	default:
-		d.Op = wire.Ask
+		d.Op = wire.RequestYield
 	}
 	return d
 }
@@ -425,7 +425,7 @@ func (c *crowd) acquire(r, session uint64) wire.Command {
 	first := a.Name
 	if !c.chance(4) {
 		c.take(&a)
-		first = a.More.Names[0]
+		first = a.Extras.Names[0]
 	}
 	c.asked[[3]uint64{r, c.epoch[r], hold}] = askedFor{session, first}
 	return a
@@ -433,7 +433,7 @@ func (c *crowd) acquire(r, session uint64) wire.Command {
 
 // take makes a take of an acquire.
 func (c *crowd) take(a *wire.Command) {
-	m := &wire.More{Names: []string{a.Name}, MaxWaits: c.rnd.Uint64N(20)}
+	m := &wire.Extras{Names: []string{a.Name}, MaxWaits: c.rnd.Uint64N(20)}
 	if c.chance(4) {
 		m.Value = c.value(9)
 	}
@@ -441,12 +441,12 @@ func (c *crowd) take(a *wire.Command) {
 	switch k := c.rnd.IntN(10); {
 	case counted:
 		a.Mode = uint8(queue.Counted)
-		m.Of = c.limits[a.Name]
-		if m.Of == 0 || c.chance(12) {
-			m.Of = 1 + c.rnd.Uint64N(4)
-			c.limits[a.Name] = m.Of
+		m.Total = c.limits[a.Name]
+		if m.Total == 0 || c.chance(12) {
+			m.Total = 1 + c.rnd.Uint64N(4)
+			c.limits[a.Name] = m.Total
 		}
-		m.Permits = 1 + c.rnd.Uint64N(m.Of)
+		m.Permits = 1 + c.rnd.Uint64N(m.Total)
 	case k < 4:
 		a.Mode = uint8(queue.Shared)
 	case k < 7:
@@ -462,7 +462,7 @@ func (c *crowd) take(a *wire.Command) {
 		a.Mode = uint8(c.rnd.IntN(5))
 	}
 	if c.chance(40) {
-		m.Permits, m.Of = c.rnd.Uint64N(4), c.rnd.Uint64N(4)
+		m.Permits, m.Total = c.rnd.Uint64N(4), c.rnd.Uint64N(4)
 	}
 	term := func(oneIn int) uint64 {
 		switch {
@@ -474,7 +474,7 @@ func (c *crowd) take(a *wire.Command) {
 		return 1000 * (1 + c.rnd.Uint64N(3))
 	}
 	m.MaxHold, m.MinHold, m.Delay = term(2), term(4), term(4)
-	a.Op, a.Name, a.More = wire.Take, "", m
+	a.Op, a.Name, a.Extras = wire.Take, "", m
 	if !counted && c.chance(3) {
 		a.Op = wire.Linger
 		if !c.chance(20) {
@@ -546,7 +546,7 @@ func compareWithNaive(t *testing.T, level byte) {
 	naive := &naiveFSM{level: level, limits: map[string]uint64{}}
 	f, replica := New(wire.Version), New(wire.Version)
 	for _, m := range []*FSM{f, replica} {
-		m.Apply(wire.AppendEntryOf(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+		m.Apply(wire.AppendEntryVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	}
 	var snap []*slowSnapshot
 	kinds, causes := map[Kind]int{}, map[Cause]int{}

@@ -15,25 +15,25 @@ func (f *FSM) bindDisk(replica uint64, diskID [16]byte) {
 	switch known, ok := f.diskIDs[replica]; {
 	case ok && known != diskID:
 		e.Cause = causeOtherDisk
-	case ok || len(f.diskIDs) >= wire.MaxPairs:
+	case ok || len(f.diskIDs) >= wire.MaxDiskBindings:
 		return
 	default:
 		f.diskIDs[replica] = diskID
-		f.newDiskBindings = append(f.newDiskBindings, wire.Paired{Replica: replica, Storage: diskID})
+		f.newDiskBindings = append(f.newDiskBindings, wire.DiskBinding{Replica: replica, DiskID: diskID})
 	}
 	f.emit(e)
 }
 
 // TakeDiskBindings returns the bindings added since the last call.
-func (f *FSM) TakeDiskBindings() []wire.Paired {
+func (f *FSM) TakeDiskBindings() []wire.DiskBinding {
 	added := f.newDiskBindings
 	f.newDiskBindings = nil
 	return added
 }
 
-func (f *FSM) diskBindingList() (list []wire.Paired) {
+func (f *FSM) diskBindingList() (list []wire.DiskBinding) {
 	for _, id := range slices.Sorted(maps.Keys(f.diskIDs)) {
-		list = append(list, wire.Paired{Replica: id, Storage: f.diskIDs[id]})
+		list = append(list, wire.DiskBinding{Replica: id, DiskID: f.diskIDs[id]})
 	}
 	return list
 }

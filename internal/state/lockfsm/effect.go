@@ -21,7 +21,7 @@ type Effect struct {
 	Cause   Cause         // Refused, Ended, Batch, Lost, Left, CallCompleted
 	Mode    queue.Mode    // Granted, Published
 	Plain   bool          // Granted: an exclusive hold on one name, without options
-	What    timerKind     // TimerStarted, TimerStopped
+	Timer   timerKind     // TimerStarted, TimerStopped
 	Note    string        // Lost, Ended, YieldRequested: operator and reason, separated by a zero byte
 }
 
@@ -29,83 +29,83 @@ type Effect struct {
 type Kind uint8
 
 const (
-	Renewed      Kind = iota + 1 // renewal N of a process was applied
-	Batch                        // batch N of a process was applied, or skipped if Cause is set
-	Booted                       // an incarnation of a process started, or was rejected if Cause is set
-	Opened                       // a session was opened
-	Ended                        // a session ended, along with its holds and waits
-	Granted                      // a request was granted
-	Queued                       // a request joined the wait queue
-	Refused                      // a request was rejected and left no state behind
-	Released                     // the holder released a hold
-	Gone                         // the hold or wait to be ended does not exist
-	Left                         // a waiter left the queue without the lock
-	Lost                         // a hold ended without the holder releasing it
-	Kept                         // a released hold is retained until its MinHold elapses
-	Downgraded                   // an exclusive hold became shared
-	Resized                      // a counted lock now has N permits
-	Recalled                     // a lingering (cached) hold must be given up because another request waits
-	Settled                      // a hold has a new token: it stopped lingering, or its client was resumed
-	Asked                        // a holder is asked to release the lock
-	Timed                        // a timer of N milliseconds started
-	Untimed                      // a timer was removed
-	Published                    // the value of a hold changed
-	tickClaimed                  // tick N of a job was claimed
-	jobForgotten                 // the record of a job was deleted
-	Answered                     // a call finished; Cause is set if it failed
-	Restored                     // N parts of a backup have been restored
-	Raised                       // the feature level is now N
-	diskBound                    // replica ID N was bound to a disk, or has another disk if Cause is set
-	Halted                       // this replica stopped at an unsupported version
-	Enrolled                     // a client was registered, or rejected if Cause is set
-	Dropped                      // a client was removed from the registry
-	Linked                       // a client is connected through replica N
-	Resumed                      // a client started a new incarnation, whose batch numbers continue from N
+	Renewed         Kind = iota + 1 // renewal N of a process was applied
+	Batch                           // batch N of a process was applied, or skipped if Cause is set
+	Booted                          // an incarnation of a process started, or was rejected if Cause is set
+	Opened                          // a session was opened
+	Ended                           // a session ended, along with its holds and waits
+	Granted                         // a request was granted
+	Queued                          // a request joined the wait queue
+	Refused                         // a request was rejected and left no state behind
+	Released                        // the holder released a hold
+	NotFound                        // the hold or wait to be ended does not exist
+	Left                            // a waiter left the queue without the lock
+	Lost                            // a hold ended without the holder releasing it
+	Kept                            // a released hold is retained until its MinHold elapses
+	Downgraded                      // an exclusive hold became shared
+	Resized                         // a counted lock now has N permits
+	Recalled                        // a lingering (cached) hold must be given up because another request waits
+	Settled                         // a hold has a new token: it stopped lingering, or its client was resumed
+	YieldRequested                  // a holder is asked to release the lock
+	TimerStarted                    // a timer of N milliseconds started
+	TimerStopped                    // a timer was removed
+	Published                       // the value of a hold changed
+	tickClaimed                     // tick N of a job was claimed
+	jobForgotten                    // the record of a job was deleted
+	CallCompleted                   // a call finished; Cause is set if it failed
+	Restored                        // N parts of a backup have been restored
+	LevelRaised                     // the feature level is now N
+	diskBound                       // replica ID N was bound to a disk, or has another disk if Cause is set
+	Halted                          // this replica stopped at an unsupported version
+	Enrolled                        // a client was registered, or rejected if Cause is set
+	ClientForgotten                 // a client was removed from the registry
+	Linked                          // a client is connected through replica N
+	Resumed                         // a client started a new incarnation, whose batch numbers continue from N
 )
 
 // A Cause is the reason for an effect. Zero means success.
 type Cause uint8
 
 const (
-	CauseHeld      Cause = iota + 1 // another session holds the lock
-	CauseQueueFull                  // too many waiters
-	causeSession                    // no such session
-	CauseMode                       // the mode is invalid or conflicts with the lock's mode
-	causeRepeated                   // the request number was already used
-	CauseClosed                     // the owner closed the session
-	CauseExpired                    // the session was not renewed in time
-	causeRestarted                  // the process started a new incarnation
-	causeDuplicate                  // the batch was already applied
-	CauseGap                        // an earlier batch is missing
-	CauseStranger                   // the process incarnation is not, or no longer, registered
-	CauseLimit                      // the lock has a different number of permits
-	CausePermits                    // the requested number of permits is invalid or exceeds the total
-	CauseGone                       // the target of the command does not exist
-	CauseRevoked                    // an operator ended the hold or session
-	CauseMaxHold                    // MaxHold elapsed
-	CauseClaimed                    // this tick or a later one was already claimed
-	CauseJobs                       // too many jobs
-	CauseNoWaiter                   // the recipient of a handover is not waiting for the lock
-	causeRestored                   // the part was already restored, or belongs to another backup
-	causeOtherDisk                  // the replica ID is bound to another disk
-	CauseEnded                      // a lock-service caller reused a claim number
+	CauseHeld           Cause = iota + 1 // another session holds the lock
+	CauseQueueFull                       // too many waiters
+	causeSession                         // no such session
+	CauseMode                            // the mode is invalid or conflicts with the lock's mode
+	causeRepeated                        // the request number was already used
+	CauseClosed                          // the owner closed the session
+	CauseExpired                         // the session was not renewed in time
+	causeRestarted                       // the process started a new incarnation
+	causeDuplicate                       // the batch was already applied
+	CauseGap                             // an earlier batch is missing
+	CauseUnknownProcess                  // the process incarnation is not, or no longer, registered
+	CauseLimit                           // the lock has a different number of permits
+	CausePermits                         // the requested number of permits is invalid or exceeds the total
+	CauseNotFound                        // the target of the command does not exist
+	CauseRevoked                         // an operator ended the hold or session
+	CauseMaxHold                         // MaxHold elapsed
+	CauseClaimed                         // this tick or a later one was already claimed
+	CauseJobs                            // too many jobs
+	CauseNoWaiter                        // the recipient of a handover is not waiting for the lock
+	causeRestored                        // the part was already restored, or belongs to another backup
+	causeOtherDisk                       // the replica ID is bound to another disk
+	CauseEnded                           // a lock-service caller reused a claim number
 )
 
 func (k Kind) String() string {
 	names := [...]string{Renewed: "renewed", Batch: "batch", Booted: "booted", Opened: "opened",
 		Ended: "ended", Granted: "granted", Queued: "queued", Refused: "refused",
-		Released: "released", Gone: "gone", Left: "left", Lost: "lost", Kept: "kept",
-		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", Settled: "settled", Asked: "asked", Timed: "timed", Untimed: "untimed",
-		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", Answered: "answered", Restored: "restored", Raised: "raised",
-		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", Dropped: "dropped", Linked: "linked", Resumed: "resumed"}
+		Released: "released", NotFound: "gone", Left: "left", Lost: "lost", Kept: "kept",
+		Downgraded: "downgraded", Resized: "resized", Recalled: "recalled", Settled: "settled", YieldRequested: "asked", TimerStarted: "timed", TimerStopped: "untimed",
+		Published: "published", tickClaimed: "ticked", jobForgotten: "forgotten", CallCompleted: "answered", Restored: "restored", LevelRaised: "raised",
+		diskBound: "paired", Halted: "halted", Enrolled: "enrolled", ClientForgotten: "dropped", Linked: "linked", Resumed: "resumed"}
 	return names[k]
 }
 
 func (c Cause) String() string {
 	names := [...]string{0: "", CauseHeld: "held", CauseQueueFull: "queue full", causeSession: "no session",
 		CauseMode: "mode", causeRepeated: "repeated", CauseClosed: "closed", CauseExpired: "expired", causeRestarted: "restarted",
-		causeDuplicate: "duplicate", CauseGap: "gap", CauseStranger: "stranger", CauseLimit: "limit",
-		CausePermits: "permits", CauseGone: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
+		causeDuplicate: "duplicate", CauseGap: "gap", CauseUnknownProcess: "stranger", CauseLimit: "limit",
+		CausePermits: "permits", CauseNotFound: "gone", CauseRevoked: "revoked", CauseMaxHold: "max hold",
 		CauseClaimed: "claimed", CauseJobs: "too many jobs", CauseNoWaiter: "no waiter", causeRestored: "restored",
 		causeOtherDisk: "paired with another", CauseEnded: "ended"}
 	return names[c]
@@ -117,7 +117,7 @@ func (e Effect) String() string {
 	switch e.Kind {
 	case Renewed, Batch, Resumed:
 		s = fmt.Sprintf("%s %d.%d #%d", s, e.Session.Replica, e.Session.Epoch, e.N)
-	case Booted, Enrolled, Dropped:
+	case Booted, Enrolled, ClientForgotten:
 		s = fmt.Sprintf("%s %d.%d", s, e.Session.Replica, e.Session.Epoch)
 	case Linked:
 		s = fmt.Sprintf("%s %d.%d by %d", s, e.Session.Replica, e.Session.Epoch, e.N)
@@ -125,9 +125,9 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %s", s, e.Session)
 	case Granted, Queued, Refused:
 		s = fmt.Sprintf("%s %q to %s/%d", s, e.Name, e.Session, e.Hold)
-	case Released, Left, Lost, Kept, Downgraded, Recalled, Settled, Asked, Published:
+	case Released, Left, Lost, Kept, Downgraded, Recalled, Settled, YieldRequested, Published:
 		s = fmt.Sprintf("%s %q by %s/%d", s, e.Name, e.Session, e.Hold)
-	case Gone:
+	case NotFound:
 		s = fmt.Sprintf("%s %s/%d", s, e.Session, e.Hold)
 	case Resized:
 		s = fmt.Sprintf("%s %q to %d", s, e.Name, e.N)
@@ -135,17 +135,17 @@ func (e Effect) String() string {
 		s = fmt.Sprintf("%s %q tick %d by %d.%d", s, e.Name, int64(e.N), e.Session.Replica, e.Session.Epoch)
 	case Restored:
 		s = fmt.Sprintf("%s %d parts", s, e.N)
-	case Raised:
+	case LevelRaised:
 		s = fmt.Sprintf("%s to level %d", s, e.N)
 	case diskBound:
 		s = fmt.Sprintf("%s %d with %s", s, e.N, e.Name)
 	case jobForgotten:
 		s = fmt.Sprintf("%s %q", s, e.Name)
-	case Timed:
-		s = fmt.Sprintf("%s %s of %s/%d for %dms", s, e.What, e.Session, e.Hold, e.N)
-	case Untimed:
-		s = fmt.Sprintf("%s %s of %s/%d", s, e.What, e.Session, e.Hold)
-	case Answered:
+	case TimerStarted:
+		s = fmt.Sprintf("%s %s of %s/%d for %dms", s, e.Timer, e.Session, e.Hold, e.N)
+	case TimerStopped:
+		s = fmt.Sprintf("%s %s of %s/%d", s, e.Timer, e.Session, e.Hold)
+	case CallCompleted:
 		s = fmt.Sprintf("%s call %d of %d.%d", s, e.Hold, e.Session.Replica, e.Session.Epoch)
 	}
 	if !e.Token.IsZero() {

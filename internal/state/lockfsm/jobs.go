@@ -21,12 +21,12 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 	case j == nil:
 		j = &wire.Job{Name: strings.Clone(c.Name)}
 		f.jobs[j.Name] = j
-	case j.Tick == c.More.Tick && j.By == by && j.Call == c.More.Call:
+	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.Call:
 		return 0
-	case j.Tick >= c.More.Tick:
+	case j.Tick >= c.Extras.Tick:
 		return CauseClaimed
 	}
-	j.Tick, j.By, j.Call, j.At = c.More.Tick, by, c.More.Call, at
+	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.Call, at
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
 	return 0
 }
@@ -34,7 +34,7 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 // forgetJob deletes the record of a job, including its last claimed tick.
 func (f *FSM) forgetJob(c *wire.Command) Cause {
 	if f.jobs[c.Name] == nil {
-		return CauseGone
+		return CauseNotFound
 	}
 	delete(f.jobs, c.Name)
 	f.emit(Effect{Kind: jobForgotten, Name: c.Name})

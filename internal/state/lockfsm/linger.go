@@ -13,7 +13,7 @@ import (
 // have been used. See docs/design/linger.md.
 
 // lastBlockToken returns the last token that the process of a lingering hold may use.
-func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.Block - 1 }
+func lastBlockToken(c *queue.Claim) fencing.Token { return c.Token + wire.LingerBlock - 1 }
 
 // maxUsedToken returns the last token that the process may have used, given that it gave up the hold itself or its
 // local lease has expired. Such a process cannot have seen a grant from the current entry. This keeps a process from
@@ -56,18 +56,18 @@ func (f *FSM) recall(q *queue.Queue) {
 func (f *FSM) writeBack(id sessions.ID, at int64, c *wire.Command) {
 	claim, _ := f.findClaim(id, c)
 	if claim == nil || !claim.Holds() || !claim.Is(queue.Lingers) {
-		if c.More.Idle {
+		if c.Extras.Idle {
 			f.releaseOrCancel(id, at, c)
 		}
 		return
 	}
 	q := claim.Queue()
 	f.table.beforeQueueWrite(q)
-	claim.Token = min(max(claim.Token, c.More.Token), f.maxUsedToken(claim))
+	claim.Token = min(max(claim.Token, c.Extras.Token), f.maxUsedToken(claim))
 	claim.State &^= queue.Lingers
 	f.token = max(f.token, claim.Token)
 	f.emit(Effect{Kind: Settled, Session: id, Hold: claim.Seq, Name: q.Name, Token: claim.Token})
-	if c.More.Idle {
+	if c.Extras.Idle {
 		f.removeRequest(claim, Released, Left, 0, "", at)
 	} else {
 		f.advanceQueue(q, at)

@@ -15,15 +15,15 @@ func TestOneEntryOfASlotSpendsFewBlocks(t *testing.T) {
 	const first, holds = 1000, 100
 	f := New(wire.Version)
 	f.InitSlot(0, first)
-	f.Apply(wire.AppendEntryOf(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
+	f.Apply(wire.AppendEntryVersion(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	e := wire.Entry{Replica: 1, Epoch: 1, Batch: 1}
 	for i := uint64(1); i <= holds; i++ {
 		e.Commands = append(e.Commands,
 			wire.Command{Op: wire.Open, Session: i, TTL: 60_000},
-			wire.Command{Op: wire.Linger, Session: i, Hold: i, Mode: uint8(queue.Exclusive), More: &wire.More{Names: []string{"fast/job"}}},
-			wire.Command{Op: wire.Evict, More: &wire.More{Call: i, Who: sessions.ID{Replica: 1, Epoch: 1, Seq: i}, By: "ops"}})
+			wire.Command{Op: wire.Linger, Session: i, Hold: i, Mode: uint8(queue.Exclusive), Extras: &wire.Extras{Names: []string{"fast/job"}}},
+			wire.Command{Op: wire.Evict, Extras: &wire.Extras{Call: i, Target: sessions.ID{Replica: 1, Epoch: 1, Seq: i}, By: "ops"}})
 	}
 	f.Apply(wire.AppendEntry(nil, &e))
-	require.Greater(t, int(f.token), first+wire.Block, "the first holds linger")
-	require.LessOrEqual(t, int(f.token), first+3*wire.Block+holds)
+	require.Greater(t, int(f.token), first+wire.LingerBlock, "the first holds linger")
+	require.LessOrEqual(t, int(f.token), first+3*wire.LingerBlock+holds)
 }

@@ -24,14 +24,14 @@ type FSM struct {
 	prevToken fencing.Token // value of token before the current entry
 	registry  *sessions.Registry
 	table     table
-	timers    map[TimeID]timer // running timers; the leader proposes their expiry
+	timers    map[TimerID]timer // running timers; the leader proposes their expiry
 	jobs      map[string]*wire.Job
 
 	origin   wire.Origin // the backup that the cluster was bootstrapped from
 	identity wire.Identity
 
 	diskIDs         map[uint64][16]byte // disk ID by replica ID; a binding is permanent
-	newDiskBindings []wire.Paired       // bindings that TakeDiskBindings has not returned yet
+	newDiskBindings []wire.DiskBinding  // bindings that TakeDiskBindings has not returned yet
 
 	clients       wire.Clients
 	clientNumbers map[[16]byte]uint64 // client number by client key
@@ -55,7 +55,7 @@ const maxRetainedEffects = 1 << 16
 // New returns an empty state machine that supports feature levels up to maxLevel.
 func New(maxLevel byte) *FSM {
 	return &FSM{level: wire.BaseVersion, maxLevel: maxLevel, table: table{page: &noPages},
-		registry: new(sessions.Registry), timers: make(map[TimeID]timer), jobs: make(map[string]*wire.Job),
+		registry: new(sessions.Registry), timers: make(map[TimerID]timer), jobs: make(map[string]*wire.Job),
 		diskIDs: make(map[uint64][16]byte), clientNumbers: make(map[[16]byte]uint64),
 		services: make(map[sessions.ID]*serviceState), parents: make(map[uint64]sessions.ID)}
 }
@@ -102,7 +102,7 @@ func (f *FSM) Halt(version byte) []Effect {
 func (f *FSM) raiseLevel(version byte) {
 	if version > f.level {
 		f.level = version
-		f.emit(Effect{Kind: Raised, N: uint64(version)})
+		f.emit(Effect{Kind: LevelRaised, N: uint64(version)})
 	}
 }
 
@@ -145,20 +145,20 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 		case wire.Boot:
 			f.boot(e)
 		case wire.Expire:
-			if f.View().Reprieved(c.Replica) {
+			if f.View().Extended(c.Replica) {
 				continue
 			}
 			f.endSessions(f.registry.Expire(c.Replica, c.Epoch, c.Renewal, ttlOf(c)), CauseExpired, "", e.At)
 			f.forgetClient(c)
-		case wire.Due:
-			f.fireTimer(TimeID{c.More.Who, c.Hold, timerKind(c.More.What)}, e.At)
+		case wire.FireTimer:
+			f.fireTimer(TimerID{c.Extras.Target, c.Hold, timerKind(c.Extras.Kind)}, e.At)
 		case wire.Restore:
-			f.restorePart(c.More.Part)
-		case wire.Pair:
-			f.bindDisk(c.Replica, c.More.Storage)
+			f.restorePart(c.Extras.Part)
+		case wire.BindDisk:
+			f.bindDisk(c.Replica, c.Extras.Key)
 		case wire.Identify:
-			f.identify(*c.More.Identity)
-		case wire.Enrol:
+			f.identify(*c.Extras.Identity)
+		case wire.Enroll:
 			f.enroll(c, 1)
 		case wire.Resume:
 			f.resumeClient(c, e.At)
@@ -173,12 +173,12 @@ func (f *FSM) applyUnsequenced(e *wire.Entry) {
 func (f *FSM) boot(e *wire.Entry) {
 	proposer := sessions.ID{Replica: e.Replica, Epoch: e.Epoch}
 	if f.usedByClient(e.Replica) {
-		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseStranger})
+		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
 	before, ok := f.registry.Boot(e.Replica, e.Epoch)
 	if !ok {
-		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseStranger})
+		f.emit(Effect{Kind: Booted, Session: proposer, Cause: CauseUnknownProcess})
 		return
 	}
 	f.endSessions(before, causeRestarted, "", e.At)
@@ -202,7 +202,7 @@ func (f *FSM) admitBatch(proposer sessions.ID, e *wire.Entry) bool {
 	case admission == sessions.Gap:
 		cause = CauseGap
 	case admission == sessions.Stranger, f.isServiceClient(proposer):
-		cause = CauseStranger
+		cause = CauseUnknownProcess
 	}
 	f.emit(Effect{Kind: Batch, Session: proposer, N: e.Batch, Cause: cause})
 	return cause == 0
@@ -225,7 +225,7 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.releaseOrCancel(id, at, c)
 	case wire.Take, wire.Linger:
 		f.take(id, at, c)
-	case wire.Settle:
+	case wire.WriteBack:
 		f.writeBack(id, at, c)
 	case wire.Start:
 		f.startMaxHold(id, c)
@@ -237,29 +237,29 @@ func (f *FSM) applyCommand(id sessions.ID, at int64, c *wire.Command) {
 		f.respond(id, c, f.revoke(at, c))
 	case wire.Evict:
 		f.respond(id, c, f.evict(at, c))
-	case wire.Ask:
+	case wire.RequestYield:
 		f.respond(id, c, f.requestYield(c))
 	case wire.Publish:
 		f.respond(id, c, f.publish(id, c))
 	case wire.HandOver:
 		f.respond(id, c, f.handOver(id, at, c))
-	case wire.Claim:
+	case wire.ClaimTick:
 		f.respond(id, c, f.claimTick(id, at, c))
-	case wire.Forget:
+	case wire.ForgetJob:
 		f.respond(id, c, f.forgetJob(c))
 	case wire.Reserve:
-		f.token += fencing.Token(min(c.More.Of, wire.MaxReserve))
-		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: uint64(f.token)})
+		f.token += fencing.Token(min(c.Extras.Total, wire.MaxReserve))
+		f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, N: uint64(f.token)})
 	case wire.Advance:
-		f.token = max(f.token, c.More.Token)
+		f.token = max(f.token, c.Extras.Token)
 		f.respond(id, c, 0)
 	case wire.Bind:
-		f.bind(id, c.More.Who)
-	case wire.OpenHosted, wire.OpenNumbered:
+		f.bind(id, c.Extras.Target)
+	case wire.OpenService, wire.OpenNumbered:
 		f.respond(id, c, f.openServiceSession(at, c))
 	case wire.OnBehalf:
 		hold, cause := f.onBehalf(id.Replica, at, c)
-		f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, N: hold, Cause: cause})
+		f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, N: hold, Cause: cause})
 	}
 }
 
@@ -346,7 +346,7 @@ func (f *FSM) grantNext(q *queue.Queue, at int64) (others []*queue.Queue) {
 			}
 		}
 		if c.Terms != nil && c.Terms.MinHold > 0 {
-			f.startTimer(TimeID{c.Session, c.Seq, MinHold}, timer{claim: c, d: c.Terms.MinHold})
+			f.startTimer(TimerID{c.Session, c.Seq, MinHold}, timer{claim: c, d: c.Terms.MinHold})
 		}
 	}
 	return others
@@ -372,12 +372,12 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 	if q.Waiting() > 0 {
 		c.State &^= queue.Lingers // others are waiting, so the holder must not cache the lock
 	}
-	if f.inSlot && f.token-f.prevToken > 2*wire.Block {
+	if f.inSlot && f.token-f.prevToken > 2*wire.LingerBlock {
 		c.State &^= queue.Lingers // each hold could be lost in this entry, and the slot owner reserves only a few token blocks
 	}
 	e := Effect{Kind: Granted, Session: c.Session, Hold: c.Seq, Name: q.Name, Token: c.Token, Mode: c.Mode, Plain: c.Plain()}
 	if c.Is(queue.Lingers) {
-		e.N = wire.Block
+		e.N = wire.LingerBlock
 	}
 	f.emit(e)
 }
@@ -386,7 +386,7 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 // The name hash only locates it, so the command can never end a different request. A cancel releases a request that was
 // granted in the meantime. Batches are applied in order, so an acquire never follows its own cancel.
 func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
-	e := Effect{Kind: Gone, Session: id, Hold: c.Hold}
+	e := Effect{Kind: NotFound, Session: id, Hold: c.Hold}
 	m := f.table.sessionIndex(id)
 	if m == 0 {
 		f.emit(e)
@@ -513,7 +513,7 @@ func (f *FSM) BeginSnapshot() (head []byte, c *Capture) { return f.head(), f.tab
 // head encodes the part of a snapshot that precedes the queues.
 func (f *FSM) head() []byte {
 	return wire.AppendHead(nil, wire.Head{Level: f.level, Token: f.token, Registry: f.registry, Queues: f.table.n,
-		Jobs: f.jobList(), Origin: f.origin, Pairs: f.diskBindingList(), Clients: f.clients,
+		Jobs: f.jobList(), Origin: f.origin, DiskBindings: f.diskBindingList(), Clients: f.clients,
 		Identity: f.identity, ServiceSessions: f.serviceSessionList(), Bindings: f.View().Bindings()})
 }
 

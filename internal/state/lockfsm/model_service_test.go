@@ -38,7 +38,7 @@ func (l *naiveLapse) String() string {
 }
 
 func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
-	id, op := c.More.Who, wire.Op(c.More.What)
+	id, op := c.Extras.Target, wire.Op(c.Extras.Kind)
 	if id.Epoch != 2 || id.Replica < 1<<32 || !n.alive(id) {
 		return ": no session"
 	}
@@ -66,7 +66,7 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 		if l := n.lapseOf(id, c.Hold); own != nil && l != nil && !l.abandoned {
 			n.lapse(*l)
 		}
-		if ms := c.More.Delay; ms > 0 {
+		if ms := c.Extras.Delay; ms > 0 {
 			if l := n.lapseOf(id, 0); l != nil {
 				ms = max(ms, l.ms)
 			}
@@ -88,8 +88,8 @@ func (n *naiveFSM) serveHosted(proposer uint64, c wire.Command) string {
 }
 
 func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, numbered bool) string {
-	id, m, l := c.More.Who, c.More, n.life(c.More.Who.Replica)
-	if own != nil && wire.Op(m.What) == wire.Take && n.abandoned(own) &&
+	id, m, l := c.Extras.Target, c.Extras, n.life(c.Extras.Target.Replica)
+	if own != nil && wire.Op(m.Kind) == wire.Take && n.abandoned(own) &&
 		(own.mode != c.Mode || own.permits != m.Permits || own.delay != m.Delay || own.value != m.Value) {
 		n.part(own, "released", "left", "")
 		own = nil
@@ -99,7 +99,7 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 		return ": mode"
 	case own != nil:
 		own.repeated = own.repeated || !numbered
-	case wire.Op(m.What) == wire.Rejoin:
+	case wire.Op(m.Kind) == wire.Rejoin:
 		return ": gone"
 	case numbered && slices.ContainsFunc(n.hosted.used, func(k claimKey) bool {
 		return k.session == id && (k.hold == c.Hold || k.hold >= c.Hold+wire.WindowSize)
@@ -111,7 +111,7 @@ func (n *naiveFSM) takeHosted(own *naiveClaim, proposer uint64, c wire.Command, 
 			n.hosted.used, l.claimed = append(n.hosted.used, claimKey{id, c.Hold}), c.Hold-1
 		}
 		n.take(id, wire.Command{Op: wire.Take, Hold: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
-			More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}, false)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if l.claimed = max(l.claimed, highest); len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
 			return refusal[strings.LastIndex(refusal, ": "):]

@@ -132,8 +132,8 @@ func (n *naiveFSM) apply(e *wire.Entry) {
 						n.say("dropped %d.%d", c.Replica, c.Epoch)
 					}
 				}
-			case wire.Due:
-				n.due(c.More.Who, c.Hold, c.More.What)
+			case wire.FireTimer:
+				n.due(c.Extras.Target, c.Hold, c.Extras.Kind)
 			}
 		}
 		l = n.life(e.Replica)
@@ -194,12 +194,12 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 		return
 	case wire.Acquire:
 		n.take(id, wire.Command{Hold: c.Hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
-			More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64}}, c.Mode != 1)
 		return
 	case wire.Take, wire.Linger:
 		n.take(id, c, false)
 		return
-	case wire.Settle:
+	case wire.WriteBack:
 		n.word(id, c)
 		return
 	case wire.Release, wire.Cancel:
@@ -214,44 +214,44 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 	case wire.Downgrade:
 		cause = n.downgrade(n.own(id, c))
 	case wire.Resize:
-		cause = n.resize(c.Name, c.More.Of)
+		cause = n.resize(c.Name, c.Extras.Total)
 	case wire.Revoke:
 		cause = n.revoke(c)
 	case wire.Evict:
-		if cause = ": gone"; n.alive(c.More.Who) {
+		if cause = ": gone"; n.alive(c.Extras.Target) {
 			cause = ""
-			n.end(fmt.Sprintf("revoked (%q: %q)", c.More.By, c.More.Reason), func(s naiveSession) bool { return s.id == c.More.Who })
+			n.end(fmt.Sprintf("revoked (%q: %q)", c.Extras.By, c.Extras.Reason), func(s naiveSession) bool { return s.id == c.Extras.Target })
 		}
-	case wire.Ask:
+	case wire.RequestYield:
 		cause = ": gone"
 		for _, x := range n.on(c.Name) {
 			if x.holds() {
 				cause = ""
 				if !x.leaving {
-					n.say("asked %q by %v/%d (%q: %q)", c.Name, x.session, x.hold, c.More.By, c.More.Reason)
+					n.say("asked %q by %v/%d (%q: %q)", c.Name, x.session, x.hold, c.Extras.By, c.Extras.Reason)
 				}
 			}
 		}
 	case wire.Publish:
 		cause = ": gone"
 		if x := n.own(id, c); x != nil && x.holds() {
-			cause, x.value = "", c.More.Value
+			cause, x.value = "", c.Extras.Value
 			for i, name := range x.names {
 				n.say("published %q by %v/%d token %d", name, id, x.hold, x.tokens[i])
 			}
 		}
 	case wire.HandOver:
-		cause = n.handOver(n.own(id, c), c.More.Who)
-	case wire.Claim:
-		cause = n.claimTick(naiveTick{c.Name, c.More.Tick, id.Replica, id.Epoch, c.More.Call})
-	case wire.Forget:
+		cause = n.handOver(n.own(id, c), c.Extras.Target)
+	case wire.ClaimTick:
+		cause = n.claimTick(naiveTick{c.Name, c.Extras.Tick, id.Replica, id.Epoch, c.Extras.Call})
+	case wire.ForgetJob:
 		before := len(n.ticks)
 		n.ticks = slices.DeleteFunc(n.ticks, func(x naiveTick) bool { return x.job == c.Name })
 		if cause = ": gone"; len(n.ticks) < before {
 			cause = ""
 			n.say("forgotten %q", c.Name)
 		}
-	case wire.OpenHosted, wire.OpenNumbered:
+	case wire.OpenService, wire.OpenNumbered:
 		cause = n.openHosted(c)
 	case wire.OnBehalf:
 		if n.level >= NumberedLevel {
@@ -262,15 +262,15 @@ func (n *naiveFSM) command(id sessions.ID, c wire.Command) {
 	default:
 		return
 	}
-	n.say("answered call %d of %d.%d%s", c.More.Call, id.Replica, id.Epoch, cause)
+	n.say("answered call %d of %d.%d%s", c.Extras.Call, id.Replica, id.Epoch, cause)
 }
 
 func (n *naiveFSM) openHosted(c wire.Command) string {
-	i := slices.IndexFunc(n.lives, func(l *naiveLife) bool { return l.key == c.More.Storage[0] })
+	i := slices.IndexFunc(n.lives, func(l *naiveLife) bool { return l.key == c.Extras.Key[0] })
 	if i < 0 {
 		n.last = max(n.last+1, 1<<32)
 		i = len(n.lives)
-		n.lives = append(n.lives, &naiveLife{replica: n.last, epoch: 2, key: c.More.Storage[0], ttl: c.TTL})
+		n.lives = append(n.lives, &naiveLife{replica: n.last, epoch: 2, key: c.Extras.Key[0], ttl: c.TTL})
 		n.say("enrolled %d.2", n.last)
 	}
 	id := sessions.ID{Replica: n.lives[i].replica, Epoch: 2, Seq: 1}
@@ -285,7 +285,7 @@ func (n *naiveFSM) openHosted(c wire.Command) string {
 }
 
 func (n *naiveFSM) onBehalf(c wire.Command) string {
-	id, m := c.More.Who, c.More
+	id, m := c.Extras.Target, c.Extras
 	if id.Epoch != 2 || id.Replica < 1<<32 || !n.alive(id) {
 		return ": no session"
 	}
@@ -298,7 +298,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 			own = x
 		}
 	}
-	switch wire.Op(m.What) {
+	switch wire.Op(m.Kind) {
 	case wire.Close:
 		n.end("closed", func(s naiveSession) bool { return s.id == id })
 	case wire.Renew:
@@ -316,7 +316,7 @@ func (n *naiveFSM) onBehalf(c wire.Command) string {
 		}
 		before := len(n.claims)
 		n.take(id, wire.Command{Op: wire.Take, Hold: l.claimed + 1, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
-			More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}, false)
+			Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}, false)
 		if len(n.claims) == before {
 			refusal := n.said[len(n.said)-1]
 			return refusal[strings.LastIndex(refusal, ": "):]
@@ -428,7 +428,7 @@ func (n *naiveFSM) own(id sessions.ID, c wire.Command) *naiveClaim {
 }
 
 func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
-	m := c.More
+	m := c.Extras
 	refuse := func(name, cause string) { n.say("refused %q to %v/%d: %s", name, id, c.Hold, cause) }
 	if !n.alive(id) {
 		refuse(m.Names[0], "no session")
@@ -445,7 +445,7 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	case unknown || c.Mode < 1 || c.Mode > 3 || len(m.Names) > 1 && c.Mode != 1:
 		refuse(m.Names[0], "mode")
 		return
-	case !counted && m.Permits+m.Of > 0, counted && (m.Permits < 1 || m.Permits > m.Of || m.Of > 65536):
+	case !counted && m.Permits+m.Total > 0, counted && (m.Permits < 1 || m.Permits > m.Total || m.Total > 65536):
 		refuse(m.Names[0], "permits")
 		return
 	case c.Op == wire.Linger && (c.Mode != 1 || len(m.Names) > 1 || m.MaxHold+m.MinHold > 0):
@@ -461,7 +461,7 @@ func (n *naiveFSM) take(id sessions.ID, c wire.Command, unknown bool) {
 	}
 	for _, name := range x.names {
 		if len(n.on(name)) == 0 {
-			n.limits[name] = m.Of
+			n.limits[name] = m.Total
 		}
 	}
 	n.claims = append(n.claims, x)
@@ -509,16 +509,16 @@ func (n *naiveFSM) used(x *naiveClaim) uint64 {
 func (n *naiveFSM) word(id sessions.ID, c wire.Command) {
 	x := n.own(id, c)
 	if x == nil || !x.holds() || !x.lingers {
-		if c.More.Idle {
+		if c.Extras.Idle {
 			n.releaseOrCancel(id, c)
 		}
 		return
 	}
 	x.lingers = false
-	x.tokens[0] = max(x.tokens[0], min(uint64(c.More.Token), n.used(x)))
+	x.tokens[0] = max(x.tokens[0], min(uint64(c.Extras.Token), n.used(x)))
 	n.token = max(n.token, x.tokens[0])
 	n.say("settled %q by %v/%d token %d", x.names[0], id, x.hold, x.tokens[0])
-	if c.More.Idle {
+	if c.Extras.Idle {
 		n.part(x, "released", "left", "")
 		return
 	}
@@ -541,7 +541,7 @@ func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, cause string) 
 		switch {
 		case len(there) > 0 && (there[0].mode == 3) != (x.mode == 3):
 			return name, "mode"
-		case len(there) > 0 && n.limits[name] != c.More.Of:
+		case len(there) > 0 && n.limits[name] != c.Extras.Total:
 			return name, "limit"
 		case len(there) == 0 && !n.delayed(name), len(there) > 0 && n.fits(&alone):
 			continue
@@ -565,7 +565,7 @@ func (n *naiveFSM) obstacle(x *naiveClaim, c wire.Command) (name, cause string) 
 	case !c.Wait && held != "":
 		return held, "held"
 	case !c.Wait:
-	case inTheWay != "" && uint64(waits+len(x.names)) > c.More.MaxWaits:
+	case inTheWay != "" && uint64(waits+len(x.names)) > c.Extras.MaxWaits:
 		return inTheWay, "queue full"
 	}
 	return "", ""
@@ -820,11 +820,11 @@ func (n *naiveFSM) resize(name string, limit uint64) string {
 func (n *naiveFSM) revoke(c wire.Command) string {
 	found := ": gone"
 	for _, x := range n.on(c.Name) {
-		if i := slices.Index(x.names, c.Name); x.holds() && (x.tokens[i] == uint64(c.More.Token) ||
-			x.lingers && x.tokens[i] < uint64(c.More.Token) && uint64(c.More.Token) < x.tokens[i]+4096) {
+		if i := slices.Index(x.names, c.Name); x.holds() && (x.tokens[i] == uint64(c.Extras.Token) ||
+			x.lingers && x.tokens[i] < uint64(c.Extras.Token) && uint64(c.Extras.Token) < x.tokens[i]+4096) {
 			found = ""
 			n.noteLoss(x)
-			n.lose(x, fmt.Sprintf(": revoked (%q: %q)", c.More.By, c.More.Reason))
+			n.lose(x, fmt.Sprintf(": revoked (%q: %q)", c.Extras.By, c.Extras.Reason))
 		}
 	}
 	return found
@@ -976,7 +976,7 @@ func describeLikeNaive(f *FSM) string {
 	}
 	var times []string
 	for id, x := range f.timers {
-		times = append(times, fmt.Sprintf("%v of %v/%d: %d\n", id.What, id.Who, id.Hold, x.d/time.Millisecond))
+		times = append(times, fmt.Sprintf("%v of %v/%d: %d\n", id.Kind, id.Session, id.Hold, x.d/time.Millisecond))
 	}
 	slices.Sort(times)
 	return b.String() + strings.Join(times, "")

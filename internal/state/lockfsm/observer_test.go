@@ -8,5 +8,5 @@ import (
 )
 
 func init() {
-	lockfsm.NewObserver = func(t testing.TB) lockfsm.Observer { return lockfsmtest.NewWitness(t) }
+	lockfsm.NewObserver = func(t testing.TB) lockfsm.Observer { return lockfsmtest.NewChecker(t) }
 }

@@ -33,7 +33,7 @@ func newTwins(t *testing.T, scanned *FSM) *twins {
 	}
 	for i := range byte(2) {
 		key := [16]byte{i + 1}
-		w.say(wire.Command{Op: wire.OpenHosted, TTL: 10_000, More: &wire.More{Storage: key}})
+		w.say(wire.Command{Op: wire.OpenService, TTL: 10_000, Extras: &wire.Extras{Key: key}})
 		w.hosted = append(w.hosted, serviceSessionID(w.indexed.View().Client(key).Replica))
 	}
 	return w
@@ -58,31 +58,31 @@ func (w *twins) say(c wire.Command) []Effect {
 func (w *twins) take(session uint64, mode queue.Mode, permits, of uint64, names ...string) {
 	w.hold++
 	w.say(wire.Command{Op: wire.Take, Session: session, Hold: w.hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
-		More: &wire.More{Names: names, MaxWaits: wire.MaxWaiters, Permits: permits, Of: of}})
+		Extras: &wire.Extras{Names: names, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 func (w *twins) takeHosted(id sessions.ID, mode queue.Mode, name string) []Effect {
 	return w.say(wire.Command{Op: wire.OnBehalf, Name: name, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
-		More: &wire.More{Who: id, What: uint8(wire.Take)}})
+		Extras: &wire.Extras{Target: id, Kind: uint8(wire.Take)}})
 }
 
 func (w *twins) revoke(name string, token fencing.Token) []Effect {
-	return w.say(wire.Command{Op: wire.Revoke, Name: name, More: &wire.More{Token: token}})
+	return w.say(wire.Command{Op: wire.Revoke, Name: name, Extras: &wire.Extras{Token: token}})
 }
 
 func (w *twins) resize(name string, permits uint64) []Effect {
-	return w.say(wire.Command{Op: wire.Resize, Name: name, More: &wire.More{Of: permits}})
+	return w.say(wire.Command{Op: wire.Resize, Name: name, Extras: &wire.Extras{Total: permits}})
 }
 
 func (w *twins) handOver(name string, to uint64) []Effect {
 	h := w.claims(name)[0]
 	return w.say(wire.Command{Op: wire.HandOver, Session: h.Session.Seq, Hold: h.Seq, Lock: Hash(name),
-		More: &wire.More{Who: sessions.ID{Replica: 1, Epoch: 1, Seq: to}}})
+		Extras: &wire.Extras{Target: sessions.ID{Replica: 1, Epoch: 1, Seq: to}}})
 }
 
 func (w *twins) release(c *queue.Claim, name string) {
 	if wire.IsServiceSession(c.Session) {
-		w.say(wire.Command{Op: wire.OnBehalf, Name: name, Hold: c.Seq, More: &wire.More{Who: c.Session, What: uint8(wire.Release)}})
+		w.say(wire.Command{Op: wire.OnBehalf, Name: name, Hold: c.Seq, Extras: &wire.Extras{Target: c.Session, Kind: uint8(wire.Release)}})
 		return
 	}
 	w.say(wire.Command{Op: wire.Release, Session: c.Session.Seq, Hold: c.Seq, Lock: Hash(c.Parts()[0].Queue().Name)})
@@ -211,7 +211,7 @@ func TestLookupsSkipBystanders(t *testing.T) {
 		for _, name := range []string{"long", "short"} {
 			w.indexed.table.sessions[w.indexed.table.sessionIndex(id)].claims[1] = w.claims(name)[0]
 			require.Nil(t, w.indexed.table.claimByName(id, name))
-			require.Nil(t, w.indexed.View().Hosted(id, name))
+			require.Nil(t, w.indexed.View().ServiceClaim(id, name))
 		}
 	})
 }

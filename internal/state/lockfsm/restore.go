@@ -26,8 +26,8 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 	f := New(maxLevel)
 	f.level, f.token, f.origin, f.clients = head.Level, head.Token, head.Origin, head.Clients
 	f.registry, f.identity = head.Registry, head.Identity
-	for _, p := range head.Pairs {
-		f.bindDisk(p.Replica, p.Storage)
+	for _, p := range head.DiskBindings {
+		f.bindDisk(p.Replica, p.DiskID)
 	}
 	f.effects = nil
 	for _, b := range head.Bindings {
@@ -105,7 +105,7 @@ func (f *FSM) loadQueue(q *queue.Queue, numbers map[sessions.ID][]uint64) error 
 		}
 	}
 	for _, b := range q.Delays() {
-		id := TimeID{Hold: b.ID, What: LockDelay}
+		id := TimerID{Hold: b.ID, Kind: LockDelay}
 		if _, twice := f.timers[id]; twice || b.ID > uint64(f.token) {
 			return fmt.Errorf("%w: %q: delay %d appears twice or was never numbered", wire.ErrMalformed, q.Name, b.ID)
 		}
@@ -173,7 +173,7 @@ func (f *FSM) restoreTimers() {
 	for q := range f.table.allQueues {
 		for c := range q.Waiters() {
 			if _, hasTimeout := f.claimTimeout(c.Session, c.Seq); f.isServiceClient(c.Session) && !hasTimeout {
-				f.timers[TimeID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
+				f.timers[TimerID{c.Session, c.Seq, WaitTimeout}] = timer{claim: c, d: f.registry.Session(c.Session).TTL}
 			}
 		}
 		for c := range q.Holders() {
@@ -181,10 +181,10 @@ func (f *FSM) restoreTimers() {
 				continue
 			}
 			if c.Terms.MinHold > 0 && !c.Is(queue.Matured) {
-				f.timers[TimeID{c.Session, c.Seq, MinHold}] = timer{claim: c, d: c.Terms.MinHold}
+				f.timers[TimerID{c.Session, c.Seq, MinHold}] = timer{claim: c, d: c.Terms.MinHold}
 			}
 			if c.Is(queue.Started) && !c.Is(queue.Leaving) && c.Terms.MaxHold > 0 {
-				f.timers[TimeID{c.Session, c.Seq, MaxHold}] = timer{claim: c, d: c.Terms.MaxHold}
+				f.timers[TimerID{c.Session, c.Seq, MaxHold}] = timer{claim: c, d: c.Terms.MaxHold}
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func TestIdleNamesCostNothing(t *testing.T) {
 	names := testenv.Sized(2_000_000, 200_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	s.Acquire(1, 1, "first")
 	s.Release(1, 1, "first")
 	s.Flush()
@@ -64,7 +64,7 @@ func TestIdleNamesCostNothing(t *testing.T) {
 func TestBestDaysCostNothing(t *testing.T) {
 	names := testenv.Sized(200_000, 100_000)
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	day := func() {
 		for i := range uint64(names) {
 			s.Acquire(1, i+1, "job/"+strconv.FormatUint(i, 10))
@@ -76,7 +76,7 @@ func TestBestDaysCostNothing(t *testing.T) {
 	}
 	before := testenv.HeapInUse()
 	day()
-	s.Say(wire.Command{Op: wire.Close, Session: 2}) // the last effects hold on to what they name
+	s.Add(wire.Command{Op: wire.Close, Session: 2}) // the last effects hold on to what they name
 	s.Flush()
 	after := testenv.HeapInUse()
 	require.Zero(t, f.View().Locks())
@@ -90,7 +90,7 @@ func TestHeldLockSize(t *testing.T) {
 	names := testenv.Sized(2_000_000, 100_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	before := testenv.HeapInUse()
 	for i := range uint64(names) {
 		s.Acquire(1, i+1, fmt.Sprintf("%060d", i))
@@ -107,7 +107,7 @@ func TestHeldLockSize(t *testing.T) {
 func TestLongLine(t *testing.T) {
 	waiters := testenv.Sized(100_000, 20_000)
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	s.Acquire(1, 1, "a")
 	s.Flush()
 	first := uint64(2) // the number of the first waiter
@@ -159,7 +159,7 @@ func TestLongLine(t *testing.T) {
 // A page that is full refuses another name, and takes it when there is room again.
 func TestFullPage(t *testing.T) {
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	s.Acquire(1, 1, "a")
 	s.Flush()
 	other := ""
@@ -181,7 +181,7 @@ func TestFullPage(t *testing.T) {
 func TestSessionEndsWithManyHolds(t *testing.T) {
 	holds := testenv.Sized(100_000, 20_000)
 	f := lockfsm.New(wire.Version)
-	one, two := lockfsmtest.NewSpeaker(t, f, 1, 1), lockfsmtest.NewSpeaker(t, f, 2, 1)
+	one, two := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
 	for i := range uint64(holds) {
 		one.Acquire(1, i+1, "job/"+strconv.FormatUint(i, 10))
 	}
@@ -231,7 +231,7 @@ func TestDeadWaitersCostNothing(t *testing.T) {
 	const dead = 1000
 	cost := func(waiters uint64) uint64 {
 		f := lockfsm.New(wire.Version)
-		holder, dying, live := lockfsmtest.NewSpeaker(t, f, 1, 1), lockfsmtest.NewSpeaker(t, f, 2, 1), lockfsmtest.NewSpeaker(t, f, 3, 1)
+		holder, dying, live := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1), lockfsmtest.NewProposer(t, f, 3, 1)
 		holder.Acquire(1, 1, "a")
 		holder.Flush()
 		for i := range waiters {
@@ -254,7 +254,7 @@ func TestDeadWaitersCostNothing(t *testing.T) {
 
 	// And if it is the holder that dies too, all of it is one entry.
 	f := lockfsm.New(wire.Version)
-	dying, live := lockfsmtest.NewSpeaker(t, f, 2, 1), lockfsmtest.NewSpeaker(t, f, 3, 1)
+	dying, live := lockfsmtest.NewProposer(t, f, 2, 1), lockfsmtest.NewProposer(t, f, 3, 1)
 	for i := range uint64(dead) {
 		dying.Take(1, i+1, "a", queue.Exclusive+queue.Mode(i%2), 0, 0)
 	}
@@ -270,7 +270,7 @@ func TestDeadWaitersCostNothing(t *testing.T) {
 func TestManyReaders(t *testing.T) {
 	const readers = 10_000
 	f := lockfsm.New(wire.Version)
-	s, writer := lockfsmtest.NewSpeaker(t, f, 1, 1), lockfsmtest.NewSpeaker(t, f, 2, 1)
+	s, writer := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
 	fill := func(from uint64) {
 		for i := range uint64(readers) {
 			s.Take(1, from+i, "a", queue.Shared, 0, 0)
@@ -300,7 +300,7 @@ func TestManyReaders(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(whole, restored.View().Bytes()))
 	writer.Acquire(1, 2, "a")
-	writer.Say(wire.Command{Op: wire.Revoke, Name: "a", More: &wire.More{Token: 3}})
+	writer.Add(wire.Command{Op: wire.Revoke, Name: "a", Extras: &wire.Extras{Token: 3}})
 	require.Len(t, writer.Flush(), 1+1+readers+2, "queued, each of them lost, granted, answered")
 	require.True(t, f.View().Queue("a").Alone().Session.Replica == 2)
 	t.Logf("%d readers came and went twice in %v", readers, cpuTime(t)-start)
@@ -312,7 +312,7 @@ func TestManyReaders(t *testing.T) {
 func TestManyPermits(t *testing.T) {
 	const n = wire.MaxPermits
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	start := cpuTime(t)
 	for i := range uint64(n) {
 		s.Take(1, i+1, "a", queue.Counted, 1, n)
@@ -356,9 +356,9 @@ func TestManyPermits(t *testing.T) {
 func TestManyJobs(t *testing.T) {
 	const n = wire.MaxJobs
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1)
+	s := lockfsmtest.NewProposer(t, f, 1)
 	claim := func(job int, tick int64, call uint64) {
-		s.Say(wire.Command{Op: wire.Claim, Name: fmt.Sprintf("job/%05d", job), More: &wire.More{Tick: tick, Call: call}})
+		s.Add(wire.Command{Op: wire.ClaimTick, Name: fmt.Sprintf("job/%05d", job), Extras: &wire.Extras{Tick: tick, Call: call}})
 	}
 	before := testenv.HeapInUse()
 	for i := range n {
@@ -383,7 +383,7 @@ func TestManyJobs(t *testing.T) {
 	require.True(t, bytes.Equal(full, restored.View().Bytes()))
 
 	claim(0, 1, n+1)
-	s.Say(wire.Command{Op: wire.Forget, Name: "job/00001", More: &wire.More{Call: n + 2}})
+	s.Add(wire.Command{Op: wire.ForgetJob, Name: "job/00001", Extras: &wire.Extras{Call: n + 2}})
 	claim(n, 1, n+3)
 	claim(1, 1, n+4)
 	require.Equal(t, []string{"batch 1.1 #19", `ticked "job/00000" tick 1 by 1.1`, "answered call 65537 of 1.1",
@@ -403,7 +403,7 @@ func TestManyJobs(t *testing.T) {
 // however many readers go on coming.
 func TestWriterDoesNotStarve(t *testing.T) {
 	f := lockfsm.New(wire.Version)
-	s, writer := lockfsmtest.NewSpeaker(t, f, 1, 1), lockfsmtest.NewSpeaker(t, f, 2, 1)
+	s, writer := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
 	hold := uint64(0)
 	come := func() { hold++; s.Take(1, hold, "a", queue.Shared, 0, 0) }
 	for range 20 {
@@ -427,7 +427,7 @@ func TestWriterDoesNotStarve(t *testing.T) {
 func TestMarkAndPagesAreShort(t *testing.T) {
 	names := testenv.Sized(200_000, 50_000)
 	f := lockfsm.New(wire.Version)
-	s := lockfsmtest.NewSpeaker(t, f, 1, 1)
+	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	for i := range uint64(names) {
 		s.Acquire(1, i+1, fmt.Sprintf("%060d", i))
 	}

@@ -120,7 +120,7 @@ func (s *story) tell(script string) string {
 			other.At = -e.At - 1
 			other.Commands = append([]wire.Command{}, e.Commands...)
 			for i := range other.Commands {
-				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenHosted || c.Op == wire.OpenNumbered {
+				if c := &other.Commands[i]; c.Op == wire.Open || c.Op == wire.OpenService || c.Op == wire.OpenNumbered {
 					c.Owner = "somebody else"
 				}
 			}
@@ -128,7 +128,9 @@ func (s *story) tell(script string) string {
 			if words[1] == "level" {
 				version = byte(s.number(words[2]))
 			}
-			s.run(func() { s.apply(wire.AppendEntryOf(version, nil, e), wire.AppendEntryOf(version, nil, &other)) })
+			s.run(func() {
+				s.apply(wire.AppendEntryVersion(version, nil, e), wire.AppendEntryVersion(version, nil, &other))
+			})
 		}
 	}
 	return s.out.String()
@@ -214,8 +216,8 @@ func (s *story) locate(e *wire.Entry, c *wire.Command, words []string) {
 	case wire.Acquire:
 		s.names[key] = c.Name
 	case wire.Take, wire.Linger:
-		s.names[key] = c.More.Names[0]
-	case wire.Release, wire.Cancel, wire.Start, wire.Downgrade, wire.Publish, wire.HandOver, wire.Settle:
+		s.names[key] = c.Extras.Names[0]
+	case wire.Release, wire.Cancel, wire.Start, wire.Downgrade, wire.Publish, wire.HandOver, wire.WriteBack:
 		c.Lock = Hash(s.names[key])
 		if len(words) > 2 && !strings.Contains(words[2], "=") {
 			c.Lock = Hash(words[2])
@@ -253,7 +255,7 @@ func (s *story) command(w []string) (c wire.Command) {
 			c.Op = wire.Linger
 		}
 		c.Session, c.Hold = s.pair(w[1], "/")
-		c.More = &wire.More{Names: strings.Split(w[2], "+"), MaxWaits: 100}
+		c.Extras = &wire.Extras{Names: strings.Split(w[2], "+"), MaxWaits: 100}
 		s.options(&c, w[3:])
 		return c
 	}
@@ -262,26 +264,26 @@ func (s *story) command(w []string) (c wire.Command) {
 
 // moreCommand reads what there is since version 2, other than takes.
 func (s *story) moreCommand(w []string) (c wire.Command) {
-	m := &wire.More{Call: 1, By: "ops", Reason: "stuck"}
-	c.More = m
+	m := &wire.Extras{Call: 1, By: "ops", Reason: "stuck"}
+	c.Extras = m
 	switch w[0] {
 	case "start":
 		c.Op = wire.Start
 		c.Session, c.Hold = s.pair(w[1], "/")
 	case "settle", "settleidle":
-		c.Op, m.Idle = wire.Settle, w[0] == "settleidle"
+		c.Op, m.Idle = wire.WriteBack, w[0] == "settleidle"
 		c.Session, c.Hold = s.pair(w[1], "/")
 	case "downgrade":
 		c.Op = wire.Downgrade
 		c.Session, c.Hold = s.pair(w[1], "/")
 	case "resize":
-		c.Op, c.Name, m.Of = wire.Resize, w[1], s.number(w[2])
+		c.Op, c.Name, m.Total = wire.Resize, w[1], s.number(w[2])
 	case "revoke":
 		c.Op, c.Name, m.Token = wire.Revoke, w[1], fencing.Token(s.number(w[2]))
 	case "evict":
-		c.Op, m.Who = wire.Evict, s.session(w[1])
+		c.Op, m.Target = wire.Evict, s.session(w[1])
 	case "ask":
-		c.Op, c.Name = wire.Ask, w[1]
+		c.Op, c.Name = wire.RequestYield, w[1]
 	case "publish":
 		c.Op = wire.Publish
 		c.Session, c.Hold = s.pair(w[1], "/")
@@ -289,58 +291,58 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		c.Op = wire.HandOver
 		c.Session, c.Hold = s.pair(w[1], "/")
 	case "claim":
-		c.Op, c.Name = wire.Claim, w[1]
+		c.Op, c.Name = wire.ClaimTick, w[1]
 		tick, err := strconv.ParseInt(w[2], 10, 64)
 		require.NoError(s.t, err)
 		m.Tick = tick
 	case "reserve":
-		c.Op, m.Of = wire.Reserve, s.number(w[1])
+		c.Op, m.Total = wire.Reserve, s.number(w[1])
 	case "advance":
 		c.Op, m.Token = wire.Advance, fencing.Token(s.number(w[1]))
 	case "forget":
-		c.Op, c.Name = wire.Forget, w[1]
+		c.Op, c.Name = wire.ForgetJob, w[1]
 	case "restore":
-		return wire.Command{Op: wire.Restore, More: &wire.More{Part: s.part(w)}}
+		return wire.Command{Op: wire.Restore, Extras: &wire.Extras{Part: s.part(w)}}
 	case "enrol": // with a number, in a group that is not the first
-		c := wire.Command{Op: wire.Enrol, TTL: s.millis(w[2]), More: &wire.More{}}
-		c.More.Storage[15] = byte(s.number(w[1]))
+		c := wire.Command{Op: wire.Enroll, TTL: s.millis(w[2]), Extras: &wire.Extras{}}
+		c.Extras.Key[15] = byte(s.number(w[1]))
 		if len(w) > 3 {
 			c.Replica = s.number(w[3])
 		}
 		return c
 	case "host", "numbered": // a key, and a number in a group that is not the first
-		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenHosted, "numbered": wire.OpenNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", More: &wire.More{Call: 1}}
-		c.More.Storage[15] = byte(s.number(w[1]))
+		c := wire.Command{Op: map[string]wire.Op{"host": wire.OpenService, "numbered": wire.OpenNumbered}[w[0]], TTL: s.millis(w[2]), Owner: "owner", Extras: &wire.Extras{Call: 1}}
+		c.Extras.Key[15] = byte(s.number(w[1]))
 		if len(w) > 3 {
 			c.Replica = s.number(w[3])
 		}
 		return c
 	case "for": // SESSION-ID take|release|... NAME [hold=N] [token=N] [try] and what a take has
-		c := wire.Command{Op: wire.OnBehalf, Mode: uint8(queue.Exclusive), Wait: true, Limit: 100, More: &wire.More{Call: 1, Who: s.session(w[1])}}
-		c.More.What = uint8(map[string]wire.Op{"take": wire.Take, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
+		c := wire.Command{Op: wire.OnBehalf, Mode: uint8(queue.Exclusive), Wait: true, Limit: 100, Extras: &wire.Extras{Call: 1, Target: s.session(w[1])}}
+		c.Extras.Kind = uint8(map[string]wire.Op{"take": wire.Take, "release": wire.Release, "cancel": wire.Cancel, "renew": wire.Renew, "close": wire.Close, "rejoin": wire.Rejoin}[w[2]])
 		if len(w) > 3 {
 			c.Name = w[3]
 			s.options(&c, w[4:])
 		}
 		return c
 	case "pass", "resume":
-		c := wire.Command{Op: map[string]wire.Op{"pass": wire.Renew, "resume": wire.Resume}[w[0]], Renewal: s.number(w[2]), More: &wire.More{}}
+		c := wire.Command{Op: map[string]wire.Op{"pass": wire.Renew, "resume": wire.Resume}[w[0]], Renewal: s.number(w[2]), Extras: &wire.Extras{}}
 		c.Replica, c.Epoch = s.pair(w[1], ".")
 		return c
 	case "pair":
-		c := wire.Command{Op: wire.Pair, Replica: s.number(w[1]), More: &wire.More{}}
-		c.More.Storage[15] = byte(s.number(w[2]))
+		c := wire.Command{Op: wire.BindDisk, Replica: s.number(w[1]), Extras: &wire.Extras{}}
+		c.Extras.Key[15] = byte(s.number(w[2]))
 		return c
 	case "due":
-		c.Op = wire.Due
+		c.Op = wire.FireTimer
 		switch w[1] {
 		case "delay":
-			c.Hold, m.What = s.number(w[2]), uint8(LockDelay)
+			c.Hold, m.Kind = s.number(w[2]), uint8(LockDelay)
 		default:
 			who, hold, _ := strings.Cut(w[2], "/")
-			m.Who, c.Hold = s.session(who), s.number(hold)
-			m.What = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(Grace), "none": 9}[w[1]]
-			require.NotZero(s.t, m.What, w)
+			m.Target, c.Hold = s.session(who), s.number(hold)
+			m.Kind = map[string]uint8{"max": uint8(MaxHold), "min": uint8(MinHold), "wait": uint8(WaitTimeout), "lapse": uint8(ClaimTimeout), "grace": uint8(Grace), "none": 9}[w[1]]
+			require.NotZero(s.t, m.Kind, w)
 		}
 	default:
 		s.t.Fatalf("script: %q", w)
@@ -354,16 +356,16 @@ func (s *story) moreCommand(w []string) (c wire.Command) {
 		case "token":
 			m.Token = fencing.Token(s.number(value))
 		case "to":
-			m.Who = s.session(value)
+			m.Target = s.session(value)
 		}
 	}
 	return c
 }
 
 // part reads a part of a backup.
-func (s *story) part(w []string) *wire.Part {
-	p := &wire.Part{Origin: wire.Origin{Sum: strings.Repeat(w[1], 64)}}
-	p.Done, p.Of = s.pair(w[2], "/")
+func (s *story) part(w []string) *wire.RestorePart {
+	p := &wire.RestorePart{Origin: wire.Origin{Sum: strings.Repeat(w[1], 64)}}
+	p.Done, p.Total = s.pair(w[2], "/")
 	for _, option := range w[3:] {
 		key, value, _ := strings.Cut(option, "=")
 		name, of, _ := strings.Cut(value, ":")
@@ -395,17 +397,17 @@ func (s *story) options(c *wire.Command, words []string) {
 				c.Mode = uint8(s.number(value))
 			}
 		case "permits":
-			c.More.Permits, c.More.Of = s.pair(value, "/")
+			c.Extras.Permits, c.Extras.Total = s.pair(value, "/")
 		case "maxhold":
-			c.More.MaxHold = s.millis(value)
+			c.Extras.MaxHold = s.millis(value)
 		case "minhold":
-			c.More.MinHold = s.millis(value)
+			c.Extras.MinHold = s.millis(value)
 		case "delay":
-			c.More.Delay = s.millis(value)
+			c.Extras.Delay = s.millis(value)
 		case "waits":
-			c.More.MaxWaits = s.number(value)
+			c.Extras.MaxWaits = s.number(value)
 		case "value":
-			c.More.Value = value
+			c.Extras.Value = value
 		case "hold":
 			c.Hold = s.number(value)
 		case "try":
@@ -448,10 +450,10 @@ func describeFSM(f *FSM) string {
 		fmt.Fprintf(&b, "level %d\n", f.level)
 	}
 	for _, p := range f.diskBindingList() {
-		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.Storage[14:])
+		fmt.Fprintf(&b, "replica %d: storage %x\n", p.Replica, p.DiskID[14:])
 	}
-	if f.origin.Of > 0 {
-		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.origin.Done, f.origin.Of, f.origin.Sum)
+	if f.origin.Total > 0 {
+		fmt.Fprintf(&b, "%d of %d parts of %.4s...\n", f.origin.Done, f.origin.Total, f.origin.Sum)
 	}
 	if f.clients != (wire.Clients{}) {
 		fmt.Fprintf(&b, "clients up to %d, forgotten up to %d\n", f.clients.Last, f.clients.Forgotten)
@@ -561,9 +563,9 @@ func describeClaim(c *queue.Claim) string {
 func timesOf(f *FSM) []string {
 	list := []string{}
 	for id, t := range f.timers {
-		what := fmt.Sprintf("%v of %v/%d", id.What, id.Who, id.Hold)
-		if id.What == LockDelay {
-			what = fmt.Sprintf("%v of %s, bar %d", id.What, t.queue.Name, id.Hold)
+		what := fmt.Sprintf("%v of %v/%d", id.Kind, id.Session, id.Hold)
+		if id.Kind == LockDelay {
+			what = fmt.Sprintf("%v of %s, bar %d", id.Kind, t.queue.Name, id.Hold)
 		}
 		list = append(list, fmt.Sprintf("running: %s, %v", what, t.d))
 	}

@@ -21,10 +21,10 @@ func (f *FSM) isServiceClient(id sessions.ID) bool {
 // openServiceSession enrolls a lock-service client and opens its only session. With several Raft groups, the first
 // group assigns the client number.
 func (f *FSM) openServiceSession(at int64, c *wire.Command) Cause {
-	f.enroll(c, wire.HostedEpoch)
-	id := sessions.ID{Replica: f.clientNumbers[c.More.Storage], Epoch: wire.HostedEpoch, Seq: 1}
+	f.enroll(c, wire.ServiceEpoch)
+	id := sessions.ID{Replica: f.clientNumbers[c.Extras.Key], Epoch: wire.ServiceEpoch, Seq: 1}
 	if f.registry.Process(id.Replica, id.Epoch) == nil {
-		return CauseStranger
+		return CauseUnknownProcess
 	}
 	if f.registry.Session(id) == nil {
 		f.openSession(id, at, c)
@@ -41,13 +41,13 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64,
 	if f.level >= NumberedLevel {
 		return f.applyServiceCall(proposer, at, c)
 	}
-	id := c.More.Who
+	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
 		return 0, causeSession
 	}
 	f.renew(id.Replica, id.Epoch, f.registry.Process(id.Replica, id.Epoch).Renewal+1)
 	claim := f.table.claimByName(id, c.Name)
-	end := wire.Command{Op: wire.Op(c.More.What), Lock: Hash(c.Name)}
+	end := wire.Command{Op: wire.Op(c.Extras.Kind), Lock: Hash(c.Name)}
 	switch end.Op {
 	case wire.Close:
 		f.endSessions([]*sessions.Session{f.registry.Close(id)}, CauseClosed, "", at)
@@ -62,7 +62,7 @@ func (f *FSM) onBehalf(proposer uint64, at int64, c *wire.Command) (hold uint64,
 		return f.takeOnBehalf(id, at, c)
 	case wire.Release:
 		if claim == nil || claim.Seq != c.Hold {
-			return 0, CauseGone
+			return 0, CauseNotFound
 		}
 		end.Hold = claim.Seq
 		f.releaseOrCancel(id, at, &end)
@@ -88,15 +88,15 @@ func (f *FSM) takeOnBehalf(id sessions.ID, at int64, c *wire.Command) (hold uint
 
 // takeCommand converts an OnBehalf command into the equivalent Take command.
 func takeCommand(c *wire.Command, hold uint64) wire.Command {
-	m := c.More
+	m := c.Extras
 	return wire.Command{Op: wire.Take, Hold: hold, Mode: c.Mode, Wait: c.Wait, Limit: c.Limit,
-		More: &wire.More{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Of: m.Of, Delay: m.Delay, Value: m.Value}}
+		Extras: &wire.Extras{Names: []string{c.Name}, MaxWaits: math.MaxUint64, Permits: m.Permits, Total: m.Total, Delay: m.Delay, Value: m.Value}}
 }
 
 // retryTake attaches a retried call to the claim of an earlier call. From then on, a disconnect of either call does not
 // release the hold.
 func (f *FSM) retryTake(claim *queue.Claim, c *wire.Command) (hold uint64, cause Cause) {
-	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.More.Permits {
+	if claim.Mode != queue.Mode(c.Mode) || uint64(claim.Permits) != c.Extras.Permits {
 		return 0, CauseMode
 	}
 	f.markRepeated(claim, c.Name)
@@ -119,7 +119,7 @@ func (f *FSM) restartWaitTimeout(c *queue.Claim) {
 	if c == nil || c.Holds() {
 		return
 	}
-	id := TimeID{c.Session, c.Seq, WaitTimeout}
+	id := TimerID{c.Session, c.Seq, WaitTimeout}
 	f.stopTimer(id)
 	f.startTimer(id, timer{claim: c, d: f.registry.Session(c.Session).TTL})
 }
@@ -149,6 +149,6 @@ func (t *table) claimByNameUsing(id sessions.ID, name string, index func(*queue.
 }
 
 // ServiceClaim returns the claim of a lock-service session on a name, or nil.
-func (v View) Hosted(id sessions.ID, name string) *queue.Claim {
+func (v View) ServiceClaim(id sessions.ID, name string) *queue.Claim {
 	return v.f.table.claimByNameUsing(id, name, v.f.table.existingIndex)
 }

@@ -26,12 +26,12 @@ type serviceCall struct {
 
 // applyServiceCall implements onBehalf from NumberedLevel on.
 func (f *FSM) applyServiceCall(proposer uint64, at int64, c *wire.Command) (hold uint64, cause Cause) {
-	id := c.More.Who
+	id := c.Extras.Target
 	if !f.isServiceClient(id) || f.registry.Session(id) == nil {
 		return 0, causeSession
 	}
 	x := serviceCall{c, f, proposer, id, f.serviceState(id), at}
-	op := wire.Op(c.More.What)
+	op := wire.Op(c.Extras.Kind)
 	switch {
 	case op == wire.Cancel: // sent by the replica's handler, not by the caller, so it does not renew the session
 		x.cancel()
@@ -68,7 +68,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 		claim = nil
 	}
 	switch {
-	case claim != nil && (claim.Mode != queue.Mode(x.Mode) || uint64(claim.Permits) != x.More.Permits):
+	case claim != nil && (claim.Mode != queue.Mode(x.Mode) || uint64(claim.Permits) != x.Extras.Permits):
 		return 0, CauseMode
 	case claim != nil:
 		if !numbered {
@@ -76,7 +76,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 		}
 		hold = claim.Seq
 	case !mayCreate:
-		return 0, CauseGone
+		return 0, CauseNotFound
 	case numbered && !x.state.used.Use(x.Hold):
 		return 0, CauseEnded
 	case len(x.state.lost) >= wire.MaxLost:
@@ -86,7 +86,7 @@ func (x *serviceCall) take(mayCreate bool) (hold uint64, cause Cause) {
 			return 0, cause
 		}
 	}
-	x.restartTimeout(hold, x.proposer, x.More.Call)
+	x.restartTimeout(hold, x.proposer, x.Extras.Call)
 	return hold, 0
 }
 
@@ -96,7 +96,7 @@ func (x *serviceCall) sameOptions(claim *queue.Claim) bool {
 	if claim.Terms != nil {
 		delay = claim.Terms.Delay
 	}
-	m := x.More
+	m := x.Extras
 	return claim.Mode == queue.Mode(x.Mode) && uint64(claim.Permits) == m.Permits && delay == durationOf(m.Delay) && claim.Value == m.Value
 }
 
@@ -117,7 +117,7 @@ func (x *serviceCall) createClaim() (hold uint64, cause Cause) {
 // because it lasts as long as its session.
 func (x *serviceCall) restartTimeout(hold, replica, call uint64) {
 	f := x.f
-	f.stopTimer(TimeID{x.id, hold, WaitTimeout}) // left over from before NumberedLevel
+	f.stopTimer(TimerID{x.id, hold, WaitTimeout}) // left over from before NumberedLevel
 	f.stopClaimTimeout(x.id, hold)
 	claim := f.table.claimByNumber(x.id, x.Name, hold)
 	if claim == nil || claim.Holds() && !f.inSlot {
@@ -137,7 +137,7 @@ func (x *serviceCall) renew() {
 			x.restartTimeout(x.Hold, ct.Replica, ct.Call)
 		}
 	}
-	if d := durationOf(x.More.Delay); d > 0 {
+	if d := durationOf(x.Extras.Delay); d > 0 {
 		d = max(d, x.state.timeouts[0].Duration) // never shorten a running extension: the caller may depend on it
 		x.f.stopClaimTimeout(x.id, 0)
 		x.f.startClaimTimeout(x.id, wire.ClaimTimeout{Duration: d})
@@ -150,7 +150,7 @@ func (x *serviceCall) release() Cause {
 	}
 	if x.claim() == nil {
 		x.state.lost = slices.DeleteFunc(x.state.lost, func(h wire.LostHold) bool { return h.Hold == x.Hold && h.Name == x.Name })
-		return CauseGone
+		return CauseNotFound
 	}
 	x.releaseOrCancel(wire.Release)
 	return 0

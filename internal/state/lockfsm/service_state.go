@@ -56,12 +56,12 @@ func (f *FSM) recordLostHold(c *queue.Claim) {
 // timeoutID returns the timer ID of a claim timeout. It stores the renewal number in the session's Seq, which is
 // otherwise always 1. A FireTimer command that is proposed before a renewal and applied after it therefore matches no
 // running timer.
-func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimeID {
+func timeoutID(id sessions.ID, ct wire.ClaimTimeout) TimerID {
 	id.Seq = ct.Renewal
 	if ct.Abandoned {
-		return TimeID{id, ct.Hold, Grace}
+		return TimerID{id, ct.Hold, Grace}
 	}
-	return TimeID{id, ct.Hold, ClaimTimeout}
+	return TimerID{id, ct.Hold, ClaimTimeout}
 }
 
 func (f *FSM) startClaimTimeout(id sessions.ID, ct wire.ClaimTimeout) {
@@ -87,15 +87,15 @@ func (f *FSM) claimTimeout(id sessions.ID, hold uint64) (ct wire.ClaimTimeout, o
 // onServiceGrant stops the timers of a wait that was granted. The claim timeout keeps running in a fast-tier slot,
 // where it serves as the lease, and for an abandoned wait.
 func (f *FSM) onServiceGrant(c *queue.Claim) {
-	f.stopTimer(TimeID{c.Session, c.Seq, WaitTimeout})
+	f.stopTimer(TimerID{c.Session, c.Seq, WaitTimeout})
 	if ct, _ := f.claimTimeout(c.Session, c.Seq); !ct.Abandoned && !f.inSlot {
 		f.stopClaimTimeout(c.Session, c.Seq)
 	}
 }
 
 // onClaimTimeout handles the expiry of a running claim timeout or session extension.
-func (f *FSM) onClaimTimeout(due TimeID, at int64) {
-	id := serviceSessionID(due.Who.Replica)
+func (f *FSM) onClaimTimeout(due TimerID, at int64) {
+	id := serviceSessionID(due.Session.Replica)
 	ct, _ := f.claimTimeout(id, due.Hold)
 	end := wire.Command{Op: wire.Cancel, Lock: Hash(ct.Name), Hold: ct.Hold}
 	switch {
@@ -109,7 +109,7 @@ func (f *FSM) onClaimTimeout(due TimeID, at int64) {
 }
 
 func serviceSessionID(client uint64) sessions.ID {
-	return sessions.ID{Replica: client, Epoch: wire.HostedEpoch, Seq: 1}
+	return sessions.ID{Replica: client, Epoch: wire.ServiceEpoch, Seq: 1}
 }
 
 // serviceSessionList returns the lock-service state in snapshot form.
@@ -165,7 +165,7 @@ func (v View) Abandoned(id sessions.ID, hold uint64) bool {
 }
 
 // TimeoutName returns the lock name of a lock-service client's claim if the claim has a running timeout, or "".
-func (v View) LapsingName(client, hold uint64) string {
+func (v View) TimeoutName(client, hold uint64) string {
 	ct, _ := v.f.claimTimeout(serviceSessionID(client), hold)
 	return ct.Name
 }
@@ -180,7 +180,7 @@ func (v View) Lost(id sessions.ID) []wire.LostHold {
 
 // Extended reports whether a process has a running session extension, which prevents expiry however old its last
 // renewal is.
-func (v View) Reprieved(replica uint64) bool {
+func (v View) Extended(replica uint64) bool {
 	_, runs := v.f.claimTimeout(serviceSessionID(replica), 0)
 	return runs
 }

@@ -11,7 +11,7 @@ import (
 // take is the general form of acquire: any mode, any number of names, any terms. It creates one claim (lock request)
 // per name. It returns the cause if the request is rejected.
 func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
-	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.More.Names[0]}
+	e := Effect{Kind: Refused, Session: id, Hold: c.Hold, Name: c.Extras.Names[0]}
 	switch {
 	case f.table.sessionIndex(id) == 0:
 		e.Cause = causeSession
@@ -30,13 +30,13 @@ func (f *FSM) take(id sessions.ID, at int64, c *wire.Command) Cause {
 
 // validateTake returns the cause if the options of a request are invalid regardless of the lock's state, or 0.
 func validateTake(c *wire.Command) Cause {
-	m, mode := c.More, queue.Mode(c.Mode)
+	m, mode := c.Extras, queue.Mode(c.Mode)
 	switch {
 	case !mode.Valid(), len(m.Names) > 1 && mode != queue.Exclusive:
 		return CauseMode
-	case mode != queue.Counted && (m.Permits > 0 || m.Of > 0):
+	case mode != queue.Counted && (m.Permits > 0 || m.Total > 0):
 		return CausePermits
-	case mode == queue.Counted && (m.Permits == 0 || m.Permits > m.Of || m.Of > wire.MaxPermits):
+	case mode == queue.Counted && (m.Permits == 0 || m.Permits > m.Total || m.Total > wire.MaxPermits):
 		return CausePermits
 	case c.Op == wire.Linger && (mode != queue.Exclusive || len(m.Names) > 1 || m.MaxHold > 0 || m.MinHold > 0):
 		return CauseMode
@@ -47,9 +47,9 @@ func validateTake(c *wire.Command) Cause {
 // grantOrEnqueueAll joins the queue of every name and grants the locks if they are all available. If the request is
 // rejected, it changes nothing and sets the cause in e.
 func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
-	parts := make([]*queue.Claim, len(c.More.Names))
+	parts := make([]*queue.Claim, len(c.Extras.Names))
 	cursors := make([]cursor, len(parts))
-	for i, name := range c.More.Names {
+	for i, name := range c.Extras.Names {
 		parts[i] = f.newClaim(e.Session, at, c)
 		cursors[i] = f.table.seek(Hash(name), name)
 	}
@@ -58,7 +58,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 		return
 	}
 	if i, cause := f.findConflict(cursors, parts[0], c); cause != 0 {
-		e.Name, e.Cause = c.More.Names[i], cause
+		e.Name, e.Cause = c.Extras.Names[i], cause
 		return
 	}
 	for i, p := range parts {
@@ -66,9 +66,9 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 			p.State |= queue.Tries
 		}
 		// Seek again: converting one name into a queue may move the record of another.
-		q := f.table.ensureQueue(f.table.seek(cursors[i].hash, c.More.Names[i]))
+		q := f.table.ensureQueue(f.table.seek(cursors[i].hash, c.Extras.Names[i]))
 		if !q.InUse() {
-			q.SetLimit(uint32(c.More.Of))
+			q.SetLimit(uint32(c.Extras.Total))
 		}
 		f.table.enqueuePart(q, p)
 	}
@@ -93,16 +93,16 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 // takePlain handles a Take that uses no more options than an Acquire.
 func (f *FSM) takePlain(e *Effect, at int64, c *wire.Command) {
 	plain := *c
-	plain.Name = c.More.Names[0]
+	plain.Name = c.Extras.Names[0]
 	plain.Lock = Hash(plain.Name)
-	if f.table.waits(e.Session) >= c.More.MaxWaits {
+	if f.table.waits(e.Session) >= c.Extras.MaxWaits {
 		plain.Limit = 0
 	}
 	f.grantOrEnqueue(e, at, &plain)
 }
 
 func (f *FSM) newClaim(id sessions.ID, at int64, c *wire.Command) *queue.Claim {
-	m := c.More
+	m := c.Extras
 	claim := &queue.Claim{Session: id, Seq: c.Hold, Mode: queue.Mode(c.Mode), At: at, Permits: uint32(m.Permits), Value: strings.Clone(m.Value)}
 	terms := queue.Terms{MaxHold: durationOf(m.MaxHold), MinHold: durationOf(m.MinHold), Delay: durationOf(m.Delay)}
 	if terms != (queue.Terms{}) {
@@ -128,7 +128,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 			continue
 		case s.inUse() && s.counted() != (request.Mode == queue.Counted):
 			return i, CauseMode
-		case s.inUse() && s.counted() && uint64(s.queue.Limit()) != c.More.Of:
+		case s.inUse() && s.counted() && uint64(s.queue.Limit()) != c.Extras.Total:
 			return i, CauseLimit
 		case s.grantable(request):
 			continue
@@ -149,7 +149,7 @@ func (f *FSM) findConflict(cursors []cursor, request *queue.Claim, c *wire.Comma
 		return held, CauseHeld
 	case !c.Wait:
 		return 0, 0
-	case uint64(len(cursors)) > c.More.MaxWaits-min(c.More.MaxWaits, f.table.waits(request.Session)):
+	case uint64(len(cursors)) > c.Extras.MaxWaits-min(c.Extras.MaxWaits, f.table.waits(request.Session)):
 		return wait, CauseQueueFull
 	}
 	return 0, 0
@@ -160,7 +160,7 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 	claim := f.inflateClaim(id, c)
 	switch {
 	case claim == nil || !claim.Holds():
-		return CauseGone
+		return CauseNotFound
 	case claim.Mode == queue.Shared:
 		return 0 // duplicate command
 	case claim.Mode != queue.Exclusive || len(claim.Parts()) > 1 || claim.Is(queue.Lingers):
@@ -178,16 +178,16 @@ func (f *FSM) downgrade(id sessions.ID, at int64, c *wire.Command) Cause {
 func (f *FSM) resize(at int64, c *wire.Command) Cause {
 	s := f.table.seek(Hash(c.Name), c.Name)
 	switch {
-	case c.More.Of == 0 || c.More.Of > wire.MaxPermits:
+	case c.Extras.Total == 0 || c.Extras.Total > wire.MaxPermits:
 		return CausePermits
 	case !s.inUse():
-		return CauseGone
+		return CauseNotFound
 	case !s.counted():
 		return CauseMode
 	}
 	q := f.table.inflate(s)
-	q.SetLimit(uint32(c.More.Of))
-	f.emit(Effect{Kind: Resized, Name: q.Name, N: c.More.Of})
+	q.SetLimit(uint32(c.Extras.Total))
+	f.emit(Effect{Kind: Resized, Name: q.Name, N: c.Extras.Total})
 	for _, w := range f.table.waitersOverLimit(q) {
 		f.stopClaimTimers(w)
 		f.table.leave(w)
@@ -202,12 +202,12 @@ func (f *FSM) resize(at int64, c *wire.Command) Cause {
 func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 	claim := f.inflateClaim(id, c)
 	if claim == nil || !claim.Holds() {
-		return CauseGone
+		return CauseNotFound
 	}
 	f.table.beforeQueueWrite(claim.Queue())
 	for _, p := range claim.Parts() {
 		f.table.beforeQueueWrite(p.Queue())
-		p.Value = strings.Clone(c.More.Value)
+		p.Value = strings.Clone(c.Extras.Value)
 		f.emit(Effect{Kind: Published, Session: id, Hold: claim.Seq, Name: p.Queue().Name, Token: p.Token, Mode: p.Mode})
 	}
 	f.table.deflate(claim.Queue()) // without a value the hold may fit in a record
@@ -220,12 +220,12 @@ func (f *FSM) publish(id sessions.ID, c *wire.Command) Cause {
 func (f *FSM) handOver(id sessions.ID, at int64, c *wire.Command) Cause {
 	claim := f.inflateClaim(id, c)
 	if claim == nil || !claim.Holds() {
-		return CauseGone
+		return CauseNotFound
 	}
 	cause := CauseMode
 	if claim.Mode == queue.Exclusive && !claim.Joint() {
-		cause = f.moveToFront(claim.Queue(), c.More.Who)
-	} else if f.level >= 10 && c.More.Who.IsZero() { // the remainder of a lost hold that spans several groups
+		cause = f.moveToFront(claim.Queue(), c.Extras.Target)
+	} else if f.level >= 10 && c.Extras.Target.IsZero() { // the remainder of a lost hold that spans several groups
 		cause = CauseNoWaiter
 	}
 	if cause == CauseNoWaiter && f.level >= 8 && claim.Terms != nil && claim.Terms.Delay > 0 {
@@ -259,24 +259,24 @@ func (f *FSM) inflateClaim(id sessions.ID, c *wire.Command) *queue.Claim {
 
 // respond emits the outcome of a call for the proposing process.
 func (f *FSM) respond(id sessions.ID, c *wire.Command, cause Cause) {
-	f.emit(Effect{Kind: Answered, Session: id, Hold: c.More.Call, Cause: cause})
+	f.emit(Effect{Kind: CallCompleted, Session: id, Hold: c.Extras.Call, Cause: cause})
 }
 
 // revoke forcibly ends the holds on a name that have the given token. Overlapping shared holders have the same token,
 // so a store that fences off one fences off all, and they are revoked together.
 func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 	s := f.table.seek(Hash(c.Name), c.Name)
-	if s.free() || s.slot >= 0 && f.table.page[s.page].records[s.slot].token != c.More.Token {
-		return CauseGone
+	if s.free() || s.slot >= 0 && f.table.page[s.page].records[s.slot].token != c.Extras.Token {
+		return CauseNotFound
 	}
 	q := f.table.inflate(s)
-	holders := f.table.holdersWithToken(q, c.More.Token)
+	holders := f.table.holdersWithToken(q, c.Extras.Token)
 	if len(holders) == 0 {
-		return CauseGone
+		return CauseNotFound
 	}
 	for _, h := range holders {
 		f.recordLostHold(h)
-		f.loseHold(h, CauseRevoked, auditNote(c.More), at)
+		f.loseHold(h, CauseRevoked, auditNote(c.Extras), at)
 	}
 	return 0
 }
@@ -284,12 +284,12 @@ func (f *FSM) revoke(at int64, c *wire.Command) Cause {
 // evict forcibly ends a session. A command without an operator comes from the session's own process, which could not
 // renew in time, and counts as an expiry.
 func (f *FSM) evict(at int64, c *wire.Command) Cause {
-	s := f.registry.Close(c.More.Who)
+	s := f.registry.Close(c.Extras.Target)
 	if s == nil {
-		return CauseGone
+		return CauseNotFound
 	}
-	cause, note := CauseRevoked, auditNote(c.More)
-	if c.More.By == "" {
+	cause, note := CauseRevoked, auditNote(c.Extras)
+	if c.Extras.By == "" {
 		cause, note = CauseExpired, ""
 	}
 	f.endSessions([]*sessions.Session{s}, cause, note, at)
@@ -300,15 +300,15 @@ func (f *FSM) evict(at int64, c *wire.Command) Cause {
 func (f *FSM) requestYield(c *wire.Command) Cause {
 	q := f.table.queue(c.Name)
 	if q == nil || q.Holding() == 0 {
-		return CauseGone
+		return CauseNotFound
 	}
 	for h := range q.Holders() {
 		if !h.Is(queue.Leaving) {
-			f.emit(Effect{Kind: Asked, Session: h.Session, Hold: h.Seq, Name: c.Name, Note: auditNote(c.More)})
+			f.emit(Effect{Kind: YieldRequested, Session: h.Session, Hold: h.Seq, Name: c.Name, Note: auditNote(c.Extras)})
 		}
 	}
 	return 0
 }
 
 // auditNote packs the operator and the reason into an Effect.Note.
-func auditNote(m *wire.More) string { return m.By + "\x00" + m.Reason }
+func auditNote(m *wire.Extras) string { return m.By + "\x00" + m.Reason }

@@ -15,10 +15,10 @@ import (
 // arrives: every replica starts counting after the moment from which the duration is guaranteed.
 
 // A TimerID identifies a timer. For a lock delay, Session is zero and Hold is the ID of the delay.
-type TimeID struct {
-	Who  sessions.ID
-	Hold uint64
-	What timerKind
+type TimerID struct {
+	Session sessions.ID
+	Hold    uint64
+	Kind    timerKind
 }
 
 // A timerKind is the purpose of a timer. The values are part of the stored format.
@@ -49,26 +49,26 @@ type timer struct {
 }
 
 // startTimer records a timer and emits TimerStarted.
-func (f *FSM) startTimer(id TimeID, t timer) {
+func (f *FSM) startTimer(id TimerID, t timer) {
 	f.timers[id] = t
-	f.emit(Effect{Kind: Timed, Session: id.Who, Hold: id.Hold, What: id.What, N: uint64(t.d / time.Millisecond)})
+	f.emit(Effect{Kind: TimerStarted, Session: id.Session, Hold: id.Hold, Timer: id.Kind, N: uint64(t.d / time.Millisecond)})
 }
 
-func (f *FSM) stopTimer(id TimeID) {
+func (f *FSM) stopTimer(id TimerID) {
 	if _, ok := f.timers[id]; ok {
 		delete(f.timers, id)
-		f.emit(Effect{Kind: Untimed, Session: id.Who, Hold: id.Hold, What: id.What})
+		f.emit(Effect{Kind: TimerStopped, Session: id.Session, Hold: id.Hold, Timer: id.Kind})
 	}
 }
 
 // stopClaimTimers stops all timers of a claim.
 func (f *FSM) stopClaimTimers(c *queue.Claim) {
 	if c.Terms != nil {
-		f.stopTimer(TimeID{c.Session, c.Seq, MaxHold})
-		f.stopTimer(TimeID{c.Session, c.Seq, MinHold})
+		f.stopTimer(TimerID{c.Session, c.Seq, MaxHold})
+		f.stopTimer(TimerID{c.Session, c.Seq, MinHold})
 	}
 	if wire.IsServiceSession(c.Session) {
-		f.stopTimer(TimeID{c.Session, c.Seq, WaitTimeout})
+		f.stopTimer(TimerID{c.Session, c.Seq, WaitTimeout})
 		f.stopClaimTimeout(c.Session, c.Seq)
 	}
 }
@@ -80,7 +80,7 @@ func (f *FSM) withinMinHold(c *queue.Claim) bool {
 
 // retain keeps a released hold until its MinHold elapses. The hold no longer depends on its session.
 func (f *FSM) retain(c *queue.Claim) {
-	f.stopTimer(TimeID{c.Session, c.Seq, MaxHold})
+	f.stopTimer(TimerID{c.Session, c.Seq, MaxHold})
 	for _, p := range c.Parts() {
 		f.table.beforeQueueWrite(p.Queue())
 		p.State |= queue.Leaving
@@ -99,7 +99,7 @@ func (f *FSM) startLockDelay(c *queue.Claim) {
 		b := queue.Delay{ID: uint64(f.token), For: c.Terms.Delay}
 		f.table.beforeQueueWrite(p.Queue())
 		p.Queue().AddDelay(b)
-		f.startTimer(TimeID{Hold: b.ID, What: LockDelay}, timer{queue: p.Queue(), d: b.For})
+		f.startTimer(TimerID{Hold: b.ID, Kind: LockDelay}, timer{queue: p.Queue(), d: b.For})
 	}
 }
 
@@ -114,12 +114,12 @@ func DelayedSnapshot(names []string, d time.Duration) []byte {
 }
 
 // fireTimer handles the expiry of a timer. It does nothing if the timer is no longer running.
-func (f *FSM) fireTimer(id TimeID, at int64) {
+func (f *FSM) fireTimer(id TimerID, at int64) {
 	t, ok := f.timers[id]
 	if !ok {
 		return
 	}
-	switch c := t.claim; id.What {
+	switch c := t.claim; id.Kind {
 	case MaxHold:
 		f.loseHold(c, CauseMaxHold, "", at)
 	case MinHold:
@@ -160,7 +160,7 @@ func (f *FSM) startMaxHold(id sessions.ID, c *wire.Command) {
 		f.table.beforeQueueWrite(p.Queue())
 		p.State |= queue.Started
 	}
-	f.startTimer(TimeID{claim.Session, claim.Seq, MaxHold}, timer{claim: claim, d: claim.Terms.MaxHold})
+	f.startTimer(TimerID{claim.Session, claim.Seq, MaxHold}, timer{claim: claim, d: claim.Terms.MaxHold})
 }
 
 // findClaim looks up the request that a session's command refers to. It returns the claim if the lock is a queue, or
@@ -180,5 +180,5 @@ func (f *FSM) findClaim(id sessions.ID, c *wire.Command) (*queue.Claim, ref) {
 }
 
 func durationOf(ms uint64) time.Duration {
-	return time.Duration(min(ms, uint64(wire.MaxTerm/time.Millisecond))) * time.Millisecond
+	return time.Duration(min(ms, uint64(wire.MaxDuration/time.Millisecond))) * time.Millisecond
 }

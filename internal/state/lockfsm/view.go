@@ -92,11 +92,11 @@ func (v View) Jobs() iter.Seq[*wire.Job] {
 }
 
 // DiskIDs returns the disk ID that each replica ID is bound to.
-func (v View) Storages() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }
+func (v View) DiskIDs() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }
 
 // Timers returns the running timers with their full durations.
-func (v View) Times() map[TimeID]time.Duration {
-	times := make(map[TimeID]time.Duration, len(v.f.timers))
+func (v View) Timers() map[TimerID]time.Duration {
+	times := make(map[TimerID]time.Duration, len(v.f.timers))
 	for id, t := range v.f.timers {
 		times[id] = t.d
 	}
@@ -104,7 +104,7 @@ func (v View) Times() map[TimeID]time.Duration {
 }
 
 // DelayedName returns the name that a lock delay blocks, or "" if id is not a running lock delay.
-func (v View) DelayedName(id TimeID) string {
+func (v View) DelayedName(id TimerID) string {
 	if q := v.f.timers[id].queue; q != nil {
 		return q.Name
 	}
@@ -118,28 +118,28 @@ func (v View) Captures() int { return len(v.f.table.captures) }
 // If the state shows no sign of failure, the command either succeeded or had nothing to do, and Outcome returns 0.
 func (v View) Outcome(self sessions.ID, c wire.Command) Cause {
 	switch c.Op {
-	case wire.OpenHosted, wire.OpenNumbered:
-		if v.f.clientNumbers[c.More.Storage] == 0 {
-			return CauseStranger
+	case wire.OpenService, wire.OpenNumbered:
+		if v.f.clientNumbers[c.Extras.Key] == 0 {
+			return CauseUnknownProcess
 		}
 	case wire.OnBehalf:
-		if v.f.registry.Session(c.More.Who) == nil {
+		if v.f.registry.Session(c.Extras.Target) == nil {
 			return causeSession
 		}
-		switch wire.Op(c.More.What) {
+		switch wire.Op(c.Extras.Kind) {
 		case wire.Take, wire.Rejoin, wire.Renew: // the state shows neither the claim number nor a rejection
 			return CauseGap
 		}
 	case wire.Reserve:
-		return CauseGone // the state does not record which tokens were reserved
-	case wire.Claim:
-		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.More.Call {
+		return CauseNotFound // the state does not record which tokens were reserved
+	case wire.ClaimTick:
+		if j := v.f.jobs[c.Name]; j == nil || j.By != self || j.Call != c.Extras.Call {
 			return CauseClaimed // if this call did win, the tick is skipped, which preserves at-most-once
 		}
 	case wire.Downgrade, wire.Publish:
 		self.Seq = c.Session
 		if claim, r := v.f.findClaim(self, &c); claim == nil && r == 0 {
-			return CauseGone
+			return CauseNotFound
 		}
 	}
 	return 0

@@ -16,10 +16,10 @@ import (
 
 // holding returns a machine on which one session holds that many locks with names of
 // 60 bytes.
-func holding(t testing.TB, locks int) (*Machine, *lockfsmtest.Speaker) {
+func holding(t testing.TB, locks int) (*Machine, *lockfsmtest.Proposer) {
 	m := New(wire.Version)
 	m.onEffects, m.onRestore = func([]lockfsm.Effect) {}, func() {}
-	s := lockfsmtest.NewSpeaker(t, m.fsm, 1, 1)
+	s := lockfsmtest.NewProposer(t, m.fsm, 1, 1)
 	for i := range uint64(locks) {
 		s.Acquire(1, i+1, fmt.Sprintf("%060d", i))
 	}
@@ -45,7 +45,7 @@ func BenchmarkApply(b *testing.B) {
 			b.ResetTimer()
 			for done := 0; done < b.N; {
 				b.StopTimer()
-				log := entriesOf(s.Pairs(256, &hold))
+				log := entriesOf(s.AcquireReleaseEntries(256, &hold))
 				log = log[:min(len(log), (b.N-done+31)/32)]
 				b.StartTimer()
 				m.Apply(log)
@@ -64,7 +64,7 @@ func BenchmarkSnapshotStall(b *testing.B) {
 	var longest time.Duration
 	for range b.N {
 		b.StopTimer()
-		log := entriesOf(s.Pairs(20_000, &hold))
+		log := entriesOf(s.AcquireReleaseEntries(20_000, &hold))
 		runtime.GC()
 		b.StartTimer()
 		start := time.Now()

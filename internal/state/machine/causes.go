@@ -22,7 +22,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 		return errs.ErrMode
 	case lockfsm.CausePermits:
 		return errs.ErrPermits
-	case lockfsm.CauseGone:
+	case lockfsm.CauseNotFound:
 		return errs.ErrNotHeld
 	case lockfsm.CauseMaxHold:
 		return errs.ErrMaxHold
@@ -42,7 +42,7 @@ func ErrorOf(cause lockfsm.Cause) error {
 }
 
 // EffectError returns the API error for an effect that ends a hold, a wait or a session.
-func EndOf(e *lockfsm.Effect) error {
+func EffectError(e *lockfsm.Effect) error {
 	if audit, ok := AuditOf(e.Note); ok {
 		return &locktype.RevokedError{Audit: audit}
 	}

@@ -79,8 +79,8 @@ func (m *Machine) dispatch(effects []lockfsm.Effect) {
 	m.onEffects(effects)
 }
 
-// Pairs implements raft.StateMachine.
-func (m *Machine) Pairs() map[uint64][16]byte {
+// TakeIDBindings implements raft.StateMachine.
+func (m *Machine) TakeIDBindings() map[uint64][16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var pairs map[uint64][16]byte // nil for most entries
@@ -88,7 +88,7 @@ func (m *Machine) Pairs() map[uint64][16]byte {
 		if pairs == nil {
 			pairs = make(map[uint64][16]byte)
 		}
-		pairs[p.Replica] = p.Storage
+		pairs[p.Replica] = p.DiskID
 	}
 	return pairs
 }
@@ -96,7 +96,7 @@ func (m *Machine) Pairs() map[uint64][16]byte {
 // Snapshot captures the state and returns a function that writes it. The function locks one page at a time, so entries
 // can be applied concurrently.
 func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
-	_, write := m.Mark()
+	_, write := m.BeginSnapshot()
 	return func(w io.Writer, stop <-chan struct{}) error {
 		err := write(w, stop)
 		if err == nil && w != nil {
@@ -107,7 +107,7 @@ func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
 }
 
 // BeginSnapshot is like Snapshot and also returns the index of the last entry in the captured state.
-func (m *Machine) Mark() (applied uint64, write func(io.Writer, <-chan struct{}) error) {
+func (m *Machine) BeginSnapshot() (applied uint64, write func(io.Writer, <-chan struct{}) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.HaltedLocked() != nil {
@@ -182,9 +182,9 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 // InstallClientSnapshot temporarily installs a client snapshot (the part of a replica's state that concerns this
 // client) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the feature level is kept
 // afterwards, because a client has no state of its own.
-func (m *Machine) InstallExcerpt(snapshot []byte) error {
+func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
 	_, maxLevel := m.fsm.HaltedAt()
-	fsm, err := lockfsm.RestoreExcerpt(bytes.NewReader(snapshot), maxLevel)
+	fsm, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(snapshot), maxLevel)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (m *Machine) InstallExcerpt(snapshot []byte) error {
 	defer m.mu.Unlock()
 	m.fsm = fsm
 	m.onRestore()
-	m.fsm = lockfsm.NewOfLevel(maxLevel, fsm.View().Level())
+	m.fsm = lockfsm.NewAtLevel(maxLevel, fsm.View().Level())
 	return nil
 }
 
@@ -268,7 +268,7 @@ func (m *Machine) Untrack(t *lockfsm.Tracker) {
 
 // InitSlotLocked prepares the state of a fast-tier slot for a new owner, whose tokens continue after first. The caller
 // must hold m.mu.
-func (m *Machine) ReachLocked(slot int, first fencing.Token) { m.fsm.InitSlot(slot, first) }
+func (m *Machine) InitSlotLocked(slot int, first fencing.Token) { m.fsm.InitSlot(slot, first) }
 
 // A stoppableReader is a reader that fails with raft.ErrStopped once stop is closed.
 type stoppableReader struct {

@@ -64,7 +64,7 @@ func TestRestoreOfANewerLevelHalts(t *testing.T) {
 	newer := bytes.Clone(lockfsmtest.SampleState().View().Bytes())
 	newer[0] = wire.Version + 1
 	of3 := lockfsmtest.SampleState()
-	of3.Apply(wire.AppendEntryOf(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
+	of3.Apply(wire.AppendEntryVersion(3, nil, &wire.Entry{Replica: 1, Epoch: 1}))
 	for snapshot, maxLevel := range map[string]byte{string(newer): wire.Version, string(of3.View().Bytes()): 2} {
 		m := New(maxLevel)
 		var effects []lockfsm.Effect

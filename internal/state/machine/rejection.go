@@ -26,7 +26,7 @@ func HeldError(state lockfsm.View, name string, limit int) *locktype.HeldError {
 
 // A Rejection is a lazily built HeldError that lists all holders. It is captured under the state machine's lock and
 // completed without it.
-type Refusal struct {
+type Rejection struct {
 	held    *locktype.HeldError
 	holders func() []locktype.Holder // nil if held already lists all holders
 	granted holdID                   // the caller's own request, if it is among the holders
@@ -34,8 +34,8 @@ type Refusal struct {
 
 // RejectionLocked captures why a call of this process cannot get the named lock. own is the call's claim (lock
 // request), or nil if the state has none. The caller must hold m.mu for writing.
-func (m *Machine) RefusalLocked(own *queue.Claim, name string) *Refusal {
-	state, r := m.ViewLocked(), new(Refusal)
+func (m *Machine) RejectionLocked(own *queue.Claim, name string) *Rejection {
+	state, r := m.ViewLocked(), new(Rejection)
 	if q := state.Queue(name); q != nil && q.Holding() > fewHolders {
 		r.held, r.holders = HeldError(state, name, 0), m.lists.snapshot(state, q)
 	} else {
@@ -58,7 +58,7 @@ func (m *Machine) RefusalLocked(own *queue.Claim, name string) *Refusal {
 
 // HeldError builds the error for the caller. Its cost may grow with the number of holders, so call it without holding a
 // lock.
-func (r *Refusal) HeldError() *locktype.HeldError {
+func (r *Rejection) HeldError() *locktype.HeldError {
 	held := *r.held
 	if r.holders != nil {
 		held.Holders = r.holders()
@@ -69,7 +69,7 @@ func (r *Refusal) HeldError() *locktype.HeldError {
 	return &held
 }
 
-func (r *Refusal) Error() string { return r.HeldError().Error() }
+func (r *Rejection) Error() string { return r.HeldError().Error() }
 
 // Unwrap returns ErrHeld.
-func (r *Refusal) Unwrap() error { return errs.ErrHeld }
+func (r *Rejection) Unwrap() error { return errs.ErrHeld }

@@ -30,7 +30,7 @@ type pool struct {
 func newPool() *pool {
 	p := &pool{Machine: New(wire.Version)}
 	key := [16]byte{1}
-	p.outside(wire.Command{Op: wire.Enrol, TTL: 10_000, More: &wire.More{Storage: key}})
+	p.outside(wire.Command{Op: wire.Enroll, TTL: 10_000, Extras: &wire.Extras{Key: key}})
 	p.client = p.ViewLocked().Client(key)
 	for range 20 {
 		p.say(p.open())
@@ -58,11 +58,11 @@ func (p *pool) open() wire.Command {
 func (p *pool) take(session, limit, minHold uint64) wire.Command {
 	p.hold++
 	return wire.Command{Op: wire.Take, Session: session, Hold: p.hold, Mode: uint8(queue.Counted), Wait: true, Limit: wire.MaxWaiters,
-		More: &wire.More{Names: []string{"pool"}, MaxWaits: wire.MaxWaiters, Permits: 1, Of: limit, MinHold: minHold}}
+		Extras: &wire.Extras{Names: []string{"pool"}, MaxWaits: wire.MaxWaiters, Permits: 1, Total: limit, MinHold: minHold}}
 }
 
-func about(op wire.Op, session, hold uint64, more wire.More) wire.Command {
-	return wire.Command{Op: op, Session: session, Hold: hold, Lock: lockfsm.Hash("pool"), More: &more}
+func about(op wire.Op, session, hold uint64, more wire.Extras) wire.Command {
+	return wire.Command{Op: op, Session: session, Hold: hold, Lock: lockfsm.Hash("pool"), Extras: &more}
 }
 
 // change applies a random entry.
@@ -76,20 +76,20 @@ func (p *pool) change(rnd *rand.Rand, holders []locktype.Holder) {
 		case k < 110:
 			commands = append(commands, p.take(p.live[i], limit, rnd.Uint64N(2)))
 			if k < 2 {
-				commands = append(commands, about(wire.Release, p.live[i], p.hold, wire.More{}))
+				commands = append(commands, about(wire.Release, p.live[i], p.hold, wire.Extras{}))
 			}
 		case k < 145:
-			commands = append(commands, about(wire.Release, h.Session.Seq, h.Hold, wire.More{}))
+			commands = append(commands, about(wire.Release, h.Session.Seq, h.Hold, wire.Extras{}))
 		case k < 160:
-			commands = append(commands, about(wire.Publish, h.Session.Seq, h.Hold, wire.More{Value: strconv.Itoa(k)}))
+			commands = append(commands, about(wire.Publish, h.Session.Seq, h.Hold, wire.Extras{Value: strconv.Itoa(k)}))
 		case k < 175:
-			commands = append(commands, wire.Command{Op: wire.Revoke, Name: "pool", More: &wire.More{Token: h.Token}})
+			commands = append(commands, wire.Command{Op: wire.Revoke, Name: "pool", Extras: &wire.Extras{Token: h.Token}})
 		case k < 195:
-			p.outside(about(wire.Due, 0, h.Hold, wire.More{Who: h.Session, What: uint8(lockfsm.MinHold)}))
+			p.outside(about(wire.FireTimer, 0, h.Hold, wire.Extras{Target: h.Session, Kind: uint8(lockfsm.MinHold)}))
 		case k < 199:
 			who := sessions.ID{Replica: p.client.Replica, Epoch: p.client.Epoch, Seq: p.live[i]}
 			p.live = slices.Delete(p.live, i, i+1)
-			commands = append(commands, about([]wire.Op{wire.Close, wire.Evict}[k%2], who.Seq, 0, wire.More{Who: who}), p.open())
+			commands = append(commands, about([]wire.Op{wire.Close, wire.Evict}[k%2], who.Seq, 0, wire.Extras{Target: who}), p.open())
 		default:
 			p.batch = (p.batch/sessions.Numbers+1)*sessions.Numbers + 1
 			p.outside(wire.Command{Op: wire.Resume, Replica: p.client.Replica, Epoch: p.client.Epoch, Renewal: p.batch})
@@ -102,7 +102,7 @@ func (p *pool) change(rnd *rand.Rand, holders []locktype.Holder) {
 func TestRejectionShowsTheHoldersOfItsEntry(t *testing.T) {
 	p, rnd := newPool(), testenv.Rand(t, 0)
 	type pending struct {
-		refusal *Refusal
+		refusal *Rejection
 		want    *locktype.HeldError
 	}
 	var late []pending
@@ -113,7 +113,7 @@ func TestRejectionShowsTheHoldersOfItsEntry(t *testing.T) {
 		}
 		p.SetWatched(func() bool { return step/500%2 == 1 })
 		want := HeldError(p.ViewLocked(), "pool", wire.MaxPermits)
-		late = append(late, pending{p.RefusalLocked(nil, "pool"), want})
+		late = append(late, pending{p.RejectionLocked(nil, "pool"), want})
 		if list := p.lists.byName["pool"]; list != nil && len(list.changes) > 0 {
 			replayed++
 		}
@@ -140,12 +140,12 @@ func fullPool(holders uint64) *pool {
 func TestRejectionsCostTheSameWithManyHolders(t *testing.T) {
 	allocated := func(holders uint64) uint64 {
 		p := fullPool(holders)
-		p.RefusalLocked(nil, "pool")
+		p.RejectionLocked(nil, "pool")
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for i := range uint64(200) {
-			p.say(about(wire.Release, 1, i+1, wire.More{}), p.take(1, holders, 0))
-			p.RefusalLocked(nil, "pool")
+			p.say(about(wire.Release, 1, i+1, wire.Extras{}), p.take(1, holders, 0))
+			p.RejectionLocked(nil, "pool")
 		}
 		runtime.ReadMemStats(&after)
 		return after.TotalAlloc - before.TotalAlloc
@@ -156,10 +156,10 @@ func TestRejectionsCostTheSameWithManyHolders(t *testing.T) {
 func TestRejectionOmitsTheCallersOwnHold(t *testing.T) {
 	for _, holders := range []uint64{2, 2 * fewHolders} {
 		p := fullPool(holders)
-		all := p.RefusalLocked(nil, "pool").HeldError().Holders
+		all := p.RejectionLocked(nil, "pool").HeldError().Holders
 		want := slices.Clone(all)
 		own := p.ViewLocked().Claim(all[0].Session, "pool", all[0].Hold)
-		require.Equal(t, want[1:], p.RefusalLocked(own, "pool").HeldError().Holders)
+		require.Equal(t, want[1:], p.RejectionLocked(own, "pool").HeldError().Holders)
 		require.Equal(t, want, all)
 	}
 }
@@ -167,13 +167,13 @@ func TestRejectionOmitsTheCallersOwnHold(t *testing.T) {
 func TestHolderListsAreDropped(t *testing.T) {
 	const holders = 2 * fewHolders
 	p := fullPool(holders)
-	p.RefusalLocked(nil, "pool")
+	p.RejectionLocked(nil, "pool")
 	for range effectsPerHolder*holders + 1 {
 		p.say()
 	}
 	require.Zero(t, p.lists, "when nobody is refused")
 
-	p.RefusalLocked(nil, "pool")
+	p.RejectionLocked(nil, "pool")
 	require.NoError(t, p.Restore(1, bytes.NewReader(fullPool(holders+1).ViewLocked().Bytes()), nil))
-	require.Len(t, p.RefusalLocked(nil, "pool").HeldError().Holders, holders+1, "when a snapshot replaces the state")
+	require.Len(t, p.RejectionLocked(nil, "pool").HeldError().Holders, holders+1, "when a snapshot replaces the state")
 }

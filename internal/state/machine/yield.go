@@ -26,7 +26,7 @@ func (y *yielder) yield() {
 		return
 	}
 	y.gosched()
-	if waited := time.Since(start); waited >= proc.StarvedAbove {
+	if waited := time.Since(start); waited >= proc.StarvationThreshold {
 		y.next = time.Now().Add(waited / 4)
 	}
 }

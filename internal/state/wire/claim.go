@@ -110,7 +110,7 @@ func (s *SnapshotReader) addPart(c *queue.Claim, parts uint64) {
 // duration reads a duration in milliseconds of at most MaxDuration.
 func (r *reader) duration() time.Duration {
 	ms := r.uint()
-	if ms > uint64(MaxTerm/time.Millisecond) {
+	if ms > uint64(MaxDuration/time.Millisecond) {
 		r.fail("a time of %d ms", ms)
 		return 0
 	}

@@ -4,7 +4,7 @@ import "github.com/quorumlock/quorumlock/sessions"
 
 // ServiceEpoch is the epoch of a lock-service client, on whose behalf the replicas propose commands. A client that
 // proposes its own commands has epoch 1.
-const HostedEpoch = 2
+const ServiceEpoch = 2
 
 // IsClient reports whether p, which may be nil, was enrolled as a client (a process without a replica). The number
 // alone is not enough: a replica that predates clients may have an ID in the client range.
@@ -13,7 +13,7 @@ func IsClient(p *sessions.Process) bool { return p != nil && p.TTL > 0 }
 // IsServiceSession reports whether a client's session is a lock-service session. Use IsClient to check that the session
 // belongs to a client at all.
 func IsServiceSession(id sessions.ID) bool {
-	return sessions.IsClient(id.Replica) && id.Epoch == HostedEpoch
+	return sessions.IsClient(id.Replica) && id.Epoch == ServiceEpoch
 }
 
 // Clients tracks the allocation of client numbers. A number is never reused.
@@ -52,7 +52,7 @@ func processFields(p *sessions.Process) int {
 func (r *reader) client(p *sessions.Process, version byte) {
 	p.TTL = r.ttl()
 	switch {
-	case p.TTL == 0 && p.Epoch >= HostedEpoch: // release cee3eef dropped that replica's commands in ServiceEpoch
+	case p.TTL == 0 && p.Epoch >= ServiceEpoch: // release cee3eef dropped that replica's commands in ServiceEpoch
 		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see Upgrade in docs/OPERATIONS.md", p.Replica)
 	case p.TTL == 0:
@@ -68,43 +68,43 @@ func (r *reader) client(p *sessions.Process, version byte) {
 
 // serviceCommand writes the fields of an OpenService, OpenNumbered or OnBehalf command.
 func (w writer) serviceCommand(c *Command) {
-	m := c.More
+	m := c.Extras
 	if c.Op != OnBehalf {
 		w.uint(c.Replica)
-		w.key(m.Storage)
+		w.key(m.Key)
 		w.uint(c.TTL)
 		w.string(c.Owner)
 		w.uint(m.Call)
 		return
 	}
-	w.session(m.Who)
+	w.session(m.Target)
 	w.uint(m.Call)
-	w.uint(uint64(m.What))
+	w.uint(uint64(m.Kind))
 	w.string(c.Name)
 	w.uint(c.Hold)
 	w.uint(uint64(c.Mode))
 	w.bool(c.Wait)
 	w.uint(c.Limit)
 	w.uint(m.Permits)
-	w.uint(m.Of)
+	w.uint(m.Total)
 	w.uint(m.Delay)
 	w.string(m.Value)
 }
 
 func (r *reader) serviceCommand(c *Command) {
-	m := new(More)
-	c.More = m
+	m := new(Extras)
+	c.Extras = m
 	if c.Op != OnBehalf {
-		c.Replica, m.Storage, c.TTL = r.uint(), r.key(), r.uint()
+		c.Replica, m.Key, c.TTL = r.uint(), r.key(), r.uint()
 		c.Owner, m.Call = r.text(MaxOwner, "owner"), r.uint()
 		return
 	}
-	m.Who, m.Call, m.What = r.session(), r.uint(), r.uint8()
+	m.Target, m.Call, m.Kind = r.session(), r.uint(), r.uint8()
 	c.Name = r.text(MaxName, "name")
-	if r.err == nil && c.Name == "" && Op(m.What) == Take {
+	if r.err == nil && c.Name == "" && Op(m.Kind) == Take {
 		r.fail("empty name")
 	}
 	c.Hold, c.Mode, c.Wait, c.Limit = r.uint(), r.uint8(), r.bool(), r.uint()
-	m.Permits, m.Of, m.Delay = r.uint(), r.uint(), r.uint()
+	m.Permits, m.Total, m.Delay = r.uint(), r.uint(), r.uint()
 	m.Value = r.text(MaxValue, "value")
 }

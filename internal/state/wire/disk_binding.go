@@ -3,12 +3,12 @@ package wire
 import "encoding/binary"
 
 // MaxDiskBindings is the maximum number of replica IDs that can be bound to a disk. Further bindings are ignored.
-const MaxPairs = 1 << 16
+const MaxDiskBindings = 1 << 16
 
 // A DiskBinding ties a replica ID to a disk ID, the random number that a replica's data directory gets at first start.
-type Paired struct {
+type DiskBinding struct {
 	Replica uint64
-	Storage [16]byte
+	DiskID  [16]byte
 }
 
 // key writes a 16-byte value, such as a disk ID or a client key, as two integers.
@@ -27,16 +27,16 @@ func (r *reader) key() (s [16]byte) {
 	return s
 }
 
-func (w writer) diskBindings(all []Paired) {
-	writeList(w, all, 3, func(b Paired) {
+func (w writer) diskBindings(all []DiskBinding) {
+	writeList(w, all, 3, func(b DiskBinding) {
 		w.uint(b.Replica)
-		w.key(b.Storage)
+		w.key(b.DiskID)
 	})
 }
 
-func (r *reader) diskBindings() []Paired {
-	return readList(r, MaxPairs, 3, "pair", func(prev *Paired) Paired {
-		b := Paired{Replica: r.uint(), Storage: r.key()}
+func (r *reader) diskBindings() []DiskBinding {
+	return readList(r, MaxDiskBindings, 3, "pair", func(prev *DiskBinding) DiskBinding {
+		b := DiskBinding{Replica: r.uint(), DiskID: r.key()}
 		if b.Replica == 0 || prev != nil && b.Replica <= prev.Replica {
 			r.fail("pair of replica %d out of order", b.Replica)
 		}

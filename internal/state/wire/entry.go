@@ -21,37 +21,37 @@ const (
 	Expire  Op = 7 // ends the sessions of a process that did not renew in time
 
 	// Since version 2.
-	Take      Op = 8  // Acquire with options: any mode, several names, time limits or a value
-	Start     Op = 9  // confirms that the holder has seen its grant, which starts the MaxHold timer
-	Downgrade Op = 10 // turns an exclusive hold into a shared one
-	Resize    Op = 11 // changes the number of permits of a counted lock
-	Revoke    Op = 12 // forcibly ends a hold
-	Evict     Op = 13 // forcibly ends a session
-	Ask       Op = 14 // asks the holders to release a lock
-	Due       Op = 15 // reports that a timer of a hold or a lock has elapsed
+	Take         Op = 8  // Acquire with options: any mode, several names, time limits or a value
+	Start        Op = 9  // confirms that the holder has seen its grant, which starts the MaxHold timer
+	Downgrade    Op = 10 // turns an exclusive hold into a shared one
+	Resize       Op = 11 // changes the number of permits of a counted lock
+	Revoke       Op = 12 // forcibly ends a hold
+	Evict        Op = 13 // forcibly ends a session
+	RequestYield Op = 14 // asks the holders to release a lock
+	FireTimer    Op = 15 // reports that a timer of a hold or a lock has elapsed
 
-	Publish  Op = 16 // changes the value of a hold
-	HandOver Op = 17 // releases a hold to a chosen waiter
-	Claim    Op = 18 // claims a tick of a job
-	Forget   Op = 19 // deletes the record of a job
+	Publish   Op = 16 // changes the value of a hold
+	HandOver  Op = 17 // releases a hold to a chosen waiter
+	ClaimTick Op = 18 // claims a tick of a job
+	ForgetJob Op = 19 // deletes the record of a job
 
 	// Since version 3.
 	Restore Op = 20 // restores one part of a backup
 
 	// Since version 4.
-	Pair Op = 21 // binds a replica ID to a disk ID
+	BindDisk Op = 21 // binds a replica ID to a disk ID
 
 	// Since version 5.
-	Linger Op = 22 // Take of a lock that the process may cache and reuse after a release
-	Settle Op = 23 // ends lingering: reports the last token used, and releases the lock if it is idle
+	Linger    Op = 22 // Take of a lock that the process may cache and reuse after a release
+	WriteBack Op = 23 // ends lingering: reports the last token used, and releases the lock if it is idle
 
 	// Since version 6.
-	Enrol Op = 24 // registers a client, which is a process without a replica
-	Renew Op = 25 // renews a client's lease; a replica forwards it
+	Enroll Op = 24 // registers a client, which is a process without a replica
+	Renew  Op = 25 // renews a client's lease; a replica forwards it
 
 	// Since version 7.
-	OpenHosted Op = 26 // opens a lock-service session, for which the replicas propose commands
-	OnBehalf   Op = 27 // runs an operation on behalf of a lock-service session
+	OpenService Op = 26 // opens a lock-service session, for which the replicas propose commands
+	OnBehalf    Op = 27 // runs an operation on behalf of a lock-service session
 
 	// Since version 8.
 	Resume  Op = 28 // starts a new incarnation of a client, which keeps its sessions
@@ -73,13 +73,13 @@ func (op Op) minVersion() byte {
 	switch {
 	case op <= Expire:
 		return 1
-	case op <= Forget:
+	case op <= ForgetJob:
 		return 2
 	case op <= Restore:
 		return 3
-	case op <= Pair:
+	case op <= BindDisk:
 		return 4
-	case op <= Settle:
+	case op <= WriteBack:
 		return 5
 	case op <= Renew:
 		return 6
@@ -100,10 +100,10 @@ const AdvanceLevel = 9
 func (op Op) String() string {
 	names := [...]string{Boot: "boot", Open: "open", Close: "close", Acquire: "acquire",
 		Release: "release", Cancel: "cancel", Expire: "expire", Take: "take", Start: "start",
-		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", Ask: "ask", Due: "due",
-		Publish: "publish", HandOver: "hand over", Claim: "claim", Forget: "forget", Restore: "restore", Pair: "pair",
-		Linger: "linger", Settle: "settle", Enrol: "enrol", Renew: "renew",
-		OpenHosted: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance",
+		Downgrade: "downgrade", Resize: "resize", Revoke: "revoke", Evict: "evict", RequestYield: "ask", FireTimer: "due",
+		Publish: "publish", HandOver: "hand over", ClaimTick: "claim", ForgetJob: "forget", Restore: "restore", BindDisk: "pair",
+		Linger: "linger", WriteBack: "settle", Enroll: "enrol", Renew: "renew",
+		OpenService: "open hosted", OnBehalf: "on behalf", Resume: "resume", Reserve: "reserve", Advance: "advance",
 		Identify: "identify", OpenNumbered: "open numbered", Bind: "bind"}
 	if int(op) < len(names) && names[op] != "" {
 		return names[op]
@@ -126,27 +126,27 @@ type Entry struct {
 // are not encoded.
 type Command struct {
 	Op      Op
-	Mode    uint8  // Acquire
-	Wait    bool   // Acquire: wait in the queue if the lock is not available
-	Lock    uint32 // Release, Cancel: hash of the lock name, used to find the request
-	Session uint64 // Open, Close, Acquire, Release, Cancel: session number within the process
-	Hold    uint64 // Acquire, Release, Cancel: request number within the process
-	Name    string // Acquire
-	Limit   uint64 // Acquire: reject the request if this many are already waiting
-	TTL     uint64 // Open, Expire, Enroll, OpenService: milliseconds
-	Owner   string // Open, OpenService
-	Replica uint64 // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
-	Epoch   uint64 // Expire, Renew, Resume
-	Renewal uint64 // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
-	More    *More  // since version 2
+	Mode    uint8   // Acquire
+	Wait    bool    // Acquire: wait in the queue if the lock is not available
+	Lock    uint32  // Release, Cancel: hash of the lock name, used to find the request
+	Session uint64  // Open, Close, Acquire, Release, Cancel: session number within the process
+	Hold    uint64  // Acquire, Release, Cancel: request number within the process
+	Name    string  // Acquire
+	Limit   uint64  // Acquire: reject the request if this many are already waiting
+	TTL     uint64  // Open, Expire, Enroll, OpenService: milliseconds
+	Owner   string  // Open, OpenService
+	Replica uint64  // Expire, Renew, Resume, BindDisk: target process; Enroll, OpenService: client number, or 0 to assign one
+	Epoch   uint64  // Expire, Renew, Resume
+	Renewal uint64  // Expire: last renewal that the leader saw; Renew: the new renewal; Resume: base of the batch numbers
+	Extras  *Extras // since version 2
 }
 
 // Extras holds the fields of the operations added since version 2. It is a separate struct to keep the common commands
 // small.
-type More struct {
+type Extras struct {
 	Names    []string      // Take: in strictly ascending order
 	Permits  uint64        // Take: permits requested
-	Of       uint64        // Take, Resize: total permits of the lock; Reserve: number of tokens
+	Total    uint64        // Take, Resize: total permits of the lock; Reserve: number of tokens
 	MaxWaits uint64        // Take: maximum number of waits of the session
 	MaxHold  uint64        // Take: milliseconds
 	MinHold  uint64        // Take: milliseconds
@@ -154,13 +154,13 @@ type More struct {
 	Value    string        // Take, Publish
 	Call     uint64        // operations with a response: call number within the process
 	Token    fencing.Token // Revoke, WriteBack: token of the hold; Advance: lower bound of the counter
-	Who      sessions.ID   // Evict, OnBehalf, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
+	Target   sessions.ID   // Evict, OnBehalf, FireTimer: the session; HandOver: the recipient; Bind: the incarnation
 	Tick     int64         // ClaimTick
-	What     uint8         // FireTimer: kind of timer; OnBehalf: the operation
+	Kind     uint8         // FireTimer: kind of timer; OnBehalf: the operation
 	By       string        // Revoke, Evict, RequestYield: the operator
 	Reason   string        // Revoke, Evict, RequestYield: the operator's reason
-	Part     *Part         // since version 3: Restore
-	Storage  [16]byte      // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
+	Part     *RestorePart  // since version 3: Restore
+	Key      [16]byte      // since version 4: BindDisk: disk ID; Enroll, OpenService: client key
 	Idle     bool          // since version 5: WriteBack
 	Identity *Identity     // since version 10: Identify
 }
@@ -180,15 +180,15 @@ func arity(op Op) int {
 		return 4
 	case Expire:
 		return 5
-	case Forget, Reserve, Advance:
+	case ForgetJob, Reserve, Advance:
 		return 3
-	case Start, Resize, Claim, Pair, Renew, Resume, Bind:
+	case Start, Resize, ClaimTick, BindDisk, Renew, Resume, Bind:
 		return 4
-	case Downgrade, Ask, Enrol, Identify:
+	case Downgrade, RequestYield, Enroll, Identify:
 		return 5
-	case Revoke, Due, Publish, Settle:
+	case Revoke, FireTimer, Publish, WriteBack:
 		return 6
-	case Evict, Restore, OpenHosted, OpenNumbered:
+	case Evict, Restore, OpenService, OpenNumbered:
 		return 7
 	case HandOver:
 		return 8
@@ -204,11 +204,11 @@ const entryArity = 6
 
 // AppendEntry appends the encoding of e to b, in the lowest version that can represent e. The caller must have checked
 // that names and owners are within their limits.
-func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryOf(1, b, e) }
+func AppendEntry(b []byte, e *Entry) []byte { return AppendEntryVersion(1, b, e) }
 
 // AppendEntryVersion is like AppendEntry but uses at least the given version. A replica that does not support that
 // version halts at the entry, whatever it contains.
-func AppendEntryOf(version byte, b []byte, e *Entry) []byte {
+func AppendEntryVersion(version byte, b []byte, e *Entry) []byte {
 	size := 64 // estimate that covers most entries
 	for i := range e.Commands {
 		c := &e.Commands[i]
@@ -256,15 +256,15 @@ func (w writer) command(c *Command) {
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
 		w.uint(c.TTL)
-	case Enrol:
+	case Enroll:
 		w.uint(c.Replica)
-		w.key(c.More.Storage)
+		w.key(c.Extras.Key)
 		w.uint(c.TTL)
 	case Renew, Resume:
 		w.uint(c.Replica)
 		w.uint(c.Epoch)
 		w.uint(c.Renewal)
-	case OpenHosted, OpenNumbered, OnBehalf:
+	case OpenService, OpenNumbered, OnBehalf:
 		w.serviceCommand(c)
 	default:
 		w.extras(c)
@@ -352,12 +352,12 @@ func (r *reader) command(c *Command, version byte) {
 		c.Epoch = r.uint()
 		c.Renewal = r.uint()
 		c.TTL = r.uint()
-	case Enrol:
-		c.Replica, c.More = r.uint(), &More{Storage: r.key()}
+	case Enroll:
+		c.Replica, c.Extras = r.uint(), &Extras{Key: r.key()}
 		c.TTL = r.uint()
 	case Renew, Resume:
-		c.Replica, c.Epoch, c.Renewal, c.More = r.uint(), r.uint(), r.uint(), new(More)
-	case OpenHosted, OpenNumbered, OnBehalf:
+		c.Replica, c.Epoch, c.Renewal, c.Extras = r.uint(), r.uint(), r.uint(), new(Extras)
+	case OpenService, OpenNumbered, OnBehalf:
 		r.serviceCommand(c)
 	default:
 		r.extras(c)

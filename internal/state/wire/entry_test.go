@@ -48,20 +48,20 @@ func entryV1() *Entry {
 func entryV2() *Entry {
 	return &Entry{Replica: 4, Epoch: 70_001, Renewal: 130, Batch: 5_000_000_001, At: 1_767_225_600_124,
 		Commands: []Command{
-			{Op: Take, Session: 11, Hold: 51, Mode: 3, Wait: true, Limit: 100_001, More: &More{
-				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Of: 64_001,
+			{Op: Take, Session: 11, Hold: 51, Mode: 3, Wait: true, Limit: 100_001, Extras: &Extras{
+				Names: []string{"Größe/€", "account/17", "account/4"}, MaxWaits: 2_001, Permits: 5, Total: 64_001,
 				MaxHold: 60_001, MinHold: 5_001, Delay: 15_001, Value: "leader at 10.0.0.11:7000"}},
-			{Op: Start, Session: 12, Hold: 52, Lock: 4_000_000_012, More: &More{}},
-			{Op: Downgrade, Session: 13, Hold: 53, Lock: 4_000_000_013, More: &More{Call: 61}},
-			{Op: Resize, Name: "pool/14", More: &More{Of: 24, Call: 62}},
-			{Op: Revoke, Name: "report/15", More: &More{Token: 9_000_000_015, Call: 63, By: "anna", Reason: "it hangs"}},
-			{Op: Evict, More: &More{Who: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, Call: 64, By: "berta", Reason: "its host burns"}},
-			{Op: Ask, Name: "nightly/17", More: &More{Call: 65, By: "carla", Reason: "urgent"}},
-			{Op: Due, Hold: 58, More: &More{Who: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, What: 2}},
-			{Op: Publish, Session: 21, Hold: 59, Lock: 4_000_000_016, More: &More{Call: 66, Value: "größer als €"}},
-			{Op: HandOver, Session: 22, Hold: 60, Lock: 4_000_000_017, More: &More{Call: 67, Who: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
-			{Op: Claim, Name: "backup/18", More: &More{Tick: -1_767_225_600, Call: 68}},
-			{Op: Forget, Name: "rotate/19", More: &More{Call: 69}},
+			{Op: Start, Session: 12, Hold: 52, Lock: 4_000_000_012, Extras: &Extras{}},
+			{Op: Downgrade, Session: 13, Hold: 53, Lock: 4_000_000_013, Extras: &Extras{Call: 61}},
+			{Op: Resize, Name: "pool/14", Extras: &Extras{Total: 24, Call: 62}},
+			{Op: Revoke, Name: "report/15", Extras: &Extras{Token: 9_000_000_015, Call: 63, By: "anna", Reason: "it hangs"}},
+			{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: 6, Epoch: 300, Seq: 76}, Call: 64, By: "berta", Reason: "its host burns"}},
+			{Op: RequestYield, Name: "nightly/17", Extras: &Extras{Call: 65, By: "carla", Reason: "urgent"}},
+			{Op: FireTimer, Hold: 58, Extras: &Extras{Target: sessions.ID{Replica: 8, Epoch: 400, Seq: 78}, Kind: 2}},
+			{Op: Publish, Session: 21, Hold: 59, Lock: 4_000_000_016, Extras: &Extras{Call: 66, Value: "größer als €"}},
+			{Op: HandOver, Session: 22, Hold: 60, Lock: 4_000_000_017, Extras: &Extras{Call: 67, Target: sessions.ID{Replica: 9, Epoch: 500, Seq: 79}}},
+			{Op: ClaimTick, Name: "backup/18", Extras: &Extras{Tick: -1_767_225_600, Call: 68}},
+			{Op: ForgetJob, Name: "rotate/19", Extras: &Extras{Call: 69}},
 		}}
 }
 
@@ -69,11 +69,11 @@ func entryV2() *Entry {
 func entryV3() *Entry {
 	return &Entry{Replica: 5, Epoch: 70_002, Renewal: 131, Batch: 5_000_000_002, At: 1_767_225_600_125,
 		Commands: []Command{
-			{Op: Restore, More: &More{Part: &Part{
-				Origin: Origin{Sum: strings.Repeat("7e", 32), Done: 71, Of: 91},
+			{Op: Restore, Extras: &Extras{Part: &RestorePart{
+				Origin: Origin{Sum: strings.Repeat("7e", 32), Done: 71, Total: 91},
 				Token:  9_000_000_020,
 				Ticks:  []Tick{{"nightly/€", -1_767_225_601, 1_767_225_600_126}, {"rotate", 1_767_225_602, 1_767_225_600_127}},
-				Delays: []NamedDelay{{"account/21", 15_002 * time.Millisecond}, {"account/22", MaxTerm}},
+				Delays: []NamedDelay{{"account/21", 15_002 * time.Millisecond}, {"account/22", MaxDuration}},
 			}}},
 		}}
 }
@@ -81,17 +81,17 @@ func entryV3() *Entry {
 // entryV4 is an entry with each operation of version 4 in it.
 func entryV4() *Entry {
 	return &Entry{Replica: 6, Epoch: 70_003, Renewal: 132, Batch: 0, At: 1_767_225_600_126,
-		Commands: []Command{{Op: Pair, Replica: 70_007, More: &More{Storage: aStorage()}}}}
+		Commands: []Command{{Op: BindDisk, Replica: 70_007, Extras: &Extras{Key: aStorage()}}}}
 }
 
 // entryV5 is an entry with each operation of version 5 in it.
 func entryV5() *Entry {
 	return &Entry{Replica: 7, Epoch: 70_004, Renewal: 133, Batch: 5_000_000_003, At: 1_767_225_600_127,
 		Commands: []Command{
-			{Op: Linger, Session: 23, Hold: 81, Mode: 1, Limit: 100_002, More: &More{
+			{Op: Linger, Session: 23, Hold: 81, Mode: 1, Limit: 100_002, Extras: &Extras{
 				Names: []string{"account/23"}, MaxWaits: 2_002, Delay: 15_003, Value: "at home in zone €"}},
-			{Op: Settle, Session: 24, Hold: 82, Lock: 4_000_000_018, More: &More{Token: 9_000_000_021, Idle: true}},
-			{Op: Settle, Session: 25, Hold: 83, Lock: 4_000_000_019, More: &More{Token: 9_000_000_022}},
+			{Op: WriteBack, Session: 24, Hold: 82, Lock: 4_000_000_018, Extras: &Extras{Token: 9_000_000_021, Idle: true}},
+			{Op: WriteBack, Session: 25, Hold: 83, Lock: 4_000_000_019, Extras: &Extras{Token: 9_000_000_022}},
 		}}
 }
 
@@ -99,8 +99,8 @@ func entryV5() *Entry {
 func entryV6() *Entry {
 	return &Entry{Replica: 8, Epoch: 70_005, Renewal: 134, Batch: 0, At: 1_767_225_600_128,
 		Commands: []Command{
-			{Op: Enrol, Replica: sessions.FirstClient + 7, TTL: 10_001, More: &More{Storage: aStorage()}},
-			{Op: Renew, Replica: sessions.FirstClient + 8, Epoch: 2, Renewal: 135, More: &More{}},
+			{Op: Enroll, Replica: sessions.FirstClient + 7, TTL: 10_001, Extras: &Extras{Key: aStorage()}},
+			{Op: Renew, Replica: sessions.FirstClient + 8, Epoch: 2, Renewal: 135, Extras: &Extras{}},
 		}}
 }
 
@@ -108,10 +108,10 @@ func entryV6() *Entry {
 func entryV7() *Entry {
 	return &Entry{Replica: 9, Epoch: 70_006, Renewal: 136, Batch: 5_000_000_004, At: 1_767_225_600_129,
 		Commands: []Command{
-			{Op: OpenHosted, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", More: &More{Storage: aStorage(), Call: 70}},
-			{Op: OnBehalf, Name: "invoice/€", Hold: 84, Mode: 3, Wait: true, Limit: 100_003, More: &More{
-				Who: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: HostedEpoch, Seq: 1}, Call: 71, What: uint8(Take),
-				Permits: 6, Of: 25, Delay: 15_004, Value: "in Python"}},
+			{Op: OpenService, Replica: sessions.FirstClient + 9, TTL: 10_002, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 70}},
+			{Op: OnBehalf, Name: "invoice/€", Hold: 84, Mode: 3, Wait: true, Limit: 100_003, Extras: &Extras{
+				Target: sessions.ID{Replica: sessions.FirstClient + 10, Epoch: ServiceEpoch, Seq: 1}, Call: 71, Kind: uint8(Take),
+				Permits: 6, Total: 25, Delay: 15_004, Value: "in Python"}},
 		}}
 }
 
@@ -119,23 +119,23 @@ func entryV7() *Entry {
 func entryV8() *Entry {
 	return &Entry{Replica: 10, Epoch: 70_007, Renewal: 137, Batch: 5_000_000_005, At: 1_767_225_600_130,
 		Commands: []Command{
-			{Op: Resume, Replica: sessions.FirstClient + 11, Epoch: 3, Renewal: 2_000_000_000_001, More: &More{}},
-			{Op: Reserve, More: &More{Of: 65_001, Call: 72}}}}
+			{Op: Resume, Replica: sessions.FirstClient + 11, Epoch: 3, Renewal: 2_000_000_000_001, Extras: &Extras{}},
+			{Op: Reserve, Extras: &Extras{Total: 65_001, Call: 72}}}}
 }
 
 // entryV9 is an entry with each operation of version 9 in it.
 func entryV9() *Entry {
 	return &Entry{Replica: 11, Epoch: 70_008, Renewal: 138, Batch: 5_000_000_006, At: 1_767_225_600_131,
-		Commands: []Command{{Op: Advance, More: &More{Token: 1_767_225_600_131_001, Call: 73}}}}
+		Commands: []Command{{Op: Advance, Extras: &Extras{Token: 1_767_225_600_131_001, Call: 73}}}}
 }
 
 // entryV10 is an entry with each operation of version 10 in it.
 func entryV10() *Entry {
 	return &Entry{Replica: 12, Epoch: 70_009, Renewal: 139, Batch: 5_000_000_007, At: 1_767_225_600_132,
 		Commands: []Command{
-			{Op: Identify, More: &More{Identity: anIdentity()}},
-			{Op: OpenNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", More: &More{Storage: aStorage(), Call: 74}},
-			{Op: Bind, More: &More{Who: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
+			{Op: Identify, Extras: &Extras{Identity: anIdentity()}},
+			{Op: OpenNumbered, Replica: sessions.FirstClient + 12, TTL: 10_001, Owner: "worker.py", Extras: &Extras{Key: aStorage(), Call: 74}},
+			{Op: Bind, Extras: &Extras{Target: sessions.ID{Replica: 3, Epoch: 70_010}}}}}
 }
 
 func anIdentity() *Identity { return &Identity{ID: aStorage(), Parent: [16]byte{0: 0x82, 15: 17}} }
@@ -244,36 +244,36 @@ func TestGoldenFieldsDiffer(t *testing.T) {
 
 // fieldsOf tells which fields each operation has. The others are not written.
 var fieldsOf = map[Op]string{
-	Boot:       "",
-	Open:       "Session TTL Owner",
-	Close:      "Session",
-	Acquire:    "Session Hold Name Mode Wait Limit",
-	Release:    "Session Hold Lock",
-	Cancel:     "Session Hold Lock",
-	Expire:     "Replica Epoch Renewal TTL",
-	Take:       "Session Hold Names Mode Wait Limit MaxWaits Permits Of MaxHold MinHold Delay Value",
-	Linger:     "Session Hold Names Mode Wait Limit MaxWaits Permits Of MaxHold MinHold Delay Value",
-	Settle:     "Session Hold Lock Token Idle",
-	Start:      "Session Hold Lock",
-	Downgrade:  "Session Hold Lock Call",
-	Resize:     "Name Of Call",
-	Revoke:     "Name Token Call By Reason",
-	Evict:      "Who Call By Reason",
-	Ask:        "Name Call By Reason",
-	Due:        "Who Hold What",
-	Publish:    "Session Hold Lock Call Value",
-	HandOver:   "Session Hold Lock Call Who",
-	Claim:      "Name Tick Call",
-	Forget:     "Name Call",
-	Restore:    "Part",
-	Pair:       "Replica Storage",
-	Enrol:      "Replica Storage TTL",
-	Renew:      "Replica Epoch Renewal",
-	Resume:     "Replica Epoch Renewal",
-	OpenHosted: "Replica Storage TTL Owner Call",
-	OnBehalf:   "Who Call What Name Hold Mode Wait Limit Permits Of Delay Value",
-	Reserve:    "Of Call",
-	Advance:    "Token Call",
+	Boot:         "",
+	Open:         "Session TTL Owner",
+	Close:        "Session",
+	Acquire:      "Session Hold Name Mode Wait Limit",
+	Release:      "Session Hold Lock",
+	Cancel:       "Session Hold Lock",
+	Expire:       "Replica Epoch Renewal TTL",
+	Take:         "Session Hold Names Mode Wait Limit MaxWaits Permits Of MaxHold MinHold Delay Value",
+	Linger:       "Session Hold Names Mode Wait Limit MaxWaits Permits Of MaxHold MinHold Delay Value",
+	WriteBack:    "Session Hold Lock Token Idle",
+	Start:        "Session Hold Lock",
+	Downgrade:    "Session Hold Lock Call",
+	Resize:       "Name Of Call",
+	Revoke:       "Name Token Call By Reason",
+	Evict:        "Who Call By Reason",
+	RequestYield: "Name Call By Reason",
+	FireTimer:    "Who Hold What",
+	Publish:      "Session Hold Lock Call Value",
+	HandOver:     "Session Hold Lock Call Who",
+	ClaimTick:    "Name Tick Call",
+	ForgetJob:    "Name Call",
+	Restore:      "Part",
+	BindDisk:     "Replica Storage",
+	Enroll:       "Replica Storage TTL",
+	Renew:        "Replica Epoch Renewal",
+	Resume:       "Replica Epoch Renewal",
+	OpenService:  "Replica Storage TTL Owner Call",
+	OnBehalf:     "Who Call What Name Hold Mode Wait Limit Permits Of Delay Value",
+	Reserve:      "Of Call",
+	Advance:      "Token Call",
 
 	Identify:     "Identity",
 	OpenNumbered: "Replica Storage TTL Owner Call",
@@ -285,11 +285,11 @@ var fieldsOf = map[Op]string{
 func TestFieldsOfEachOp(t *testing.T) {
 	full := Command{Mode: 201, Wait: true, Lock: 1_000_001, Session: 1_000_002, Hold: 1_000_003, Name: "name",
 		Limit: 1_000_004, TTL: 1_000_005, Owner: "owner", Replica: 1_000_006, Epoch: 1_000_007, Renewal: 1_000_008}
-	more := More{Names: []string{"a", "b"}, Permits: 1_000_009, Of: 1_000_010, MaxWaits: 1_000_011,
+	more := Extras{Names: []string{"a", "b"}, Permits: 1_000_009, Total: 1_000_010, MaxWaits: 1_000_011,
 		MaxHold: 1_000_012, MinHold: 1_000_013, Delay: 1_000_014, Call: 1_000_015, Token: 1_000_016,
-		Who: sessions.ID{Replica: 1_000_017, Epoch: 1_000_018, Seq: 1_000_019}, What: 202, By: "by", Reason: "reason",
-		Value: "value", Tick: -1_000_020, Storage: aStorage(), Idle: true, Identity: anIdentity(),
-		Part: &Part{Origin: anOrigin(), Token: 1_000_021, Ticks: []Tick{{"job", 1, 2}}, Delays: []NamedDelay{{"name", time.Second}}}}
+		Target: sessions.ID{Replica: 1_000_017, Epoch: 1_000_018, Seq: 1_000_019}, Kind: 202, By: "by", Reason: "reason",
+		Value: "value", Tick: -1_000_020, Key: aStorage(), Idle: true, Identity: anIdentity(),
+		Part: &RestorePart{Origin: anOrigin(), Token: 1_000_021, Ticks: []Tick{{"job", 1, 2}}, Delays: []NamedDelay{{"name", time.Second}}}}
 	// pick copies the fields of these names.
 	pick := func(to, from reflect.Value, names []string) (n int) {
 		for i := range to.NumField() {
@@ -306,12 +306,12 @@ func TestFieldsOfEachOp(t *testing.T) {
 		want := Command{Op: op}
 		n := pick(reflect.ValueOf(&want).Elem(), reflect.ValueOf(full), names)
 		if op.minVersion() > 1 {
-			want.More = new(More)
-			n += pick(reflect.ValueOf(want.More).Elem(), reflect.ValueOf(more), names)
+			want.Extras = new(Extras)
+			n += pick(reflect.ValueOf(want.Extras).Elem(), reflect.ValueOf(more), names)
 		}
 		require.Equal(t, len(names), n, "%s: a field has another name", op)
 		c := full
-		c.Op, c.More = op, &more
+		c.Op, c.Extras = op, &more
 		got := decoded(t, AppendEntry(nil, &Entry{Replica: 1, Epoch: 1, Commands: []Command{c}}))
 		require.Equal(t, []Command{want}, got.Commands, op)
 	}
@@ -320,8 +320,8 @@ func TestFieldsOfEachOp(t *testing.T) {
 // No replica has the id 0, nor a directory the storage 0.
 func TestEmptyDiskBinding(t *testing.T) {
 	for _, c := range []Command{
-		{Op: Pair, Replica: 0, More: &More{Storage: aStorage()}},
-		{Op: Pair, Replica: 5, More: &More{}},
+		{Op: BindDisk, Replica: 0, Extras: &Extras{Key: aStorage()}},
+		{Op: BindDisk, Replica: 5, Extras: &Extras{}},
 	} {
 		b := AppendEntry(nil, &Entry{Replica: 1, Epoch: 1, Commands: []Command{c}})
 		require.ErrorIs(t, DecodeEntry(b, new(Entry)), ErrMalformed)
@@ -335,7 +335,7 @@ func TestEntryHasTheLowestVersion(t *testing.T) {
 	require.EqualValues(t, 1, b[0])
 	for op := Op(1); op <= lastOp; op++ {
 		e := &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: op, Name: "n", Replica: 1,
-			More: &More{Names: []string{"n"}, Part: &Part{Origin: anOrigin()}, Storage: aStorage(), Identity: anIdentity()}}}}
+			Extras: &Extras{Names: []string{"n"}, Part: &RestorePart{Origin: anOrigin()}, Key: aStorage(), Identity: anIdentity()}}}}
 		b := AppendEntry(nil, e)
 		require.Equal(t, op.minVersion(), b[0], op)
 		for _, at := range []int{0, 1} {
@@ -407,18 +407,18 @@ func TestEntryAtItsLimits(t *testing.T) {
 	e.Commands = append(e.Commands,
 		Command{Op: Open, TTL: math.MaxUint64, Owner: strings.Repeat("o", MaxOwner)},
 		Command{Op: Acquire, Name: strings.Repeat("€", MaxName/3), Mode: math.MaxUint8, Limit: math.MaxUint64},
-		Command{Op: Take, Session: most, Hold: most, Mode: math.MaxUint8, Limit: most, More: &More{Names: names,
-			MaxWaits: most, Permits: most, Of: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
-		Command{Op: Downgrade, Session: most, Hold: most, Lock: math.MaxUint32, More: &More{Call: most}},
-		Command{Op: Resize, Name: names[0], More: &More{Of: most, Call: most}},
-		Command{Op: Revoke, Name: names[1], More: &More{Token: most, Call: most, By: by, Reason: reason}},
-		Command{Op: Evict, More: &More{Who: sessions.ID{Replica: most, Epoch: most, Seq: most}, By: by, Reason: reason}},
-		Command{Op: Due, Hold: most, More: &More{Who: sessions.ID{Replica: most, Epoch: most, Seq: most}, What: math.MaxUint8}},
-		Command{Op: Publish, Session: most, Hold: most, Lock: math.MaxUint32, More: &More{Call: most, Value: value}},
-		Command{Op: HandOver, Session: most, Hold: most, Lock: math.MaxUint32, More: &More{Call: most, Who: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
-		Command{Op: Claim, Name: names[2], More: &More{Tick: math.MinInt64, Call: most}},
-		Command{Op: Claim, Name: names[3], More: &More{Tick: math.MaxInt64}},
-		Command{Op: Forget, Name: names[4], More: &More{Call: most}})
+		Command{Op: Take, Session: most, Hold: most, Mode: math.MaxUint8, Limit: most, Extras: &Extras{Names: names,
+			MaxWaits: most, Permits: most, Total: most, MaxHold: most, MinHold: most, Delay: most, Value: value}},
+		Command{Op: Downgrade, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most}},
+		Command{Op: Resize, Name: names[0], Extras: &Extras{Total: most, Call: most}},
+		Command{Op: Revoke, Name: names[1], Extras: &Extras{Token: most, Call: most, By: by, Reason: reason}},
+		Command{Op: Evict, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, By: by, Reason: reason}},
+		Command{Op: FireTimer, Hold: most, Extras: &Extras{Target: sessions.ID{Replica: most, Epoch: most, Seq: most}, Kind: math.MaxUint8}},
+		Command{Op: Publish, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Value: value}},
+		Command{Op: HandOver, Session: most, Hold: most, Lock: math.MaxUint32, Extras: &Extras{Call: most, Target: sessions.ID{Replica: most, Epoch: most, Seq: most}}},
+		Command{Op: ClaimTick, Name: names[2], Extras: &Extras{Tick: math.MinInt64, Call: most}},
+		Command{Op: ClaimTick, Name: names[3], Extras: &Extras{Tick: math.MaxInt64}},
+		Command{Op: ForgetJob, Name: names[4], Extras: &Extras{Call: most}})
 	require.Len(t, e.Commands, MaxCommands)
 	require.Equal(t, e, decoded(t, AppendEntry(nil, e)))
 
@@ -440,7 +440,7 @@ func TestMalformedEntries(t *testing.T) {
 		}
 		w.int(0)
 	}
-	take := func(names ...string) []byte { return with(Command{Op: Take, More: &More{Names: names}}) }
+	take := func(names ...string) []byte { return with(Command{Op: Take, Extras: &Extras{Names: names}}) }
 	many := make([]string, MaxNames+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("%02d", i)
@@ -504,24 +504,24 @@ func TestMalformedEntries(t *testing.T) {
 		"take of too few fields":    fields(13, Take, func(w writer) { w.uint(1); w.uint(1); w.array(1); w.string("n") }),
 		"start of a huge hash":      fields(4, Start, func(w writer) { w.uint(1); w.uint(1); w.uint(math.MaxUint32 + 1) }),
 		"downgrade without call":    fields(4, Downgrade, func(w writer) { w.uint(1); w.uint(1); w.uint(1) }),
-		"resize of nothing":         with(Command{Op: Resize, More: &More{Of: 1}}),
-		"resize not UTF-8":          with(Command{Op: Resize, Name: "\xff", More: &More{Of: 1}}),
-		"revoke of nothing":         with(Command{Op: Revoke, More: &More{Token: 1}}),
-		"revoke by too long":        with(Command{Op: Revoke, Name: "n", More: &More{By: strings.Repeat("b", MaxOwner+1)}}),
-		"revoke reason too long":    with(Command{Op: Revoke, Name: "n", More: &More{Reason: strings.Repeat("r", MaxReason+1)}}),
-		"revoke reason not UTF-8":   with(Command{Op: Revoke, Name: "n", More: &More{Reason: "\xff"}}),
-		"evict by not UTF-8":        with(Command{Op: Evict, More: &More{By: "\xff"}}),
-		"evict reason too long":     with(Command{Op: Evict, More: &More{Reason: strings.Repeat("r", MaxReason+1)}}),
-		"ask for nothing":           with(Command{Op: Ask, More: &More{}}),
-		"ask over-long name":        with(Command{Op: Ask, Name: strings.Repeat("n", MaxName+1), More: &More{}}),
-		"take on behalf of nothing": with(Command{Op: OnBehalf, More: &More{What: uint8(Take)}}),
-		"due of kind 256": fields(6, Due, func(w writer) {
+		"resize of nothing":         with(Command{Op: Resize, Extras: &Extras{Total: 1}}),
+		"resize not UTF-8":          with(Command{Op: Resize, Name: "\xff", Extras: &Extras{Total: 1}}),
+		"revoke of nothing":         with(Command{Op: Revoke, Extras: &Extras{Token: 1}}),
+		"revoke by too long":        with(Command{Op: Revoke, Name: "n", Extras: &Extras{By: strings.Repeat("b", MaxOwner+1)}}),
+		"revoke reason too long":    with(Command{Op: Revoke, Name: "n", Extras: &Extras{Reason: strings.Repeat("r", MaxReason+1)}}),
+		"revoke reason not UTF-8":   with(Command{Op: Revoke, Name: "n", Extras: &Extras{Reason: "\xff"}}),
+		"evict by not UTF-8":        with(Command{Op: Evict, Extras: &Extras{By: "\xff"}}),
+		"evict reason too long":     with(Command{Op: Evict, Extras: &Extras{Reason: strings.Repeat("r", MaxReason+1)}}),
+		"ask for nothing":           with(Command{Op: RequestYield, Extras: &Extras{}}),
+		"ask over-long name":        with(Command{Op: RequestYield, Name: strings.Repeat("n", MaxName+1), Extras: &Extras{}}),
+		"take on behalf of nothing": with(Command{Op: OnBehalf, Extras: &Extras{Kind: uint8(Take)}}),
+		"due of kind 256": fields(6, FireTimer, func(w writer) {
 			for range 4 {
 				w.uint(1)
 			}
 			w.uint(256)
 		}),
-		"due of too many fields": fields(7, Due, func(w writer) {
+		"due of too many fields": fields(7, FireTimer, func(w writer) {
 			for range 6 {
 				w.uint(1)
 			}
@@ -580,7 +580,7 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 
 	for _, b := range [][]byte{
 		take(14, is("")), take(14, is(long[1:])), publish(6, is("")), publish(6, is(long[1:])),
-		raw(8, HandOver, numbers(7, nothing)), named(4, Claim, longName[1:], 2), named(3, Forget, longName[1:], 1),
+		raw(8, HandOver, numbers(7, nothing)), named(4, ClaimTick, longName[1:], 2), named(3, ForgetJob, longName[1:], 1),
 	} {
 		require.NoError(t, DecodeEntry(b, new(Entry)))
 	}
@@ -606,17 +606,17 @@ func TestMalformedValuesAndJobs(t *testing.T) {
 		"hand over to nobody":      {"hand over with 5 fields", raw(5, HandOver, numbers(4, nothing))},
 		"hand over to a process":   {"hand over with 7 fields", raw(7, HandOver, numbers(6, nothing))},
 		"hand over of a huge hash": {"number 4294967296", raw(8, HandOver, func(w writer) { w.uint(1); w.uint(1); w.uint(1 << 32); numbers(4, nothing)(w) })},
-		"claim of nothing":         {"empty name", named(4, Claim, "", 2)},
-		"claim over-long name":     {"name: length 513", named(4, Claim, longName, 2)},
-		"claim name not UTF-8":     {"name is not UTF-8", named(4, Claim, "\xff", 2)},
-		"claim without call":       {"claim with 3 fields", named(3, Claim, "n", 1)},
-		"claim of too much":        {"claim with 5 fields", named(5, Claim, "n", 3)},
-		"claim of a text":          {"number: ", raw(4, Claim, func(w writer) { w.string("n"); w.string("1"); w.uint(1) })},
-		"forget of nothing":        {"empty name", named(3, Forget, "", 1)},
-		"forget over-long name":    {"name: length 513", named(3, Forget, longName, 1)},
-		"forget name not UTF-8":    {"name is not UTF-8", named(3, Forget, "\xff", 1)},
-		"forget without call":      {"forget with 2 fields", named(2, Forget, "n", 0)},
-		"forget a tick":            {"forget with 4 fields", named(4, Forget, "n", 2)},
+		"claim of nothing":         {"empty name", named(4, ClaimTick, "", 2)},
+		"claim over-long name":     {"name: length 513", named(4, ClaimTick, longName, 2)},
+		"claim name not UTF-8":     {"name is not UTF-8", named(4, ClaimTick, "\xff", 2)},
+		"claim without call":       {"claim with 3 fields", named(3, ClaimTick, "n", 1)},
+		"claim of too much":        {"claim with 5 fields", named(5, ClaimTick, "n", 3)},
+		"claim of a text":          {"number: ", raw(4, ClaimTick, func(w writer) { w.string("n"); w.string("1"); w.uint(1) })},
+		"forget of nothing":        {"empty name", named(3, ForgetJob, "", 1)},
+		"forget over-long name":    {"name: length 513", named(3, ForgetJob, longName, 1)},
+		"forget name not UTF-8":    {"name is not UTF-8", named(3, ForgetJob, "\xff", 1)},
+		"forget without call":      {"forget with 2 fields", named(2, ForgetJob, "n", 0)},
+		"forget a tick":            {"forget with 4 fields", named(4, ForgetJob, "n", 2)},
 	} {
 		err := DecodeEntry(c.b, new(Entry))
 		require.ErrorIs(t, err, ErrMalformed, what)
@@ -688,12 +688,12 @@ func TestHostileLengthsMakeNothing(t *testing.T) {
 		append(one(Revoke, 0xa1, 'n', 1, 1), text...),
 		append(one(Revoke, 0xa1, 'n', 1, 1, 0xa0), text...),
 		append(one(Evict, 1, 1, 1, 1), text...),
-		append(one(Ask, 0xa1, 'n', 1, 0xa0), text...),
+		append(one(RequestYield, 0xa1, 'n', 1, 0xa0), text...),
 		append(one(Take, 1, 1, 0x91, 0xa1, 'n', 1, 0xc3, 1, 1, 1, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), text...),
 		append(one(Publish, 1, 1, 1, 1), 0xda, MaxValue>>8, 0), // as long as it may be, and nothing is there
-		append(one(Claim), text...),
-		append(one(Forget), text...),
+		append(one(ClaimTick), text...),
+		append(one(ForgetJob), text...),
 	} {
 		require.ErrorIs(t, DecodeEntry(b, &e), ErrMalformed)
 		require.Less(t, bytesMade(func() { _ = DecodeEntry(b, &e) }), uint64(8<<10))
@@ -744,7 +744,7 @@ func randomEntry(rnd *rand.Rand) *Entry {
 			c.Replica, c.Epoch, c.Renewal, c.TTL = number(), number(), number(), number()
 		}
 		if c.Op.minVersion() > 1 {
-			c.More = new(More)
+			c.Extras = new(Extras)
 			randomMore(rnd, &c, number, text)
 		}
 		e.Commands = append(e.Commands, c)
@@ -753,19 +753,19 @@ func randomEntry(rnd *rand.Rand) *Entry {
 }
 
 func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(least, most int) string) {
-	m := c.More
+	m := c.Extras
 	who := func() sessions.ID { return sessions.ID{Replica: number(), Epoch: number(), Seq: number()} }
 	because := func() { m.Call, m.By, m.Reason = number(), text(0, MaxOwner), text(0, MaxReason) }
 	switch c.Op {
 	case Identify:
 		m.Identity = &Identity{ID: [16]byte{7: byte(number())}, Parent: [16]byte{8: byte(number())}}
 	case Bind:
-		m.Who = who()
+		m.Target = who()
 	case Advance:
 		m.Token, m.Call = fencing.Token(number()), number()
 	case Reserve:
-		m.Of, m.Call = number(), number()
-	case Settle:
+		m.Total, m.Call = number(), number()
+	case WriteBack:
 		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
 		m.Token, m.Idle = fencing.Token(number()), rnd.IntN(2) == 0
 	case Take, Linger:
@@ -776,7 +776,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		}
 		slices.Sort(m.Names)
 		m.Names = slices.Compact(m.Names)
-		m.MaxWaits, m.Permits, m.Of = number(), number(), number()
+		m.MaxWaits, m.Permits, m.Total = number(), number(), number()
 		m.MaxHold, m.MinHold, m.Delay = number(), number(), number()
 		m.Value = text(0, rnd.IntN(2)*MaxValue)
 	case Start:
@@ -785,43 +785,43 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
 		m.Call = number()
 	case Resize:
-		c.Name, m.Of, m.Call = text(1, MaxName), number(), number()
+		c.Name, m.Total, m.Call = text(1, MaxName), number(), number()
 	case Revoke:
 		c.Name, m.Token = text(1, MaxName), fencing.Token(number())
 		because()
 	case Evict:
-		m.Who = who()
+		m.Target = who()
 		because()
-	case Ask:
+	case RequestYield:
 		c.Name = text(1, MaxName)
 		because()
-	case Due:
-		m.Who, c.Hold, m.What = who(), number(), uint8(rnd.IntN(256))
+	case FireTimer:
+		m.Target, c.Hold, m.Kind = who(), number(), uint8(rnd.IntN(256))
 	case Publish:
 		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
 		m.Call, m.Value = number(), text(0, rnd.IntN(2)*MaxValue)
 	case HandOver:
 		c.Session, c.Hold, c.Lock = number(), number(), rnd.Uint32()
-		m.Call, m.Who = number(), who()
-	case Claim:
+		m.Call, m.Target = number(), who()
+	case ClaimTick:
 		c.Name, m.Tick, m.Call = text(1, MaxName), int64(number())*int64(1-2*rnd.IntN(2)), number()
-	case Forget:
+	case ForgetJob:
 		c.Name, m.Call = text(1, MaxName), number()
-	case Pair:
-		c.Replica, m.Storage = 1+number()>>1, aStorage()
-		m.Storage[rnd.IntN(16)] = byte(rnd.Uint32())
-	case Enrol:
-		c.Replica, m.Storage, c.TTL = number(), aStorage(), number()
+	case BindDisk:
+		c.Replica, m.Key = 1+number()>>1, aStorage()
+		m.Key[rnd.IntN(16)] = byte(rnd.Uint32())
+	case Enroll:
+		c.Replica, m.Key, c.TTL = number(), aStorage(), number()
 	case Renew, Resume:
 		c.Replica, c.Epoch, c.Renewal = number(), number(), number()
-	case OpenHosted, OpenNumbered:
-		c.Replica, m.Storage, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
+	case OpenService, OpenNumbered:
+		c.Replica, m.Key, c.TTL, c.Owner, m.Call = number(), aStorage(), number(), text(0, MaxOwner), number()
 	case OnBehalf:
-		m.Who, m.Call, m.What, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
+		m.Target, m.Call, m.Kind, c.Name = who(), number(), uint8(rnd.IntN(256)), text(1, MaxName)
 		c.Hold, c.Mode, c.Wait, c.Limit = number(), uint8(rnd.IntN(256)), rnd.IntN(2) == 0, number()
-		m.Permits, m.Of, m.Delay, m.Value = number(), number(), number(), text(0, rnd.IntN(2)*MaxValue)
+		m.Permits, m.Total, m.Delay, m.Value = number(), number(), number(), text(0, rnd.IntN(2)*MaxValue)
 	case Restore:
-		m.Part = &Part{Origin: anOrigin(), Token: fencing.Token(number())}
+		m.Part = &RestorePart{Origin: anOrigin(), Token: fencing.Token(number())}
 		for range rnd.IntN(5) {
 			m.Part.Ticks = append(m.Part.Ticks, Tick{text(1, MaxName), int64(number()), -int64(number())})
 			m.Part.Delays = append(m.Part.Delays, NamedDelay{text(1, MaxName), time.Duration(rnd.IntN(1<<30)) * time.Millisecond})
@@ -883,12 +883,12 @@ func FuzzDecodeEntry(f *testing.F) {
 		}
 		for _, c := range e.Commands {
 			switch isNew := c.Op.minVersion() > 1; {
-			case isNew != (c.More != nil), isNew && b[0] < 2:
+			case isNew != (c.Extras != nil), isNew && b[0] < 2:
 				t.Fatalf("%s in an entry of version %d: %+v", c.Op, b[0], c)
-			case c.Op == Take && (len(c.More.Names) == 0 || len(c.More.Names) > MaxNames || cap(c.More.Names) > 2*len(b)+16):
-				t.Fatalf("%d names, and room for %d", len(c.More.Names), cap(c.More.Names))
-			case isNew && !ValidText(c.More.Value, MaxValue), c.Op == Claim && c.Name == "", c.Op == Forget && c.Name == "":
-				t.Fatalf("%s is not within its limits: %+v %+v", c.Op, c, c.More)
+			case c.Op == Take && (len(c.Extras.Names) == 0 || len(c.Extras.Names) > MaxNames || cap(c.Extras.Names) > 2*len(b)+16):
+				t.Fatalf("%d names, and room for %d", len(c.Extras.Names), cap(c.Extras.Names))
+			case isNew && !ValidText(c.Extras.Value, MaxValue), c.Op == ClaimTick && c.Name == "", c.Op == ForgetJob && c.Name == "":
+				t.Fatalf("%s is not within its limits: %+v %+v", c.Op, c, c.Extras)
 			}
 		}
 		encoded := AppendEntry(nil, &e)
@@ -941,12 +941,12 @@ func TestEntryOfAHigherVersion(t *testing.T) {
 	for _, e := range append(entries(), &Entry{Replica: 1, Epoch: 1}) {
 		lowest := AppendEntry(nil, e)
 		for v := byte(1); v <= Version; v++ {
-			b := AppendEntryOf(v, nil, e)
+			b := AppendEntryVersion(v, nil, e)
 			require.Equal(t, max(v, VersionOf(lowest)), VersionOf(b))
 			require.Equal(t, lowest[1:], b[1:])
 			require.Equal(t, e, decoded(t, b))
 		}
-		err := DecodeEntry(AppendEntryOf(Version+1, nil, e), new(Entry))
+		err := DecodeEntry(AppendEntryVersion(Version+1, nil, e), new(Entry))
 		require.ErrorIs(t, err, ErrVersion)
 		var newer *VersionError
 		require.ErrorAs(t, err, &newer)
@@ -956,17 +956,17 @@ func TestEntryOfAHigherVersion(t *testing.T) {
 
 func TestMalformedParts(t *testing.T) {
 	sum := anOrigin().Sum
-	for why, p := range map[string]Part{
+	for why, p := range map[string]RestorePart{
 		"":                 {Origin: anOrigin()},
-		"origin":           {Origin: Origin{Sum: sum[:63], Of: 1}},
-		"sum: length 65":   {Origin: Origin{Sum: sum + "0", Of: 1}},
+		"origin":           {Origin: Origin{Sum: sum[:63], Total: 1}},
+		"sum: length 65":   {Origin: Origin{Sum: sum + "0", Total: 1}},
 		"0 of 0":           {Origin: Origin{Sum: sum}},
-		"2 of 1":           {Origin: Origin{Sum: sum, Done: 2, Of: 1}},
+		"2 of 1":           {Origin: Origin{Sum: sum, Done: 2, Total: 1}},
 		"empty name":       {Origin: anOrigin(), Ticks: []Tick{{}}},
 		"name: length 513": {Origin: anOrigin(), Delays: []NamedDelay{{strings.Repeat("n", MaxName+1), 1}}},
-		"a time of":        {Origin: anOrigin(), Delays: []NamedDelay{{"n", MaxTerm + time.Millisecond}}},
+		"a time of":        {Origin: anOrigin(), Delays: []NamedDelay{{"n", MaxDuration + time.Millisecond}}},
 	} {
-		b := AppendEntry(nil, &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: Restore, More: &More{Part: &p}}}})
+		b := AppendEntry(nil, &Entry{Replica: 1, Epoch: 1, Commands: []Command{{Op: Restore, Extras: &Extras{Part: &p}}}})
 		if err := DecodeEntry(b, new(Entry)); why != "" {
 			require.ErrorIs(t, err, ErrMalformed, why)
 			require.ErrorContains(t, err, why)

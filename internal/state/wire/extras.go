@@ -20,18 +20,18 @@ const (
 	// MaxJobs is the maximum number of jobs whose last tick is recorded.
 	MaxJobs = 1 << 16
 	// MaxDuration is the maximum duration of a timer of a hold or a lock. Longer durations are clamped to it.
-	MaxTerm = 366 * 24 * time.Hour
+	MaxDuration = 366 * 24 * time.Hour
 
 	// LingerBlock is the number of fencing tokens that the process of a lingering (cached) hold may use, including the
 	// granted token.
-	Block = 4096
+	LingerBlock = 4096
 	// MaxReserve is the maximum number of tokens that one Reserve command takes.
 	MaxReserve = 1 << 20
 )
 
 // extras writes the fields of the operations added since version 2.
 func (w writer) extras(c *Command) {
-	m := c.More
+	m := c.Extras
 	switch c.Op {
 	case Take, Linger:
 		w.take(c, m)
@@ -42,22 +42,22 @@ func (w writer) extras(c *Command) {
 		w.uint(m.Call)
 	case Resize:
 		w.string(c.Name)
-		w.uint(m.Of)
+		w.uint(m.Total)
 		w.uint(m.Call)
 	case Revoke:
 		w.string(c.Name)
 		w.uint(uint64(m.Token))
 		w.audit(m)
 	case Evict:
-		w.session(m.Who)
+		w.session(m.Target)
 		w.audit(m)
-	case Ask:
+	case RequestYield:
 		w.string(c.Name)
 		w.audit(m)
-	case Due:
-		w.session(m.Who)
+	case FireTimer:
+		w.session(m.Target)
 		w.uint(c.Hold)
-		w.uint(uint64(m.What))
+		w.uint(uint64(m.Kind))
 	case Publish:
 		w.holdID(c)
 		w.uint(m.Call)
@@ -65,20 +65,20 @@ func (w writer) extras(c *Command) {
 	case HandOver:
 		w.holdID(c)
 		w.uint(m.Call)
-		w.session(m.Who)
-	case Claim:
+		w.session(m.Target)
+	case ClaimTick:
 		w.string(c.Name)
 		w.int(m.Tick)
 		w.uint(m.Call)
-	case Forget:
+	case ForgetJob:
 		w.string(c.Name)
 		w.uint(m.Call)
 	case Restore:
 		w.restorePart(m.Part)
-	case Pair:
+	case BindDisk:
 		w.uint(c.Replica)
-		w.key(m.Storage)
-	case Settle:
+		w.key(m.Key)
+	case WriteBack:
 		w.holdID(c)
 		w.uint(uint64(m.Token))
 		w.bool(m.Idle)
@@ -86,16 +86,16 @@ func (w writer) extras(c *Command) {
 		w.uint(uint64(m.Token))
 		w.uint(m.Call)
 	case Reserve:
-		w.uint(m.Of)
+		w.uint(m.Total)
 		w.uint(m.Call)
 	case Identify:
 		w.identity(*m.Identity)
 	case Bind:
-		w.session(m.Who)
+		w.session(m.Target)
 	}
 }
 
-func (w writer) take(c *Command, m *More) {
+func (w writer) take(c *Command, m *Extras) {
 	w.uint(c.Session)
 	w.uint(c.Hold)
 	w.array(len(m.Names))
@@ -107,7 +107,7 @@ func (w writer) take(c *Command, m *More) {
 	w.uint(c.Limit)
 	w.uint(m.MaxWaits)
 	w.uint(m.Permits)
-	w.uint(m.Of)
+	w.uint(m.Total)
 	w.uint(m.MaxHold)
 	w.uint(m.MinHold)
 	w.uint(m.Delay)
@@ -128,7 +128,7 @@ func (w writer) session(id sessions.ID) {
 }
 
 // audit writes the call number, the operator and the reason of an administrative command.
-func (w writer) audit(m *More) {
+func (w writer) audit(m *Extras) {
 	w.uint(m.Call)
 	w.string(m.By)
 	w.string(m.Reason)
@@ -136,8 +136,8 @@ func (w writer) audit(m *More) {
 
 // extras reads the fields that writer.extras wrote.
 func (r *reader) extras(c *Command) {
-	m := new(More)
-	c.More = m
+	m := new(Extras)
+	c.Extras = m
 	switch c.Op {
 	case Take, Linger:
 		r.take(c, m)
@@ -148,55 +148,55 @@ func (r *reader) extras(c *Command) {
 		m.Call = r.uint()
 	case Resize:
 		c.Name = r.name()
-		m.Of, m.Call = r.uint(), r.uint()
+		m.Total, m.Call = r.uint(), r.uint()
 	case Revoke:
 		c.Name = r.name()
 		m.Token = fencing.Token(r.uint())
 		r.audit(m)
 	case Evict:
-		m.Who = r.session()
+		m.Target = r.session()
 		r.audit(m)
-	case Ask:
+	case RequestYield:
 		c.Name = r.name()
 		r.audit(m)
-	case Due:
-		m.Who = r.session()
+	case FireTimer:
+		m.Target = r.session()
 		c.Hold = r.uint()
-		m.What = r.uint8()
+		m.Kind = r.uint8()
 	case Publish:
 		r.holdID(c)
 		m.Call, m.Value = r.uint(), r.text(MaxValue, "value")
 	case HandOver:
 		r.holdID(c)
-		m.Call, m.Who = r.uint(), r.session()
-	case Claim:
+		m.Call, m.Target = r.uint(), r.session()
+	case ClaimTick:
 		c.Name = r.name()
 		m.Tick, m.Call = r.int(), r.uint()
-	case Forget:
+	case ForgetJob:
 		c.Name = r.name()
 		m.Call = r.uint()
 	case Restore:
 		m.Part = r.restorePart()
-	case Pair:
-		c.Replica, m.Storage = r.uint(), r.key()
+	case BindDisk:
+		c.Replica, m.Key = r.uint(), r.key()
 		if r.err == nil && c.Replica == 0 {
 			r.fail("pair of replica 0")
 		}
-	case Settle:
+	case WriteBack:
 		r.holdID(c)
 		m.Token, m.Idle = fencing.Token(r.uint()), r.bool()
 	case Advance:
 		m.Token, m.Call = fencing.Token(r.uint()), r.uint()
 	case Reserve:
-		m.Of, m.Call = r.uint(), r.uint()
+		m.Total, m.Call = r.uint(), r.uint()
 	case Identify:
 		m.Identity = new(r.identity())
 	case Bind:
-		m.Who = r.session()
+		m.Target = r.session()
 	}
 }
 
-func (r *reader) take(c *Command, m *More) {
+func (r *reader) take(c *Command, m *Extras) {
 	c.Session, c.Hold = r.uint(), r.uint()
 	n := r.arrayLen(MaxNames, "names")
 	for i := 0; i < n && r.err == nil; i++ {
@@ -211,7 +211,7 @@ func (r *reader) take(c *Command, m *More) {
 	}
 	c.Mode, c.Wait, c.Limit = r.uint8(), r.bool(), r.uint()
 	m.MaxWaits = r.uint()
-	m.Permits, m.Of = r.uint(), r.uint()
+	m.Permits, m.Total = r.uint(), r.uint()
 	m.MaxHold, m.MinHold, m.Delay = r.uint(), r.uint(), r.uint()
 	m.Value = r.text(MaxValue, "value")
 }
@@ -232,7 +232,7 @@ func (r *reader) session() sessions.ID {
 	return sessions.ID{Replica: r.uint(), Epoch: r.uint(), Seq: r.uint()}
 }
 
-func (r *reader) audit(m *More) {
+func (r *reader) audit(m *Extras) {
 	m.Call = r.uint()
 	m.By = r.text(MaxOwner, "by")
 	m.Reason = r.text(MaxReason, "reason")

@@ -12,13 +12,13 @@ const sumLen = 64
 // An Origin identifies the backup that a cluster was bootstrapped from, and tracks the progress of the restore. It is
 // zero for a cluster that was bootstrapped empty.
 type Origin struct {
-	Sum  string // checksum of the backup
-	Done uint64 // number of parts restored
-	Of   uint64 // total number of parts
+	Sum   string // checksum of the backup
+	Done  uint64 // number of parts restored
+	Total uint64 // total number of parts
 }
 
 // A RestorePart is the piece of a backup that one Restore command carries. Parts are applied in order, each once.
-type Part struct {
+type RestorePart struct {
 	Origin               // Done is the number of parts before this one
 	Token  fencing.Token // lower bound of the fencing token counter
 	Ticks  []Tick
@@ -41,18 +41,18 @@ type NamedDelay struct {
 func (w writer) origin(o Origin) {
 	w.string(o.Sum)
 	w.uint(o.Done)
-	w.uint(o.Of)
+	w.uint(o.Total)
 }
 
 func (r *reader) origin() Origin {
-	o := Origin{Sum: r.text(sumLen, "sum"), Done: r.uint(), Of: r.uint()}
-	if r.err == nil && (len(o.Sum) != sumLen || o.Done > o.Of || o.Of == 0) {
-		r.fail("origin %q, %d of %d", o.Sum, o.Done, o.Of)
+	o := Origin{Sum: r.text(sumLen, "sum"), Done: r.uint(), Total: r.uint()}
+	if r.err == nil && (len(o.Sum) != sumLen || o.Done > o.Total || o.Total == 0) {
+		r.fail("origin %q, %d of %d", o.Sum, o.Done, o.Total)
 	}
 	return o
 }
 
-func (w writer) restorePart(p *Part) {
+func (w writer) restorePart(p *RestorePart) {
 	w.origin(p.Origin)
 	w.uint(uint64(p.Token))
 	w.array(len(p.Ticks))
@@ -70,8 +70,8 @@ func (w writer) restorePart(p *Part) {
 	}
 }
 
-func (r *reader) restorePart() *Part {
-	p := &Part{Origin: r.origin(), Token: fencing.Token(r.uint())}
+func (r *reader) restorePart() *RestorePart {
+	p := &RestorePart{Origin: r.origin(), Token: fencing.Token(r.uint())}
 	n := r.arrayLen(MaxJobs, "ticks")
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(3, "tick")

@@ -23,15 +23,15 @@ type Head struct {
 	Queues   int   // number of queues that follow
 	Jobs     []Job // sorted by name
 
-	Origin Origin   // since version 3
-	Pairs  []Paired // since version 4; sorted by replica ID
+	Origin       Origin        // since version 3
+	DiskBindings []DiskBinding // since version 4; sorted by replica ID
 
 	Clients Clients // since version 6
 
 	// Since version 10. The lists are sorted by client number.
 	Identity        Identity
 	ServiceSessions []ServiceSession
-	Bindings        []Binding
+	Bindings        []ClientBinding
 }
 
 // A Job records the last claimed tick of a job and the call that claimed it.
@@ -81,7 +81,7 @@ func AppendHead(b []byte, h Head) []byte {
 			w.origin(h.Origin)
 		}
 		if h.Level >= 4 {
-			w.diskBindings(h.Pairs)
+			w.diskBindings(h.DiskBindings)
 		}
 		if h.Level >= 6 {
 			w.array(2)
@@ -280,7 +280,7 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, Head, error) {
 		}
 	}
 	if fields > 5 {
-		h.Pairs = s.r.diskBindings()
+		h.DiskBindings = s.r.diskBindings()
 	}
 	if fields > 6 {
 		s.r.array(2, "clients")

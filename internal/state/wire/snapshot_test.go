@@ -75,7 +75,7 @@ func aState() (Head, []*queue.Queue) {
 
 	q := line("timed")
 	q.Hold(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: 60_001 * ms, MinHold: 5_001 * ms, Delay: 15_001 * ms}, queue.Started|queue.Matured), 401)
-	q.Wait(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: MaxTerm}, 0))
+	q.Wait(timed(claim(queue.Exclusive, 0), queue.Terms{MaxHold: MaxDuration}, 0))
 	q.Wait(claim(queue.Exclusive, 0))
 
 	q = line("shared")
@@ -108,7 +108,7 @@ func aState() (Head, []*queue.Queue) {
 	q = line("barred") // and nobody knows it now, but that it was counted
 	q.SetLimit(27)
 	q.AddDelay(queue.Delay{ID: 408, For: 15_005 * ms})
-	q.AddDelay(queue.Delay{ID: 409, For: MaxTerm})
+	q.AddDelay(queue.Delay{ID: 409, For: MaxDuration})
 	q = line("barred for two")
 	q.Hold(claim(queue.Shared, 0), 410)
 	q.AddDelay(queue.Delay{ID: 411, For: ms})
@@ -205,7 +205,7 @@ func tell(h Head, lines []*queue.Queue) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "token %d, %d lines\n", h.Token, h.Queues)
 	if h.Origin != (Origin{}) {
-		fmt.Fprintf(&b, "from %s, %d of %d parts\n", h.Origin.Sum, h.Origin.Done, h.Origin.Of)
+		fmt.Fprintf(&b, "from %s, %d of %d parts\n", h.Origin.Sum, h.Origin.Done, h.Origin.Total)
 	}
 	for p := range h.Registry.Processes() {
 		fmt.Fprintf(&b, "process %d.%d renewal %d batch %d claimed %d\n", p.Replica, p.Epoch, p.Renewal, p.Batch, p.Claimed)
@@ -231,8 +231,8 @@ func tell(h Head, lines []*queue.Queue) string {
 	for _, x := range h.Bindings {
 		fmt.Fprintf(&b, "client %d lives in %v\n", x.Client, x.Parent)
 	}
-	for _, p := range h.Pairs {
-		fmt.Fprintf(&b, "replica %d with storage %x\n", p.Replica, p.Storage)
+	for _, p := range h.DiskBindings {
+		fmt.Fprintf(&b, "replica %d with storage %x\n", p.Replica, p.DiskID)
 	}
 	for _, q := range lines {
 		fmt.Fprintf(&b, "line %q", q.Name)
@@ -287,7 +287,7 @@ func TestSnapshotGolden(t *testing.T) {
 			h.Origin = anOrigin()
 		}
 		if level >= 4 {
-			h.Pairs = somePairs()
+			h.DiskBindings = somePairs()
 		}
 		if level >= 5 {
 			lines = append(lines, lingering())
@@ -300,7 +300,7 @@ func TestSnapshotGolden(t *testing.T) {
 		}
 		if level >= 10 {
 			h.Identity = *anIdentity()
-			h.Bindings = []Binding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
+			h.Bindings = []ClientBinding{{Client: sessions.FirstClient + 8, Parent: sessions.ID{Replica: 2, Epoch: 70_000}}}
 			h.ServiceSessions = []ServiceSession{{Client: sessions.FirstClient + 9, Used: &ReplayWindow{Highest: 701, Bits: [16]uint64{10: 3 << 60}},
 				Lost: []LostHold{{Name: "forced", Hold: 699, Token: 398}},
 				Timeouts: []ClaimTimeout{{Renewal: 130, Duration: 14 * time.Second},
@@ -308,7 +308,7 @@ func TestSnapshotGolden(t *testing.T) {
 				{Client: sessions.FirstClient + 10}}
 		}
 		if level >= 7 {
-			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: HostedEpoch, Seq: 1}
+			hosted := sessions.ID{Replica: sessions.FirstClient + 9, Epoch: ServiceEpoch, Seq: 1}
 			require.True(t, h.Registry.Restore(sessions.Process{Replica: hosted.Replica, Epoch: hosted.Epoch, Renewal: 131, Claimed: 701, TTL: 12 * time.Second, Key: [16]byte{1}}))
 			h.Registry.Open(sessions.Session{ID: hosted, TTL: 12 * time.Second, Owner: "worker.py", OpenedAt: 1_767_225_600_700})
 			q := &queue.Queue{Name: "asked for twice"}
@@ -364,54 +364,54 @@ func TestLingeringOfASnapshot(t *testing.T) {
 	require.ErrorIs(t, read(lingering()), ErrMalformed)
 }
 
-func somePairs() []Paired {
-	return []Paired{{1, aStorage()}, {70_007, [16]byte{15: 1}}}
+func somePairs() []DiskBinding {
+	return []DiskBinding{{1, aStorage()}, {70_007, [16]byte{15: 1}}}
 }
 
 // A head of level 4 has pairs, in order and once each; one of a lower level has none.
 func TestDiskBindingsOfASnapshot(t *testing.T) {
 	h, lines := aState()
 	h.Level = 4
-	read := func(pairs ...Paired) (Head, error) {
-		h.Pairs = pairs
+	read := func(pairs ...DiskBinding) (Head, error) {
+		h.DiskBindings = pairs
 		got, _, err := readAll(bytes.NewReader(written(t, h, lines)))
 		return got, err
 	}
 	for n := range 3 {
 		got, err := read(somePairs()[:n]...)
 		require.NoError(t, err)
-		require.Len(t, got.Pairs, n)
+		require.Len(t, got.DiskBindings, n)
 	}
-	for _, bad := range [][]Paired{
+	for _, bad := range [][]DiskBinding{
 		{{0, aStorage()}}, {{1, [16]byte{}}}, {{1, aStorage()}, {1, aStorage()}}, {{2, aStorage()}, {1, aStorage()}},
 	} {
 		_, err := read(bad...)
 		require.ErrorIs(t, err, ErrMalformed)
 	}
-	h.Level, h.Pairs = 3, somePairs()
+	h.Level, h.DiskBindings = 3, somePairs()
 	b := written(t, h, lines)
 	got, _, err := readAll(bytes.NewReader(b))
 	require.NoError(t, err)
-	require.Empty(t, got.Pairs)
+	require.Empty(t, got.DiskBindings)
 	b[0] = 4
 	_, _, err = readAll(bytes.NewReader(b))
 	require.ErrorIs(t, err, ErrMalformed)
 }
 
-func anOrigin() Origin { return Origin{Sum: strings.Repeat("6f", 32), Done: 3, Of: 17} }
+func anOrigin() Origin { return Origin{Sum: strings.Repeat("6f", 32), Done: 3, Total: 17} }
 
 // A cluster that was bootstrapped empty has no origin, and what no cluster can have is
 // malformed.
 func TestOrigins(t *testing.T) {
 	h, lines := aState()
 	for o, ok := range map[Origin]bool{
-		{}:                                      true,
-		anOrigin():                              true,
-		{Sum: anOrigin().Sum, Done: 17, Of: 17}: true,
-		{Sum: anOrigin().Sum, Done: 18, Of: 17}: false,
-		{Sum: anOrigin().Sum}:                   false,
-		{Sum: anOrigin().Sum[1:], Done: 1, Of: 17}: false,
-		{Sum: "", Done: 1, Of: 17}:                 false,
+		{}:         true,
+		anOrigin(): true,
+		{Sum: anOrigin().Sum, Done: 17, Total: 17}:    true,
+		{Sum: anOrigin().Sum, Done: 18, Total: 17}:    false,
+		{Sum: anOrigin().Sum}:                         false,
+		{Sum: anOrigin().Sum[1:], Done: 1, Total: 17}: false,
+		{Sum: "", Done: 1, Total: 17}:                 false,
 	} {
 		h.Level, h.Origin = 3, o
 		got, _, err := readAll(bytes.NewReader(written(t, h, lines)))
@@ -841,7 +841,7 @@ func (c rawClaim) with(f func(*rawClaim)) rawClaim {
 	return c
 }
 
-const maxTerm = uint64(MaxTerm / time.Millisecond)
+const maxTerm = uint64(MaxDuration / time.Millisecond)
 
 // Whatever an honest replica can come to hold is read.
 func TestHonestLines(t *testing.T) {
@@ -1440,7 +1440,7 @@ func randomState(rnd *rand.Rand) (Head, []*queue.Queue) {
 		h.Origin = anOrigin()
 	}
 	if h.Level >= 4 && rnd.IntN(2) == 0 {
-		h.Pairs = somePairs()
+		h.DiskBindings = somePairs()
 	}
 	for range rnd.IntN(10) {
 		by := ids[rnd.IntN(len(ids))]

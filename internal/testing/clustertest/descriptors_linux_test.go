@@ -56,7 +56,7 @@ func TestLossesLeaveNoDescriptors(t *testing.T) {
 	var skipped atomic.Int64 // by the holders' clocks: leases end when the test says so
 	opening := time.Now()
 	c := testcluster.OpenAt(t, addrs, simtest.Brisk, func(o *quorumlock.Options) {
-		probe.SetTrust(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
+		probe.SetLeaseClock(o, func() time.Duration { return time.Hour + time.Since(opening) + time.Duration(skipped.Load()) })
 	})
 	losses := func(rounds int) {
 		for i := range rounds {

@@ -180,7 +180,7 @@ func testDiskOfFormerCluster(t *testing.T, numbered bool) {
 	c.Open(testcluster.AllPlaces...)
 	c.AwaitHealed()
 	testenv.Eventually(t, "the disk that comes back has the pairs", func() bool {
-		_, paired := probe.Host(c.Nodes[2]).Storages()
+		_, paired := probe.Host(c.Nodes[2]).DiskIDs()
 		return len(paired) == 5
 	})
 	var token fencing.Token

@@ -71,7 +71,7 @@ func TestHealth(t *testing.T) {
 	defer func() {
 		require.NoError(t, client.Close())
 		way.Cut()
-		way.Served.Wait()
+		way.Serving.Wait()
 	}()
 
 	leader := c.Leader()

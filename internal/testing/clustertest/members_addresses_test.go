@@ -44,8 +44,8 @@ func TestIntroduceReachesNonVoters(t *testing.T) {
 	c, ctx := newClusterWithNonVoter(t)
 	address := c.Joiner(5)
 	testenv.Eventually(t, "replica 4 is told", func() bool { // a greeting can time out
-		require.NoError(t, probe.Host(c.Node(1)).Introduce(ctx, 5, address))
-		return probe.Host(c.Node(4)).Places()[5] == address
+		require.NoError(t, probe.Host(c.Node(1)).AnnounceAddress(ctx, 5, address))
+		return probe.Host(c.Node(4)).Addresses()[5] == address
 	})
 }
 

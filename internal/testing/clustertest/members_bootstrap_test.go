@@ -55,7 +55,7 @@ func bootstrapWith(t *testing.T, lists map[uint64][]uint64) *initialMembers {
 // shortMeetTime cuts the wait for missing initial members, for a replica whose rivals cannot form a quorum.
 func shortMeetTime(o *quorumlock.Options) {
 	faults := lab.NewPeerFaults(1)
-	faults.SetMeetTime(500 * time.Millisecond)
+	faults.SetAnnounceTime(500 * time.Millisecond)
 	probe.SetFaults(o, faults)
 }
 

@@ -48,7 +48,7 @@ func TestMembersAddAndRemove(t *testing.T) {
 	held, err := c.Node(6).Acquire(ctx, "of the sixth")
 	require.NoError(t, err)
 	require.NotContains(t, c.Node(6).Status().Voters, uint64(6), "five vote already")
-	testenv.Eventually(t, "the sixth has greeted it", func() bool { return bookOf(c.Node(asked)).Heard(6) })
+	testenv.Eventually(t, "the sixth has greeted it", func() bool { return bookOf(c.Node(asked)).EverConnected(6) })
 	other := c.Joiner(7)
 	require.ErrorIs(t, c.Node(asked).Admin().AddReplica(ctx, 6, other), quorumlock.ErrMember, "it has said itself where it is")
 	require.ErrorIs(t, c.Node(asked).Admin().AddReplica(ctx, 7, addr), quorumlock.ErrMember, "that is the address of the sixth")
@@ -198,7 +198,7 @@ func TestMembersInterrupted(t *testing.T) {
 		m, err := simtest.Membership(ctx, c.Node(1), 0)
 		require.NoError(t, err)
 		if !m.Removed[5] {
-			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 5})
+			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: 5})
 		}
 		return m.Removed[5]
 	})
@@ -216,7 +216,7 @@ func TestMembersInterrupted(t *testing.T) {
 		m, err := simtest.Membership(ctx, c.Node(1), 0)
 		require.NoError(t, err)
 		if m.Member(6) == nil {
-			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.Last, raft.Change{Kind: raft.AddMember, Replica: 6})
+			_ = probe.Engine(c.Node(1), 0).Change(ctx, m.ConfigChangeID, raft.Change{Kind: raft.AddMember, Replica: 6})
 		}
 		return m.Member(6) != nil
 	})

@@ -221,7 +221,7 @@ func TestContactsBootstrapNothing(t *testing.T) {
 	n, err := quorumlock.Open(joins)
 	require.NoError(t, err)
 	c.Nodes[7] = n
-	testenv.Eventually(t, "it is heard", func() bool { return bookOf(c.Node(2)).Heard(7) })
+	testenv.Eventually(t, "it is heard", func() bool { return bookOf(c.Node(2)).EverConnected(7) })
 	require.NoError(t, c.Node(2).Admin().AddReplica(ctx, 7, joins.Address))
 	require.NoError(t, c.Node(7).Ready(ctx))
 	simtest.GoesOn(t, c.Nodes)

@@ -38,7 +38,7 @@ func TestMembersMistakenJoiners(t *testing.T) {
 	}
 	for _, id := range c.IDs() {
 		testenv.Eventually(t, "all are refused", func() bool {
-			refused := probe.Host(c.Node(id)).(*replica.Replica).Refusals()
+			refused := probe.Host(c.Node(id)).(*replica.Replica).RejectionCount()
 			return refused >= 3 || id == 4 && refused == 2 // who joined was bootstrapped with nobody
 		})
 	}
@@ -77,7 +77,7 @@ func TestMembersRemovesItselfAfterAMissedCommit(t *testing.T) {
 			if !m.Removed[3] {
 				try, cancel := context.WithTimeout(ctx, probe.Options(n).ElectionTimeout)
 				defer cancel()
-				_ = probe.Engine(n, 0).Change(try, m.Last, raft.Change{Kind: raft.RemoveMember, Replica: 3})
+				_ = probe.Engine(n, 0).Change(try, m.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: 3})
 			}
 			return m.Removed[3]
 		})

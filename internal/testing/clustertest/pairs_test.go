@@ -22,11 +22,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-func bookOf(n *quorumlock.Node) *peer.Book { return probe.Host(n).(*replica.Replica).Book() }
+func bookOf(n *quorumlock.Node) *peer.Store { return probe.Host(n).(*replica.Replica).PeerStore() }
 
 // storageOf is the id of a replica's own storage.
 func storageOf(n *quorumlock.Node) [16]byte {
-	seen, _ := probe.Host(n).(*replica.Replica).Storages()
+	seen, _ := probe.Host(n).(*replica.Replica).DiskIDs()
 	return seen[probe.Self(n).Replica]
 }
 
@@ -96,7 +96,7 @@ func votes(c *testcluster.Cluster, n *quorumlock.Node, id uint64) {
 		defer cancel()
 		for group := range probe.Options(n).Groups {
 			m, err := probe.Engine(n, group).Membership(ctx)
-			if err != nil || !m.Votes(id) {
+			if err != nil || !m.IsVoter(id) {
 				return false
 			}
 		}
@@ -134,7 +134,7 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	for _, id := range c.IDs() {
 		awaitPairs(c, c.Node(id), 1, 2, 3, 4)
 	}
-	c.Faults.SetMeetTime(500 * time.Millisecond)
+	c.Faults.SetAnnounceTime(500 * time.Millisecond)
 	leadAll(c, ctx, 2)
 	addrs := testenv.FreeAddresses(t, 2)
 	knows(c, 1, addrs[0], func() error { return c.Node(2).Admin().AddReplica(ctx, 5, addrs[0]) })
@@ -156,13 +156,13 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	dirA, dirB := t.TempDir(), t.TempDir()
 	b, err := quorumlock.Open(twin(c, dirB, addrs[0], 2, 3, 4))
 	require.NoError(t, err)
-	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).Seen()[5] == storageOf(b) })
+	testenv.Eventually(t, "1 has met B", func() bool { return bookOf(c.Node(1)).SeenDisks()[5] == storageOf(b) })
 	require.Empty(t, simtest.PairedIn(b), "it was told nothing")
 	require.NoError(t, b.Close())
 
 	// 2, 3 and 4 give A the vote. 1 is stopped while the links change, or it might tell them of B.
 	c.Faults.Pause(1)
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	alone()
 	c.Faults.Cut(1, 5)
 	c.Faults.Resume(1)
@@ -182,15 +182,15 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 
 	// B again, and A at another address, as 1 comes back.
 	c.Faults.Pause(1)
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	alone()
 	others()
 	c.Faults.Resume(1)
 	b = start(c, twin(c, dirB, addrs[0], 2, 3, 4))
-	testenv.Eventually(t, "1 has met B again", func() bool { return bookOf(b).Heard(1) })
+	testenv.Eventually(t, "1 has met B again", func() bool { return bookOf(b).EverConnected(1) })
 	again, faultsOfA := twin(c, dirA, addrs[1]), twinFaults(1)
 	probe.SetFaults(&again, faultsOfA)
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	a = start(c, again)
 	awaitPairs(c, c.Node(1), 5)
 	require.Equal(t, storageOf(a), simtest.PairedIn(c.Node(1))[5])
@@ -198,14 +198,14 @@ func testTwoUnderOneID(t *testing.T, groups, missed int, change ...func(*quoruml
 	require.Empty(t, simtest.PairedIn(b))
 
 	// 1 is told where A is, and not where B is, and knows that after a restart too.
-	faultsOfA.Join()
+	faultsOfA.Reconnect()
 	for range 2 {
-		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).Seen()[5] == storageOf(a) })
+		testenv.Eventually(t, "1 has met A", func() bool { return bookOf(c.Node(1)).SeenDisks()[5] == storageOf(a) })
 		testenv.Eventually(t, "1 knows where A is", func() bool { return bookOf(c.Node(1)).Address(5) == addrs[1] })
 		c.CloseNodes(1)
 		c.OpenNodes(1)
-		require.True(t, bookOf(c.Node(1)).Owns(5, storageOf(a)))
-		require.False(t, bookOf(c.Node(1)).Owns(5, storageOf(b)))
+		require.True(t, bookOf(c.Node(1)).AllowsDisk(5, storageOf(a)))
+		require.False(t, bookOf(c.Node(1)).AllowsDisk(5, storageOf(b)))
 	}
 	require.NoError(t, a.Ready(ctx))
 
@@ -264,10 +264,10 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	a, err := quorumlock.Open(twin(c, t.TempDir(), addrs[0], 2))
 	require.NoError(t, err)
 	for _, id := range []uint64{1, 3, 4} {
-		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).Seen()[5] == storageOf(a) })
+		testenv.Eventually(t, "all but the leader have met A", func() bool { return bookOf(c.Node(id)).SeenDisks()[5] == storageOf(a) })
 	}
 	require.NoError(t, a.Close())
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	onlyTwoLeads()
 	for _, id := range []uint64{1, 3, 4} {
 		c.Faults.Cut(id, 5)
@@ -276,10 +276,10 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	for _, id := range []uint64{1, 2, 3, 4} {
 		awaitPairs(c, c.Node(id), 5)
 		require.Equal(t, storageOf(b), simtest.PairedIn(c.Node(id))[5])
-		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).Owns(5, storageOf(a)) })
+		testenv.Eventually(t, "A is disowned", func() bool { return !bookOf(c.Node(id)).AllowsDisk(5, storageOf(a)) })
 	}
 	require.NoError(t, b.Close())
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	again, err := quorumlock.Open(twin(c, probe.Options(a).Dir, addrs[0]))
 	if err != nil { // the refusal came before Open returned
 		require.ErrorIs(t, err, quorumlock.ErrWiped)
@@ -295,7 +295,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	testenv.SkipSlow(t)
 	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 3), simtest.Brisk, func(o *quorumlock.Options) {
 		if o.ReplicaID == 3 {
-			probe.Tune(o, members.PairLevel-1, 0)
+			probe.Tune(o, members.BindingLevel-1, 0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
@@ -306,7 +306,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	a := start(c, o)
 	votes(c, a, 5)
 	require.Empty(t, simtest.PairedIn(a))
-	require.Less(t, c.Node(1).Status().Level, members.PairLevel)
+	require.Less(t, c.Node(1).Status().Level, members.BindingLevel)
 
 	// Once the last one is upgraded, the log names everybody, who has a vote too.
 	o3 := c.Options[3]
@@ -322,7 +322,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	testenv.SkipSlow(t)
-	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.PairLevel-1, 0) })
+	c := testcluster.OpenAt(t, testenv.FreeAddresses(t, 4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.BindingLevel-1, 0) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Patience)
 	defer cancel()
 	c.CloseNodes(4)
@@ -352,10 +352,10 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 		}
 		c.Faults.Resume(meets)
 		o := twin(c, t.TempDir(), addr, without...)
-		probe.Tune(&o, members.PairLevel-1, 0)
+		probe.Tune(&o, members.BindingLevel-1, 0)
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
-		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).Seen()[5] == storageOf(n) })
+		testenv.Eventually(t, "it was met", func() bool { return bookOf(c.Node(meets)).SeenDisks()[5] == storageOf(n) })
 		require.NoError(t, n.Close())
 		return storageOf(n)
 	}
@@ -372,7 +372,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	c.CloseNodes(2) // it greets the others anew
 	c.OpenNodes(2)
 	for _, id := range []uint64{1, 2} {
-		testenv.Eventually(t, "the dispute is known", func() bool { return bookOf(c.Node(id)).Disputed(5) })
+		testenv.Eventually(t, "the dispute is known", func() bool { return bookOf(c.Node(id)).HasConflict(5) })
 		require.ErrorContains(t, c.Node(id).Status().Unreachable[5], "two processes run under replica id 5")
 	}
 	testenv.Eventually(t, "the call says what it waits for", func() bool { // and not that a majority was slow to answer

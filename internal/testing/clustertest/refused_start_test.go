@@ -21,7 +21,7 @@ func TestRefusedStartLeavesDirectoryEmpty(t *testing.T) {
 	ctx := patiently(t)
 	for _, id := range c.IDs() {
 		testenv.Eventually(t, "all storages are paired", func() bool {
-			_, paired := probe.Host(c.Node(id)).Storages()
+			_, paired := probe.Host(c.Node(id)).DiskIDs()
 			return len(paired) == 5
 		})
 	}

@@ -202,7 +202,7 @@ func (r *setBackRun) setBack() {
 	o.Dir = b.dir
 	for range 2 + r.rng.IntN(3) {
 		testenv.Pardon(r.T, b.dir)
-		r.Faults.Join()
+		r.Faults.Reconnect()
 		others := r.IDs()
 		reached := r.rng.IntN(3)
 		switch reached {
@@ -231,7 +231,7 @@ func (r *setBackRun) setBack() {
 		}
 		require.NoError(r.T, n.Close())
 	}
-	r.Faults.Join()
+	r.Faults.Reconnect()
 	r.OpenNodes(b.replica)
 	r.allHaveSeen(b.replica)
 }
@@ -253,7 +253,7 @@ func (r *setBackRun) beside() {
 	faults.Cut(id, knows)
 	probe.SetFaults(&o, faults)
 	r.OpenNodes(id)
-	r.Faults.Join() // whoever greets it first
+	r.Faults.Reconnect() // whoever greets it first
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	n, err := quorumlock.Open(o)

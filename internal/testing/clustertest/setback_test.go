@@ -68,7 +68,7 @@ func TestSetBackGrantsNothingTwice(t *testing.T) {
 		require.NoError(t, three.Close())
 	}
 	require.NoError(t, hold.Err())
-	c.Faults.Join()
+	c.Faults.Reconnect()
 	require.NoError(t, one.Ready(ctx))
 	_, err = one.TryAcquire(ctx, "job")
 	require.ErrorIs(t, err, quorumlock.ErrHeld)
@@ -93,7 +93,7 @@ func TestSetBackJoiner(t *testing.T) {
 		return seenStart(t, c.Options[1].Dir, 4) == 2 && seenStart(t, c.Options[2].Dir, 4) == 2 && seenStart(t, c.Options[3].Dir, 4) == 2
 	})
 	c.CloseNodes(4)
-	c.Faults.SetMeetTime(500 * time.Millisecond)
+	c.Faults.SetAnnounceTime(500 * time.Millisecond)
 	o := c.Options[4]
 	o.Dir = backup
 	for range 3 {

@@ -95,7 +95,7 @@ func TestSuccessors(t *testing.T) {
 		if n == nil || n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }) != nil {
 			return false
 		}
-		next := probe.Engine(n, 0).Successors()
+		next := probe.Engine(n, 0).TransferTargets()
 		return len(next) == 3 && next[2] == behind
 	})
 }

@@ -277,7 +277,7 @@ func TestTLSRotation(t *testing.T) {
 			n := c.Node(id)
 			want, err := os.ReadFile(c.Options[probe.Self(n).Replica].TLS.Cert)
 			require.NoError(t, err)
-			testenv.Eventually(t, "the new files are in use", func() bool { return probe.Parts(n).Certificates.Holds(want) })
+			testenv.Eventually(t, "the new files are in use", func() bool { return probe.Parts(n).Certificates.UsesCert(want) })
 		}
 		c.CloseNodes(restarted) // so that connections are made
 		c.OpenNodes(restarted)

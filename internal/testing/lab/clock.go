@@ -18,7 +18,7 @@ type Clock struct {
 func NewClock() *Clock { return &Clock{rate: 1, updatedAt: time.Now()} }
 
 // Convert converts a reading of the machine's clock to a reading of c.
-func (c *Clock) Show(machine time.Duration) time.Duration {
+func (c *Clock) Convert(machine time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.updateOffset()
@@ -28,7 +28,7 @@ func (c *Clock) Show(machine time.Duration) time.Duration {
 }
 
 // Advance moves the clock forward by d.
-func (c *Clock) Move(d time.Duration) {
+func (c *Clock) Advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.offset += d

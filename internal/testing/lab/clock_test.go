@@ -14,7 +14,7 @@ func TestClock(t *testing.T) {
 		c, start := NewClock(), time.Now()
 		shows := func(want time.Duration) {
 			t.Helper()
-			require.Equal(t, want, c.Show(time.Hour+time.Since(start))-time.Hour)
+			require.Equal(t, want, c.Convert(time.Hour+time.Since(start))-time.Hour)
 		}
 		lapse := func() { <-time.After(time.Second) }
 		shows(0)
@@ -28,10 +28,10 @@ func TestClock(t *testing.T) {
 		c.SetRate(4)
 		lapse()
 		shows(5500 * time.Millisecond)
-		c.Move(time.Minute)
+		c.Advance(time.Minute)
 		c.SetRate(1)
 		lapse()
 		shows(66500 * time.Millisecond)
-		require.Equal(t, c.Show(0), c.Show(time.Second), "it does not go back")
+		require.Equal(t, c.Convert(0), c.Convert(time.Second), "it does not go back")
 	})
 }

@@ -39,13 +39,13 @@ func NewDisk() *Disk {
 }
 
 // Stall blocks all operations that modify the disk, until Resume or PowerOff.
-func (d *Disk) Stop() { d.update(func() { d.stalled = true }) }
+func (d *Disk) Stall() { d.update(func() { d.stalled = true }) }
 
 // Resume undoes Stall.
-func (d *Disk) Go() { d.update(func() { d.stalled = false }) }
+func (d *Disk) Resume() { d.update(func() { d.stalled = false }) }
 
 // SetSyncDelay adds a delay to each sync. It also applies to syncs in progress, measured from their start.
-func (d *Disk) Slow(delay time.Duration) {
+func (d *Disk) SetSyncDelay(delay time.Duration) {
 	d.update(func() {
 		d.syncDelay = delay
 		close(d.delayChanged)

@@ -47,18 +47,18 @@ func newLog(t *testing.T) (*Disk, vfs.File) {
 func TestSlowDiskIsHealedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, f := newLog(t)
-		d.Slow(time.Hour)
+		d.SetSyncDelay(time.Hour)
 		start, synced := time.Now(), make(chan error, 1)
 		go func() { synced <- f.Sync() }()
 		<-time.After(time.Minute)
-		d.Slow(3 * time.Minute) // less, but not over
+		d.SetSyncDelay(3 * time.Minute) // less, but not over
 		<-time.After(time.Minute)
 		require.Empty(t, synced)
-		d.Slow(0)
+		d.SetSyncDelay(0)
 		require.NoError(t, <-synced)
 		require.Equal(t, 2*time.Minute, time.Since(start))
 
-		d.Slow(time.Minute)
+		d.SetSyncDelay(time.Minute)
 		go func() { synced <- f.Sync() }()
 		synctest.Wait()
 		d.PowerOff()
@@ -114,7 +114,7 @@ func TestBrokenDiskPromisesNothing(t *testing.T) {
 
 func TestStoppedDiskGoesOn(t *testing.T) {
 	d, f := newLog(t)
-	d.Stop()
+	d.Stall()
 	returned := make(chan error, 1)
 	go func() { returned <- f.Sync() }()
 	select {
@@ -122,18 +122,18 @@ func TestStoppedDiskGoesOn(t *testing.T) {
 		t.Fatal("a sync of a stopped disk returned")
 	case <-time.After(10 * time.Millisecond):
 	}
-	d.Go()
+	d.Resume()
 	require.NoError(t, <-returned)
 }
 
 func TestSlowDiskTakesItsTime(t *testing.T) {
 	d, f := newLog(t)
-	d.Slow(20 * time.Millisecond)
+	d.SetSyncDelay(20 * time.Millisecond)
 	began := time.Now()
 	require.NoError(t, f.Sync())
 	require.GreaterOrEqual(t, time.Since(began), 20*time.Millisecond)
 
-	d.Slow(time.Hour)
+	d.SetSyncDelay(time.Hour)
 	returned := make(chan error, 1)
 	go func() { returned <- f.Sync() }()
 	d.PowerOff()

@@ -23,5 +23,5 @@ type Hardware struct {
 	Clock func(machine time.Duration) time.Duration
 
 	// OnClose is installed as replica.Platform.OnClose. It may cut the disk's power.
-	Closing func()
+	OnClose func()
 }

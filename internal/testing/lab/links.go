@@ -16,8 +16,8 @@ type Links struct {
 	node    func(replica uint64) any // returns the replica's *quorumlock.Node, or nil if it is down
 	onClose func(error)              // called with the reason when a replica closes a link; may be nil
 
-	Caller link.Caller    // the identity of every client; must not change while a client connects
-	Served sync.WaitGroup // counts the links that replicas are serving
+	Caller  link.Caller    // the identity of every client; must not change while a client connects
+	Serving sync.WaitGroup // counts the links that replicas are serving
 
 	mu      sync.Mutex
 	paused  map[uint64]bool // replicas whose traffic is held back
@@ -31,7 +31,9 @@ func NewLinks(node func(replica uint64) any, onClose func(error)) *Links {
 }
 
 // SetPaused sets whether the traffic between a replica and its clients is held back, as if its process were suspended.
-func (l *Links) Hold(replica uint64, paused bool) { l.update(func() { l.paused[replica] = paused }) }
+func (l *Links) SetPaused(replica uint64, paused bool) {
+	l.update(func() { l.paused[replica] = paused })
+}
 
 // update calls f with l.mu held, and wakes all blocked receivers.
 func (l *Links) update(f func()) {
@@ -43,7 +45,7 @@ func (l *Links) update(f func()) {
 }
 
 // A Route is one client's network path to the replicas. Faults are injected per route.
-type Way struct {
+type Route struct {
 	l *Links
 
 	// The fields below are guarded by l.mu.
@@ -56,24 +58,26 @@ type Way struct {
 // Faults are the faults of a route. Index 0 applies to frames from the client, and index 1 to frames to the client.
 type Faults struct {
 	Hold  [2]bool          // hold frames back until cleared, even if the sender closes the link meanwhile
-	Lose  [2]bool          // drop frames; after one drop, the link drops all later frames in that direction
+	Drop  [2]bool          // drop frames; after one drop, the link drops all later frames in that direction
 	Delay [2]time.Duration // delay each frame
 }
 
 // NewRoute returns a route to the given replicas, without faults.
-func (l *Links) NewWay(replicas ...uint64) *Way { return &Way{l: l, reachable: replicas} }
+func (l *Links) NewRoute(replicas ...uint64) *Route { return &Route{l: l, reachable: replicas} }
 
 // SetFaults replaces the route's faults.
-func (r *Way) Is(f Faults) { r.l.update(func() { r.faults = f }) }
+func (r *Route) SetFaults(f Faults) { r.l.update(func() { r.faults = f }) }
 
 // SetPaused sets whether all traffic is held back, as if the client's process were suspended.
-func (r *Way) Hold(paused bool) { r.l.update(func() { r.paused = paused }) }
+func (r *Route) SetPaused(paused bool) { r.l.update(func() { r.paused = paused }) }
 
 // SetReachable sets the replicas that the client can reach with new links.
-func (r *Way) Reach(replicas ...uint64) { r.l.update(func() { r.reachable = slices.Clone(replicas) }) }
+func (r *Route) SetReachable(replicas ...uint64) {
+	r.l.update(func() { r.reachable = slices.Clone(replicas) })
+}
 
 // Cut closes all of the route's links. Frames in flight are lost.
-func (r *Way) Cut() {
+func (r *Route) Cut() {
 	r.l.update(func() {
 		for _, ends := range r.links {
 			ends[0].markClosed()
@@ -84,7 +88,7 @@ func (r *Way) Cut() {
 }
 
 // Dial opens a link to the next reachable replica, in round-robin order.
-func (r *Way) Dial(context.Context) (link.Stream, error) {
+func (r *Route) Dial(context.Context) (link.Stream, error) {
 	l := r.l
 	l.mu.Lock()
 	if len(r.reachable) == 0 {
@@ -107,7 +111,7 @@ func (r *Way) Dial(context.Context) (link.Stream, error) {
 	if caller.MaxClients == 0 {
 		caller.MaxClients = 1000
 	}
-	l.Served.Go(func() {
+	l.Serving.Go(func() {
 		err := link.Serve(context.Background(), node, &caller, replicaEnd)
 		if l.onClose != nil {
 			l.onClose(err)
@@ -118,7 +122,7 @@ func (r *Way) Dial(context.Context) (link.Stream, error) {
 
 // A pipe is one direction of a link.
 type pipe struct {
-	route   *Way
+	route   *Route
 	replica uint64
 	dir     int           // index into the arrays of Faults
 	wake    chan struct{} // signaled when a frame is queued
@@ -134,7 +138,7 @@ type frame struct {
 	deliverAt time.Time
 }
 
-func newPipe(r *Way, replica uint64, dir int) *pipe {
+func newPipe(r *Route, replica uint64, dir int) *pipe {
 	return &pipe{route: r, replica: replica, dir: dir, wake: make(chan struct{}, 1)}
 }
 
@@ -142,7 +146,7 @@ func (p *pipe) enqueue(f frame) {
 	l := p.route.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p.dropping = p.dropping || p.route.faults.Lose[p.dir]; p.dropping {
+	if p.dropping = p.dropping || p.route.faults.Drop[p.dir]; p.dropping {
 		return
 	}
 	f.deliverAt = time.Now().Add(p.route.faults.Delay[p.dir])

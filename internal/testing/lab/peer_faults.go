@@ -42,7 +42,7 @@ func NewPeerFaults(seed uint64) *PeerFaults {
 
 // SetAnnounceTime caps peer.AnnounceTime, the wait for handshakes from all running peers, for replicas opened from now on. It
 // also caps the delay before redialing a replica that rejected a connection.
-func (f *PeerFaults) SetMeetTime(d time.Duration) {
+func (f *PeerFaults) SetAnnounceTime(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.announceTime = d
@@ -172,7 +172,7 @@ func (f *PeerFaults) Heal() {
 }
 
 // Reconnect undoes all cuts and isolations.
-func (f *PeerFaults) Join() {
+func (f *PeerFaults) Reconnect() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.cut)

@@ -20,7 +20,7 @@ type SlowDisk struct {
 func NewSlowDisk() *SlowDisk { return &SlowDisk{FS: vfs.Default} }
 
 // SetSyncDelay adds a delay to each later file sync.
-func (d *SlowDisk) Slow(delay time.Duration) { d.syncDelay.Store(int64(delay)) }
+func (d *SlowDisk) SetSyncDelay(delay time.Duration) { d.syncDelay.Store(int64(delay)) }
 
 // ReuseForWrite implements vfs.FS. The log uses it to open every file that it appends to.
 func (d *SlowDisk) ReuseForWrite(from, to string) (vfs.File, error) {

@@ -16,7 +16,7 @@ import (
 // A Checker verifies the safety properties of the state machine without reimplementing it. It observes commands and
 // their effects, and checks that concurrent holders are compatible, waiters are served in order, fencing tokens
 // increase, a delayed lock is not granted, and a multi-name request is granted atomically.
-type Witness struct {
+type Checker struct {
 	t          testing.TB
 	requests   map[ClaimKey][]wire.Command // requests in the current entry that have no outcome yet
 	recipients map[ClaimKey]sessions.ID    // recipient of each hold that the current entry hands over
@@ -67,11 +67,11 @@ type seenQueue struct {
 	delays  int
 }
 
-func NewWitness(t testing.TB) *Witness {
-	return &Witness{t: t, seen: map[ClaimKey]*seenClaim{}, queues: map[string]*seenQueue{}, delayNames: map[uint64]string{}, jobs: map[string]*seenJob{}}
+func NewChecker(t testing.TB) *Checker {
+	return &Checker{t: t, seen: map[ClaimKey]*seenClaim{}, queues: map[string]*seenQueue{}, delayNames: map[uint64]string{}, jobs: map[string]*seenJob{}}
 }
 
-func (ck *Witness) queue(name string) *seenQueue {
+func (ck *Checker) queue(name string) *seenQueue {
 	if ck.queues[name] == nil {
 		ck.queues[name] = &seenQueue{slots: map[uint32]fencing.Token{}}
 	}
@@ -80,7 +80,7 @@ func (ck *Witness) queue(name string) *seenQueue {
 
 // Entry checks one entry, given its effects and the state after it. effects must not include those that only watchers
 // get.
-func (ck *Witness) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM) {
+func (ck *Checker) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM) {
 	ck.requests = map[ClaimKey][]wire.Command{}
 	ck.entries++
 	for _, c := range e.Commands {
@@ -108,10 +108,10 @@ func (ck *Witness) Entry(e *wire.Entry, effects []lockfsm.Effect, f *lockfsm.FSM
 
 // eachResponse calls f with each call in an entry and its CallCompleted effect. If any call has a response, all must
 // have one, in call order.
-func (ck *Witness) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(*wire.Command, lockfsm.Effect)) {
+func (ck *Checker) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(*wire.Command, lockfsm.Effect)) {
 	var responses []lockfsm.Effect
 	for _, x := range effects {
-		if x.Kind == lockfsm.Answered {
+		if x.Kind == lockfsm.CallCompleted {
 			responses = append(responses, x)
 		}
 	}
@@ -120,10 +120,10 @@ func (ck *Witness) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(
 	}
 	for i := range e.Commands {
 		switch c := &e.Commands[i]; c.Op {
-		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.Ask, wire.Publish, wire.HandOver, wire.Claim, wire.Forget,
-			wire.OpenHosted, wire.OpenNumbered, wire.OnBehalf, wire.Reserve, wire.Advance:
+		case wire.Downgrade, wire.Resize, wire.Revoke, wire.Evict, wire.RequestYield, wire.Publish, wire.HandOver, wire.ClaimTick, wire.ForgetJob,
+			wire.OpenService, wire.OpenNumbered, wire.OnBehalf, wire.Reserve, wire.Advance:
 			require.NotEmpty(ck.t, responses, "%v has no answer", c.Op)
-			require.Equal(ck.t, c.More.Call, responses[0].Hold)
+			require.Equal(ck.t, c.Extras.Call, responses[0].Hold)
 			f(c, responses[0])
 			responses = responses[1:]
 		}
@@ -133,15 +133,15 @@ func (ck *Witness) eachResponse(e *wire.Entry, effects []lockfsm.Effect, f func(
 
 // beforeEffects records the recipients of the entry's handovers. A hold ends only once, so a handover that found the
 // hold is what ended it.
-func (ck *Witness) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
+func (ck *Checker) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
 	ck.recipients = map[ClaimKey]sessions.ID{}
 	ck.eachResponse(e, effects, func(c *wire.Command, a lockfsm.Effect) {
 		if c.Op == wire.HandOver && a.Cause == 0 {
-			ck.recipients[ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}] = c.More.Who
+			ck.recipients[ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}] = c.Extras.Target
 		}
-		if k := (ClaimKey{c.More.Who, a.N}); c.Op == wire.OnBehalf && a.N != 0 && ck.seen[k] == nil && ck.requests[k] == nil {
+		if k := (ClaimKey{c.Extras.Target, a.N}); c.Op == wire.OnBehalf && a.N != 0 && ck.seen[k] == nil && ck.requests[k] == nil {
 			take := *c // the state machine assigned the claim number
-			take.More = &wire.More{Names: []string{c.Name}, Permits: c.More.Permits, Of: c.More.Of, Delay: c.More.Delay, Value: c.More.Value}
+			take.Extras = &wire.Extras{Names: []string{c.Name}, Permits: c.Extras.Permits, Total: c.Extras.Total, Delay: c.Extras.Delay, Value: c.Extras.Value}
 			ck.requests[k] = []wire.Command{take}
 		}
 	})
@@ -149,29 +149,29 @@ func (ck *Witness) beforeEffects(e *wire.Entry, effects []lockfsm.Effect) {
 
 // afterEffects checks the responses to calls: a hold that was handed over has ended, and exactly one call won each
 // claimed tick.
-func (ck *Witness) afterEffects(e *wire.Entry, effects []lockfsm.Effect) {
+func (ck *Checker) afterEffects(e *wire.Entry, effects []lockfsm.Effect) {
 	ck.eachResponse(e, effects, func(c *wire.Command, a lockfsm.Effect) {
 		cause := a.Cause
 		k := ClaimKey{sessions.ID{Replica: e.Replica, Epoch: e.Epoch, Seq: c.Session}, c.Hold}
 		switch x := ck.seen[k]; c.Op {
 		case wire.HandOver:
-			require.True(ck.t, cause == lockfsm.CauseGone || x == nil || x.kept, "%v was given up, answer %q, and is still there", k, cause)
+			require.True(ck.t, cause == lockfsm.CauseNotFound || x == nil || x.kept, "%v was given up, answer %q, and is still there", k, cause)
 		case wire.Publish:
 			if cause == 0 && x != nil {
-				x.value = c.More.Value
+				x.value = c.Extras.Value
 			}
-		case wire.Claim:
-			ck.checkTick(c, seenCall{e.Replica, e.Epoch, c.More.Call}, cause)
-		case wire.Forget:
-			require.Equal(ck.t, ck.jobs[c.Name] == nil, cause == lockfsm.CauseGone, "job %q", c.Name)
+		case wire.ClaimTick:
+			ck.checkTick(c, seenCall{e.Replica, e.Epoch, c.Extras.Call}, cause)
+		case wire.ForgetJob:
+			require.Equal(ck.t, ck.jobs[c.Name] == nil, cause == lockfsm.CauseNotFound, "job %q", c.Name)
 			delete(ck.jobs, c.Name)
 		}
 	})
 	require.Empty(ck.t, ck.recipients, "handed over, and it has not ended")
 }
 
-func (ck *Witness) checkTick(c *wire.Command, call seenCall, cause lockfsm.Cause) {
-	j, tick := ck.jobs[c.Name], c.More.Tick
+func (ck *Checker) checkTick(c *wire.Command, call seenCall, cause lockfsm.Cause) {
+	j, tick := ck.jobs[c.Name], c.Extras.Tick
 	if j == nil {
 		require.Zero(ck.t, cause, "the first tick of job %q, refused", c.Name)
 		ck.jobs[c.Name] = &seenJob{tick, map[int64]seenCall{tick: call}}
@@ -190,7 +190,7 @@ func (ck *Witness) checkTick(c *wire.Command, call seenCall, cause lockfsm.Cause
 	}
 }
 
-func (ck *Witness) checkEffect(e *lockfsm.Effect) {
+func (ck *Checker) checkEffect(e *lockfsm.Effect) {
 	k := ClaimKey{e.Session, e.Hold}
 	switch e.Kind {
 	case lockfsm.Queued:
@@ -233,12 +233,12 @@ func (ck *Witness) checkEffect(e *lockfsm.Effect) {
 		x.mode = queue.Shared
 	case lockfsm.Resized:
 		ck.queue(e.Name).limit = e.N
-	case lockfsm.Timed:
-		if e.What == lockfsm.LockDelay {
+	case lockfsm.TimerStarted:
+		if e.Timer == lockfsm.LockDelay {
 			ck.newDelays = append(ck.newDelays, e.Hold)
 		}
-	case lockfsm.Untimed:
-		if name, delayed := ck.delayNames[e.Hold]; e.What == lockfsm.LockDelay && delayed {
+	case lockfsm.TimerStopped:
+		if name, delayed := ck.delayNames[e.Hold]; e.Timer == lockfsm.LockDelay && delayed {
 			delete(ck.delayNames, e.Hold)
 			ck.queue(name).delays--
 		}
@@ -246,7 +246,7 @@ func (ck *Witness) checkEffect(e *lockfsm.Effect) {
 }
 
 // claim returns the claim that an effect refers to, creating it from its request on first use.
-func (ck *Witness) claim(k ClaimKey) *seenClaim {
+func (ck *Checker) claim(k ClaimKey) *seenClaim {
 	if x := ck.seen[k]; x != nil {
 		return x
 	}
@@ -255,14 +255,14 @@ func (ck *Witness) claim(k ClaimKey) *seenClaim {
 	ck.requests[k] = ck.requests[k][1:]
 	x := &seenClaim{ClaimKey: k, names: []string{c.Name}, mode: queue.Mode(c.Mode), held: map[string]fencing.Token{}, slots: map[string][]uint32{}}
 	if c.Op != wire.Acquire {
-		x.names, x.permits, x.of, x.delay = slices.Clone(c.More.Names), c.More.Permits, c.More.Of, c.More.Delay > 0
-		x.value = c.More.Value
+		x.names, x.permits, x.of, x.delay = slices.Clone(c.Extras.Names), c.Extras.Permits, c.Extras.Total, c.Extras.Delay > 0
+		x.value = c.Extras.Value
 	}
 	ck.seen[k] = x
 	return x
 }
 
-func (ck *Witness) checkGrant(e *lockfsm.Effect, x *seenClaim) {
+func (ck *Checker) checkGrant(e *lockfsm.Effect, x *seenClaim) {
 	q := ck.queue(e.Name)
 	require.Zero(ck.t, q.delays, "%q is delayed and was granted to %v", e.Name, x.ClaimKey)
 	if len(q.waiting)+len(q.holding) == 0 {
@@ -294,7 +294,7 @@ func (ck *Witness) checkGrant(e *lockfsm.Effect, x *seenClaim) {
 }
 
 // recordUsedToken checks and records the token with which a hold ended or stopped lingering.
-func (ck *Witness) recordUsedToken(x *seenClaim, e *lockfsm.Effect) {
+func (ck *Checker) recordUsedToken(x *seenClaim, e *lockfsm.Effect) {
 	first := x.held[e.Name]
 	require.GreaterOrEqual(ck.t, e.Token, first)
 	require.Less(ck.t, uint64(e.Token), uint64(first)+max(x.tokens, 1), "%q: a token that was not %v's", e.Name, x.ClaimKey)
@@ -302,7 +302,7 @@ func (ck *Witness) recordUsedToken(x *seenClaim, e *lockfsm.Effect) {
 }
 
 // applyHandOver moves the recipient of a handover to the head of the queue. Multi-name waiters are not eligible.
-func (ck *Witness) applyHandOver(k ClaimKey, name string) {
+func (ck *Checker) applyHandOver(k ClaimKey, name string) {
 	to, handed := ck.recipients[k]
 	if !handed {
 		return
@@ -317,7 +317,7 @@ func (ck *Witness) applyHandOver(k ClaimKey, name string) {
 }
 
 // removeClaim removes a claim from one queue.
-func (ck *Witness) removeClaim(k ClaimKey, name string, cause lockfsm.Cause) {
+func (ck *Checker) removeClaim(k ClaimKey, name string, cause lockfsm.Cause) {
 	lost := cause != 0 && cause != lockfsm.CauseClosed
 	x := ck.seen[k]
 	require.NotNil(ck.t, x, "%v has gone and was not there", k)
@@ -341,14 +341,14 @@ func (ck *Witness) removeClaim(k ClaimKey, name string, cause lockfsm.Cause) {
 	}
 }
 
-func (ck *Witness) leave(x *seenClaim) {
+func (ck *Checker) leave(x *seenClaim) {
 	for _, name := range slices.Clone(x.names) {
 		ck.removeClaim(x.ClaimKey, name, 0)
 	}
 }
 
 // matchDelay assigns the oldest unmatched lock delay to name.
-func (ck *Witness) matchDelay(name string) {
+func (ck *Checker) matchDelay(name string) {
 	require.NotEmpty(ck.t, ck.newDelays, "%q was lost and there is no lock delay", name)
 	ck.delayNames[ck.newDelays[0]] = name
 	ck.newDelays = ck.newDelays[1:]
@@ -356,7 +356,7 @@ func (ck *Witness) matchDelay(name string) {
 }
 
 // onSessionEnded removes all claims of a session, except the holds that MinHold retains.
-func (ck *Witness) onSessionEnded(e *lockfsm.Effect) {
+func (ck *Checker) onSessionEnded(e *lockfsm.Effect) {
 	var own []*seenClaim
 	for k, x := range ck.seen {
 		if k.Session == e.Session && !x.kept {
@@ -372,7 +372,7 @@ func (ck *Witness) onSessionEnded(e *lockfsm.Effect) {
 }
 
 // checkPermits checks that no other holder has the permits of claim x, and that the token of each permit has increased.
-func (ck *Witness) checkPermits(x *seenClaim, q *queue.Queue) {
+func (ck *Checker) checkPermits(x *seenClaim, q *queue.Queue) {
 	name := x.names[0]
 	if x.slots[name] != nil {
 		return

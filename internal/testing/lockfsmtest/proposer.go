@@ -11,7 +11,7 @@ import (
 )
 
 // A Proposer simulates one process that applies many batches of commands to a state machine.
-type Speaker struct {
+type Proposer struct {
 	t     testing.TB
 	f     *lockfsm.FSM
 	Entry wire.Entry // the batch being built
@@ -19,18 +19,18 @@ type Speaker struct {
 }
 
 // NewProposer boots a process with the given replica ID in f, and opens the sessions with the given numbers.
-func NewSpeaker(t testing.TB, f *lockfsm.FSM, replica uint64, ids ...uint64) *Speaker {
-	p := &Speaker{t: t, f: f, Entry: wire.Entry{Replica: replica, Epoch: 1}}
+func NewProposer(t testing.TB, f *lockfsm.FSM, replica uint64, ids ...uint64) *Proposer {
+	p := &Proposer{t: t, f: f, Entry: wire.Entry{Replica: replica, Epoch: 1}}
 	f.Apply(wire.AppendEntry(nil, &wire.Entry{Replica: replica, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}}))
 	for _, id := range ids {
-		p.Say(wire.Command{Op: wire.Open, Session: id, TTL: 10_000, Owner: "owner"})
+		p.Add(wire.Command{Op: wire.Open, Session: id, TTL: 10_000, Owner: "owner"})
 	}
 	p.Flush()
 	return p
 }
 
 // Add appends a command to the current batch, and applies the batch when it is full.
-func (p *Speaker) Say(c wire.Command) {
+func (p *Proposer) Add(c wire.Command) {
 	p.Entry.Commands = append(p.Entry.Commands, c)
 	if len(p.Entry.Commands) == 4096 {
 		p.Flush()
@@ -38,7 +38,7 @@ func (p *Speaker) Say(c wire.Command) {
 }
 
 // Flush applies the current batch, and fails the test unless there is at least one effect per command.
-func (p *Speaker) Flush() []lockfsm.Effect {
+func (p *Proposer) Flush() []lockfsm.Effect {
 	n := len(p.Entry.Commands)
 	if n == 0 {
 		return nil
@@ -54,24 +54,24 @@ func (p *Speaker) Flush() []lockfsm.Effect {
 }
 
 // Acquire adds a blocking request for an exclusive lock.
-func (p *Speaker) Acquire(session, hold uint64, name string) {
-	p.Say(wire.Command{Op: wire.Acquire, Session: session, Hold: hold, Name: name, Mode: 1, Wait: true, Limit: wire.MaxWaiters})
+func (p *Proposer) Acquire(session, hold uint64, name string) {
+	p.Add(wire.Command{Op: wire.Acquire, Session: session, Hold: hold, Name: name, Mode: 1, Wait: true, Limit: wire.MaxWaiters})
 }
 
 // Release adds the release of a hold.
-func (p *Speaker) Release(session, hold uint64, name string) {
-	p.Say(wire.Command{Op: wire.Release, Session: session, Hold: hold, Lock: lockfsm.Hash(name)})
+func (p *Proposer) Release(session, hold uint64, name string) {
+	p.Add(wire.Command{Op: wire.Release, Session: session, Hold: hold, Lock: lockfsm.Hash(name)})
 }
 
 // Take adds a blocking request in any mode.
-func (p *Speaker) Take(session, hold uint64, name string, mode queue.Mode, permits, of uint64) {
-	p.Say(wire.Command{Op: wire.Take, Session: session, Hold: hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
-		More: &wire.More{Names: []string{name}, MaxWaits: wire.MaxWaiters, Permits: permits, Of: of}})
+func (p *Proposer) Take(session, hold uint64, name string, mode queue.Mode, permits, of uint64) {
+	p.Add(wire.Command{Op: wire.Take, Session: session, Hold: hold, Mode: uint8(mode), Wait: true, Limit: wire.MaxWaiters,
+		Extras: &wire.Extras{Names: []string{name}, MaxWaits: wire.MaxWaiters, Permits: permits, Total: of}})
 }
 
 // AcquireReleaseEntries returns encoded entries that each acquire and release 32 locks. The names are spread over the
 // whole lock table.
-func (p *Speaker) Pairs(entries int, hold *uint64) (log [][]byte) {
+func (p *Proposer) AcquireReleaseEntries(entries int, hold *uint64) (log [][]byte) {
 	for range entries {
 		p.Entry.Batch++
 		p.Entry.Commands = p.Entry.Commands[:0]

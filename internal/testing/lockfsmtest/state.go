@@ -17,8 +17,8 @@ func SampleState() *lockfsm.FSM {
 		commands = append(commands, wire.Command{Op: wire.Acquire, Session: 1, Hold: i + 1,
 			Name: fmt.Sprintf("lock/%d", i/2), Mode: 1, Wait: true, Limit: 10})
 	}
-	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, Hold: 1, Lock: lockfsm.Hash("lock/0"), More: &wire.More{Value: "v"}},
-		wire.Command{Op: wire.Claim, Name: "job", More: &wire.More{Tick: 7, Call: 2}})
+	commands = append(commands, wire.Command{Op: wire.Publish, Session: 1, Hold: 1, Lock: lockfsm.Hash("lock/0"), Extras: &wire.Extras{Value: "v"}},
+		wire.Command{Op: wire.ClaimTick, Name: "job", Extras: &wire.Extras{Tick: 7, Call: 2}})
 	apply(f, wire.Entry{Batch: 1, At: 1_700_000_000_000}, commands...)
 	return f
 }

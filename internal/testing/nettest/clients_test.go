@@ -29,8 +29,8 @@ func TestCallersOfManyGroupsOnLongPaths(t *testing.T) {
 		require.NoError(t, err)
 
 		links := simtest.NewLinks(map[uint64]*quorumlock.Node{1: r.Node})
-		links.Way.Reach(1)
-		defer links.Served.Wait()
+		links.Way.SetReachable(1)
+		defer links.Serving.Wait()
 		secret := sha256.Sum256([]byte("worker"))
 		identity := &link.Identity{Secret: secret[:], Remember: func([]byte) error { return nil }}
 		client, err := simtest.ConnectClient(r.within(4*election), quorumlock.Options{}, link.Route{Dial: links.Dial, Identity: identity})

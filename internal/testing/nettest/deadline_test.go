@@ -93,17 +93,17 @@ const (
 func frozenClient(t *testing.T, c *cluster, wrap func(link.Dial) link.Dial) frozenPeer {
 	r := c.replicas[0]
 	links, buffers := simtest.NewLinks(map[uint64]*quorumlock.Node{1: r.Node}), new(simtest.Backpressure)
-	links.Way.Reach(1)
+	links.Way.SetReachable(1)
 	secret := sha256.Sum256([]byte("worker"))
 	client, err := simtest.ConnectClient(r.within(election), quorumlock.Options{SessionTTL: longSession},
 		link.Route{Dial: buffers.Wrap(wrap(links.Dial)), Identity: &link.Identity{Secret: secret[:]}})
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, client.Close())
-		links.Served.Wait()
+		links.Serving.Wait()
 	})
 	return frozenPeer{Node: client, client: true, peer: 2, freeze: func(frozen bool) {
-		links.Hold(1, frozen)
+		links.SetPaused(1, frozen)
 		buffers.Stall(frozen)
 	}}
 }

@@ -37,11 +37,11 @@ func Install(o *quorumlock.Options, h *lab.Hardware) {
 	if h.Faults != nil {
 		ov.Platform.Faults = h.Faults
 	}
-	if h.Closing != nil {
+	if h.OnClose != nil {
 		power := new(lab.PowerSwitch)
 		ov.Platform.WrapFiles, ov.Platform.OnClose = power.Wrap, func() {
 			power.Off()
-			h.Closing()
+			h.OnClose()
 		}
 	}
 	now := machineClock
@@ -68,7 +68,7 @@ type StartEngine func(replica uint64, zone string, level byte, machines []raft.S
 
 // InstallEngine runs the replica on a simulated engine and lease clock.
 func InstallEngine(o *quorumlock.Options, start StartEngine, leaseClock func() time.Duration) {
-	SetTrust(o, leaseClock)
+	SetLeaseClock(o, leaseClock)
 	SetOpener(o, func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 		host, id := start(c.ReplicaID, c.Zone, c.Level, m, ev)
 		return host, id, nil
@@ -83,11 +83,11 @@ func InstallClock(o *quorumlock.Options, timers clock.Clock, leaseClock func() t
 	Overrides(o).Clock, Overrides(o).LeaseClock = timers, leaseClock
 }
 
-// Trust returns the lease clock that was set in o.
-func Trust(o quorumlock.Options) func() time.Duration { return Overrides(&o).LeaseClock }
+// LeaseClock returns the lease clock that was set in o.
+func LeaseClock(o quorumlock.Options) func() time.Duration { return Overrides(&o).LeaseClock }
 
-// SetTrust sets the lease clock.
-func SetTrust(o *quorumlock.Options, leaseClock func() time.Duration) {
+// SetLeaseClock sets the lease clock.
+func SetLeaseClock(o *quorumlock.Options, leaseClock func() time.Duration) {
 	Overrides(o).LeaseClock = leaseClock
 }
 

@@ -24,14 +24,14 @@ func Host(n *quorumlock.Node) raft.Host { return Parts(n).Local.Host() }
 
 // View calls f with the state of a group, which does not change meanwhile.
 func View(n *quorumlock.Node, group int, f func(lockfsm.View)) {
-	Parts(n).Holder.Groups()[group].Machine.View(f)
+	Parts(n).Manager.Groups()[group].Machine.View(f)
 }
 
 // Err is why a node has failed, or nil.
-func Err(n *quorumlock.Node) error { return Parts(n).Holder.Err() }
+func Err(n *quorumlock.Node) error { return Parts(n).Manager.Err() }
 
 // Self is the replica and epoch of a node's incarnation.
-func Self(n *quorumlock.Node) sessions.ID { return Parts(n).Holder.ID() }
+func Self(n *quorumlock.Node) sessions.ID { return Parts(n).Manager.ID() }
 
 // Settings are a node's options, with their defaults.
 type Settings struct {
@@ -39,14 +39,14 @@ type Settings struct {
 	ElectionTimeout time.Duration
 	Dir, Owner      string
 	Level           byte
-	Trust           func() time.Duration
+	LeaseClock      func() time.Duration
 }
 
 // Options returns the settings of a node.
 func Options(n *quorumlock.Node) Settings {
 	p := Parts(n)
-	c := p.Holder.Config
-	return Settings{len(p.Holder.Groups()), c.ElectionTimeout, p.Dir, c.Owner, c.MaxLevel, c.Trust}
+	c := p.Manager.Config
+	return Settings{len(p.Manager.Groups()), c.ElectionTimeout, p.Dir, c.Owner, c.MaxLevel, c.LeaseClock}
 }
 
 // Insides are a node's internal state, for comparing replicas and finding leaks.
@@ -63,7 +63,7 @@ type State struct {
 
 // Look returns the insides of a node.
 func Look(n *quorumlock.Node) Insides {
-	m := Parts(n).Holder
+	m := Parts(n).Manager
 	in := Insides{Idle: m.Idle()}
 	for _, g := range m.Groups() {
 		g.Machine.View(func(state lockfsm.View) {
@@ -81,4 +81,4 @@ func MoveSlots(ctx context.Context, n *quorumlock.Node, to uint64) {
 
 // Miscounted tells in which quota more or less is counted than there is: the claims of
 // all sessions of the node, those that the cluster has still to end too.
-func Miscounted(n *quorumlock.Node) string { return session.ProbeMiscounted(Parts(n).Holder) }
+func Miscounted(n *quorumlock.Node) string { return session.ProbeMiscounted(Parts(n).Manager) }

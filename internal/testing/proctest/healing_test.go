@@ -53,11 +53,11 @@ func TestProcessesNewcomerKilled(t *testing.T) {
 		line    string
 		reached func(first raft.Membership, lost, id uint64) bool
 	}{
-		{"", func(m raft.Membership, lost, id uint64) bool { return m.Votes(lost) && m.Member(id) == nil }},
+		{"", func(m raft.Membership, lost, id uint64) bool { return m.IsVoter(lost) && m.Member(id) == nil }},
 		{lineGivenID, func(m raft.Membership, _, id uint64) bool { return m.Member(id) != nil }},
 		{lineCaughtUp, func(m raft.Membership, _, id uint64) bool { return m.Member(id) != nil }},
 		{lineRemoved, func(m raft.Membership, lost, _ uint64) bool { return m.Removed[lost] }},
-		{lineVotes, func(m raft.Membership, _, id uint64) bool { return m.Votes(id) }},
+		{lineVotes, func(m raft.Membership, _, id uint64) bool { return m.IsVoter(id) }},
 	}
 	for name, wipedAgain := range map[string]bool{"restarted": false, "wiped again": true} {
 		t.Run(name, func(t *testing.T) {

@@ -254,12 +254,12 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 			"forget": func() error { return c.Admin().ForgetJob(ctx, "job") },
 			"yield":  func() error { return c.Admin().RequestYield(ctx, "pool", quorumlock.Audit{By: "ops", Reason: "test"}) },
 		} {
-			l.Way.Is(lab.Faults{Hold: [2]bool{false, true}})
+			l.Way.SetFaults(lab.Faults{Hold: [2]bool{false, true}})
 			outcome := make(chan error)
 			go func() { outcome <- call() }()
 			simtest.Elapse(time.Second)
 			l.Cut(1, 2, 3)
-			l.Way.Is(lab.Faults{})
+			l.Way.SetFaults(lab.Faults{})
 			err := <-outcome
 			if what == "yield" {
 				require.ErrorIs(t, err, quorumlock.ErrDenied)
@@ -289,7 +289,7 @@ func TestSecretNeedsItsCertificate(t *testing.T) {
 			frame, err := mine.Receive()
 			mine.Close()
 			var w protocol.Welcome
-			if why := <-ended; err != nil || protocol.ReadJSON(frame, &w) != nil || w.Refused != "" { // a refusal may be lost with its link
+			if why := <-ended; err != nil || protocol.ReadJSON(frame, &w) != nil || w.RejectReason != "" { // a refusal may be lost with its link
 				return w.Client, why
 			}
 			return w.Client, nil

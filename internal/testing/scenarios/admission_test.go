@@ -19,9 +19,9 @@ import (
 const slowTrip = 400 * time.Millisecond
 
 // congestLane has a client see a quick round trip for a name's lane and then two slow ones. The way stays slow.
-func congestLane(t *testing.T, client *quorumlock.Node, way *lab.Way, name string) {
+func congestLane(t *testing.T, client *quorumlock.Node, way *lab.Route, name string) {
 	h := simtest.Acquired(t, client, name)
-	way.Is(simtest.Slow(slowTrip))
+	way.SetFaults(simtest.Slow(slowTrip))
 	require.NoError(t, h.Release(simtest.Soon(t)))
 	require.NoError(t, simtest.Acquired(t, client, name).Release(simtest.Soon(t)))
 }
@@ -30,7 +30,7 @@ func TestWaiterHoldsNoTurn(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c, held := client(), simtest.Acquired(t, l.Node(1), "busy")
 		congestLane(t, c, l.Way, "first")
-		l.Way.Is(lab.Faults{})
+		l.Way.SetFaults(lab.Faults{})
 		waiter := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.Acquire(t.Context(), "busy") })
 		simtest.Elapse(slowTrip / 4)
 		ctx, cancel := context.WithTimeout(t.Context(), slowTrip/4)
@@ -46,13 +46,13 @@ func TestWaiterHoldsNoTurn(t *testing.T) {
 func TestCallsOfAClientKeepTheirArrivalOrder(t *testing.T) {
 	const calls = 20
 	for _, name := range []string{"busy", "fast/busy"} {
-		for what, prepare := range map[string]func(*testing.T, *quorumlock.Node, *lab.Way) simtest.Locker{
-			"a turn": func(t *testing.T, c *quorumlock.Node, way *lab.Way) simtest.Locker {
+		for what, prepare := range map[string]func(*testing.T, *quorumlock.Node, *lab.Route) simtest.Locker{
+			"a turn": func(t *testing.T, c *quorumlock.Node, way *lab.Route) simtest.Locker {
 				congestLane(t, c, way, name)
 				return c
 			},
-			"the node's session": func(_ *testing.T, c *quorumlock.Node, _ *lab.Way) simtest.Locker { return c },
-			"another session": func(t *testing.T, c *quorumlock.Node, _ *lab.Way) simtest.Locker {
+			"the node's session": func(_ *testing.T, c *quorumlock.Node, _ *lab.Route) simtest.Locker { return c },
+			"another session": func(t *testing.T, c *quorumlock.Node, _ *lab.Route) simtest.Locker {
 				s, err := c.OpenSession(simtest.Soon(t))
 				require.NoError(t, err)
 				return s
@@ -61,9 +61,9 @@ func TestCallsOfAClientKeepTheirArrivalOrder(t *testing.T) {
 			t.Run(name+" waits for "+what, func(t *testing.T) {
 				simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 					on := prepare(t, client(), l.Way)
-					l.Way.Is(lab.Faults{})
+					l.Way.SetFaults(lab.Faults{})
 					simtest.Acquired(t, l.Node(1), name)
-					l.Way.Is(simtest.Slow(slowTrip / 2))
+					l.Way.SetFaults(simtest.Slow(slowTrip / 2))
 					var callers sync.WaitGroup
 					defer callers.Wait()
 					ctx, cancel := context.WithCancel(t.Context())

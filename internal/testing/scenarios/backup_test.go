@@ -290,7 +290,7 @@ func TestRestore(t *testing.T) {
 			require.NoError(t, err)
 			_, err = nodes[3].Acquire(simtest.Soon(t), "plain")
 			require.NoError(t, err)
-			for i := range int64(2*backup.PartItems + 7) {
+			for i := range int64(2*backup.ItemsPerPart + 7) {
 				first, err := nodes[4].ClaimTick(simtest.Soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 				require.NoError(t, err)
 				require.True(t, first)
@@ -301,7 +301,7 @@ func TestRestore(t *testing.T) {
 			for _, g := range info.Groups {
 				known, jobCount = max(known, g.Token), jobCount+g.Jobs
 			}
-			require.Equal(t, 2*backup.PartItems+7, jobCount)
+			require.Equal(t, 2*backup.ItemsPerPart+7, jobCount)
 
 			// What the backup does not know of: grants, after which the majority is lost.
 			var store fencing.MemGuard
@@ -329,7 +329,7 @@ func TestRestore(t *testing.T) {
 			require.GreaterOrEqual(t, time.Since(begun), 40*time.Second, "no full grace for what the dead believe in")
 
 			for _, n := range nodes {
-				for i := int64(0); i < 2*backup.PartItems+7; i += 101 {
+				for i := int64(0); i < 2*backup.ItemsPerPart+7; i += 101 {
 					again, err := n.ClaimTick(simtest.Soon(t), fmt.Sprintf("job %04d", i), 1000+i)
 					require.NoError(t, err)
 					require.False(t, again, "job %d ran twice", i)
@@ -337,7 +337,7 @@ func TestRestore(t *testing.T) {
 			}
 			jobs, err := nodes[1].Jobs(simtest.Soon(t), "")
 			require.NoError(t, err)
-			require.Len(t, jobs, 2*backup.PartItems+7)
+			require.Len(t, jobs, 2*backup.ItemsPerPart+7)
 
 			require.NoError(t, nodes[2].Do(simtest.Soon(t), "invoice", func(ctx context.Context, token fencing.Token) error {
 				require.Greater(t, token, last)
@@ -368,7 +368,7 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		nodes := old.OpenAll(t)
 		defer closeAll(t, nodes)
 		l := simtest.NewLinks(nodes)
-		defer l.Served.Wait()
+		defer l.Serving.Wait()
 		defer l.Cut()
 		var clients []*quorumlock.Node
 		for range 2 {
@@ -389,7 +389,7 @@ func TestClientsWaitForTheRestore(t *testing.T) {
 		l.Mu.Lock()
 		l.Nodes = restored
 		l.Mu.Unlock()
-		l.Way.Reach(1, 2, 3, 4, 5)
+		l.Way.SetReachable(1, 2, 3, 4, 5)
 		<-held.Done()
 		for _, c := range clients {
 			require.NoError(t, c.Do(simtest.Soon(t), "job", func(_ context.Context, token fencing.Token) error {
@@ -411,7 +411,7 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 		old := simtest.NewLog(1, 5)
 		nodes := old.OpenAll(t)
 		defer closeAll(t, nodes)
-		for i := range int64(backup.PartItems + 1) {
+		for i := range int64(backup.ItemsPerPart + 1) {
 			_, err := nodes[1].ClaimTick(simtest.Soon(t), fmt.Sprint("job ", i), 5)
 			require.NoError(t, err)
 		}

@@ -38,7 +38,7 @@ func startedClaim(t *testing.T, n *quorumlock.Node, job string, planned time.Tim
 // outlastClients keeps the clients from all replicas until the cluster has forgotten them.
 func outlastClients(l *simtest.Links) {
 	l.Cut()
-	l.Way.Is(lab.Faults{})
+	l.Way.SetFaults(lab.Faults{})
 	simtest.Elapse(3 * quorumlock.DefaultSessionTTL)
 	l.Cut(1, 2, 3, 4, 5)
 }
@@ -101,7 +101,7 @@ func TestClaimOfAForgottenClientWinsAtMostOnce(t *testing.T) {
 		won, err := c.ClaimTime(simtest.Soon(t), "answered", planned)
 		require.NoError(t, err)
 		require.True(t, won)
-		l.Way.Is(lab.Faults{Lose: [2]bool{false, true}})
+		l.Way.SetFaults(lab.Faults{Drop: [2]bool{false, true}})
 		second, unanswered := startedClaim(t, c, "answered", planned), startedClaim(t, c, "unanswered", planned)
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 2)
 		jobs, err := l.Node(1).Jobs(simtest.Soon(t), "unanswered")

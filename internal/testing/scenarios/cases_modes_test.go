@@ -50,8 +50,8 @@ func TestExpiredWaiterIsNotGrantedInAnyMode(t *testing.T) {
 	} {
 		t.Run(mode, func(t *testing.T) {
 			simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-				if awake := probe.Trust(*o); o.ReplicaID == 2 {
-					probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+				if awake := probe.LeaseClock(*o); o.ReplicaID == 2 {
+					probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 				held, err := nodes[1].Acquire(simtest.Soon(t), "job", c.held...)

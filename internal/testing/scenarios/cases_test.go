@@ -48,8 +48,8 @@ func TestExpiredWaiterIsNotGranted(t *testing.T) {
 		nodes := make(map[uint64]*quorumlock.Node)
 		for _, id := range s.IDs() {
 			o := s.Options(id)
-			if awake := probe.Trust(o); id == 2 {
-				probe.SetTrust(&o, func() time.Duration { return awake() + time.Duration(slept.Load()) })
+			if awake := probe.LeaseClock(o); id == 2 {
+				probe.SetLeaseClock(&o, func() time.Duration { return awake() + time.Duration(slept.Load()) })
 			}
 			nodes[id] = s.Open(t, o)
 			defer nodes[id].Close()

@@ -26,14 +26,14 @@ import (
 // illnesses are the ways in which a replica fails while its address still accepts connections, or refuses them.
 var illnesses = map[string]func(s *simtest.Sim, l *simtest.Links, id uint64){
 	"dead": func(s *simtest.Sim, l *simtest.Links, id uint64) {
-		l.Hold(id, true) // its links do not even end
+		l.SetPaused(id, true) // its links do not even end
 		s.Cut(id)
 		l.Mu.Lock()
 		defer l.Mu.Unlock()
 		l.Nodes[id] = nil
 	},
 	"frozen": func(s *simtest.Sim, l *simtest.Links, id uint64) {
-		l.Hold(id, true)
+		l.SetPaused(id, true)
 		s.Cut(id)
 	},
 	"cut off": func(s *simtest.Sim, _ *simtest.Links, id uint64) { s.Cut(id) },
@@ -51,12 +51,12 @@ func inIllSim(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, 
 				require.NoError(t, c.Close())
 			}
 			for id := range nodes {
-				l.Hold(id, false)
+				l.SetPaused(id, false)
 			}
-			l.Served.Wait()
+			l.Serving.Wait()
 		}()
 		test(t, s, l, func(addresses ...uint64) (*quorumlock.Node, *atomic.Int32) {
-			way, slots, dials := l.NewWay(addresses...), l.NewWay(slices.Concat(addresses[1:], addresses[:1])...), new(atomic.Int32)
+			way, slots, dials := l.NewRoute(addresses...), l.NewRoute(slices.Concat(addresses[1:], addresses[:1])...), new(atomic.Int32)
 			c, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{DialSlot: slots.Dial,
 				Dial: func(ctx context.Context) (link.Stream, error) {
 					dials.Add(1)
@@ -138,7 +138,7 @@ func TestClientAllowsForSlowDials(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
-				way, dials := l.NewWay(c.addresses...), 0
+				way, dials := l.NewRoute(c.addresses...), 0
 				client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
 					if dials++; dials <= c.slowDials {
 						select {
@@ -164,7 +164,7 @@ func TestClientAllowsForSlowDials(t *testing.T) {
 // The replicas that are left send a client away. It must not be stuck at a frozen one when the quorum is back.
 func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 	inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
-		way := l.NewWay(1, 4, 5)
+		way := l.NewRoute(1, 4, 5)
 		var hold atomic.Pointer[quorumlock.Hold]
 		var attempts, long atomic.Int32
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
@@ -222,7 +222,7 @@ func TestCutOffReplicaSendsClientsAway(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		_, err := simtest.OpenClient(ctx, quorumlock.Options{}, l.NewWay(4).Dial)
+		_, err := simtest.OpenClient(ctx, quorumlock.Options{}, l.NewRoute(4).Dial)
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 		require.ErrorContains(t, err, "1 of 5 voters reachable")
 
@@ -274,7 +274,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 					simtest.Elapse(time.Second) // a renewal may be under way
 					simtest.Elapse(h.Remaining() - 300*time.Millisecond)
 					s.Heal()
-					l.Way.Reach(1)
+					l.Way.SetReachable(1)
 					simtest.Elapse(quorumlock.DefaultSessionTTL)
 					require.NoError(t, h.Err(), "seed %d", seed)
 				})

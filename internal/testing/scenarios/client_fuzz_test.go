@@ -89,9 +89,9 @@ func FuzzWelcome(f *testing.F) {
 	for _, change := range []func(*protocol.Welcome){
 		func(*protocol.Welcome) {},
 		func(w *protocol.Welcome) {
-			w.Groups, w.ID, w.Parent, w.First, w.TTL = 3, "a", "b", 1<<32, time.Minute
+			w.Groups, w.ID, w.Parent, w.FirstBatch, w.TTL = 3, "a", "b", 1<<32, time.Minute
 		},
-		func(w *protocol.Welcome) { w.Refused, w.Stranger, w.Serves = "no", true, true },
+		func(w *protocol.Welcome) { w.RejectReason, w.Foreign, w.Healthy = "no", true, true },
 		func(w *protocol.Welcome) { w.TakenOver = true },
 		func(w *protocol.Welcome) { w.Groups = 0 },
 		func(w *protocol.Welcome) { w.Groups = -1 },
@@ -118,7 +118,7 @@ func FuzzWelcome(f *testing.F) {
 func FuzzReplicaFrames(f *testing.F) {
 	own := scriptedClient
 	own.Seq = 1
-	state := protocol.GroupFrame(protocol.FrameState, 0, lockfsm.NewOfLevel(wire.Version, wire.Version).View().Bytes())
+	state := protocol.GroupFrame(protocol.FrameSnapshot, 0, lockfsm.NewAtLevel(wire.Version, wire.Version).View().Bytes())
 	booted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Booted, Session: scriptedClient})
 	opened := noticesFrame(lockfsm.Effect{Kind: lockfsm.Renewed, Session: scriptedClient, N: 1},
 		lockfsm.Effect{Kind: lockfsm.Batch, Session: scriptedClient, N: 1}, lockfsm.Effect{Kind: lockfsm.Opened, Session: own})
@@ -126,13 +126,13 @@ func FuzzReplicaFrames(f *testing.F) {
 	granted := noticesFrame(lockfsm.Effect{Kind: lockfsm.Granted, Session: own, Hold: 1, Name: "a", Token: 7})
 	body := func(v any) json.RawMessage { return protocol.JSONFrame(0, v)[1:] }
 	for _, frame := range [][]byte{
-		{}, {protocol.FrameState}, {protocol.FrameNotices}, {'?'}, state, booted, opened, leader, granted,
+		{}, {protocol.FrameSnapshot}, {protocol.FrameNotices}, {'?'}, state, booted, opened, leader, granted,
 		protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{Group: 1}),
 		protocol.JSONFrame(protocol.FrameCluster, protocol.ClusterRef{Name: "fuzz", ID: "a"}),
-		protocol.JSONFrame(protocol.FrameVerdict, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
-		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
-		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 2, Body: body([]protocol.SentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
-		protocol.JSONFrame(protocol.FrameAnswer, protocol.Answer{Number: 1, Unknown: true}),
+		protocol.JSONFrame(protocol.FrameRejection, map[string]any{"Session": 1, "Hold": 1, "Busy": "no"}),
+		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Body: body([]quorumlock.LockInfo{{Name: "a", Holders: []quorumlock.Holder{{Session: own}}}})}),
+		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 2, Body: body([]protocol.SentEvent{{Event: quorumlock.Event{Kind: quorumlock.EventLost}, Cause: lockfsm.CauseExpired}})}),
+		protocol.JSONFrame(protocol.FrameResponse, protocol.Response{Number: 1, Unknown: true}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Queued, Session: own, Hold: 1, Name: "a"}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Refused, Session: own, Hold: 1, Name: "a", Cause: lockfsm.CauseHeld}),
 		noticesFrame(lockfsm.Effect{Kind: lockfsm.Ended, Session: own, Cause: lockfsm.CauseExpired}),

@@ -31,7 +31,7 @@ import (
 type addressBook struct {
 	t     *testing.T
 	links *lab.Links
-	way   *lab.Way
+	way   *lab.Route
 
 	mu    sync.Mutex
 	at    map[uint64]*quorumlock.Node
@@ -50,12 +50,12 @@ func withAddressBook(t *testing.T, name string, test func(t *testing.T, b *addre
 				}
 				return nil
 			}, nil)
-			b.way = b.links.NewWay(1, 2, 3, 4, 5)
+			b.way = b.links.NewRoute(1, 2, 3, 4, 5)
 			defer func() {
 				for _, n := range b.nodes {
 					require.NoError(t, n.Close())
 				}
-				b.links.Served.Wait()
+				b.links.Serving.Wait()
 			}()
 			test(t, b)
 		})
@@ -90,7 +90,7 @@ func (b *addressBook) young(change func(*quorumlock.Options)) (*simtest.Sim, map
 // lead ends all links. From then on the addresses lead to these nodes, in order, and the first is tried next.
 func (b *addressBook) lead(to ...*quorumlock.Node) {
 	b.point(to...)
-	b.way.Reach(1, 2, 3, 4, 5)
+	b.way.SetReachable(1, 2, 3, 4, 5)
 	b.way.Cut()
 }
 
@@ -191,11 +191,11 @@ func (b *addressBook) clientAsking() (asks func() protocol.ClusterRef) {
 	return func() protocol.ClusterRef {
 		synctest.Wait()
 		before := last.Load()
-		b.way.Reach(1)
+		b.way.SetReachable(1)
 		b.way.Cut()
 		testenv.Eventually(b.t, "it says hello again", func() bool { return last.Load() != before })
 		synctest.Wait()
-		return *last.Load().Home
+		return *last.Load().Cluster
 	}
 }
 
@@ -234,7 +234,7 @@ func TestClusterHasOneID(t *testing.T) {
 		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
 		n := nodes[2]
 		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryOf(server.IdentityLevel, nil, &raise)))
+		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryVersion(server.IdentityLevel, nil, &raise)))
 		require.Equal(t, server.IdentityLevel, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.lead(n)
@@ -368,7 +368,7 @@ func TestClientFollowsARestoredCluster(t *testing.T) {
 func TestClientThatFollowsLosesFastHolds(t *testing.T) {
 	withAddressBook(t, "slots reached apart", func(t *testing.T, b *addressBook) {
 		old, fresh := b.cluster(nil), b.cluster(nil)
-		slots := b.links.NewWay(1, 2, 3, 4, 5)
+		slots := b.links.NewRoute(1, 2, 3, 4, 5)
 		b.lead(old[1])
 		c := b.client(link.Route{DialSlot: slots.Dial, Dial: simtest.WithoutStreams(b.way.Dial)})
 		h := b.hold(c, "fast/job")
@@ -439,7 +439,7 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	}
 	only := func(b *addressBook) {
 		b.lead(b.cluster(nil)[1])
-		b.way.Reach(1)
+		b.way.SetReachable(1)
 	}
 	withAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *addressBook) {
 		only(b)
@@ -459,7 +459,7 @@ func TestStrangerOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *addressBook) {
 		only(b)
 		w, _ := persist(b, simtest.RandomSecret(), sessions.LastClient-1)
-		require.Contains(t, w.Refused, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
+		require.Contains(t, w.RejectReason, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
 	})
 	withAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *addressBook) {
 		nodes, secret := b.cluster(nil), simtest.RandomSecret()
@@ -483,7 +483,7 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 		require.NoError(t, err)
 		var w protocol.Welcome
 		require.NoError(t, protocol.ReadJSON(frame, &w))
-		require.Empty(t, w.Refused)
+		require.Empty(t, w.RejectReason)
 		require.Less(t, w.Client.Replica, uint64(former))
 	})
 }
@@ -515,7 +515,7 @@ func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
 				var turn atomic.Int32
 				return func(ctx context.Context) (link.Stream, error) {
 					address := addresses[int(turn.Add(1)-1)%len(addresses)]
-					s, err := b.links.NewWay(address).Dial(ctx)
+					s, err := b.links.NewRoute(address).Dial(ctx)
 					if address == 1 {
 						s = olderReplica{s}
 					}

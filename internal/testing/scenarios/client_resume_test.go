@@ -31,7 +31,7 @@ type lineage struct {
 
 	mu  sync.Mutex
 	all []*quorumlock.Node
-	way *lab.Way // of the last one
+	way *lab.Route // of the last one
 }
 
 func newLineage(l *simtest.Links, o quorumlock.Options, secret byte) *lineage {
@@ -45,7 +45,7 @@ func (x *lineage) over(ctx context.Context, dial link.Dial) (*quorumlock.Node, e
 
 // next resumes the client, and returns how long that took.
 func (x *lineage) next(ctx context.Context) (*quorumlock.Node, time.Duration, error) {
-	way, begun := x.l.NewWay(1, 2, 3, 4, 5), time.Now()
+	way, begun := x.l.NewRoute(1, 2, 3, 4, 5), time.Now()
 	n, err := x.over(ctx, way.Dial)
 	if err != nil {
 		return nil, 0, err
@@ -205,8 +205,8 @@ func TestResumeWaitsForTheFormerProcess(t *testing.T) {
 			lost <- time.Now()
 		}()
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
-		x.way.Reach()
-		x.way.Hold(true) // it may still be told what it was to be told before
+		x.way.SetReachable()
+		x.way.SetPaused(true) // it may still be told what it was to be told before
 		begun := time.Now()
 		b, _ := x.must(t)
 		taken := time.Now()
@@ -316,7 +316,7 @@ type answerlessStream struct{ link.Stream }
 
 func (s answerlessStream) Receive() ([]byte, error) {
 	frame, err := s.Stream.Receive()
-	if err == nil && frame[0] == protocol.FrameAnswer {
+	if err == nil && frame[0] == protocol.FrameResponse {
 		return nil, io.ErrUnexpectedEOF
 	}
 	return frame, err
@@ -325,7 +325,7 @@ func (s answerlessStream) Receive() ([]byte, error) {
 // The next link is refused because of the incarnation that Detach itself has begun.
 func TestDetachWithLostAnswerIsNoTakeover(t *testing.T) {
 	inSimWithLineage(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, x *lineage) {
-		ctx, way := simtest.Soon(t), l.NewWay(1, 2, 3, 4, 5)
+		ctx, way := simtest.Soon(t), l.NewRoute(1, 2, 3, 4, 5)
 		n, err := x.over(ctx, func(ctx context.Context) (link.Stream, error) {
 			s, err := way.Dial(ctx)
 			return answerlessStream{s}, err
@@ -358,7 +358,7 @@ func TestResumedIsRenewedInAllGroups(t *testing.T) {
 		for silent := range probe.Options(a).Groups {
 			require.NoError(t, x.last().Detach(simtest.Soon(t)))
 			short, cancel := context.WithTimeout(simtest.Soon(t), time.Second)
-			way := x.l.NewWay(1, 2, 3, 4, 5)
+			way := x.l.NewRoute(1, 2, 3, 4, 5)
 			_, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
 				s, err := way.Dial(ctx)
 				return deaf{s, byte(silent)}, err
@@ -383,7 +383,7 @@ func TestResumedOverASecondLink(t *testing.T) {
 		require.NoError(t, a.Detach(simtest.Soon(t)))
 		short, cancel := context.WithTimeout(simtest.Soon(t), 4*time.Second)
 		defer cancel()
-		way, linked := x.l.NewWay(1, 2, 3, 4, 5), 0
+		way, linked := x.l.NewRoute(1, 2, 3, 4, 5), 0
 		b, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
 			s, err := way.Dial(ctx)
 			linked++
@@ -472,7 +472,7 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 		a, _ := x.must(t)
 		_, err := a.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		x.way.Reach()
+		x.way.SetReachable()
 		x.way.Cut()
 		way := x.way
 		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
@@ -481,16 +481,16 @@ func TestResumeOfAForgottenClient(t *testing.T) {
 		require.Empty(t, b.Resumed())
 		h, err := b.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		way.Reach(1, 2, 3, 4, 5)
+		way.SetReachable(1, 2, 3, 4, 5)
 		testenv.Eventually(t, "it was told", func() bool { return probe.Err(a) != nil })
 		require.ErrorIs(t, probe.Err(a), quorumlock.ErrTakenOver)
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 
 		// Nobody has begun meanwhile.
-		x.way.Reach()
+		x.way.SetReachable()
 		x.way.Cut()
 		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
-		x.way.Reach(1, 2, 3, 4, 5)
+		x.way.SetReachable(1, 2, 3, 4, 5)
 		simtest.GoesOn(t, map[uint64]*quorumlock.Node{1: b})
 		_, err = b.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -509,7 +509,7 @@ func (o ofOldVersion) Send(frame []byte) error {
 		if err := protocol.ReadJSON(frame, &h); err != nil {
 			return err
 		}
-		h.Mark = 0
+		h.ResumeNonce = 0
 		frame = protocol.JSONFrame(protocol.FrameHello, h)
 	}
 	return o.Stream.Send(frame)

@@ -33,17 +33,17 @@ func TestPrefixOpensNothingElse(t *testing.T) {
 			return nil
 		}}
 		strict, fast := simtest.Forge(l, t), simtest.Forge(l, t, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{}))
-		for _, what := range []string{protocol.AskSessions, protocol.AskClients, protocol.AskMembers} {
+		for _, what := range []string{protocol.QuerySessions, protocol.QueryClients, protocol.QueryMembers} {
 			for _, prefix := range []string{"mine/", quorumlock.FastPrefix} {
-				a := strict.Ask(protocol.Question{What: what, Prefix: prefix})
-				require.ErrorIs(t, (*protocol.Answer).Err(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
+				a := strict.Ask(protocol.Query{Kind: what, Prefix: prefix})
+				require.ErrorIs(t, (*protocol.Response).Err(&a), quorumlock.ErrDenied, "%s: %s", what, a.Body)
 			}
-			a := fast.Ask(protocol.Question{What: what, Prefix: quorumlock.FastPrefix})
-			require.NoError(t, a.Refusal.Err())
-			require.Equal(t, what != protocol.AskSessions, a.Unknown, "a slot has sessions, but only a replica lists %s", what)
+			a := fast.Ask(protocol.Query{Kind: what, Prefix: quorumlock.FastPrefix})
+			require.NoError(t, a.Rejection.Err())
+			require.Equal(t, what != protocol.QuerySessions, a.Unknown, "a slot has sessions, but only a replica lists %s", what)
 		}
-		a := strict.Ask(protocol.Question{What: protocol.AskJobs, Prefix: "mine/"})
-		require.NoError(t, (*protocol.Answer).Err(&a))
+		a := strict.Ask(protocol.Query{Kind: protocol.QueryJobs, Prefix: "mine/"})
+		require.NoError(t, (*protocol.Response).Err(&a))
 	})
 }
 
@@ -72,8 +72,8 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 			f := simtest.Forge(l, t)
 			f.Entry.At = at
 			f.Say(0, simtest.ForgedOpen, simtest.ForgedAcquire(1, "job"))
-			for _, what := range []string{protocol.AskSessions, protocol.AskLock, protocol.AskLocks} {
-				require.False(t, simtest.Forge(l, t).Ask(protocol.Question{What: what, Name: "job"}).Failed, what)
+			for _, what := range []string{protocol.QuerySessions, protocol.QueryLock, protocol.QueryLocks} {
+				require.False(t, simtest.Forge(l, t).Ask(protocol.Query{Kind: what, Name: "job"}).Failed, what)
 			}
 		}
 	})
@@ -199,10 +199,10 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 }
 
 // openSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
-func openSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*session.Holder, error) {
-	c, err := client.OpenSlot(probe.Parts(n).Holder, slot, dial, func() (sessions.ID, bool) { return sessions.ID{}, false })
+func openSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*session.Manager, error) {
+	c, err := client.OpenSlot(probe.Parts(n).Manager, slot, dial, func() (sessions.ID, bool) { return sessions.ID{}, false })
 	if err != nil {
 		return nil, err
 	}
-	return c.Holder.Holder, nil
+	return c.Manager.Manager, nil
 }

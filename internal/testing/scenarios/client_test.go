@@ -26,7 +26,7 @@ import (
 )
 
 // swallow has what is sent get lost, and nobody is told.
-var swallow = lab.Faults{Lose: [2]bool{true, true}}
+var swallow = lab.Faults{Drop: [2]bool{true, true}}
 
 func TestClientLocksLikeAReplica(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
@@ -208,7 +208,7 @@ func TestClientOutlivesItsReplica(t *testing.T) {
 		}()
 		synctest.Wait()
 
-		l.Way.Reach(2, 3)
+		l.Way.SetReachable(2, 3)
 		require.NoError(t, l.Nodes[1].Close())
 		s.Alter(func() { s.Lead(3) })
 		require.ErrorIs(t, own.Err(), quorumlock.ErrLost)
@@ -267,7 +267,7 @@ func TestClientStopsBeforeTheNextIsGranted(t *testing.T) {
 			ctx, a := simtest.Soon(t), client()
 			h, err := a.Acquire(ctx, "job")
 			require.NoError(t, err)
-			l.Way.Is(simtest.Slow(1500 * time.Millisecond)) // trust counts from before a renewal was sent, and not from its answer
+			l.Way.SetFaults(simtest.Slow(1500 * time.Millisecond)) // trust counts from before a renewal was sent, and not from its answer
 			lostAt := make(chan time.Time, 1)
 			go func() {
 				<-h.Done()
@@ -276,7 +276,7 @@ func TestClientStopsBeforeTheNextIsGranted(t *testing.T) {
 			simtest.Elapse(quorumlock.DefaultSessionTTL)
 			begun := time.Now()
 			if silent {
-				l.Way.Is(swallow)
+				l.Way.SetFaults(swallow)
 			} else {
 				l.Cut()
 			}
@@ -295,8 +295,8 @@ func TestClientStopsBeforeTheNextIsGranted(t *testing.T) {
 			waiting := make(chan error)
 			go func() { waiting <- a.Do(ctx, "job", func(context.Context, fencing.Token) error { return nil }) }()
 			simtest.Elapse(time.Second)
-			l.Way.Reach(3, 4)
-			l.Way.Is(lab.Faults{})
+			l.Way.SetReachable(3, 4)
+			l.Way.SetFaults(lab.Faults{})
 			require.NoError(t, <-waiting)
 			require.NotEqual(t, before, a.Status().ReplicaID)
 		})
@@ -322,14 +322,14 @@ func TestLyingClientIsCutOff(t *testing.T) {
 			"garbage":         func(sessions.ID) []byte { return []byte("\xff\x00garbage") },
 			"a broken entry":  func(sessions.ID) []byte { return protocol.GroupFrame(protocol.FrameEntry, 0, []byte{1, 0xff}) },
 			"no such group":   func(sessions.ID) []byte { return protocol.GroupFrame(protocol.FrameEntry, 9, []byte{1}) },
-			"broken question": func(sessions.ID) []byte { return []byte{protocol.FrameQuestion, '{'} },
+			"broken question": func(sessions.ID) []byte { return []byte{protocol.FrameQuery, '{'} },
 			"another client":  func(sessions.ID) []byte { return entry(self(victim, wire.Command{Op: wire.Close, Session: 1})) },
 			"a replica": func(sessions.ID) []byte {
 				return entry(self(sessions.ID{Replica: 1, Epoch: 1}, wire.Command{Op: wire.Close, Session: 1}))
 			},
 			"a boot": func(liar sessions.ID) []byte { return entry(self(liar, wire.Command{Op: wire.Boot})) },
 			"an eviction": func(liar sessions.ID) []byte {
-				return entry(self(liar, wire.Command{Op: wire.Evict, More: &wire.More{Who: h.Session().ID()}}))
+				return entry(self(liar, wire.Command{Op: wire.Evict, Extras: &wire.Extras{Target: h.Session().ID()}}))
 			},
 			"an expiry": func(liar sessions.ID) []byte {
 				e := self(liar, wire.Command{Op: wire.Expire, Replica: victim.Replica, Epoch: 1, TTL: 1e6})
@@ -338,7 +338,7 @@ func TestLyingClientIsCutOff(t *testing.T) {
 			},
 			"a newer version": func(liar sessions.ID) []byte {
 				e := self(liar)
-				return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntryOf(wire.Version+1, nil, &e))
+				return protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntryVersion(wire.Version+1, nil, &e))
 			},
 		} {
 			liar := client()
@@ -405,9 +405,9 @@ func TestClientLooksAfterItsShortestSession(t *testing.T) {
 		require.NoError(t, err)
 		h, err := short.Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
-		l.Way.Is(swallow)
+		l.Way.SetFaults(swallow)
 		simtest.Elapse(sessions.RenewEvery(5 * time.Second))
-		l.Way.Is(lab.Faults{}) // for the next links
+		l.Way.SetFaults(lab.Faults{}) // for the next links
 		simtest.Elapse(time.Minute)
 		require.NoError(t, h.Err())
 	})
@@ -443,7 +443,7 @@ func TestClientForgottenByOneGroup(t *testing.T) {
 // linked again all the same.
 func TestFarClientIsLinkedAgain(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		l.Way.Is(simtest.Slow(700 * time.Millisecond))
+		l.Way.SetFaults(simtest.Slow(700 * time.Millisecond))
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{SessionTTL: 5 * time.Second}, l.Dial)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()

@@ -83,12 +83,12 @@ func TestFastHoldsOutliveLinks(t *testing.T) {
 			l.Cut(id)
 			simtest.Elapse(time.Second)
 			require.NoError(t, h.Validate(ctx))
-			l.Way.Reach(owner)
-			l.Hold(id, true) // it says and hears nothing any more, and nobody is told
+			l.Way.SetReachable(owner)
+			l.SetPaused(id, true) // it says and hears nothing any more, and nobody is told
 			simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
 			require.NoError(t, h.Err())
 			require.NoError(t, h.Validate(ctx))
-			l.Hold(id, false)
+			l.SetPaused(id, false)
 		}
 		require.NoError(t, h.Release(ctx))
 	})
@@ -242,7 +242,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		g, err := at(2).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Positive(t, g.Lease)
-		require.Less(t, g.Lease, sessions.Trust(limits.TTLElections*quorumlock.DefaultElectionTimeout))
+		require.Less(t, g.Lease, sessions.Trust(limits.MinTTLElections*quorumlock.DefaultElectionTimeout))
 		again, err := at(3).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
 		require.Equal(t, g.Token, again.Token)

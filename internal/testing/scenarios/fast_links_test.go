@@ -22,7 +22,7 @@ import (
 // A watchedClient counts its connections, and what it sends to slots over them.
 type watchedClient struct {
 	*quorumlock.Node
-	way                  *lab.Way
+	way                  *lab.Route
 	open, dials, toSlots atomic.Int32
 }
 
@@ -61,7 +61,7 @@ func (c *watchedClient) Close() {
 
 // watchClient connects a client that has the addresses of some replicas, and begins at the first. The caller closes it.
 func watchClient(t *testing.T, l *simtest.Links, wrap func(link.Dial) link.Dial, addresses ...uint64) *watchedClient {
-	c := &watchedClient{way: l.NewWay(addresses...)}
+	c := &watchedClient{way: l.NewRoute(addresses...)}
 	route := link.Route{Dial: c.dial, Addresses: func() int { return len(addresses) }}
 	if wrap != nil {
 		route.Dial = wrap(c.dial)
@@ -106,7 +106,7 @@ func TestConnectionsOfAFastClient(t *testing.T) {
 				require.Equal(t, c.most, client.open.Load())
 
 				releaseAll(t, holds)
-				simtest.Elapse(4 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
+				simtest.Elapse(4 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
 				require.EqualValues(t, 1, client.open.Load(), "once the tier is not used")
 			})
 		})
@@ -126,8 +126,8 @@ func TestFastLinkFollowsTheOwner(t *testing.T) {
 			synctest.Wait() // the client may hear of its grant before every replica has applied who owns the slot
 			require.Equal(t, owner, simtest.SlotOwner(l.Node(order[4]), slot))
 			for _, id := range order {
-				l.Hold(id, id != owner)
-				defer l.Hold(id, false)
+				l.SetPaused(id, id != owner)
+				defer l.SetPaused(id, false)
 			}
 			began := time.Now()
 			require.NoError(t, h.Validate(simtest.Soon(t)))
@@ -148,8 +148,8 @@ func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
-		l.Hold(order[0], true)
-		defer l.Hold(order[0], false)
+		l.SetPaused(order[0], true)
+		defer l.SetPaused(order[0], false)
 		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
 		require.NoError(t, h.Release(simtest.Soon(t)))
 	})
@@ -195,7 +195,7 @@ func TestHoldAfterDormancyIsLostFirst(t *testing.T) {
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		done := h.Done()
-		client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		client.way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 		_, err = l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err, "a dormant client that holds something expires")
 		select {
@@ -211,18 +211,18 @@ func TestLateGrantToADormantClient(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		client, owner := dormantClient(t, l)
 		defer client.Close()
-		client.way.Is(lab.Faults{Hold: [2]bool{false, true}})
+		client.way.SetFaults(lab.Faults{Hold: [2]bool{false, true}})
 		granted := make(chan *quorumlock.Hold, 1)
 		go func() {
 			h, _ := client.Acquire(t.Context(), "fast/job")
 			granted <- h
 		}()
 		synctest.Wait()
-		client.way.Hold(true)
+		client.way.SetPaused(true)
 		rival, err := l.Node(owner).Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
-		client.way.Is(lab.Faults{})
-		client.way.Hold(false)
+		client.way.SetFaults(lab.Faults{})
+		client.way.SetPaused(false)
 		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
 		require.Empty(t, granted)
 		require.NoError(t, rival.Release(simtest.Soon(t)))
@@ -263,8 +263,8 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, h.Release(simtest.Soon(t)))
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
-		client.way.Hold(true)
-		simtest.Elapse(6 * limits.FastIdle * quorumlock.DefaultElectionTimeout)
+		client.way.SetPaused(true)
+		simtest.Elapse(6 * limits.FastIdleElections * quorumlock.DefaultElectionTimeout)
 		require.Zero(t, simtest.SlotOwner(l.Node(1), shard.SlotOf("fast/job")))
 	})
 }
@@ -277,7 +277,7 @@ func TestFrozenHolderIsNotDormant(t *testing.T) {
 		defer client.Close()
 		simtest.Acquired(t, client.Node, "fast/job")
 		simtest.Elapse(quorumlock.DefaultElectionTimeout)
-		client.way.Hold(true)
+		client.way.SetPaused(true)
 		frozen := time.Now()
 		simtest.Acquired(t, l.Node(order[0]), "fast/job")
 		require.Less(t, time.Since(frozen), quorumlock.DefaultSessionTTL+quorumlock.DefaultElectionTimeout)

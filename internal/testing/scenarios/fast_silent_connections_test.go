@@ -42,7 +42,7 @@ func (s natStream) Send(frame []byte) error {
 }
 
 func (n *natTable) connect(t *testing.T, l *simtest.Links, addresses ...uint64) *quorumlock.Node {
-	way := l.NewWay(addresses...)
+	way := l.NewRoute(addresses...)
 	client, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{
 		Dial:      func(ctx context.Context) (link.Stream, error) { return n.track(way.Dial(ctx)) },
 		Addresses: func() int { return len(addresses) },
@@ -147,7 +147,7 @@ func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
 			simtest.Elapse(3 * time.Second)
 			require.NoError(t, h.Release(simtest.Soon(t)))
 			congest(t, client.Node, client.way, trip)
-			client.way.Is(lab.Faults{})
+			client.way.SetFaults(lab.Faults{})
 			nat.flushes.Add(1)
 			began := time.Now()
 			_, err = client.Acquire(t.Context(), "fast/job", quorumlock.LockDelay(30*time.Second))

@@ -544,8 +544,8 @@ func TestAcquireAllTakesOptions(t *testing.T) {
 func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
 		o.Groups, o.SessionTTL = 3, time.Minute
-		if awake := probe.Trust(*o); o.ReplicaID == 1 {
-			probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+		if awake := probe.LeaseClock(*o); o.ReplicaID == 1 {
+			probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		n := nodes[1]
@@ -564,9 +564,9 @@ func TestSetOverGroupsIsOverByTheClock(t *testing.T) {
 func TestSetIsReleasedAfterMaxHold(t *testing.T) {
 	for _, asleep := range []bool{false, true} { // then the call notices it before any timer
 		simtest.RunWith(t, func(o *quorumlock.Options, slept func() time.Duration) {
-			trust := probe.Trust(*o)
+			trust := probe.LeaseClock(*o)
 			o.Groups = 2
-			probe.SetTrust(o, func() time.Duration { return trust() + slept() })
+			probe.SetLeaseClock(o, func() time.Duration { return trust() + slept() })
 		}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 			ctx, n := simtest.Soon(t), nodes[1]
 			names := []string{"a", "b", "c", "d", "e"}

@@ -79,33 +79,33 @@ func TestQuotaOfFastNamesIsNotEvaded(t *testing.T) {
 			c.send(acquireIn(number+1, number, name), open(number+1), acquireIn(number+1, number, name))
 		},
 		"number of a refused request, in the next batch": func(c *rawSlotClient, number uint64, name string) {
-			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.send(acquireIn(number+1, number, name))
 			c.send(open(number+1), acquireIn(number+1, number, name))
-			c.b.way.Is(lab.Faults{})
+			c.b.way.SetFaults(lab.Faults{})
 		},
 		"request behind a batch that is not applied": func(c *rawSlotClient, number uint64, name string) {
-			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.batch += 100
 			c.send()
 			c.batch -= 101
 			c.send(acquire(number, name))
-			c.b.way.Is(lab.Faults{})
+			c.b.way.SetFaults(lab.Faults{})
 		},
 		"request before the excerpt": func(c *rawSlotClient, number uint64, name string) {
 			c.stream.Close()
 			simtest.Elapse(time.Millisecond)
-			c.b.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+			c.b.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 			c.link()
 			c.send(acquire(number, name))
-			c.b.way.Is(lab.Faults{})
+			c.b.way.SetFaults(lab.Faults{})
 		},
 	} {
 		withAddressBook(t, name, func(t *testing.T, b *addressBook) {
 			n := b.cluster(nil)[1]
 			b.links.Caller = link.Caller{Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: most}}}
 			b.lead(n)
-			b.way.Reach(1)
+			b.way.SetReachable(1)
 			c := &rawSlotClient{b: b, secret: simtest.RandomSecret()}
 			c.link()
 			for i, name := range few {

@@ -43,7 +43,7 @@ func inClocks(t *testing.T, test func(t *testing.T, s *simtest.Sim, nodes map[ui
 			if id == 3 {
 				ahead += year
 			}
-			probe.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.Trust(o))
+			probe.InstallClock(&o, aheadClock{clock.New(), ahead}, probe.LeaseClock(o))
 			nodes[id] = s.Open(t, o)
 		}
 		defer closeAll(t, nodes)
@@ -85,7 +85,7 @@ func TestAClockThatWasAheadIsTold(t *testing.T) {
 
 		require.NoError(t, nodes[1].Close())
 		o := s.Options(1)
-		probe.InstallClock(&o, aheadClock{clock.New(), 2 * year}, probe.Trust(o))
+		probe.InstallClock(&o, aheadClock{clock.New(), 2 * year}, probe.LeaseClock(o))
 		nodes[1] = s.Open(t, o)
 		require.NoError(t, nodes[1].Ready(simtest.Soon(t)))
 		require.NotEmpty(t, nodes[1].Status().Warnings, "after a restart too")

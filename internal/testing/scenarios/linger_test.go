@@ -128,7 +128,7 @@ func TestLingerUsesUpItsTokens(t *testing.T) {
 		linger := quorumlock.Linger(time.Minute)
 		before, began := appliedBy(nodes[1]), time.Now()
 		var first, last fencing.Token
-		for i := range 3*wire.Block + 5 {
+		for i := range 3*wire.LingerBlock + 5 {
 			h := simtest.Acquired(t, nodes[1], "job", linger)
 			require.Greater(t, h.Token(), last)
 			if last = h.Token(); i == 0 {
@@ -571,8 +571,8 @@ func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
 func TestLingerChangeOfAFormerHold(t *testing.T) {
 	var atLook atomic.Pointer[func()]
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
-		trust := probe.Trust(*o)
-		probe.SetTrust(o, func() time.Duration {
+		trust := probe.LeaseClock(*o)
+		probe.SetLeaseClock(o, func() time.Duration {
 			if f := atLook.Swap(nil); f != nil {
 				(*f)()
 			}

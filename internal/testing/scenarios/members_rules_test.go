@@ -96,13 +96,13 @@ func TestMembersTakeVotes(t *testing.T) {
 		nodes[7] = s.Joins(t, 7, func(*quorumlock.Options) {})
 		require.NoError(t, nodes[7].Ready(ctx))
 		require.NoError(t, nodes[6].Ready(ctx))
-		simtest.Elapse(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPollInterval)
 		require.Len(t, nodes[1].Status().Voters, 5)
 		require.NoError(t, nodes[1].Admin().RemoveReplica(ctx, 2))
 		simtest.Elapse(time.Second)
 		require.Contains(t, nodes[1].Status().Voters, uint64(7))
 		require.NoError(t, nodes[1].Admin().RemoveReplica(ctx, 3))
-		simtest.Elapse(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPollInterval)
 		require.Len(t, nodes[1].Status().Voters, 4)
 		require.NotContains(t, nodes[1].Status().Voters, uint64(6))
 	})
@@ -150,7 +150,7 @@ func TestMembersChangedAtOnce(t *testing.T) {
 			}
 			asking.Wait()
 			s.Alter(func() { s.Faults = simlog.Faults{} })
-			simtest.Elapse(3 * members.MemberPause)
+			simtest.Elapse(3 * members.MemberPollInterval)
 			s.Mu.Lock()
 			gone, votes, voters := maps.Clone(s.Gone), maps.Clone(s.Votes), s.Voters()
 			s.Mu.Unlock()
@@ -180,16 +180,16 @@ func TestZoneWarning(t *testing.T) {
 			o.Logger = out.Logger()
 		}
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.Elapse(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPollInterval)
 		require.Empty(t, nodes[1].Status().Warnings)
 		require.False(t, out.Has("msg=zones"))
 		require.NoError(t, nodes[2].Admin().RemoveReplica(simtest.Soon(t), 5))
-		simtest.Elapse(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPollInterval)
 		require.Len(t, nodes[1].Status().Warnings, 1)
 		require.True(t, out.Has("msg=zones", "has 2 of 4 votes"))
 		require.NoError(t, nodes[2].Admin().RemoveReplica(simtest.Soon(t), 4))
 		require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), 2))
-		simtest.Elapse(3 * members.MemberPause)
+		simtest.Elapse(3 * members.MemberPollInterval)
 		require.Empty(t, nodes[1].Status().Warnings)
 	})
 }
@@ -200,7 +200,7 @@ func outOfTheFirst(t *testing.T, n *quorumlock.Node, ids ...uint64) {
 	for _, id := range ids {
 		m, err := simtest.Membership(simtest.Soon(t), n, 0)
 		require.NoError(t, err)
-		require.NoError(t, probe.Engine(n, 0).Change(simtest.Soon(t), m.Last, raft.Change{Kind: raft.RemoveMember, Replica: id}))
+		require.NoError(t, probe.Engine(n, 0).Change(simtest.Soon(t), m.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: id}))
 	}
 }
 

@@ -25,7 +25,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		c := client()
 		c.Stats() // which starts the counting
 		releaseAll(t, append(holdInEachSlot(t, c), simtest.Acquired(t, c, "first")))
-		l.Way.Is(simtest.Slow(trip))
+		l.Way.SetFaults(simtest.Slow(trip))
 		kept, err := c.Acquire(simtest.Soon(t), "kept")
 		require.NoError(t, err)
 		for _, name := range []string{"second", nameInSlot(0, 0), nameInSlot(1, 0), nameInSlot(2, 0)} {
@@ -57,7 +57,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		require.NoError(t, kept.Release(ctx))
 		require.Equal(t, trip+trip/4, time.Since(began), "a release waits for no turn")
 		callers.Wait()
-		l.Way.Is(lab.Faults{})
+		l.Way.SetFaults(lab.Faults{})
 	})
 }
 
@@ -66,19 +66,19 @@ func TestCoastingClientSendsNoRenewals(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		client, _ := dormantClient(t, l)
 		defer client.Close()
-		client.way.Is(simtest.Slow(quorumlock.DefaultElectionTimeout * 11 / 10))
+		client.way.SetFaults(simtest.Slow(quorumlock.DefaultElectionTimeout * 11 / 10))
 		sent := client.toSlots.Load()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		require.Equal(t, sent+1, client.toSlots.Load())
-		client.way.Is(lab.Faults{})
+		client.way.SetFaults(lab.Faults{})
 		require.Positive(t, leastTrust([]*quorumlock.Hold{h}, quorumlock.DefaultSessionTTL))
 	})
 }
 
 // congest has a client see round trips that take so long from now on.
-func congest(t *testing.T, client *quorumlock.Node, way *lab.Way, trip time.Duration) {
-	way.Is(simtest.Slow(trip))
+func congest(t *testing.T, client *quorumlock.Node, way *lab.Route, trip time.Duration) {
+	way.SetFaults(simtest.Slow(trip))
 	h, err := client.Acquire(simtest.Soon(t), "congestion")
 	require.NoError(t, err)
 	require.NoError(t, h.Release(simtest.Soon(t)))
@@ -107,7 +107,7 @@ func (s slotStall) Send(frame []byte) error {
 // slotTimeout returns how long a client without a hold waits for a slot to answer, while its strict calls take so long.
 func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		way, armed, sent := l.NewWay(1), new(atomic.Bool), make(chan time.Time)
+		way, armed, sent := l.NewRoute(1), new(atomic.Bool), make(chan time.Time)
 		client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
 			s, err := way.Dial(ctx)
 			return slotStall{s, armed, sent}, err
@@ -140,7 +140,7 @@ func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 			assert.NoError(t, err)
 		})
 		timeout = (<-sent).Sub(began)
-		way.Is(lab.Faults{})
+		way.SetFaults(lab.Faults{})
 	})
 	return timeout
 }
@@ -157,7 +157,7 @@ func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
 func TestBundlesGrowWithTheLoad(t *testing.T) {
 	const clients, gap, calls = 40, 250 * time.Microsecond, 4000
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		l.Way.Reach(2)
+		l.Way.SetReachable(2)
 		var all []*quorumlock.Node
 		for range clients {
 			all = append(all, client())

@@ -21,11 +21,11 @@ type slowBook struct {
 	writes *atomic.Bool // once more
 }
 
-func (h slowBook) Storages() (seen, paired map[uint64][16]byte) {
+func (h slowBook) DiskIDs() (seen, paired map[uint64][16]byte) {
 	if h.writes.Swap(false) {
 		time.Sleep(2 * quorumlock.DefaultElectionTimeout / 3) // two syncs, each as slow as docs/design/engine.md allows
 	}
-	return h.Host.Storages()
+	return h.Host.DiskIDs()
 }
 
 // A leader looks at the leases also while its record of the peers is written.

@@ -23,26 +23,28 @@ import (
 func FuzzHellos(f *testing.F) {
 	secret := make([]byte, 32)
 	greeting := func(change func(*protocol.Hello)) []byte {
-		h := protocol.Hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Link: 1}
+		h := protocol.Hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Attempt: 1}
 		change(&h)
 		return protocol.JSONFrame(protocol.FrameHello, h)
 	}
 	plain := greeting(func(*protocol.Hello) {})
-	ask := protocol.JSONFrame(protocol.FrameQuestion, protocol.Question{Number: 1, What: protocol.AskLocks, Prefix: quorumlock.FastPrefix, After: "fast/"})
+	ask := protocol.JSONFrame(protocol.FrameQuery, protocol.Query{Number: 1, Kind: protocol.QueryLocks, Prefix: quorumlock.FastPrefix, After: "fast/"})
 	toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: shard.SlotOf("fast/a")})
 	for _, frames := range [][3][]byte{
 		{},
 		{plain, ask, plain},
-		{greeting(func(h *protocol.Hello) { h.Mark = 5 }), {protocol.FrameConfirm}, ask},
-		{greeting(func(h *protocol.Hello) { h.Mark, h.Client, h.First, h.Former = 1<<63, 1<<63, 1<<63, 1<<63 }), {protocol.FrameConfirm}},
+		{greeting(func(h *protocol.Hello) { h.ResumeNonce = 5 }), {protocol.FrameConfirm}, ask},
 		{greeting(func(h *protocol.Hello) {
-			h.Known, h.Home = make([]lockfsm.Sum, 3), &protocol.ClusterRef{Name: "other", ID: "id"}
+			h.ResumeNonce, h.Client, h.FirstBatch, h.MaxPreviousNumber = 1<<63, 1<<63, 1<<63, 1<<63
+		}), {protocol.FrameConfirm}},
+		{greeting(func(h *protocol.Hello) {
+			h.Digests, h.Cluster = make([]lockfsm.Digest, 3), &protocol.ClusterRef{Name: "other", ID: "id"}
 		})},
 		{greeting(func(h *protocol.Hello) { h.Secret, h.TTL, h.Level = nil, -1, 0 })},
 		{toSlot, plain, ask},
 		{toSlot, plain, protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: 1, Epoch: 1, Batch: 1}))},
 		{toSlot, []byte("hnull"), {protocol.FrameEntry}},
-		{protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: 1, Home: &protocol.ClusterRef{Name: "other"}, Secret: secret}), plain},
+		{protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: 1, Cluster: &protocol.ClusterRef{Name: "other"}, Secret: secret}), plain},
 		{protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: shard.Slots})},
 	} {
 		f.Add(frames[0], frames[1], frames[2])

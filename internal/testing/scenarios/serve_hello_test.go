@@ -39,7 +39,7 @@ func (l *muteLink) Close() { l.once.Do(func() { close(l.closed) }) }
 
 // heldBack returns a way on which the first hello arrives only when deliver is called, and the end of its link never does.
 func (b *addressBook) heldBack() (dial link.Dial, deliver func()) {
-	b.way.Reach(1)
+	b.way.SetReachable(1)
 	first := &muteLink{closed: make(chan struct{})}
 	dial = func(ctx context.Context) (link.Stream, error) {
 		if first.hello == nil {
@@ -87,12 +87,12 @@ func TestAbandonedHelloHasNoEffect(t *testing.T) {
 func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 	withAddressBook(t, "hung up", func(t *testing.T, b *addressBook) {
 		b.lead(b.cluster(nil)[1])
-		b.way.Reach(1)
+		b.way.SetReachable(1)
 		id := &link.Identity{Secret: simtest.RandomSecret()}
 		h := b.hold(b.client(link.Route{Identity: id}), "job")
 		s, err := b.way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, Mark: 7})))
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.IdentityLevel - 1, ResumeNonce: 7})))
 		s.Close()
 		simtest.Elapse(time.Second)
 		require.NoError(t, h.Validate(simtest.Soon(t)))

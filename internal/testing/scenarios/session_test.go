@@ -350,8 +350,8 @@ func (c slowContext) Value(key any) any {
 // asks it for Err; and with n.mu held nobody waits for the parent.
 func TestContextOfABlockedParent(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		awake := probe.Trust(*o)
-		probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+		awake := probe.LeaseClock(*o)
+		probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
@@ -393,8 +393,8 @@ func TestContextOfABlockedParent(t *testing.T) {
 // its lease, and no other: as in a process that was stopped, no timer has run.
 func TestAWokenHolderKnowsBeforeItsTimers(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		awake := probe.Trust(*o)
-		probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+		awake := probe.LeaseClock(*o)
+		probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)

@@ -73,9 +73,9 @@ func TestShutdownHandsOverToWhoIsUpToDate(t *testing.T) {
 func TestGoodbyeIsOfOneIncarnation(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		require.NoError(t, nodes[5].Shutdown(simtest.Soon(t)))
-		require.Equal(t, map[uint64]bool{5: true}, probe.Host(nodes[1]).Departed())
+		require.Equal(t, map[uint64]bool{5: true}, probe.Host(nodes[1]).LeftGracefully())
 		nodes[5] = s.Open(t, s.Options(5))
 		synctest.Wait()
-		require.False(t, probe.Host(nodes[1]).Departed()[5])
+		require.False(t, probe.Host(nodes[1]).LeftGracefully()[5])
 	})
 }

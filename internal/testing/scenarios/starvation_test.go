@@ -214,7 +214,7 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 
 func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		const rebalancing = (shard.Slots + 2) * limits.FastIdle * quorumlock.DefaultElectionTimeout
+		const rebalancing = (shard.Slots + 2) * limits.FastIdleElections * quorumlock.DefaultElectionTimeout
 		holds := x.holdInAllSlots()
 		before := x.owners()
 		owner := before[0]
@@ -256,13 +256,13 @@ func TestClientLeavesASlowReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 				l := simtest.NewLinks(x.nodes)
-				defer l.Served.Wait()
-				l.Way.Reach(2)
+				defer l.Serving.Wait()
+				l.Way.SetReachable(2)
 				client, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{Dial: l.Dial, Addresses: func() int { return c.addresses }})
 				require.NoError(t, err)
 				defer client.Close()
 				h := simtest.Acquired(t, client, "job")
-				l.Way.Reach(c.reaches...)
+				l.Way.SetReachable(c.reaches...)
 				x.starve(busyDelay, 2, 3)
 				simtest.Elapse(2 * reaction)
 				require.Equal(t, c.want, client.Status().Link)
@@ -315,11 +315,11 @@ func TestStarvedClientSaysSo(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var o quorumlock.Options
 		probe.InstallSchedulingDelay(&o, func() time.Duration { return 650 * time.Millisecond })
-		l.Way.Is(simtest.Slow(3 * time.Second)) // longer than a handshake may take otherwise
+		l.Way.SetFaults(simtest.Slow(3 * time.Second)) // longer than a handshake may take otherwise
 		client, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
 		require.NoError(t, err)
 		defer client.Close()
-		l.Way.Is(lab.Faults{})
+		l.Way.SetFaults(lab.Faults{})
 		simtest.Elapse(2 * reaction)
 		require.Contains(t, client.Status().Warnings, "this process is starved of CPU: its goroutines wait 650ms to run")
 	})
@@ -329,7 +329,7 @@ func TestStarvedClientSaysSo(t *testing.T) {
 func TestStarvedReplicaPassesRenewalsOnSooner(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 		l := simtest.NewLinks(x.nodes)
-		defer l.Served.Wait()
+		defer l.Serving.Wait()
 		client := watchClient(t, l, nil, 2)
 		defer client.Close()
 		holds := []*quorumlock.Hold{simtest.Acquired(t, client.Node, "job")}

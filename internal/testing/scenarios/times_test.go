@@ -285,8 +285,8 @@ func TestDoUnderMaxHold(t *testing.T) {
 // run, and one whose session was lost before says that.
 func TestMaxHoldIsSleptOver(t *testing.T) {
 	simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-		if awake := probe.Trust(*o); o.ReplicaID == 5 {
-			probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+		if awake := probe.LeaseClock(*o); o.ReplicaID == 5 {
+			probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 		}
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 		s, err := nodes[5].OpenSession(simtest.Soon(t), quorumlock.TTL(time.Hour))
@@ -452,8 +452,8 @@ func TestLockDelayFollowsUncleanEnds(t *testing.T) {
 	} {
 		t.Run(end, func(t *testing.T) {
 			simtest.RunWith(t, func(o *quorumlock.Options, asleep func() time.Duration) {
-				if awake := probe.Trust(*o); o.ReplicaID == 5 {
-					probe.SetTrust(o, func() time.Duration { return awake() + asleep() })
+				if awake := probe.LeaseClock(*o); o.ReplicaID == 5 {
+					probe.SetLeaseClock(o, func() time.Duration { return awake() + asleep() })
 				}
 			}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, sleep func(time.Duration)) {
 				h, err := nodes[5].Acquire(simtest.Soon(t), "job", quorumlock.LockDelay(d), quorumlock.MaxHold(16*time.Second))
@@ -579,7 +579,7 @@ func TestLateWordsEndNoTime(t *testing.T) {
 			var e wire.Entry
 			require.NoError(t, wire.DecodeEntry(b, &e))
 			for i := range e.Commands {
-				if e.Commands[i].Op == wire.Due {
+				if e.Commands[i].Op == wire.FireTimer {
 					dues++
 					require.Equal(t, leader, e.Replica, "the leader says it, and nobody else")
 				}

@@ -69,7 +69,7 @@ func advanceCounter(t *testing.T, n *quorumlock.Node, to fencing.Token) {
 		say(wire.Command{Op: wire.Boot})
 	}
 	e.Batch++
-	say(wire.Command{Op: wire.Advance, More: &wire.More{Token: to, Call: e.Batch}})
+	say(wire.Command{Op: wire.Advance, Extras: &wire.Extras{Token: to, Call: e.Batch}})
 	require.GreaterOrEqual(t, simtest.CounterOf(n), to)
 }
 
@@ -100,7 +100,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		for _, name := range names {
 			all.Go(func() {
 				for range 12 {
-					for range wire.Block {
+					for range wire.LingerBlock {
 						cycle(t, n, name, quorumlock.Linger(time.Minute))
 					}
 					check()
@@ -130,7 +130,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
 		name := nameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
 		for range 8 {
-			for range wire.Block {
+			for range wire.LingerBlock {
 				cycle(t, n, name)
 			}
 			check()

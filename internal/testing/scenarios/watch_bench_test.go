@@ -28,7 +28,7 @@ const watchedRate = 100_000
 
 // watchedNode is a node on which one session of another process holds that many
 // locks with names of 60 bytes. They come by a snapshot, which is quicker than the log.
-func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, *lockfsmtest.Speaker) {
+func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, *lockfsmtest.Proposer) {
 	s := simtest.NewLog(1, 1)
 	n := s.Open(b, s.Options(1))
 	b.Cleanup(func() { n.Close() })
@@ -38,8 +38,8 @@ func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, 
 	own := probe.Look(n).Groups[0]
 	rules, err := lockfsm.Restore(strings.NewReader(own.Bytes), wire.Version)
 	require.NoError(b, err)
-	other := lockfsmtest.NewSpeaker(b, rules, 7)
-	other.Say(wire.Command{Op: wire.Open, Session: 1, TTL: uint64(wire.MaxTTL / time.Millisecond)})
+	other := lockfsmtest.NewProposer(b, rules, 7)
+	other.Add(wire.Command{Op: wire.Open, Session: 1, TTL: uint64(wire.MaxTTL / time.Millisecond)})
 	for i := range uint64(locks) {
 		other.Acquire(1, i+1, fmt.Sprintf("%060d", i))
 	}
@@ -73,7 +73,7 @@ func BenchmarkApplyWatched(b *testing.B) {
 			b.ResetTimer()
 			next := time.Now()
 			for len(took) < entries {
-				log := s.Pairs(min(64, entries-len(took)), &hold)
+				log := s.AcquireReleaseEntries(min(64, entries-len(took)), &hold)
 				for _, cmd := range log {
 					entry := []raft.Entry{{Cmd: cmd}}
 					<-time.After(time.Until(next))

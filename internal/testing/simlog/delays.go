@@ -44,7 +44,7 @@ func (h host) Delays() map[uint64]raft.DelayReport {
 // Synced tells a replica that a write to its log took so long.
 func (s *Sim) Synced(id uint64, took time.Duration) {
 	s.Mu.Lock()
-	tell := s.Replicas[id].ev.Synced
+	tell := s.Replicas[id].ev.OnLogSync
 	s.Mu.Unlock()
 	tell(took)
 }

@@ -22,8 +22,8 @@ func (p *peers) disk(id uint64) Disk {
 	return Disk{Replica: id, Storage: Storage(id)}
 }
 
-// Places has the replicas whose disks were mounted.
-func (h host) Places() map[uint64]string {
+// Addresses has the replicas whose disks were mounted.
+func (h host) Addresses() map[uint64]string {
 	places := make(map[uint64]string)
 	h[0].sim.Peers.note(func(p *peers) {
 		for id := range p.disks {

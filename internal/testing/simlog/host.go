@@ -14,8 +14,8 @@ type host []*Replica
 
 func (h host) Group(i int) raft.Engine { return h[i] }
 
-// Introduce tells everybody at once.
-func (h host) Introduce(_ context.Context, replica uint64, address string) error {
+// AnnounceAddress tells everybody at once.
+func (h host) AnnounceAddress(_ context.Context, replica uint64, address string) error {
 	h[0].sim.Peers.note(func(p *peers) { p.where[replica] = address })
 	return nil
 }
@@ -76,19 +76,19 @@ func (h host) CatchingUp() bool            { return false }
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}
 
-func (h host) Goodbye() {
+func (h host) AnnounceLeave() {
 	s := h[0].sim
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	for _, other := range s.inOrder() {
 		if other.Id != h[0].Id && h[0].Connected() && other.Connected() {
 			other.heardBye[h[0].Id] = h[0].epoch
-			other.ev.Departed()
+			other.ev.OnPeerLeft()
 		}
 	}
 }
 
-func (h host) Departed() map[uint64]bool {
+func (h host) LeftGracefully() map[uint64]bool {
 	s := h[0].sim
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
@@ -99,8 +99,8 @@ func (h host) Departed() map[uint64]bool {
 	return gone
 }
 
-// Storages are those of all: everybody has met everybody.
-func (h host) Storages() (seen, paired map[uint64][16]byte) {
+// DiskIDs are those of all: everybody has met everybody.
+func (h host) DiskIDs() (seen, paired map[uint64][16]byte) {
 	s := h[0].sim
 	s.Mu.Lock()
 	defer s.Mu.Unlock()

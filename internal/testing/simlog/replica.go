@@ -180,10 +180,10 @@ func (r *Replica) Leader() (uint64, uint64) {
 	return r.sim.Leader, r.sim.term
 }
 
-// Snapshotted implements raft.Engine: nothing is kept.
-func (r *Replica) Snapshotted() uint64 { return 0 }
+// SnapshotIndex implements raft.Engine: nothing is kept.
+func (r *Replica) SnapshotIndex() uint64 { return 0 }
 
-func (r *Replica) Hears() bool {
+func (r *Replica) InContact() bool {
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
 	return r.Connected() && r.sim.Leader != 0
@@ -202,7 +202,7 @@ func (r *Replica) Transfer(_ context.Context, to uint64) error {
 	return nil
 }
 
-func (r *Replica) Successors() (others []uint64) {
+func (r *Replica) TransferTargets() (others []uint64) {
 	s := r.sim
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
@@ -235,12 +235,12 @@ func (r *Replica) Membership(ctx context.Context) (raft.Membership, error) {
 	if s.Gone[r.Id] {
 		return raft.Membership{}, raft.ErrLeft
 	}
-	m := raft.Membership{Removed: maps.Clone(s.Gone), Heard: make(map[uint64]bool), Last: s.moves}
+	m := raft.Membership{Removed: maps.Clone(s.Gone), Contacted: make(map[uint64]bool), ConfigChangeID: s.moves}
 	for id, votes := range s.Votes {
 		s.Peers.note(func(p *peers) {
 			m.Members = append(m.Members, raft.Member{ID: id, Address: p.where[id], Zone: p.zones[id], Voting: votes, MaxLevel: s.speaks(id)})
 		})
-		m.Heard[id] = s.Replicas[id] != nil
+		m.Contacted[id] = s.Replicas[id] != nil
 	}
 	return m, nil
 }

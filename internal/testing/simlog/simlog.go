@@ -131,11 +131,11 @@ func Address(id uint64) string { return fmt.Sprintf("sim:%d", id) }
 func (s *Sim) OpenReplica(id uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 	var host host
 	for i, own := range s.All(len(m)) {
-		host = append(host, own.openIn(id, level, m[i], ev, func(leader, term uint64) { ev.Leader(i, leader, term) }))
+		host = append(host, own.openIn(id, level, m[i], ev, func(leader, term uint64) { ev.OnLeaderChange(i, leader, term) }))
 	}
 	s.Peers.note(func(p *peers) { p.zones[id] = zone })
 	d := s.Peers.disk(id)
-	return host, raft.Identity{Epoch: host[0].epoch, Storage: d.Storage, Initial: id <= s.Peers.InitialMembers, Replaces: d.Replaces}
+	return host, raft.Identity{Epoch: host[0].epoch, DiskID: d.Storage, Initial: id <= s.Peers.InitialMembers, Replaces: d.Replaces}
 }
 
 // All returns the simulations of all groups, which are so many.
@@ -168,7 +168,7 @@ func (host) Unreachable() map[uint64]error { return nil }
 
 func (host) Warnings() []string { return nil }
 
-func (host) Elections() map[uint64]time.Duration { return nil }
+func (host) ElectionTimeouts() map[uint64]time.Duration { return nil }
 
 func (s *Sim) openIn(id uint64, level byte, m raft.StateMachine, ev raft.Events, leader func(leader, term uint64)) *Replica {
 	s.Mu.Lock()
@@ -223,7 +223,7 @@ func (s *Sim) elect() {
 	defer s.change()
 	for _, id := range slices.Sorted(maps.Keys(s.Gone)) { // who can be told is
 		if r := s.Replicas[id]; r != nil && !r.down && !r.Cut && !r.Mute && !r.Paused && s.Peers.Removed(id) {
-			r.ev.Refused(raft.ErrRemoved)
+			r.ev.OnFailure(raft.ErrRemoved)
 		}
 	}
 	if !s.quorum() {
@@ -435,7 +435,7 @@ func (s *Sim) alterMembers(c raft.Change) {
 	s.elect()
 	for _, r := range s.inOrder() {
 		if r.Connected() {
-			r.ev.Members()
+			r.ev.OnMembershipChange()
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (h host) Connect(ctx context.Context, replica uint64) (raft.Stream, error) 
 		return nil, ctx.Err()
 	}
 	to := s.Replicas[replica]
-	if to == nil || !from.passes() || !to.passes() || to.ev.Connected == nil {
+	if to == nil || !from.passes() || !to.passes() || to.ev.OnStream == nil {
 		return nil, errNoWay
 	}
 	up, down := &pipe{from: from, to: to}, &pipe{from: to, to: from}
@@ -32,7 +32,7 @@ func (h host) Connect(ctx context.Context, replica uint64) (raft.Stream, error) 
 		defer to.applier.Done()
 		theirs := &stream{in: up, out: down}
 		defer theirs.Close()
-		to.ev.Connected(from.Id, theirs)
+		to.ev.OnStream(from.Id, theirs)
 	}()
 	return &stream{in: down, out: up}, nil
 }

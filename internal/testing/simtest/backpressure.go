@@ -12,7 +12,7 @@ import (
 const socketBuffer = 32 << 10
 
 // A Backpressure makes a client's writes block as those to a socket do, once the peer has stopped reading and the buffer is full.
-// It only blocks writes: lab.Way holds back their delivery. The zero value is ready to use.
+// It only blocks writes: lab.Route holds back their delivery. The zero value is ready to use.
 type Backpressure struct {
 	mu      sync.Mutex
 	resumed chan struct{} // nil while the peer reads

@@ -82,7 +82,7 @@ func PairedIn(n *quorumlock.Node) map[uint64][16]byte {
 	var all map[uint64][16]byte
 	for group := range probe.Options(n).Groups {
 		probe.View(n, group, func(state lockfsm.View) {
-			own := state.Storages()
+			own := state.DiskIDs()
 			if all == nil {
 				all = own
 			}

@@ -33,7 +33,7 @@ func RunWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *Sim, 
 				require.NoError(t, c.Close())
 			}
 			l.Cut()
-			l.Served.Wait()
+			l.Serving.Wait()
 		}()
 		test(t, s, l, func() *quorumlock.Node {
 			c, err := OpenClient(Soon(t), quorumlock.Options{Owner: fmt.Sprintf("client-%d", len(clients)+1)}, l.Dial)

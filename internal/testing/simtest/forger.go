@@ -47,7 +47,7 @@ func ForgeOver(t *testing.T, s link.Stream, first ...[]byte) *Forger {
 		require.NoError(t, s.Send(frame))
 	}
 	f.Next(protocol.FrameWelcome, &w)
-	require.Empty(t, w.Refused)
+	require.Empty(t, w.RejectReason)
 	f.Entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
 	return f
 }
@@ -65,9 +65,9 @@ func (f *Forger) Next(kind byte, v any) {
 }
 
 // Ask sends a question and returns the next answer.
-func (f *Forger) Ask(q protocol.Question) (a protocol.Answer) {
-	require.NoError(f.T, f.Send(protocol.JSONFrame(protocol.FrameQuestion, q)))
-	f.Next(protocol.FrameAnswer, &a)
+func (f *Forger) Ask(q protocol.Query) (a protocol.Response) {
+	require.NoError(f.T, f.Send(protocol.JSONFrame(protocol.FrameQuery, q)))
+	f.Next(protocol.FrameResponse, &a)
 	return a
 }
 

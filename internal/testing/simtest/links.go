@@ -18,7 +18,7 @@ import (
 // Links connect clients with the replicas of a simulation, all in the same way.
 type Links struct {
 	*lab.Links
-	Way *lab.Way
+	Way *lab.Route
 
 	Mu    sync.Mutex
 	Nodes map[uint64]*quorumlock.Node
@@ -39,7 +39,7 @@ func NewLinks(nodes map[uint64]*quorumlock.Node) *Links {
 		defer l.Mu.Unlock()
 		l.Ends = append(l.Ends, err)
 	})
-	l.Way = l.NewWay(1, 2, 3, 4, 5)
+	l.Way = l.NewRoute(1, 2, 3, 4, 5)
 	return l
 }
 
@@ -61,7 +61,7 @@ func (l *Links) Dial(ctx context.Context) (link.Stream, error) {
 
 // Cut ends all links. From then on, clients reach these replicas.
 func (l *Links) Cut(to ...uint64) {
-	l.Way.Reach(to...)
+	l.Way.SetReachable(to...)
 	l.Way.Cut()
 }
 

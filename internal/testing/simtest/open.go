@@ -35,7 +35,7 @@ func (s *Sim) Options(id uint64) quorumlock.Options {
 		Owner: fmt.Sprintf("owner-%d", id),
 	}
 	start := time.Now()
-	probe.SetTrust(&o, func() time.Duration { return time.Since(start) + time.Hour })
+	probe.SetLeaseClock(&o, func() time.Duration { return time.Since(start) + time.Hour })
 	return o
 }
 
@@ -68,7 +68,7 @@ func (s *Sim) OpenAllWrapped(t testing.TB, wrap func(raft.Host) raft.Host) map[u
 		probe.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 			host, who := s.OpenReplica(replica, zone, level, m, ev)
 			return wrap(host), who
-		}, probe.Trust(o))
+		}, probe.LeaseClock(o))
 		n, err := quorumlock.Open(o)
 		require.NoError(t, err)
 		nodes[id] = n

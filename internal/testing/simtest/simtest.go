@@ -48,8 +48,8 @@ func New(t *testing.T, seed uint64, isBrisk bool, change ...func(*quorumlock.Opt
 		for _, f := range change {
 			f(&o)
 		}
-		awake := probe.Trust(o)
-		probe.SetTrust(&o, func() time.Duration {
+		awake := probe.LeaseClock(o)
+		probe.SetLeaseClock(&o, func() time.Duration {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return awake() + s.skew[id]

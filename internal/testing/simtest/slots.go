@@ -29,7 +29,7 @@ func SlotOwner(n *quorumlock.Node, slot int) uint64 { return SlotSession(n, slot
 
 // SlotOrder returns in which order the replicas that have not shut down are asked to own a slot.
 func SlotOrder(n *quorumlock.Node, slot int) []uint64 {
-	departed := probe.Host(n).Departed()
+	departed := probe.Host(n).LeftGracefully()
 	ids := slices.SortedFunc(maps.Keys(probe.Engine(n, 0).Members()), func(a, b uint64) int { return fast.CompareOwners(slot, a, b) })
 	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
 }

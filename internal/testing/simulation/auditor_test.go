@@ -30,7 +30,7 @@ type auditor struct {
 	index   int
 	broken  bool
 	fsm     *lockfsm.FSM
-	witness *lockfsmtest.Witness
+	witness *lockfsmtest.Checker
 	holds   map[string]map[lockfsmtest.ClaimKey]*LogHold // by name
 	shown   map[string][]shownAt                         // what Describe may show of each name, and from when on
 	sums    map[int]uint64                               // of snapshots, by index
@@ -55,7 +55,7 @@ type shownAt struct {
 const snapshotEvery = 48
 
 func (w *world) newAuditor(restored bool) *auditor {
-	a := &auditor{w: w, fsm: lockfsm.New(wire.Version), witness: lockfsmtest.NewWitness(objector{}), hash: maphash.MakeSeed(),
+	a := &auditor{w: w, fsm: lockfsm.New(wire.Version), witness: lockfsmtest.NewChecker(objector{}), hash: maphash.MakeSeed(),
 		holds: map[string]map[lockfsmtest.ClaimKey]*LogHold{}, shown: map[string][]shownAt{}, sums: map[int]uint64{}, leads: map[uint64]moment{},
 		entries: map[uint64]uint64{}, leaders: map[uint64]uint64{}}
 	if restored { // it knows only lock delays that it has seen begin

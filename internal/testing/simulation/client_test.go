@@ -19,7 +19,7 @@ import (
 
 // A client is what the life of a Go client has beside its node.
 type client struct {
-	way      *lab.Way
+	way      *lab.Route
 	buffers  simtest.Backpressure
 	replaced bool // another life has connected with its identity; the world's mutex guards it
 
@@ -77,21 +77,21 @@ func (w *world) refusedForLevel(err error) bool {
 
 func (w *world) newClient(p *process) *life {
 	l := w.newLife(p)
-	l.client = &client{way: w.links.NewWay(), turns: [2]int{l.dice.IntN(60), l.dice.IntN(60)}}
+	l.client = &client{way: w.links.NewRoute(), turns: [2]int{l.dice.IntN(60), l.dice.IntN(60)}}
 	return l
 }
 
 // abandonConnect makes a Connect that runs out of time, and whose greeting arrives later.
 func (w *world) abandonConnect(p *process, d dice) {
 	l, late := w.newClient(p), d.upTo(2*w.TTL)
-	l.client.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+	l.client.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 	if w.connect(l, d.upTo(w.Election)) == nil {
 		w.surprise("%s connected although nothing that it sent has arrived", l.Name)
 		_ = l.node.Close()
 	}
 	w.busy.Go(func() {
 		pause(w.ctx, late)
-		l.client.way.Is(lab.Faults{})
+		l.client.way.SetFaults(lab.Faults{})
 		w.note(func() { l.Gone = w.now() })
 	})
 }
@@ -151,7 +151,7 @@ func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error
 	c := l.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.way.Reach(w.nextAddress(l, turn))
+	c.way.SetReachable(w.nextAddress(l, turn))
 	c.turns[turn]++
 	return c.buffers.Wrap(c.way.Dial)(ctx)
 }
@@ -188,7 +188,7 @@ func (w *world) stopClient(p *process, d dice) {
 	}
 	w.endLife(l, how)
 	if how == byCrash {
-		l.client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
+		l.client.way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 	}
 	if d := newDice(w.Seed, "end of "+l.Name); how == byShutdown && w.has(badLink) && d.chance(.5) {
 		w.stallLink(l, d.upTo(2*w.Election))
@@ -204,9 +204,9 @@ func (w *world) takeOver(e Event, d dice, p *process) {
 	}
 	f := w.begin(takeOver, p.name, "")
 	w.note(func() { p.life, former.client.replaced = nil, true })
-	former.client.way.Hold(d.chance(.6))
+	former.client.way.SetPaused(d.chance(.6))
 	w.startClient(p, d)
-	former.client.way.Hold(false)
+	former.client.way.SetPaused(false)
 	pause(w.ctx, e.For)
 	w.endLife(former, byClose)
 	w.closeNode(former, byClose)
@@ -230,13 +230,13 @@ func (w *world) disturbLinks(e Event, d dice, p *process) {
 		case 0:
 			bad.Hold[direction] = true
 		case 1:
-			bad.Lose[direction] = true
+			bad.Drop[direction] = true
 		case 2:
 			bad.Delay[direction] = d.upTo(w.Election)
 		}
 	}
-	way.Is(bad)
+	way.SetFaults(bad)
 	pause(w.ctx, e.For)
-	way.Is(lab.Faults{})
+	way.SetFaults(lab.Faults{})
 	w.finish(f, w.longestTTL()+2*time.Second) // a link that has lost a frame is silent until the client gives it up
 }

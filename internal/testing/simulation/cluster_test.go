@@ -146,7 +146,7 @@ func (w *world) stopReplica(p *process, how exit) {
 func (w *world) endReplica(l *life, how exit) {
 	w.endLife(l, how)
 	if how == byCrash {
-		w.links.Hold(l.replica.address, true)
+		w.links.SetPaused(l.replica.address, true)
 		defer w.platform.crash(l.process)()
 	}
 	w.closeNode(l, how)

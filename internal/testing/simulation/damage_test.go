@@ -83,7 +83,7 @@ func cutLog(on *disk, d dice) (what string, repair func() error, err error) {
 
 // logState describes the terms, votes and entries of a log, or why it cannot be read.
 func (on *disk) logState(dir string) string {
-	log, err := raftlog.OpenToRead(on.Disk, dir)
+	log, err := raftlog.OpenReadOnly(on.Disk, dir)
 	if err != nil {
 		return err.Error()
 	}

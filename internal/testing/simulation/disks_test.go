@@ -10,9 +10,9 @@ import (
 // stickDisk holds up the writes to a replica's log.
 func (w *realPlatform) stickDisk(e Event, _ dice, p *process) {
 	f, disk := w.begin(stuckDisk, "", p.name), w.machineOf(p).disk
-	disk.Stop()
+	disk.Stall()
 	pause(w.ctx, e.For)
-	disk.Go()
+	disk.Resume()
 	w.finish(f, w.aftermath())
 }
 

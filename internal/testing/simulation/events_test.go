@@ -169,10 +169,10 @@ func (w *world) disturbMachine(e Event, d dice, p *process) {
 // holdBack stops or resumes all traffic of a replica or a client.
 func (w *world) holdBack(l *life, yes bool) {
 	if l.client != nil {
-		l.client.way.Hold(yes)
+		l.client.way.SetPaused(yes)
 		return
 	}
-	w.links.Hold(l.replica.address, yes)
+	w.links.SetPaused(l.replica.address, yes)
 	w.platform.freeze(l.process, yes)
 }
 

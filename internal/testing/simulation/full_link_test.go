@@ -31,7 +31,7 @@ func (w *world) fillLink(e Event, d dice, p *process) {
 		return
 	}
 	f, name := w.begin(badLink, p.name, string(fullLink)), pick(d, w.Names...)
-	l.client.way.Is(lab.Faults{Hold: [2]bool{true, false}})
+	l.client.way.SetFaults(lab.Faults{Hold: [2]bool{true, false}})
 	l.client.buffers.Stall(true)
 	var reads sync.WaitGroup
 	for i := range 100 {
@@ -45,7 +45,7 @@ func (w *world) fillLink(e Event, d dice, p *process) {
 		pause(w.ctx, e.For/4)
 	}
 	l.client.buffers.Stall(false)
-	l.client.way.Is(lab.Faults{})
+	l.client.way.SetFaults(lab.Faults{})
 	w.finish(f, w.longestTTL()+2*time.Second) // the client may have given the link up
 	reads.Wait()
 }

@@ -37,9 +37,9 @@ func (w *world) idleThroughOutage(e Event, d dice, p *process) {
 	}
 	pause(ctx, d.upTo(w.Election))
 	f := w.begin(longOutage, p.name, "")
-	l.client.way.Is(lab.Faults{Lose: [2]bool{true, true}})
+	l.client.way.SetFaults(lab.Faults{Drop: [2]bool{true, true}})
 	pause(ctx, e.For)
-	l.client.way.Is(lab.Faults{})
+	l.client.way.SetFaults(lab.Faults{})
 	w.finish(f, w.longestTTL()+w.aftermath())
 	if h, err = h.Session().Acquire(ctx, name); err == nil {
 		err = h.Release(ctx)

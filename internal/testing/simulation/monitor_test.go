@@ -93,7 +93,7 @@ func stopped(failure error, on *disk) string {
 
 // foreign says what a replica has recorded of another cluster.
 func (w *realPlatform) foreign(node *quorumlock.Node, on *disk) (record string) {
-	seen, paired := probe.Host(node).Storages()
+	seen, paired := probe.Host(node).DiskIDs()
 	w.note(func() {
 		for _, storages := range []map[uint64][16]byte{seen, paired} {
 			for id, storage := range storages {

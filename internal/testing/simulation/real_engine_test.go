@@ -24,8 +24,8 @@ func (w *realPlatform) opener(dep *deployment) node.Opener {
 				wrapped[i] = auditedMachine{wrapped[i], auditors[i]}
 			}
 		}
-		onLeader := ev.Leader
-		ev.Leader = func(group int, leader, term uint64) {
+		onLeader := ev.OnLeaderChange
+		ev.OnLeaderChange = func(group int, leader, term uint64) {
 			if leader == c.ReplicaID && auditors != nil {
 				auditors[group].ledIn(leader, term)
 			}
@@ -35,7 +35,7 @@ func (w *realPlatform) opener(dep *deployment) node.Opener {
 		if err != nil {
 			return nil, id, err
 		}
-		w.note(func() { w.owners[id.Storage] = dep })
+		w.note(func() { w.owners[id.DiskID] = dep })
 		if auditors != nil {
 			host = auditedHost{host, c.ReplicaID, auditors}
 		}

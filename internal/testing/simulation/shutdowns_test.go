@@ -96,10 +96,10 @@ func (w *world) replicaWith(id uint64) *process {
 // stallLink holds back the traffic of a client from now on, for a while.
 func (w *world) stallLink(l *life, lasts time.Duration) {
 	f := w.begin(badLink, l.Process, "stalled")
-	l.client.way.Hold(true)
+	l.client.way.SetPaused(true)
 	w.busy.Go(func() {
 		pause(w.ctx, lasts)
-		l.client.way.Hold(false)
+		l.client.way.SetPaused(false)
 		w.finish(f, w.Election)
 	})
 }

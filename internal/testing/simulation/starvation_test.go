@@ -89,10 +89,10 @@ func (w *world) stall(l *life, yes bool) {
 		l.process.clock.Thaw()
 	}
 	if l.client != nil {
-		l.client.way.Hold(yes)
+		l.client.way.SetPaused(yes)
 		return
 	}
-	w.links.Hold(l.replica.address, yes)
+	w.links.SetPaused(l.replica.address, yes)
 	w.platform.stall(l.process, yes)
 }
 

@@ -205,7 +205,7 @@ func (w *world) tearDown() {
 	w.stopAlien()
 	w.platform.close()
 	w.background.Wait()
-	w.links.Served.Wait()
+	w.links.Serving.Wait()
 }
 
 func (w *world) now() moment { return time.Since(w.start) }

@@ -181,7 +181,7 @@ func (c *Cluster) AwaitNoQuorum(ids ...uint64) {
 			engine := probe.Engine(c.Node(id), group)
 			testenv.Eventually(c.T, fmt.Sprintf("replica %d misses its quorum", id), func() bool {
 				leader, _ := engine.Leader()
-				return !engine.Hears() && !slices.Contains(ids, leader)
+				return !engine.InContact() && !slices.Contains(ids, leader)
 			})
 		}
 	}

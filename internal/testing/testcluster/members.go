@@ -76,7 +76,7 @@ func (c *Cluster) RemovedOfAll(asked uint64) (removed map[uint64]bool) {
 	c.T.Helper()
 	testenv.Eventually(c.T, "a majority answers", func() bool {
 		var err error
-		removed, err = probe.Host(c.Node(asked)).(*replica.Replica).RemovedOfAll()
+		removed, err = probe.Host(c.Node(asked)).(*replica.Replica).RemovedFromAllGroups()
 		return err == nil
 	})
 	return removed
