@@ -259,8 +259,11 @@ func (r *runner) release() {
 		select {
 		case a, ok := <-r.conn.responses:
 			switch {
-			case !ok || a.State == api.HoldLost:
-				r.logf("%q was not released, but will be free soon: %v %s", r.req.Name, r.conn.err, a.Error)
+			case !ok:
+				r.logf("%q was not released, but will be free soon: %v", r.req.Name, r.conn.err)
+				return
+			case a.State == api.HoldLost:
+				r.logf("%q was not released, but will be free soon: %s", r.req.Name, a.Error)
 				return
 			case a.State == api.HoldReleased || a.State == api.HoldRefused:
 				return
