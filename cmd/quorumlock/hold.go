@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
 // A holdConn is a full-duplex HTTP request through which a dashboard holds a lock on behalf of "quorumlock run". Both
@@ -104,7 +105,7 @@ func (c *holdConn) close() {
 }
 
 // A lease tracks how long this process may assume that it holds the lock. When the dashboard confirms the hold in
-// response to a ping, the lease runs from the time that ping was sent. All times are readings of now().
+// response to a ping, the lease runs from the time that ping was sent. All times are readings of boottime.Now().
 type lease struct {
 	length         time.Duration            // duration of the lease
 	grace          time.Duration            // time between SIGTERM and SIGKILL
@@ -117,23 +118,23 @@ type lease struct {
 
 // reset discards the pings of a previous connection.
 func (l *lease) reset() {
-	*l = lease{length: l.length, grace: l.grace, sentAt: make(map[uint64]time.Duration), lastResponseAt: now()}
+	*l = lease{length: l.length, grace: l.grace, sentAt: make(map[uint64]time.Duration), lastResponseAt: boottime.Now()}
 }
 
 // nextPing returns the next ping. It records the time before the ping is sent, so the lease is never overestimated.
 func (l *lease) nextPing() api.HoldMessage {
 	l.lastPing++
-	l.lastPingAt = now()
+	l.lastPingAt = boottime.Now()
 	l.sentAt[l.lastPing] = l.lastPingAt
 	return api.HoldMessage{Ping: l.lastPing}
 }
 
-func (l *lease) pingDue() bool { return now() >= l.lastPingAt+l.length/10 }
+func (l *lease) pingDue() bool { return boottime.Now() >= l.lastPingAt+l.length/10 }
 
 // recordResponse records a response to a ping and returns the time at which the ping was sent. The latest ping may get
 // two responses: one while waiting, and one when the lock is granted.
 func (l *lease) recordResponse(ping uint64) (at time.Duration, ok bool) {
-	l.lastResponseAt = now()
+	l.lastResponseAt = boottime.Now()
 	at, ok = l.sentAt[ping]
 	for n := range l.sentAt {
 		if n < ping {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
 const (
@@ -39,7 +40,7 @@ type runner struct {
 	t            *tool
 	req          api.HoldRequest
 	wait         time.Duration // value of -wait; 0 means no limit
-	waitDeadline time.Duration // when to stop waiting for the lock, as a reading of now()
+	waitDeadline time.Duration // when to stop waiting for the lock, as a reading of boottime.Now()
 	lease        lease
 	conn         *holdConn
 	token        string // fencing token of the hold
@@ -142,7 +143,7 @@ func (r *runner) main(ctx context.Context, args []string) (code int, err error) 
 	defer r.ticker.Stop()
 	r.waitDeadline = math.MaxInt64
 	if r.wait > 0 && r.wait < math.MaxInt64/2 { // a longer wait could overflow, and is effectively unlimited
-		r.waitDeadline = now() + r.wait
+		r.waitDeadline = boottime.Now() + r.wait
 	}
 	if err := r.acquire(ctx); err != nil {
 		if e := (*exitError)(nil); errors.As(err, &e) {
@@ -177,7 +178,7 @@ func (r *runner) acquire(ctx context.Context) error {
 		connected := false
 		err := r.t.dashboards.tryEach(ctx, func(u *url.URL) error {
 			if r.waitDeadline != math.MaxInt64 {
-				r.req.Wait = max((r.waitDeadline - now()).Milliseconds(), 1)
+				r.req.Wait = max((r.waitDeadline - boottime.Now()).Milliseconds(), 1)
 			}
 			conn, err := r.t.dashboards.dialHold(ctx, u, r.req)
 			if err != nil {
@@ -192,7 +193,7 @@ func (r *runner) acquire(ctx context.Context) error {
 			}
 			return err
 		})
-		if err == nil || !connected || now() >= r.waitDeadline || errors.As(err, new(permanentError)) {
+		if err == nil || !connected || boottime.Now() >= r.waitDeadline || errors.As(err, new(permanentError)) {
 			return err
 		}
 		r.logf("%v: retrying", err)
@@ -226,7 +227,7 @@ func (r *runner) waitForGrant() error {
 			switch {
 			case a.State == api.HoldHeld && known:
 				r.lease.confirmedAt, r.token = at, a.Token
-				if now() < r.lease.termDeadline() {
+				if boottime.Now() < r.lease.termDeadline() {
 					return nil
 				}
 			case a.State == api.HoldRefused && a.Held:
@@ -237,7 +238,7 @@ func (r *runner) waitForGrant() error {
 				return errors.New(truncate(a.Error))
 			}
 		case <-r.ticker.C:
-			if now() > r.lease.lastResponseAt+r.lease.length {
+			if boottime.Now() > r.lease.lastResponseAt+r.lease.length {
 				return fmt.Errorf("no response from the dashboard for %v", r.lease.length)
 			}
 			if r.lease.pingDue() {

@@ -30,6 +30,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -149,14 +150,14 @@ func TestRunPassesItsWaitOn(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body) // until the tool hangs up
 	}))
 	t.Cleanup(s.Close)
-	begun := now()
+	begun := boottime.Now()
 	code, _, errs := tried(t, "run", "-url", s.URL, "-wait", "1h", "job", "--", "true")
 	require.Equal(t, exitNotAcquired, code, errs)
 	require.Contains(t, errs, "held by anna")
 	ask := <-asked
 	require.False(t, ask.Try)
 	require.LessOrEqual(t, ask.Wait, time.Hour.Milliseconds())
-	require.GreaterOrEqual(t, ask.Wait, (time.Hour - (now() - begun)).Milliseconds())
+	require.GreaterOrEqual(t, ask.Wait, (time.Hour - (boottime.Now() - begun)).Milliseconds())
 }
 
 // queued waits until someone waits in the queue.
@@ -271,7 +272,7 @@ func TestAnswersCountFromTheirPing(t *testing.T) {
 	defer r.ticker.Stop()
 	r.lease.length, r.lease.grace = 2*time.Second, 500*time.Millisecond
 	r.lease.reset()
-	r.lease.confirmedAt = now()
+	r.lease.confirmedAt = boottime.Now()
 	sent := make(map[uint64]time.Duration)
 	for range 3 {
 		sent[r.lease.nextPing().Ping] = r.lease.lastPingAt
@@ -287,7 +288,7 @@ func TestAnswersCountFromTheirPing(t *testing.T) {
 	require.Equal(t, exitLost, code)
 	require.ErrorContains(t, err, "no answer")
 	require.Equal(t, sent[2], r.lease.confirmedAt)
-	require.GreaterOrEqual(t, now(), sent[2]+r.lease.length/2)
+	require.GreaterOrEqual(t, boottime.Now(), sent[2]+r.lease.length/2)
 }
 
 // A road is what lies between the tool and the page: a proxy that can stop to pass on,

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/boottime"
 )
 
 // A shutdownState tracks the termination of the child after the lock is lost.
 type shutdownState struct {
 	cause   error         // why the lock is, or may be, lost; nil while it is held
 	started bool          // termination of the child has started
-	killAt  time.Duration // when to send SIGKILL, as a reading of now()
+	killAt  time.Duration // when to send SIGKILL, as a reading of boottime.Now()
 }
 
 // supervise renews the lease and forwards signals until the child exits. It terminates the child if the lock is lost:
@@ -57,7 +58,7 @@ func (r *runner) supervise(c *child) (code int, err error) {
 // enforceLease sends SIGTERM to the child once the lock is lost or the lease is about to expire, and SIGKILL after the
 // grace period.
 func (r *runner) enforceLease(shutdown *shutdownState, c *child) {
-	at := now() // unlike a timer, this clock keeps running during suspension
+	at := boottime.Now() // unlike a timer, this clock keeps running during suspension
 	if shutdown.cause == nil && at >= r.lease.termDeadline() {
 		shutdown.cause = fmt.Errorf("no answer in the last %v", (at - r.lease.confirmedAt).Round(time.Millisecond))
 	}

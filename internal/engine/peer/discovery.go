@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -49,25 +50,17 @@ type QueryResponse struct {
 	JoinOnly           bool   `json:"join,omitempty"`      // its options forbid a bootstrap
 
 	// These fields are set by a replica.
-	Replica         uint64        `json:"replica,omitempty"`
-	BootstrapID     string        `json:"founding,omitempty"`
-	AwaitsBootstrap bool          `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
-	NoKnownPeers    bool          `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
-	Dir             string        `json:"dir,omitempty"`    // data directory, for use in the recovery command
-	AcceptsJoins    bool          `json:"admits,omitempty"` // it is configured with an address list and handles join requests
-	Voters          []uint64      `json:"voters,omitempty"` // voters of the first group, according to its local log
-	HasQuorum       bool          `json:"quorum,omitempty"`
-	Ready           bool          `json:"ready,omitempty"` // it accepts join requests and can grant locks
-	IsLeader        bool          `json:"leads,omitempty"`
-	JoinResponse    *JoinResponse `json:"admission,omitempty"`
-}
-
-// A JoinResponse is a member's response to a JoinRequest.
-type JoinResponse struct {
-	Replica    uint64   `json:"replica,omitempty"`  // the assigned replica ID, or 0 if the requester must retry
-	Replaces   []uint64 `json:"replaces,omitempty"` // unresponsive members at the requester's address
-	DiskIDUsed bool     `json:"spent,omitempty"`    // the disk ID was used before, so the requester needs a new one
-	Reason     string   `json:"why,omitempty"`      // why the requester must retry
+	Replica         uint64             `json:"replica,omitempty"`
+	BootstrapID     string             `json:"founding,omitempty"`
+	AwaitsBootstrap bool               `json:"waits,omitempty"`  // it is waiting to bootstrap from Members, so the cluster may not exist
+	NoKnownPeers    bool               `json:"unmet,omitempty"`  // it was started with Join, and knows no other replica yet
+	Dir             string             `json:"dir,omitempty"`    // data directory, for use in the recovery command
+	AcceptsJoins    bool               `json:"admits,omitempty"` // it is configured with an address list and handles join requests
+	Voters          []uint64           `json:"voters,omitempty"` // voters of the first group, according to its local log
+	HasQuorum       bool               `json:"quorum,omitempty"`
+	Ready           bool               `json:"ready,omitempty"` // it accepts join requests and can grant locks
+	IsLeader        bool               `json:"leads,omitempty"`
+	JoinResponse    *raft.JoinResponse `json:"admission,omitempty"`
 }
 
 // MarshalText implements encoding.TextMarshaler.

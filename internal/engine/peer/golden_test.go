@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // Other releases read and write these documents, so their keys must not follow the names of the Go fields.
@@ -22,7 +24,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 			Backup: "b", ConfirmedBootstrap: "f1", ProposedBootstrap: "f2", SawCluster: true, JoinOnly: true,
 			Replica: 4, BootstrapID: "f3", AwaitsBootstrap: true, NoKnownPeers: true, Dir: "d", AcceptsJoins: true, Voters: []uint64{5},
 			HasQuorum: true, Ready: true, IsLeader: true,
-			JoinResponse: &JoinResponse{Replica: 6, Replaces: []uint64{7}, DiskIDUsed: true, Reason: "w"},
+			JoinResponse: &raft.JoinResponse{Replica: 6, Replaces: []uint64{7}, DiskIDUsed: true, Reason: "w"},
 		})
 	requireJSON(t, `{"format":1,"peers":[{"replica":2,"storage":"s","epoch":3,"life":4,"address":"a:1","zone":"z",`+
 		`"no_vote":true,"said":5,"at":6,"told":[{"epoch":7,"life":8}]}],"removed":[9],"pairs":[{"replica":10,"storage":"p"}]}`,

@@ -8,10 +8,10 @@ type JoinRequest struct {
 	Level   byte // highest feature level that the process supports
 }
 
-// A JoinResponse is the decision on a JoinRequest.
+// A JoinResponse is the decision on a JoinRequest. It is sent to the requester as JSON.
 type JoinResponse struct {
-	Replica    uint64   // assigned replica ID, now a member of every group; 0 if the request must be repeated
-	Replaces   []uint64 // unresponsive members that had the same address
-	DiskIDUsed bool     // the disk ID has been in the cluster before, so the process needs a new one
-	Reason     string   // why the request must be repeated
+	Replica    uint64   `json:"replica,omitempty"`  // assigned replica ID, now a member of every group; 0 if the request must be repeated
+	Replaces   []uint64 `json:"replaces,omitempty"` // unresponsive members that had the same address
+	DiskIDUsed bool     `json:"spent,omitempty"`    // the disk ID has been in the cluster before, so the process needs a new one
+	Reason     string   `json:"why,omitempty"`      // why the request must be repeated
 }

@@ -39,11 +39,10 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	}
 	request, err := r.verifyJoinRequest(cfg, q.JoinRequest)
 	if err != nil {
-		s.JoinResponse = &peer.JoinResponse{Reason: err.Error()}
+		s.JoinResponse = &raft.JoinResponse{Reason: err.Error()}
 		return s
 	}
-	granted := admit(request)
-	s.JoinResponse = &peer.JoinResponse{Replica: granted.Replica, Replaces: granted.Replaces, DiskIDUsed: granted.DiskIDUsed, Reason: granted.Reason}
+	s.JoinResponse = new(admit(request))
 	return s
 }
 

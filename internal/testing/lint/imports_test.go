@@ -58,7 +58,7 @@ var mayImport = map[string][]string{
 	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/pkg/logqueue"},
 	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed"},
 	"dashboard/...":      {}, // programs that read the JSON link no Raft
-	"cmd/...":            {".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
+	"cmd/...":            {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
 	"adapters/...":       {".", "fencing", "adapters/internal/...", "internal/testing/ports"},
 	"adapters/redistier": {".", "fencing", "internal/boottime", "internal/holdctx"},
 	"metrics":            {"."},
